@@ -28,9 +28,9 @@ public static class FirecloudHosting
     )
     {
         (lease ?? new FirecloudLeaseOption()).Apply(builder);
-        var secret = options?.Secret is { } text ? $"secret = {ClientSystem.Quoted(text)}\n" : "";
+        var secret = options?.Secret is { } text ? $"secret = {ClientSystem.Quote(text)}\n" : "";
         return builder.AddHocon(
-            $"{SystemClient.Section} {{\nnodes = [{string.Join(", ", nodes.Select(ClientSystem.Quoted))}]\n{secret}"
+            $"{SystemClient.Section} {{\nnodes = [{string.Join(", ", nodes.Select(ClientSystem.Quote))}]\n{secret}"
                 + (options?.FastPath == false ? "fast-path = off\n" : "")
                 + $"allow-insecure = {(options?.AllowInsecure == true ? "on" : "off")}\n}}",
             HoconAddMode.Prepend
@@ -46,9 +46,9 @@ public static class FirecloudHosting
     /// <exception cref="ConfigurationException">A setting is invalid.</exception>
     public static AkkaConfigurationBuilder WithFirecloudNode(this AkkaConfigurationBuilder builder, string settings)
     {
-        HoconText.Check(nameof(settings), settings);
+        HoconValidator.Check(nameof(settings), settings);
         var config = ConfigurationFactory.ParseString(settings);
-        HoconText.CheckSubstitutions(nameof(settings), config);
+        HoconValidator.CheckSubstitutions(nameof(settings), config);
         return builder
             .AddHocon(FirecloudNode.SystemConfig(config), HoconAddMode.Prepend)
             .AddHocon(FirecloudLeaseOption.Default, HoconAddMode.Append)
@@ -67,7 +67,7 @@ public static class FirecloudHosting
     /// <exception cref="ConfigurationException">
     /// No node addresses are configured, and the actor system does not run a node.
     /// </exception>
-    public static FirecloudClient Firecloud(this ActorSystem system) => SystemClient.Of(system).Client;
+    public static FirecloudClient Firecloud(this ActorSystem system) => SystemClient.Get(system).Client;
 
     // Throws if secrets are configured outside WithFirecloudNode, where they would be ignored. The node's configuration includes
     // the default value (no secrets) and takes precedence over the application's other HOCON, so the node would otherwise start
@@ -75,11 +75,11 @@ public static class FirecloudHosting
     private static void RejectHiddenSecrets(Config config)
     {
         const string Path = $"{UdpSettings.Section}.secrets";
-        if (SettingTypes.Strings(config, Path).Count > 0)
+        if (SettingTypes.GetStrings(config, Path).Count > 0)
             return;
         for (var layer = config.Fallback; layer is not null; layer = layer.Fallback)
         {
-            if (SettingTypes.Find(layer, Path) is { } value && (value.IsString() || SettingTypes.Items(value).Count > 0))
+            if (SettingTypes.Find(layer, Path) is { } value && (value.IsString() || SettingTypes.GetItems(value).Count > 0))
             {
                 throw new ConfigurationException(
                     $"{Path} is set outside {nameof(WithFirecloudNode)} and would be ignored. Move it into the node's settings."

@@ -25,11 +25,11 @@ public sealed class FirecloudLease : Lease, IDisposable
     public const string ConfigPath = "akka.coordination.lease.firecloud";
 
     private readonly FirecloudClient _client;
-    private readonly SemaphoreSlim _oneAtATime = new(1);
+    private readonly SemaphoreSlim _operationLock = new(1);
     // Kept until the lease is acquired, so that a retry after an unknown outcome uses the same holder name.
-    private LockKey? _wanted;
-    private FirecloudLock? _held;
-    private Action<Exception?>? _lost;
+    private LockKey? _pendingKey;
+    private FirecloudLock? _heldLock;
+    private Action<Exception?>? _leaseLostCallback;
     private bool _isDisposed;
 
     /// <param name="settings">The lease settings that Akka.Coordination provides.</param>
@@ -37,7 +37,7 @@ public sealed class FirecloudLease : Lease, IDisposable
     /// The actor system, configured with <see cref="FirecloudHosting.WithFirecloud"/> or running a Firecloud node.
     /// </param>
     public FirecloudLease(LeaseSettings settings, ExtendedActorSystem system)
-        : base(settings) => _client = SystemClient.Of(system).Client;
+        : base(settings) => _client = SystemClient.Get(system).Client;
 
     /// <summary>Acquires the lease. If this instance already holds the lease, the call succeeds immediately.</summary>
     /// <returns>True if this instance holds the lease; false if another owner holds it.</returns>
@@ -53,41 +53,41 @@ public sealed class FirecloudLease : Lease, IDisposable
     public override async Task<bool> Acquire(Action<Exception?>? leaseLostCallback)
     {
         // Each request gets less than half of the operation timeout, because an unknown outcome requires a second request.
-        var patience = Settings.TimeoutSettings.OperationTimeout * 0.45;
-        if (!await _oneAtATime.WaitAsync(patience * 2).ConfigureAwait(false))
+        var requestTimeout = Settings.TimeoutSettings.OperationTimeout * 0.45;
+        if (!await _operationLock.WaitAsync(requestTimeout * 2).ConfigureAwait(false))
             throw new LeaseTimeoutException($"Timed out waiting for another acquire or release operation on the lease {Settings.LeaseName}.");
         try
         {
             ObjectDisposedException.ThrowIf(Volatile.Read(ref _isDisposed), this);
             if (leaseLostCallback is not null)
-                Volatile.Write(ref _lost, leaseLostCallback);
+                Volatile.Write(ref _leaseLostCallback, leaseLostCallback);
             if (CheckLease())
                 return true;
-            var key = _wanted ??= NewKey();
-            var taken = key.Overall(await key.TakeAsync(_client, patience, CancellationToken.None).ConfigureAwait(false));
-            var held = taken switch
+            var key = _pendingKey ??= CreateLockKey();
+            var result = key.GetOverallResult(await key.TryAcquireAsync(_client, requestTimeout, CancellationToken.None).ConfigureAwait(false));
+            var heldLock = result switch
             {
                 Refused<FirecloudLock?> refused => throw new LeaseTimeoutException($"{Settings.LeaseName}: {refused.Message}"),
                 Unknown<FirecloudLock?> unknown => throw new LeaseTimeoutException($"{Settings.LeaseName}: {unknown.Message}"),
-                _ => taken.Result,
+                _ => result.Result,
             };
-            if (held is null)
+            if (heldLock is null)
                 return false;
-            _wanted = null;
+            _pendingKey = null;
             // Publish the lock with a full memory fence before checking for disposal. Either a concurrent Dispose then sees the
             // lock and abandons it, or this call sees the disposal and releases the lock.
-            Interlocked.Exchange(ref _held, held);
+            Interlocked.Exchange(ref _heldLock, heldLock);
             if (Volatile.Read(ref _isDisposed))
             {
-                await held.DisposeAsync().ConfigureAwait(false);
+                await heldLock.DisposeAsync().ConfigureAwait(false);
                 throw new ObjectDisposedException(nameof(FirecloudLease));
             }
-            held.Lost.Register(() => Volatile.Read(ref _lost)?.Invoke(null));
+            heldLock.Lost.Register(() => Volatile.Read(ref _leaseLostCallback)?.Invoke(null));
             return true;
         }
         finally
         {
-            _oneAtATime.Release();
+            _operationLock.Release();
         }
     }
 
@@ -98,20 +98,20 @@ public sealed class FirecloudLease : Lease, IDisposable
     /// <returns>Always true, because this instance no longer holds the lease when the task completes.</returns>
     public override async Task<bool> Release()
     {
-        await _oneAtATime.WaitAsync().ConfigureAwait(false);
+        await _operationLock.WaitAsync().ConfigureAwait(false);
         try
         {
             // Release any lease that an unconfirmed attempt may have acquired, and discard that attempt's holder name. The next
             // attempt generates a new name, so that a delayed release request cannot remove the lease that it acquires.
-            _wanted?.Forget(_client);
-            _wanted = null;
-            if (Interlocked.Exchange(ref _held, null) is { } held)
-                await held.DisposeAsync().ConfigureAwait(false);
+            _pendingKey?.ReleaseIfUnconfirmed(_client);
+            _pendingKey = null;
+            if (Interlocked.Exchange(ref _heldLock, null) is { } heldLock)
+                await heldLock.DisposeAsync().ConfigureAwait(false);
             return true;
         }
         finally
         {
-            _oneAtATime.Release();
+            _operationLock.Release();
         }
     }
 
@@ -119,7 +119,7 @@ public sealed class FirecloudLease : Lease, IDisposable
     /// Returns true if this instance currently holds the lease. The check uses the local monotonic clock and does not contact the
     /// cluster.
     /// </summary>
-    public override bool CheckLease() => Volatile.Read(ref _held) is { IsHeld: true };
+    public override bool CheckLease() => Volatile.Read(ref _heldLock) is { IsHeld: true };
 
     /// <summary>
     /// Stops renewing a held lease and reports it as lost. Other owners can acquire it after the heartbeat timeout; call
@@ -129,16 +129,16 @@ public sealed class FirecloudLease : Lease, IDisposable
     {
         // The semaphore is deliberately not disposed, because calls in flight still use it and it holds no wait handle.
         Interlocked.Exchange(ref _isDisposed, true);
-        Volatile.Read(ref _held)?.Abandon();
+        Volatile.Read(ref _heldLock)?.Abandon();
     }
 
-    private LockKey NewKey()
+    private LockKey CreateLockKey()
     {
         var holder = $"{Settings.OwnerName} {RandomNumberGenerator.GetHexString(16, lowercase: true)}";
-        var times = Settings.TimeoutSettings;
-        return new LockKey($"lease:{Settings.LeaseName}", Encoding.UTF8.GetBytes(holder), times.HeartbeatTimeout)
+        var timeouts = Settings.TimeoutSettings;
+        return new LockKey($"lease:{Settings.LeaseName}", Encoding.UTF8.GetBytes(holder), timeouts.HeartbeatTimeout)
         {
-            RenewEvery = times.HeartbeatInterval,
+            RenewalInterval = timeouts.HeartbeatInterval,
         };
     }
 }

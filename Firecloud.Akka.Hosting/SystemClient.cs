@@ -22,7 +22,7 @@ public sealed class SystemClient : IExtension
     {
         SettingTypes.Check(system.Settings.Config, Defaults);
         var config = system.Settings.Config.WithFallback(Defaults).GetConfig(Section);
-        var nodes = SettingTypes.Strings(config, "nodes");
+        var nodes = SettingTypes.GetStrings(config, "nodes");
         if (nodes.Count == 0 && LocalGateways.Find(system) is null)
         {
             throw new ConfigurationException(
@@ -33,8 +33,8 @@ public sealed class SystemClient : IExtension
         var options = new FirecloudClientOptions
         {
             Secret = secret.Length == 0 ? null : secret,
-            AllowInsecure = IsOn(config, "allow-insecure"),
-            FastPath = IsOn(config, "fast-path"),
+            AllowInsecure = ReadBoolean(config, "allow-insecure"),
+            FastPath = ReadBoolean(config, "fast-path"),
         };
         Client = FirecloudClient.For(system, options, [.. nodes]);
     }
@@ -42,14 +42,14 @@ public sealed class SystemClient : IExtension
     /// <summary>Gets the client, which is closed when the actor system terminates.</summary>
     public FirecloudClient Client { get; }
 
-    internal static SystemClient Of(ActorSystem system) => system.WithExtension<SystemClient, Provider>();
+    internal static SystemClient Get(ActorSystem system) => system.WithExtension<SystemClient, Provider>();
 
-    private static bool IsOn(Config config, string key) =>
+    private static bool ReadBoolean(Config config, string key) =>
         config.GetString(key) switch
         {
             "on" or "true" or "yes" => true,
             "off" or "false" or "no" => false,
-            _ => throw SettingTypes.Mismatch($"{Section}.{key}", config.GetValue(key), "on or off"),
+            _ => throw SettingTypes.CreateMismatchError($"{Section}.{key}", config.GetValue(key), "on or off"),
         };
 
     private sealed class Provider : ExtensionIdProvider<SystemClient>

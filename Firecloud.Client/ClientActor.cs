@@ -16,53 +16,53 @@ namespace Firecloud.Client;
 internal sealed class ClientActor : UntypedActor, IWithTimers
 {
     private const int MaxWaiting = 16384;
-    private const int DeafAfterMs = 3000;
-    private const int AskAllEvery = 8; // Measured in heartbeat rounds.
+    private const int UnresponsiveAfterMs = 3000;
+    private const int RoundsPerRefresh = 8; // Measured in heartbeat rounds.
     private static readonly TimeSpan TickInterval = TimeSpan.FromMilliseconds(50);
 
-    private readonly IReadOnlyList<Member> _contacts;
+    private readonly IReadOnlyList<Member> _seeds;
     private readonly string _systemName;
     private readonly TaskCompletionSource _connected;
     private readonly Action<Membership> _publish;
     private readonly GatewayLimits _limits;
     private readonly TimeProvider _time = Context.System.Time();
-    private readonly ulong _client = RandomId.Draw();
-    private readonly List<(PendingRequest Request, long DeadlineMs)> _waiting = [];
+    private readonly ulong _clientId = RandomId.Next();
+    private readonly List<(PendingRequest Request, long DeadlineMs)> _awaitingConnection = [];
     private readonly Dictionary<Address, int> _byAddress = [];
     private Configuration? _configuration;
     private Gateway? _gateway;
     private HedgedGets? _hedges;
-    private bool _looks;
-    private SizeLimits? _sizes;
+    private bool _isHedgeCheckScheduled;
+    private SizeLimits? _sizeLimits;
     private Codec _codec = new(Votes.MaxMembers, 65536);
     private IActorRef[] _nodes = [];
-    private LinkView _links = new(0, -1, DeafAfterMs);
-    private readonly Newcomers _newcomers = new();
-    private uint _voting; // A bit mask of the members whose last heartbeat response reported that they can vote.
+    private ReachabilityView _reachability = new(0, -1, UnresponsiveAfterMs);
+    private readonly WarmingUpMembers _warmingUpMembers = new();
+    private uint _votingMask; // A bit mask of the members whose last heartbeat response reported that they can vote.
     // A bit mask of the members that are still warming up, which the gateway avoids if possible.
-    private uint _settling;
+    private uint _warmingUpMask;
     private ulong _serial;
-    private long _lastGreetingMs = long.MinValue / 2;
-    private uint _askedAfterEpoch;
-    private int _greetings;
-    private bool _flushing;
+    private long _lastHeartbeatMs = long.MinValue / 2;
+    private uint _requestedEpoch;
+    private int _heartbeatRounds;
+    private bool _isFlushScheduled;
 
     public ClientActor(
-        IReadOnlyList<Member> contacts,
+        IReadOnlyList<Member> seeds,
         string systemName,
         GatewayLimits limits,
         TaskCompletionSource connected,
         Action<Membership> publish
     )
     {
-        (_contacts, _systemName, _limits, _connected, _publish) = (contacts, systemName, limits, connected, publish);
+        (_seeds, _systemName, _limits, _connected, _publish) = (seeds, systemName, limits, connected, publish);
     }
 
     public ITimerScheduler Timers { get; set; } = null!;
 
     private long NowMs => _time.MonotonicMs();
 
-    private uint Serving => _links.Reachable & _voting;
+    private uint ServingMask => _reachability.Reachable & _votingMask;
 
     protected override void PreStart()
     {
@@ -70,7 +70,7 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
         Context.System.EventStream.Subscribe(Self, typeof(PeerUnreachable));
         Context.System.EventStream.Subscribe(Self, typeof(PeerSuspected));
         Timers.StartPeriodicTimer(Tick.Instance, Tick.Instance, TimeSpan.Zero, TickInterval);
-        FrameWays.Of(Context.System).Open(Self);
+        FrameFastPath.For(Context.System).Register(Self);
     }
 
     protected override void OnReceive(object message)
@@ -78,7 +78,7 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
         switch (message)
         {
             case PendingRequest request:
-                Take(request);
+                SubmitRequest(request);
                 break;
             case CancelRequest cancel:
                 Cancel(cancel.Pending);
@@ -102,27 +102,27 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
             case Tick:
                 OnTick();
                 break;
-            case Look:
-                _looks = false;
-                _hedges!.Look(NowMs);
+            case HedgeCheck:
+                _isHedgeCheckScheduled = false;
+                _hedges!.Poll(NowMs);
                 break;
             case Flush:
-                _flushing = false;
-                Send();
+                _isFlushScheduled = false;
+                SendPendingRequests();
                 return;
             // This case comes last, because an interface type test costs more than all the other tests.
             case IReadOnlyList<PendingRequest> batch:
-                foreach (var each in batch)
-                    Take(each);
+                foreach (var item in batch)
+                    SubmitRequest(item);
                 break;
             default:
                 Unhandled(message);
                 return;
         }
-        LookAgain();
-        if (_flushing || _gateway is null)
+        ScheduleHedgeCheck();
+        if (_isFlushScheduled || _gateway is null)
             return;
-        _flushing = true;
+        _isFlushScheduled = true;
         // After a response, defer the flush through the thread pool. The continuations of the completed calls are queued first
         // and often submit new requests, which are then sent in one batch.
         if (message is Frame)
@@ -135,31 +135,31 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
 
     protected override void PostStop()
     {
-        FrameWays.Of(Context.System).Close(Self);
-        foreach (var (request, _) in _waiting)
+        FrameFastPath.For(Context.System).Unregister(Self);
+        foreach (var (request, _) in _awaitingConnection)
         {
             request.Complete(OperationResult.Refused(RefusalReason.NotReady, "The client was closed. Nothing was written."));
         }
         _gateway?.Close("The client was closed.");
     }
 
-    private void Take(PendingRequest request)
+    private void SubmitRequest(PendingRequest request)
     {
-        if (_sizes?.Violation(request.Key, request.Operation.Value?.Length ?? 0) is { } wrong)
+        if (_sizeLimits?.Validate(request.Key, request.Operation.Value?.Length ?? 0) is { } sizeError)
         {
-            request.Complete(OperationResult.Refused(RefusalReason.BadRequest, wrong));
+            request.Complete(OperationResult.Refused(RefusalReason.BadRequest, sizeError));
         }
-        else if (request.Operation.Wrong is { } unfit)
+        else if (request.Operation.ValidationError is { } validationError)
         {
-            request.Complete(OperationResult.Refused(RefusalReason.BadRequest, $"{unfit} Nothing was written."));
+            request.Complete(OperationResult.Refused(RefusalReason.BadRequest, $"{validationError} Nothing was written."));
         }
         else if (_gateway is not null)
         {
             _gateway.Submit(request);
-            if (request is ClientCall { IsAnswered: false, Operation.IsGet: true } get)
+            if (request is ClientCall { IsCompleted: false, Operation.IsGet: true } get)
                 _hedges!.Add(get, NowMs);
         }
-        else if (_waiting.Count >= MaxWaiting)
+        else if (_awaitingConnection.Count >= MaxWaiting)
         {
             request.Complete(
                 OperationResult.Refused(
@@ -170,14 +170,14 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
         }
         else
         {
-            _waiting.Add((request, NowMs + request.TimeoutMs));
+            _awaitingConnection.Add((request, NowMs + request.TimeoutMs));
         }
     }
 
     private void Cancel(PendingRequest request)
     {
         _gateway?.Cancel(request);
-        if (_waiting.RemoveAll(w => w.Request == request) > 0)
+        if (_awaitingConnection.RemoveAll(w => w.Request == request) > 0)
         {
             request.Complete(OperationResult.Refused(RefusalReason.Cancelled, "The operation was cancelled. Nothing was written."));
         }
@@ -198,30 +198,30 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
             OnConfiguration(reply);
         else if (message is ReplyBatch batch && IsFrom(batch.From))
         {
-            foreach (var each in batch.Replies)
+            foreach (var item in batch.Replies)
             {
-                _gateway!.OnReply(batch.From, each);
-                AskAfter(each.Ballot, batch.From);
+                _gateway!.OnReply(batch.From, item);
+                RefreshIfNewerEpoch(item.Ballot, batch.From);
             }
         }
-        else if (message is AnnouncementBatch news && IsFrom(news.From))
+        else if (message is AnnouncementBatch announcements && IsFrom(announcements.From))
         {
-            foreach (var each in news.Announcements)
+            foreach (var item in announcements.Announcements)
             {
-                _gateway!.OnAnnouncement(news.From, each);
-                AskAfter(each.Ballot, news.From);
+                _gateway!.OnAnnouncement(announcements.From, item);
+                RefreshIfNewerEpoch(item.Ballot, announcements.From);
             }
         }
     }
 
     // Requests the current configuration if a ballot belongs to a newer epoch, because the membership has then changed since the
     // client last received it.
-    private void AskAfter(Ballot ballot, int member)
+    private void RefreshIfNewerEpoch(Ballot ballot, int member)
     {
-        if (ballot.Epoch <= _configuration!.Epoch || ballot.Epoch <= _askedAfterEpoch)
+        if (ballot.Epoch <= _configuration!.Epoch || ballot.Epoch <= _requestedEpoch)
             return;
-        _askedAfterEpoch = ballot.Epoch;
-        Greet(member);
+        _requestedEpoch = ballot.Epoch;
+        SendHeartbeat(member);
     }
 
     // Checks that the current message really comes from the given member. Any process with the client secret can send messages to
@@ -231,69 +231,69 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
     private bool IsFrom(ConfigurationReply reply) =>
         _gateway is not null
             ? _byAddress.ContainsKey(Sender.Path.Address)
-            : _contacts.Any(contact => Remote(contact).Path.Address == Sender.Path.Address);
+            : _seeds.Any(seed => ResolveMember(seed).Path.Address == Sender.Path.Address);
 
     private void OnConfiguration(ConfigurationReply reply)
     {
-        if ((_configuration is null || reply.Epoch > _configuration.Epoch) && !TryLearn(reply))
+        if ((_configuration is null || reply.Epoch > _configuration.Epoch) && !TryInstallConfiguration(reply))
             return;
         if (!IsFrom(reply.From))
             return;
-        if (!_links.Answered(reply.From))
+        if (!_reachability.OnResponseReceived(reply.From))
             return;
-        _voting = reply.Ready ? _voting | 1u << reply.From : _voting & ~(1u << reply.From);
-        Steer();
+        _votingMask = reply.Ready ? _votingMask | 1u << reply.From : _votingMask & ~(1u << reply.From);
+        UpdateRouting();
         _connected.TrySetResult();
         var now = NowMs;
-        foreach (var (request, deadlineMs) in _waiting)
+        foreach (var (request, deadlineMs) in _awaitingConnection)
         {
             if (deadlineMs > now)
-                Take(request);
+                SubmitRequest(request);
             else
-                RefuseLate(request);
+                RefuseTimedOut(request);
         }
-        _waiting.Clear();
+        _awaitingConnection.Clear();
     }
 
-    private bool TryLearn(ConfigurationReply reply)
+    private bool TryInstallConfiguration(ConfigurationReply reply)
     {
-        if (ClusterView.ConfigurationOf(reply) is not { } configuration)
+        if (ClusterView.ParseConfiguration(reply) is not { } configuration)
             return false;
-        var (before, links, voting) = (_configuration, _links, _voting);
+        var (previous, previousReachability, voting) = (_configuration, _reachability, _votingMask);
         _configuration = configuration;
         _codec = new Codec(Votes.MaxMembers, configuration.Shards);
-        _sizes = new SizeLimits(reply.MaxKey, reply.MaxValue);
-        _nodes = [.. configuration.Members.Select(m => m == Member.Nobody ? ActorRefs.Nobody : Remote(m))];
-        (_links, _voting) = (new LinkView(_nodes.Length, -1, DeafAfterMs), 0);
+        _sizeLimits = new SizeLimits(reply.MaxKeyBytes, reply.MaxValueBytes);
+        _nodes = [.. configuration.Members.Select(m => m == Member.Vacant ? ActorRefs.Nobody : ResolveMember(m))];
+        (_reachability, _votingMask) = (new ReachabilityView(_nodes.Length, -1, UnresponsiveAfterMs), 0);
         _byAddress.Clear();
         for (var i = 0; i < _nodes.Length; i++)
         {
-            if (configuration.Members[i] == Member.Nobody)
+            if (configuration.Members[i] == Member.Vacant)
                 continue;
             _byAddress[_nodes[i].Path.Address] = i;
             // The transport reports each session only once, so the new view must be initialized with the existing sessions.
-            if (PeerDirectory.Of(Context.System).IsReachable(_nodes[i].Path.Address))
-                _links.SetPassing(i, true);
+            if (PeerDirectory.For(Context.System).IsReachable(_nodes[i].Path.Address))
+                _reachability.SetLinkState(i, true);
             // Carry over the reachability and voting state of each reachable member that keeps its slot in the new configuration.
             if (
-                before is null
-                || i >= before.Members.Count
-                || !before.Members[i].IsAt(configuration.Members[i])
-                || !links.Reaches(i)
+                previous is null
+                || i >= previous.Members.Count
+                || !previous.Members[i].HasSameAddress(configuration.Members[i])
+                || !previousReachability.IsReachable(i)
             )
                 continue;
-            _links.Answered(i);
-            _voting |= voting & 1u << i;
+            _reachability.OnResponseReceived(i);
+            _votingMask |= voting & 1u << i;
         }
         if (_gateway is null)
         {
-            _gateway = new Gateway(configuration, -1, _client, _limits, new Random((int)_client));
+            _gateway = new Gateway(configuration, -1, _clientId, _limits, new Random((int)_clientId));
             _hedges = new HedgedGets(_gateway);
         }
         else
             _gateway.Adopt(configuration);
         _gateway.OnTick(NowMs);
-        Steer();
+        UpdateRouting();
         return true;
     }
 
@@ -301,28 +301,28 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
     {
         if (!_byAddress.TryGetValue(address, out var member))
             return;
-        _links.SetPassing(member, reachable);
+        _reachability.SetLinkState(member, reachable);
         if (reachable)
-            Greet(member);
+            SendHeartbeat(member);
         else
-            Steer();
+            UpdateRouting();
     }
 
     private void OnSuspicion(PeerSuspected peer)
     {
         if (!_byAddress.TryGetValue(peer.Peer, out var member))
             return;
-        _links.SetSuspected(member, peer.Suspected);
-        Steer();
+        _reachability.SetSuspected(member, peer.Suspected);
+        UpdateRouting();
     }
 
     // Updates the set of members that the gateway may send to. If no voting member is reachable, the gateway uses a non-voting
     // member, which forwards the request or returns the reason for refusing it.
-    private void Steer()
+    private void UpdateRouting()
     {
-        _settling = Settling();
-        _gateway!.SetReachable(Serving != 0 ? Serving : _links.Reachable, _links.Suspected | _settling);
-        _publish(Membership.Of(MembersByHealth().Select(m => _configuration!.Members[m]), _sizes));
+        _warmingUpMask = GetWarmingUpMask();
+        _gateway!.SetReachable(ServingMask != 0 ? ServingMask : _reachability.Reachable, _reachability.Suspected | _warmingUpMask);
+        _publish(Membership.From(MembersByHealth().Select(m => _configuration!.Members[m]), _sizeLimits));
     }
 
     // Orders the members so that serving and unsuspected ones come first. Ties are broken by a hash of the client ID, so that
@@ -330,104 +330,104 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
     private IEnumerable<int> MembersByHealth() =>
         Enumerable
             .Range(0, _nodes.Length)
-            .OrderByDescending(m => Serving >> m & 1)
-            .ThenBy(m => _links.Suspected >> m & 1)
-            .ThenBy(m => HashCode.Combine(_client, m));
+            .OrderByDescending(m => ServingMask >> m & 1)
+            .ThenBy(m => _reachability.Suspected >> m & 1)
+            .ThenBy(m => HashCode.Combine(_clientId, m));
 
-    private uint Settling() => _newcomers.Among(Serving, _links.Suspected, _configuration!.Votes, NowMs);
+    private uint GetWarmingUpMask() => _warmingUpMembers.Update(ServingMask, _reachability.Suspected, _configuration!.Votes, NowMs);
 
     private void OnTick()
     {
         var now = NowMs;
         _gateway?.OnTick(now);
-        if (_gateway is not null && Settling() != _settling)
-            Steer();
-        foreach (var (request, _) in _waiting.Where(w => w.DeadlineMs <= now))
-            RefuseLate(request);
-        _waiting.RemoveAll(w => w.DeadlineMs <= now);
-        if (now - _lastGreetingMs < 250)
+        if (_gateway is not null && GetWarmingUpMask() != _warmingUpMask)
+            UpdateRouting();
+        foreach (var (request, _) in _awaitingConnection.Where(w => w.DeadlineMs <= now))
+            RefuseTimedOut(request);
+        _awaitingConnection.RemoveAll(w => w.DeadlineMs <= now);
+        if (now - _lastHeartbeatMs < 250)
             return;
-        _lastGreetingMs = now;
+        _lastHeartbeatMs = now;
         if (_gateway is null)
         {
-            foreach (var contact in _contacts)
-                Greet(Remote(contact));
+            foreach (var seed in _seeds)
+                SendHeartbeat(ResolveMember(seed));
             return;
         }
-        var isDue = ++_greetings % AskAllEvery == 0;
+        var isDue = ++_heartbeatRounds % RoundsPerRefresh == 0;
         // A client normally learns of a new epoch from the ballots in responses, but an idle client receives none. Send a
         // periodic heartbeat to one member at a time, so that an idle client also discovers added members.
         if (isDue)
-            Greet(_nodes[_greetings / AskAllEvery % _nodes.Length]);
+            SendHeartbeat(_nodes[_heartbeatRounds / RoundsPerRefresh % _nodes.Length]);
         // While any member is not serving, periodically send a heartbeat to all members. That member may have been removed from
         // the cluster, and only the other members can report the removal.
-        var isAnyAway = Serving != _configuration!.Votes.AllMembers && isDue;
-        var isBehind = isAnyAway || _askedAfterEpoch > _configuration.Epoch;
+        var isAnyMemberDown = ServingMask != _configuration!.Votes.AllMembers && isDue;
+        var needsRefresh = isAnyMemberDown || _requestedEpoch > _configuration.Epoch;
         for (var member = 0; member < _nodes.Length; member++)
-            if ((isBehind || (Serving >> member & 1) == 0) && !_nodes[member].IsNobody())
-                Greet(member);
-        RenewDeafLinks(now);
+            if ((needsRefresh || (ServingMask >> member & 1) == 0) && !_nodes[member].IsNobody())
+                SendHeartbeat(member);
+        RenewUnresponsiveSessions(now);
     }
 
-    private void RenewDeafLinks(long now)
+    private void RenewUnresponsiveSessions(long now)
     {
-        var deaf = _links.TakeDeaf(now);
-        if (deaf == 0)
+        var unresponsive = _reachability.TakeUnresponsive(now);
+        if (unresponsive == 0)
             return;
-        Steer();
+        UpdateRouting();
         for (var member = 0; member < _nodes.Length; member++)
         {
-            if ((deaf >> member & 1) != 0)
+            if ((unresponsive >> member & 1) != 0)
                 _ = UdpTransport.Manage(Context.System, new RenewSession(_nodes[member].Path.Address));
         }
     }
 
-    private void Greet(int member)
+    private void SendHeartbeat(int member)
     {
-        Greet(_nodes[member]);
-        _links.Asked(member, NowMs);
+        SendHeartbeat(_nodes[member]);
+        _reachability.OnRequestSent(member, NowMs);
     }
 
-    private void Greet(IActorRef node) => node.Tell(new Frame(_codec.Encode(new ConfigurationRequest())), Self);
+    private void SendHeartbeat(IActorRef node) => node.Tell(new Frame(_codec.Encode(new ConfigurationRequest())), Self);
 
-    private void RefuseLate(PendingRequest request) =>
+    private void RefuseTimedOut(PendingRequest request) =>
         request.Complete(
             OperationResult.Refused(
                 RefusalReason.TimedOut,
-                $"None of the nodes {string.Join(", ", _contacts)} responded within {request.TimeoutMs} ms. "
+                $"None of the nodes {string.Join(", ", _seeds)} responded within {request.TimeoutMs} ms. "
                     + "Nothing was written. Check the node addresses."
             )
         );
 
-    private void Send()
+    private void SendPendingRequests()
     {
         for (var member = 0; member < _nodes.Length; member++)
         {
-            foreach (var part in Batching.Cut(_gateway!.Take(member), 48 * 1024))
+            foreach (var chunk in Batching.Split(_gateway!.TakeBatch(member), 48 * 1024))
             {
-                var batch = new RequestBatch(_client, ++_serial, part);
+                var batch = new RequestBatch(_clientId, ++_serial, chunk);
                 new OutgoingFrame(_codec.EncodeToSpan(batch)).SendTo(_nodes[member], Self);
             }
         }
     }
 
-    private void LookAgain()
+    private void ScheduleHedgeCheck()
     {
-        if (_looks || _hedges is not { MayBeLate: true })
+        if (_isHedgeCheckScheduled || _hedges is not { HasPendingGets: true })
             return;
-        _looks = true;
-        Timers.StartSingleTimer(Look.Instance, Look.Instance, TimeSpan.FromMilliseconds(HedgedGets.AfterMs / 2));
+        _isHedgeCheckScheduled = true;
+        Timers.StartSingleTimer(HedgeCheck.Instance, HedgeCheck.Instance, TimeSpan.FromMilliseconds(HedgedGets.HedgeDelayMs / 2));
     }
 
-    private IActorRef Remote(Member member)
+    private IActorRef ResolveMember(Member member)
     {
         var address = new Address("akka.udp", _systemName, member.Host, member.Port);
         var path = new RootActorPath(address) / "user" / ActorNames.Node / ActorNames.Clients;
-        return FrameWays.Of(Context.System).To(((ExtendedActorSystem)Context.System).Provider.ResolveActorRef(path));
+        return FrameFastPath.For(Context.System).Wrap(((ExtendedActorSystem)Context.System).Provider.ResolveActorRef(path));
     }
 
-    private sealed class Look
+    private sealed class HedgeCheck
     {
-        public static readonly Look Instance = new();
+        public static readonly HedgeCheck Instance = new();
     }
 }

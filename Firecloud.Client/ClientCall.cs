@@ -21,7 +21,7 @@ internal abstract class ClientCall(Key key, Operation operation, int timeoutMs) 
     }
 
     /// <summary>Gets a value indicating whether the call has a result. This property is thread-safe.</summary>
-    public bool IsAnswered => _state == State.Completed;
+    public bool IsCompleted => _state == State.Completed;
 
     /// <summary>Gets the kind of the result. The value is valid only after the call has completed.</summary>
     public ResultKind Kind { get; private set; }
@@ -32,13 +32,13 @@ internal abstract class ClientCall(Key key, Operation operation, int timeoutMs) 
     /// <summary>Completes the call with the first result. Later results are ignored.</summary>
     public sealed override void Complete(in OperationResult result)
     {
-        var before = Interlocked.Exchange(ref _state, State.Completed);
-        if (before == State.Completed)
+        var previousState = Interlocked.Exchange(ref _state, State.Completed);
+        if (previousState == State.Completed)
             return;
-        var mayBeApplied = before == State.Sent && !Operation.IsGet;
+        var mayBeApplied = previousState == State.Sent && !Operation.IsGet;
         var reported = result.Kind == ResultKind.Refused && mayBeApplied ? Interrupted : result;
         (Kind, Reason) = (reported.Kind, reported.Reason);
-        Answer(reported);
+        SetResult(reported);
     }
 
     private static OperationResult Interrupted { get; } =
@@ -52,7 +52,7 @@ internal abstract class ClientCall(Key key, Operation operation, int timeoutMs) 
 
     internal sealed override void MarkNotApplied() => Interlocked.CompareExchange(ref _state, State.NotApplied, State.Sent);
 
-    protected abstract void Answer(in OperationResult result);
+    protected abstract void SetResult(in OperationResult result);
 }
 
 /// <summary>A client call that delivers its result through a task.</summary>
@@ -63,23 +63,23 @@ internal abstract class ClientCall(Key key, Operation operation, int timeoutMs) 
 /// <param name="convert">
 /// A function that converts the gateway's result to the caller's result type. The function must not throw.
 /// </param>
-/// <param name="underWay">The client's set of in-flight calls, from which the call removes itself when it completes.</param>
+/// <param name="inFlightCalls">The client's set of in-flight calls, from which the call removes itself when it completes.</param>
 internal sealed class ClientCall<T>(
     Key key,
     Operation operation,
     int timeoutMs,
     Func<OperationResult, T> convert,
-    ConcurrentDictionary<PendingRequest, bool> underWay
+    ConcurrentDictionary<PendingRequest, bool> inFlightCalls
 ) : ClientCall(key, operation, timeoutMs)
 {
-    private readonly TaskCompletionSource<T> _done = new(TaskCreationOptions.RunContinuationsAsynchronously);
+    private readonly TaskCompletionSource<T> _completion = new(TaskCreationOptions.RunContinuationsAsynchronously);
 
     /// <summary>Gets a task that completes with the result of the call. The task never faults.</summary>
-    public Task<T> Task => _done.Task;
+    public Task<T> Task => _completion.Task;
 
-    protected override void Answer(in OperationResult result)
+    protected override void SetResult(in OperationResult result)
     {
-        underWay.TryRemove(this, out _);
-        _done.SetResult(convert(result));
+        inFlightCalls.TryRemove(this, out _);
+        _completion.SetResult(convert(result));
     }
 }

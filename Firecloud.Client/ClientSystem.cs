@@ -13,13 +13,13 @@ namespace Firecloud.Client;
 /// Thrown when a node's host name cannot be resolved or this machine has no route to the node. The condition may be temporary, so
 /// the caller retries.
 /// </summary>
-internal sealed class NoWayYetException(string message, Exception cause) : Exception(message, cause);
+internal sealed class NoRouteException(string message, Exception cause) : Exception(message, cause);
 
 internal static class ClientSystem
 {
     /// <summary>Builds the configuration of a client's actor system, except for the local address.</summary>
     /// <exception cref="FirecloudException">The secret is invalid or cannot be read.</exception>
-    public static Config ConfigOf(FirecloudClientOptions options)
+    public static Config BuildConfig(FirecloudClientOptions options)
     {
         var config = ConfigurationFactory
             .ParseString(
@@ -31,7 +31,7 @@ internal static class ClientSystem
                 akka.coordinated-shutdown.run-by-clr-shutdown-hook = off
                 akka.remote.firecloud-udp.allow-insecure = {{(options.AllowInsecure ? "on" : "off")}}
                 akka.remote.firecloud-udp.fast-path = {{(options.FastPath ? "on" : "off")}}
-                akka.remote.firecloud-udp.secrets = [{{(options.Secret is null ? "" : Quoted(options.Secret))}}]
+                akka.remote.firecloud-udp.secrets = [{{(options.Secret is null ? "" : Quote(options.Secret))}}]
                 """
             )
             .WithFallback(AkkaOverUdp.Config);
@@ -50,20 +50,20 @@ internal static class ClientSystem
     /// Creates the actor system and binds it to the local address from which this machine reaches the given node.
     /// </summary>
     /// <param name="node">The node whose route determines the local address.</param>
-    /// <param name="config">The configuration returned by <see cref="ConfigOf"/>.</param>
+    /// <param name="config">The configuration returned by <see cref="BuildConfig"/>.</param>
     /// <param name="log">A callback that receives errors, or null to write errors to standard error.</param>
-    /// <exception cref="NoWayYetException">The node's host name cannot be resolved, or there is no route to the node.</exception>
+    /// <exception cref="NoRouteException">The node's host name cannot be resolved, or there is no route to the node.</exception>
     /// <exception cref="FirecloudException">
     /// The actor system cannot start, for example because a native library is missing.
     /// </exception>
     public static ActorSystem Create(Member node, Config config, Action<string, Exception?>? log)
     {
-        var address = ConfigurationFactory.ParseString($"akka.remote.firecloud-udp.hostname = \"{OwnAddress(node)}\"");
+        var address = ConfigurationFactory.ParseString($"akka.remote.firecloud-udp.hostname = \"{GetLocalAddress(node)}\"");
         try
         {
             var system = AkkaOverUdp.CreateSystem("firecloud-client", address.WithFallback(config));
             if (log is not null)
-                system.EventStream.Subscribe(system.ActorOf(Props.Create(() => new Errors(log))), typeof(Error));
+                system.EventStream.Subscribe(system.ActorOf(Props.Create(() => new ErrorLogActor(log))), typeof(Error));
             return system;
         }
         catch (Exception e)
@@ -72,7 +72,7 @@ internal static class ClientSystem
         }
     }
 
-    private sealed class Errors(Action<string, Exception?> log) : UntypedActor
+    private sealed class ErrorLogActor(Action<string, Exception?> log) : UntypedActor
     {
         protected override void OnReceive(object message)
         {
@@ -83,27 +83,27 @@ internal static class ClientSystem
 
     /// <summary>Parses one or more node addresses of the form host:port.</summary>
     /// <exception cref="ArgumentException">The list is empty, or an address is not of the form host:port.</exception>
-    public static List<Member> Addresses(IReadOnlyList<string> nodes)
+    public static List<Member> ParseAddresses(IReadOnlyList<string> nodes)
     {
         if (nodes.Count == 0)
             throw new ArgumentException("No node address was specified. Specify at least one address as host:port.", nameof(nodes));
         var members = new List<Member>();
         foreach (var text in nodes)
         {
-            if (HostPort.WhyNone(text, out var host, out var port) is { } wrong)
-                throw new ArgumentException(wrong, nameof(nodes));
+            if (HostPort.ParseOrGetError(text, out var host, out var port) is { } error)
+                throw new ArgumentException(error, nameof(nodes));
             members.Add(new Member(host, port));
         }
         return members;
     }
 
     /// <summary>Escapes and quotes a string for use in HOCON.</summary>
-    public static string Quoted(string text) =>
+    public static string Quote(string text) =>
         $"\"{text.Replace("\\", "\\\\", StringComparison.Ordinal).Replace("\"", "\\\"", StringComparison.Ordinal)}\"";
 
     // Returns the local address that this machine uses to reach the node, which is the address that nodes respond to. Connecting
     // a UDP socket only selects a route and sends no packets.
-    private static string OwnAddress(Member node)
+    private static string GetLocalAddress(Member node)
     {
         try
         {
@@ -113,7 +113,7 @@ internal static class ClientSystem
         }
         catch (SocketException e)
         {
-            throw new NoWayYetException($"{node} is unreachable: {e.Message}. Check the host name.", e);
+            throw new NoRouteException($"{node} is unreachable: {e.Message}. Check the host name.", e);
         }
     }
 }

@@ -26,14 +26,14 @@ public static class ClientTelemetry
         "Duration of client operations, from the call until the result is available."
     );
 
-    internal static bool IsOn => Duration.Enabled || Source.HasListeners();
+    internal static bool IsEnabled => Duration.Enabled || Source.HasListeners();
 
     /// <summary>
     /// Starts the activity of an operation, and attaches the trace context to the request so that the nodes can continue the
     /// trace.
     /// </summary>
     /// <returns>The activity, or null if no listener is attached.</returns>
-    internal static Activity? Begin(PendingRequest call)
+    internal static Activity? StartActivity(PendingRequest call)
     {
         var caller = Activity.Current;
         var activity = Source.StartActivity($"{call.Operation.Kind}", ActivityKind.Client);
@@ -47,15 +47,15 @@ public static class ClientTelemetry
 
     /// <summary>Waits for the result of an operation, and records the duration and the outcome.</summary>
     /// <param name="call">The operation to measure.</param>
-    /// <param name="answer">The task that completes with the result of the operation.</param>
-    /// <param name="activity">The activity returned by <see cref="Begin"/>, or null if the operation is not traced.</param>
-    internal static async Task<T> TellAsync<T>(ClientCall<T> call, Task<T> answer, Activity? activity)
+    /// <param name="resultTask">The task that completes with the result of the operation.</param>
+    /// <param name="activity">The activity returned by <see cref="StartActivity"/>, or null if the operation is not traced.</param>
+    internal static async Task<T> RecordAsync<T>(ClientCall<T> call, Task<T> resultTask, Activity? activity)
     {
         var name = $"{call.Operation.Kind}";
         using var ends = activity;
         activity?.SetTag("db.system.name", System).SetTag("db.operation.name", name);
         var start = Stopwatch.GetTimestamp();
-        var converted = await answer.ConfigureAwait(false);
+        var result = await resultTask.ConfigureAwait(false);
         var error = call.Kind switch
         {
             ResultKind.Done => null,
@@ -69,6 +69,6 @@ public static class ClientTelemetry
             activity?.SetTag("error.type", error).SetStatus(ActivityStatusCode.Error);
         }
         Duration.Record(Stopwatch.GetElapsedTime(start).TotalSeconds, tags);
-        return converted;
+        return result;
     }
 }

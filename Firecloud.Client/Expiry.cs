@@ -8,22 +8,22 @@ public readonly record struct Expiry
     // Milliseconds since the Unix epoch, or a duration if IsFromNow is true. 0 means no expiration.
     private readonly long _ms;
 
-    private Expiry(long ms, bool isFromNow, bool keeps) => (_ms, IsFromNow, Keeps) = (ms, isFromNow, keeps);
+    private Expiry(long ms, bool isFromNow, bool keepsExisting) => (_ms, IsFromNow, KeepsExisting) = (ms, isFromNow, keepsExisting);
 
     /// <summary>
     /// Creates a sliding expiration. The value expires when the given time has passed since the value was written or last read
     /// with <see cref="FirecloudClient.GetAndRenewAsync"/>. Node failures can delay the expiration, but never make the value
     /// expire early.
     /// </summary>
-    public static Expiry WhenIdleFor(TimeSpan time) => After(time) with { IsLease = true };
+    public static Expiry Sliding(TimeSpan time) => After(time) with { IsLease = true };
 
     /// <summary>Gets an expiration with which the value never expires. This is the default.</summary>
     public static Expiry Never => default;
 
     /// <summary>Gets an expiration that makes the new value keep the expiration of the value that it replaces.</summary>
-    public static Expiry Same { get; } = new(0, false, keeps: true);
+    public static Expiry Same { get; } = new(0, false, keepsExisting: true);
 
-    internal bool Keeps { get; }
+    internal bool KeepsExisting { get; }
 
     private bool IsFromNow { get; }
 
@@ -36,7 +36,7 @@ public readonly record struct Expiry
     public static Expiry After(TimeSpan time) =>
         time.TotalMilliseconds < 1
             ? At(DateTimeOffset.UnixEpoch)
-            : new((long)time.TotalMilliseconds, isFromNow: true, keeps: false);
+            : new((long)time.TotalMilliseconds, isFromNow: true, keepsExisting: false);
 
     /// <summary>
     /// Creates an expiration at an absolute time, measured by the clock of the node that owns the key. With a time in the past,
@@ -45,10 +45,10 @@ public readonly record struct Expiry
     public static Expiry At(DateTimeOffset time) => new(Math.Max(1, time.ToUnixTimeMilliseconds()), false, false);
 
     internal ExpiryRule Rule =>
-        Keeps ? ExpiryRule.Keep
+        KeepsExisting ? ExpiryRule.Keep
         : _ms == 0 ? ExpiryRule.None
         : ExpiryRule.At;
 
-    internal Operation On(Operation operation) =>
+    internal Operation ApplyTo(Operation operation) =>
         _ms == 0 ? operation : operation with { ExpiresAt = _ms, ExpiresFromNow = IsFromNow, IsLease = IsLease };
 }

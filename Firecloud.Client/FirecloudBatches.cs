@@ -9,7 +9,7 @@ namespace Firecloud.Client;
 /// </summary>
 public static class FirecloudBatches
 {
-    private const int MostAtOnce = 4096; // A quarter of the client's limit on in-flight requests.
+    private const int MaxBatchSize = 4096; // A quarter of the client's limit on in-flight requests.
 
     /// <summary>Reads multiple keys. Each key is read independently, so the results are not a snapshot.</summary>
     /// <param name="client">The client that executes the operations.</param>
@@ -19,12 +19,12 @@ public static class FirecloudBatches
     /// </param>
     /// <param name="cancellationToken">A token that cancels the operations that have not completed yet.</param>
     /// <returns>One result per key, in the order of the input. The value of a result is null if the key does not exist.</returns>
-    public static Task<IReadOnlyList<Answer<Entry?>>> GetManyAsync(
+    public static Task<IReadOnlyList<FirecloudResult<Entry?>>> GetManyAsync(
         this FirecloudClient client,
         IEnumerable<StoreKey> keys,
         TimeSpan? timeout = null,
         CancellationToken cancellationToken = default
-    ) => RunAsync(client, keys.Select(k => (k, FirecloudClient.Get)), Answers.EntryOf, timeout, cancellationToken);
+    ) => RunAsync(client, keys.Select(k => (k, FirecloudClient.GetOperation)), ResultConverter.CreateEntry, timeout, cancellationToken);
 
     /// <summary>Sets the values of multiple keys. The writes are not atomic as a group.</summary>
     /// <param name="client">The client that executes the operations.</param>
@@ -39,7 +39,7 @@ public static class FirecloudBatches
     /// <returns>
     /// One result per key, in the order of the input. A successful result contains the version of the new value.
     /// </returns>
-    public static Task<IReadOnlyList<Answer<EntryVersion>>> PutManyAsync(
+    public static Task<IReadOnlyList<FirecloudResult<EntryVersion>>> PutManyAsync(
         this FirecloudClient client,
         IEnumerable<KeyValuePair<StoreKey, StoreValue>> entries,
         Expiry expires = default,
@@ -48,7 +48,7 @@ public static class FirecloudBatches
     ) =>
         RunAsync(
             client,
-            entries.Select(e => (e.Key, FirecloudClient.Put(e.Value, expires))),
+            entries.Select(e => (e.Key, FirecloudClient.CreatePut(e.Value, expires))),
             r => r.Version,
             timeout,
             cancellationToken
@@ -64,27 +64,27 @@ public static class FirecloudBatches
     /// </param>
     /// <param name="cancellationToken">A token that cancels the operations that have not completed yet.</param>
     /// <returns>One result per key, in the order of the input.</returns>
-    public static Task<IReadOnlyList<Answer<bool>>> DeleteManyAsync(
+    public static Task<IReadOnlyList<FirecloudResult<bool>>> DeleteManyAsync(
         this FirecloudClient client,
         IEnumerable<StoreKey> keys,
         TimeSpan? timeout = null,
         CancellationToken cancellationToken = default
     ) => RunAsync(client, keys.Select(k => (k, Operation.Delete())), _ => true, timeout, cancellationToken);
 
-    private static async Task<IReadOnlyList<Answer<T>>> RunAsync<T>(
+    private static async Task<IReadOnlyList<FirecloudResult<T>>> RunAsync<T>(
         FirecloudClient client,
         IEnumerable<(StoreKey, Operation)> operations,
-        Func<OperationResult, T> done,
+        Func<OperationResult, T> getValue,
         TimeSpan? timeout,
         CancellationToken cancellationToken
     )
     {
-        var answers = new List<Answer<T>>();
-        foreach (var part in operations.Chunk(MostAtOnce))
+        var allResults = new List<FirecloudResult<T>>();
+        foreach (var chunk in operations.Chunk(MaxBatchSize))
         {
-            var results = await client.RunAsync(part, timeout, cancellationToken).ConfigureAwait(false);
-            answers.AddRange(results.Select(r => Answers.Of(r, done)));
+            var results = await client.RunAsync(chunk, timeout, cancellationToken).ConfigureAwait(false);
+            allResults.AddRange(results.Select(r => ResultConverter.ToResult(r, getValue)));
         }
-        return answers;
+        return allResults;
     }
 }

@@ -17,8 +17,8 @@ namespace Firecloud.Client;
 /// </remarks>
 public sealed class FirecloudClient : IAsyncDisposable, IDisposable
 {
-    internal static readonly Operation Get = Operation.Get with { ReturnsExpiry = true };
-    private static readonly Operation Renew = Operation.Of(
+    internal static readonly Operation GetOperation = Operation.Get with { ReturnsExpiry = true };
+    private static readonly Operation RenewOperation = Operation.FromUpdate(
         new Update
         {
             Change = UpdateChange.Keep,
@@ -30,13 +30,13 @@ public sealed class FirecloudClient : IAsyncDisposable, IDisposable
         ReturnsExpiry = true,
     };
 
-    private readonly IStore _store;
+    private readonly IClusterConnection _connection;
     private readonly FirecloudClientOptions _options;
-    private readonly ConcurrentDictionary<PendingRequest, bool> _underWay = [];
+    private readonly ConcurrentDictionary<PendingRequest, bool> _inFlightCalls = [];
     private volatile bool _closed;
 
-    private FirecloudClient(IStore store, FirecloudClientOptions options) =>
-        (_store, _options, Nodes) = (store, options, new NodeCalls(store, options));
+    private FirecloudClient(IClusterConnection connection, FirecloudClientOptions options) =>
+        (_connection, _options, Nodes) = (connection, options, new NodeCalls(connection, options));
 
     /// <summary>
     /// Gets the configuration that an application's actor system must include to communicate with Firecloud nodes directly.
@@ -70,17 +70,17 @@ public sealed class FirecloudClient : IAsyncDisposable, IDisposable
     public static FirecloudClient Create(IReadOnlyList<string> nodes, FirecloudClientOptions? options = null)
     {
         options ??= new FirecloudClientOptions();
-        return new FirecloudClient(new ConnectingStore(ClientSystem.Addresses(nodes), options, TimeProvider.System), options);
+        return new FirecloudClient(new DeferredConnection(ClientSystem.ParseAddresses(nodes), options, TimeProvider.System), options);
     }
 
     /// <summary>Validates the node addresses and the operation timeout without creating a client.</summary>
     /// <exception cref="ArgumentException">
     /// The list of nodes is empty, an address is not of the form host:port, or the timeout is out of range.
     /// </exception>
-    internal static void Check(IReadOnlyList<string> nodes, TimeSpan operationTimeout)
+    internal static void ValidateSettings(IReadOnlyList<string> nodes, TimeSpan operationTimeout)
     {
-        _ = ClientSystem.Addresses(nodes);
-        _ = FirecloudClientOptions.Checked(operationTimeout, nameof(FirecloudClientOptions.OperationTimeout));
+        _ = ClientSystem.ParseAddresses(nodes);
+        _ = FirecloudClientOptions.ValidateTimeout(operationTimeout, nameof(FirecloudClientOptions.OperationTimeout));
     }
 
     /// <summary>Creates a client with the default options and waits until a node has responded.</summary>
@@ -113,7 +113,7 @@ public sealed class FirecloudClient : IAsyncDisposable, IDisposable
         var client = Create(nodes, options);
         try
         {
-            await client._store.ConnectedAsync(options.ConnectTimeout, cancellationToken).ConfigureAwait(false);
+            await client._connection.WaitUntilConnectedAsync(options.ConnectTimeout, cancellationToken).ConfigureAwait(false);
             return client;
         }
         catch
@@ -150,17 +150,17 @@ public sealed class FirecloudClient : IAsyncDisposable, IDisposable
         if (nodes.Length == 0 && LocalGateways.Find(system) is { } node)
         {
             options = options with { NodeSystemName = system.Name };
-            client = new FirecloudClient(new LocalStore(system, node), options);
+            client = new FirecloudClient(new LocalConnection(system, node), options);
         }
         else
         {
             var transports = system.Settings.Config.GetStringList("akka.remote.enabled-transports", []);
             client = transports.Contains("akka.remote.firecloud-udp")
-                ? new FirecloudClient(new RemoteStore(system, ClientSystem.Addresses(nodes), options), options)
+                ? new FirecloudClient(new RemoteConnection(system, ClientSystem.ParseAddresses(nodes), options), options)
                 : Create(nodes, options);
         }
         client.Time = system.Time();
-        _ = system.WhenTerminated.ContinueWith(_ => client.EndAsync(), TaskScheduler.Default);
+        _ = system.WhenTerminated.ContinueWith(_ => client.OnSystemTerminatedAsync(), TaskScheduler.Default);
         return client;
     }
 
@@ -174,31 +174,31 @@ public sealed class FirecloudClient : IAsyncDisposable, IDisposable
     /// throwing.
     /// </param>
     /// <returns>A result that contains the value and its version, or null if the key does not exist.</returns>
-    public ValueTask<Answer<Entry?>> GetAsync(
+    public ValueTask<FirecloudResult<Entry?>> GetAsync(
         StoreKey key,
         TimeSpan? timeout = null,
         CancellationToken cancellationToken = default
-    ) => CallAsync(key, Get, Answers.ToEntry, timeout, cancellationToken);
+    ) => CallAsync(key, GetOperation, ResultConverter.ToEntry, timeout, cancellationToken);
 
     /// <summary>
-    /// Reads a key and resets its sliding expiration (see <see cref="Expiry.WhenIdleFor"/>). A key without a sliding expiration
+    /// Reads a key and resets its sliding expiration (see <see cref="Expiry.Sliding"/>). A key without a sliding expiration
     /// is only read.
     /// </summary>
     /// <remarks>
     /// Resetting the expiration is a write, so the result can be Unknown. This operation is always safe to retry.
     /// </remarks>
     /// <inheritdoc cref="GetAsync"/>
-    public async ValueTask<Answer<Entry?>> GetAndRenewAsync(
+    public async ValueTask<FirecloudResult<Entry?>> GetAndRenewAsync(
         StoreKey key,
         TimeSpan? timeout = null,
         CancellationToken cancellationToken = default
     )
     {
-        var result = await RunAsync(key, Renew, timeout, cancellationToken).ConfigureAwait(false);
+        var result = await RunAsync(key, RenewOperation, timeout, cancellationToken).ConfigureAwait(false);
         // The renewal normally returns the value. Fall back to a separate read if the renewal's result no longer includes the
         // value because later writes replaced it, or if the renewal was refused because the disks are full.
         if (result is not ({ Kind: ResultKind.Done, ValueKnown: false } or { Reason: RefusalReason.DiskFull }))
-            return Answers.ToEntry(result);
+            return ResultConverter.ToEntry(result);
         var read = await GetAsync(key, timeout, cancellationToken).ConfigureAwait(false);
         return read is Refused<Entry?> refused && result is { Kind: ResultKind.Done, Outcome: Outcome.Applied }
             ? new Unknown<Entry?>($"The expiration was renewed, but the value could not be read ({refused.Reason}). Try again.")
@@ -218,13 +218,13 @@ public sealed class FirecloudClient : IAsyncDisposable, IDisposable
     /// A token that cancels the operation. A cancelled operation returns Refused, or Unknown if the write was already sent.
     /// </param>
     /// <returns>A result that contains the version of the new value.</returns>
-    public ValueTask<Answer<EntryVersion>> PutAsync(
+    public ValueTask<FirecloudResult<EntryVersion>> PutAsync(
         StoreKey key,
         StoreValue value,
         Expiry expires = default,
         TimeSpan? timeout = null,
         CancellationToken cancellationToken = default
-    ) => CallAsync(key, Put(value, expires), Answers.ToVersion, timeout, cancellationToken);
+    ) => CallAsync(key, CreatePut(value, expires), ResultConverter.ToVersion, timeout, cancellationToken);
 
     /// <summary>
     /// Sets the value of a key and returns the previous value. This operation needs an additional round trip between the nodes if
@@ -232,7 +232,7 @@ public sealed class FirecloudClient : IAsyncDisposable, IDisposable
     /// </summary>
     /// <returns>A result that contains the previous value and the version of the new value.</returns>
     /// <inheritdoc cref="PutAsync"/>
-    public ValueTask<Answer<Replaced>> PutReturningOldAsync(
+    public ValueTask<FirecloudResult<ReplaceResult>> GetAndPutAsync(
         StoreKey key,
         StoreValue value,
         Expiry expires = default,
@@ -240,27 +240,27 @@ public sealed class FirecloudClient : IAsyncDisposable, IDisposable
         CancellationToken cancellationToken = default
     )
     {
-        var put = Put(value, expires) with { ReturnsOld = true };
-        return CallAsync(key, put, Answers.ToReplaced, timeout, cancellationToken);
+        var put = CreatePut(value, expires) with { ReturnsOld = true };
+        return CallAsync(key, put, ResultConverter.ToReplaceResult, timeout, cancellationToken);
     }
 
     /// <summary>Deletes a key. Deleting a key that does not exist succeeds.</summary>
     /// <returns>A result whose value is always true on success, whether or not the key existed.</returns>
     /// <inheritdoc cref="PutAsync"/>
-    public ValueTask<Answer<bool>> DeleteAsync(
+    public ValueTask<FirecloudResult<bool>> DeleteAsync(
         StoreKey key,
         TimeSpan? timeout = null,
         CancellationToken cancellationToken = default
-    ) => CallAsync(key, Operation.Delete(), Answers.ToDone, timeout, cancellationToken);
+    ) => CallAsync(key, Operation.Delete(), ResultConverter.ToDone, timeout, cancellationToken);
 
     /// <summary>Deletes a key and returns its previous value.</summary>
     /// <returns>A result that contains the previous value, which is null if the key did not exist.</returns>
     /// <inheritdoc cref="PutAsync"/>
-    public ValueTask<Answer<Replaced>> DeleteReturningOldAsync(
+    public ValueTask<FirecloudResult<ReplaceResult>> GetAndDeleteAsync(
         StoreKey key,
         TimeSpan? timeout = null,
         CancellationToken cancellationToken = default
-    ) => CallAsync(key, Operation.Delete(true), Answers.ToReplaced, timeout, cancellationToken);
+    ) => CallAsync(key, Operation.Delete(true), ResultConverter.ToReplaceResult, timeout, cancellationToken);
 
     /// <summary>Atomically sets or deletes a key if its current value equals the expected value.</summary>
     /// <param name="key">The key, from 1 byte up to the cluster's key size limit. Strings are encoded as UTF-8.</param>
@@ -273,7 +273,7 @@ public sealed class FirecloudClient : IAsyncDisposable, IDisposable
     /// <param name="cancellationToken">
     /// A token that cancels the operation. A cancelled operation returns Refused, or Unknown if the write was already sent.
     /// </param>
-    public ValueTask<Answer<Swap>> CompareAndSetAsync(
+    public ValueTask<FirecloudResult<CompareAndSetResult>> CompareAndSetAsync(
         StoreKey key,
         StoreValue? expected,
         StoreValue? value,
@@ -284,9 +284,9 @@ public sealed class FirecloudClient : IAsyncDisposable, IDisposable
     {
         var operation =
             value is null || expires == Expiry.Never ? Operation.CompareAndSet(expected?.Bytes, value?.Bytes)
-            : expected is null ? Set(UpdateCondition.Absent, value.Value, expires)
-            : Set(UpdateCondition.ValueEquals, value.Value, expires) with { Expected = expected.Value.Bytes };
-        return CallAsync(key, operation, Answers.ToSwap, timeout, cancellationToken);
+            : expected is null ? CreateConditionalSet(UpdateCondition.Absent, value.Value, expires)
+            : CreateConditionalSet(UpdateCondition.ValueEquals, value.Value, expires) with { Expected = expected.Value.Bytes };
+        return CallAsync(key, operation, ResultConverter.ToCompareAndSetResult, timeout, cancellationToken);
     }
 
     /// <summary>Atomically sets or deletes a key if its current version equals the expected version.</summary>
@@ -303,7 +303,7 @@ public sealed class FirecloudClient : IAsyncDisposable, IDisposable
     /// <param name="cancellationToken">
     /// A token that cancels the operation. A cancelled operation returns Refused, or Unknown if the write was already sent.
     /// </param>
-    public ValueTask<Answer<Swap>> CompareAndSetAsync(
+    public ValueTask<FirecloudResult<CompareAndSetResult>> CompareAndSetAsync(
         StoreKey key,
         EntryVersion expected,
         StoreValue? value,
@@ -315,11 +315,11 @@ public sealed class FirecloudClient : IAsyncDisposable, IDisposable
         var operation =
             value is null || expires == Expiry.Never
                 ? Operation.CompareAndSet(expected, value?.Bytes)
-                : Set(UpdateCondition.VersionEquals, value.Value, expires) with
+                : CreateConditionalSet(UpdateCondition.VersionEquals, value.Value, expires) with
                 {
                     ExpectedVersion = expected,
                 };
-        return CallAsync(key, operation, Answers.ToSwap, timeout, cancellationToken);
+        return CallAsync(key, operation, ResultConverter.ToCompareAndSetResult, timeout, cancellationToken);
     }
 
     /// <summary>
@@ -338,49 +338,49 @@ public sealed class FirecloudClient : IAsyncDisposable, IDisposable
     /// A token that cancels the operation. A cancelled operation returns Refused, or Unknown if the write was already sent.
     /// </param>
     /// <returns>A result that contains the entry after the update, or null if the key does not exist after the update.</returns>
-    public async ValueTask<Answer<Entry?>> UpdateAsync(
+    public async ValueTask<FirecloudResult<Entry?>> UpdateAsync(
         StoreKey key,
         Func<Entry?, StoreValue?> change,
         TimeSpan? timeout = null,
         CancellationToken cancellationToken = default
     )
     {
-        var (clock, time) = (System.Diagnostics.Stopwatch.StartNew(), timeout ?? _options.OperationTimeout);
-        var seen = await GetAsync(key, timeout, cancellationToken).ConfigureAwait(false);
-        while (seen is Done<Entry?>(var old))
+        var (clock, totalTimeout) = (System.Diagnostics.Stopwatch.StartNew(), timeout ?? _options.OperationTimeout);
+        var readResult = await GetAsync(key, timeout, cancellationToken).ConfigureAwait(false);
+        while (readResult is Done<Entry?>(var existing))
         {
-            var value = change(old);
-            if (value is null && old is null)
-                return seen;
-            var left = time - clock.Elapsed;
-            if (left < FirecloudClientOptions.Shortest)
+            var value = change(existing);
+            if (value is null && existing is null)
+                return readResult;
+            var remaining = totalTimeout - clock.Elapsed;
+            if (remaining < FirecloudClientOptions.MinTimeout)
             {
                 return new Refused<Entry?>(
                     RefusalReason.TimedOut,
-                    $"The update timed out after {time.TotalMilliseconds:0} ms, because other clients kept modifying the key. Nothing was written. Try again later.",
+                    $"The update timed out after {totalTimeout.TotalMilliseconds:0} ms, because other clients kept modifying the key. Nothing was written. Try again later.",
                     0,
                     0
                 );
             }
-            var expected = old?.Version ?? EntryVersion.None;
-            switch (await CompareAndSetAsync(key, expected, value, Expiry.Same, left, cancellationToken).ConfigureAwait(false))
+            var expected = existing?.Version ?? EntryVersion.None;
+            switch (await CompareAndSetAsync(key, expected, value, Expiry.Same, remaining, cancellationToken).ConfigureAwait(false))
             {
-                case Done<Swap> { Value: { Swapped: true } swap }:
-                    var entry = value is null ? null : new Entry(value.Value.Bytes, swap.Version) { ExpiresAt = old?.ExpiresAt };
+                case Done<CompareAndSetResult> { Value: { Swapped: true } swap }:
+                    var entry = value is null ? null : new Entry(value.Value.Bytes, swap.Version) { ExpiresAt = existing?.ExpiresAt };
                     return new Done<Entry?>(entry);
-                case Done<Swap> { Value.Current: { } current }:
-                    seen = new Done<Entry?>(current);
+                case Done<CompareAndSetResult> { Value.Current: { } current }:
+                    readResult = new Done<Entry?>(current);
                     break;
-                case Done<Swap>:
-                    seen = await GetAsync(key, left, cancellationToken).ConfigureAwait(false);
+                case Done<CompareAndSetResult>:
+                    readResult = await GetAsync(key, remaining, cancellationToken).ConfigureAwait(false);
                     break;
-                case Refused<Swap> no:
-                    return new Refused<Entry?>(no.Reason, no.Message, no.VotesReachable, no.VotesNeeded);
-                case Unknown<Swap> unknown:
+                case Refused<CompareAndSetResult> refused:
+                    return new Refused<Entry?>(refused.Reason, refused.Message, refused.VotesReachable, refused.VotesNeeded);
+                case Unknown<CompareAndSetResult> unknown:
                     return new Unknown<Entry?>(unknown.Message);
             }
         }
-        return seen;
+        return readResult;
     }
 
     /// <summary>Changes the expiration of a key without changing its value.</summary>
@@ -393,15 +393,15 @@ public sealed class FirecloudClient : IAsyncDisposable, IDisposable
     /// A token that cancels the operation. A cancelled operation returns Refused, or Unknown if the write was already sent.
     /// </param>
     /// <returns>A result whose value is true if the expiration was set, or false if the key does not exist.</returns>
-    public ValueTask<Answer<bool>> ExpireAsync(
+    public ValueTask<FirecloudResult<bool>> ExpireAsync(
         StoreKey key,
         Expiry expires,
         TimeSpan? timeout = null,
         CancellationToken cancellationToken = default
     )
     {
-        var touch = expires.On(Operation.Of(new Update { Change = UpdateChange.Keep, Expiry = expires.Rule }));
-        return CallAsync(key, touch, Answers.ToApplied, timeout, cancellationToken);
+        var touch = expires.ApplyTo(Operation.FromUpdate(new Update { Change = UpdateChange.Keep, Expiry = expires.Rule }));
+        return CallAsync(key, touch, ResultConverter.ToApplied, timeout, cancellationToken);
     }
 
     /// <summary>
@@ -419,12 +419,12 @@ public sealed class FirecloudClient : IAsyncDisposable, IDisposable
     /// A result that contains the new value. The result is Refused if the stored value is not a 64-bit integer or the sum would
     /// overflow.
     /// </returns>
-    public ValueTask<Answer<long>> IncrementAsync(
+    public ValueTask<FirecloudResult<long>> IncrementAsync(
         StoreKey key,
         long delta = 1,
         TimeSpan? timeout = null,
         CancellationToken cancellationToken = default
-    ) => CallAsync(key, Operation.Increment(delta), Answers.ToSum, timeout, cancellationToken);
+    ) => CallAsync(key, Operation.Increment(delta), ResultConverter.ToSum, timeout, cancellationToken);
 
     /// <summary>Requests the status of one node, which includes that node's view of the other members.</summary>
     /// <param name="node">The address of the node, as host:port.</param>
@@ -435,8 +435,8 @@ public sealed class FirecloudClient : IAsyncDisposable, IDisposable
     /// <summary>Ensures that all later writes of this client get versions higher than the given version.</summary>
     internal async Task RaiseFloorsAsync(EntryVersion floor, CancellationToken cancellationToken)
     {
-        await _store.ConnectedAsync(_options.ConnectTimeout, cancellationToken).ConfigureAwait(false);
-        _store.RaiseFloors(floor);
+        await _connection.WaitUntilConnectedAsync(_options.ConnectTimeout, cancellationToken).ConfigureAwait(false);
+        _connection.RaiseFloors(floor);
     }
 
     /// <summary>Closes the client. Pending operations complete as Refused, or as Unknown if a write was already sent.</summary>
@@ -445,11 +445,11 @@ public sealed class FirecloudClient : IAsyncDisposable, IDisposable
         _closed = true;
         try
         {
-            await _store.DisposeAsync().ConfigureAwait(false);
+            await _connection.DisposeAsync().ConfigureAwait(false);
         }
         finally
         {
-            if (_store is not LocalStore)
+            if (_connection is not LocalConnection)
                 AbortPendingCalls();
         }
     }
@@ -466,7 +466,7 @@ public sealed class FirecloudClient : IAsyncDisposable, IDisposable
         Operation operation,
         TimeSpan? timeout,
         CancellationToken cancellationToken
-    ) => CallAsync(key, operation, Answers.AsItIs, timeout, cancellationToken).AsTask();
+    ) => CallAsync(key, operation, ResultConverter.Identity, timeout, cancellationToken).AsTask();
 
     /// <summary>
     /// Submits several independent operations as one batch, and returns their results in the order of the input.
@@ -477,19 +477,19 @@ public sealed class FirecloudClient : IAsyncDisposable, IDisposable
         CancellationToken cancellationToken
     )
     {
-        var time = TimeoutMs(timeout);
+        var timeoutMs = GetTimeoutMs(timeout);
         var calls = operations
-            .Select(o => o.Key.Bytes is { Length: > 0 } ? NewCall(o.Key, o.Operation, Answers.AsItIs, time) : null)
+            .Select(o => o.Key.Bytes is { Length: > 0 } ? RegisterCall(o.Key, o.Operation, ResultConverter.Identity, timeoutMs) : null)
             .ToArray();
         PendingRequest[] sent = [.. calls.OfType<PendingRequest>()];
-        if (RefusalBeforeSending(cancellationToken) is { } refusal)
+        if (GetEarlyRefusal(cancellationToken) is { } refusal)
             Array.ForEach(sent, call => call.Complete(refusal));
         else
-            _store.Submit(sent);
-        await using var registration = cancellationToken.Register(() => Array.ForEach(sent, _store.Cancel)).ConfigureAwait(false);
+            _connection.Submit(sent);
+        await using var registration = cancellationToken.Register(() => Array.ForEach(sent, _connection.Cancel)).ConfigureAwait(false);
         var results = new OperationResult[calls.Length];
         for (var i = 0; i < calls.Length; i++)
-            results[i] = calls[i] is { } call ? await call.Task.ConfigureAwait(false) : NoKey;
+            results[i] = calls[i] is { } call ? await call.Task.ConfigureAwait(false) : EmptyKeyResult;
         return results;
     }
 
@@ -503,57 +503,57 @@ public sealed class FirecloudClient : IAsyncDisposable, IDisposable
         CancellationToken cancellationToken
     )
     {
-        var time = TimeoutMs(timeout);
+        var timeoutMs = GetTimeoutMs(timeout);
         if (key.Bytes is not { Length: > 0 })
-            return new ValueTask<T>(convert(NoKey));
-        var call = NewCall(key, operation, convert, time);
-        var (isTold, activity) = ClientTelemetry.IsOn ? (true, ClientTelemetry.Begin(call)) : (false, null);
-        if (RefusalBeforeSending(cancellationToken) is { } refusal)
+            return new ValueTask<T>(convert(EmptyKeyResult));
+        var call = RegisterCall(key, operation, convert, timeoutMs);
+        var (isInstrumented, activity) = ClientTelemetry.IsEnabled ? (true, ClientTelemetry.StartActivity(call)) : (false, null);
+        if (GetEarlyRefusal(cancellationToken) is { } refusal)
             call.Complete(refusal);
         else
-            _store.Submit(call);
-        var answer = cancellationToken.CanBeCanceled ? CancellableAsync(call, cancellationToken) : call.Task;
-        return new ValueTask<T>(isTold ? ClientTelemetry.TellAsync(call, answer, activity) : answer);
+            _connection.Submit(call);
+        var resultTask = cancellationToken.CanBeCanceled ? WaitWithCancellationAsync(call, cancellationToken) : call.Task;
+        return new ValueTask<T>(isInstrumented ? ClientTelemetry.RecordAsync(call, resultTask, activity) : resultTask);
     }
 
-    private async Task<T> CancellableAsync<T>(ClientCall<T> call, CancellationToken cancellationToken)
+    private async Task<T> WaitWithCancellationAsync<T>(ClientCall<T> call, CancellationToken cancellationToken)
     {
-        await using var registration = cancellationToken.Register(() => _store.Cancel(call)).ConfigureAwait(false);
+        await using var registration = cancellationToken.Register(() => _connection.Cancel(call)).ConfigureAwait(false);
         return await call.Task.ConfigureAwait(false);
     }
 
     // Registers the call before the caller checks _closed, so that either the calling thread or DisposeAsync completes the call.
-    private ClientCall<T> NewCall<T>(StoreKey key, Operation operation, Func<OperationResult, T> convert, int timeoutMs)
+    private ClientCall<T> RegisterCall<T>(StoreKey key, Operation operation, Func<OperationResult, T> convert, int timeoutMs)
     {
-        var call = new ClientCall<T>(new Key(key.Bytes), operation, timeoutMs, convert, _underWay);
-        _underWay.TryAdd(call, true);
+        var call = new ClientCall<T>(new Key(key.Bytes), operation, timeoutMs, convert, _inFlightCalls);
+        _inFlightCalls.TryAdd(call, true);
         return call;
     }
 
-    private OperationResult? RefusalBeforeSending(CancellationToken cancellationToken) =>
-        _closed ? ClosedBefore
+    private OperationResult? GetEarlyRefusal(CancellationToken cancellationToken) =>
+        _closed ? ClientClosedResult
         : cancellationToken.IsCancellationRequested
             ? OperationResult.Refused(RefusalReason.Cancelled, "The operation was cancelled. Nothing was written.")
         : null;
 
-    private static OperationResult ClosedBefore { get; } =
+    private static OperationResult ClientClosedResult { get; } =
         OperationResult.Refused(RefusalReason.NotReady, "The client or its ActorSystem was closed. Nothing was written.");
 
-    private static OperationResult NoKey { get; } =
+    private static OperationResult EmptyKeyResult { get; } =
         OperationResult.Refused(RefusalReason.BadRequest, "The key is empty. A key must have at least one byte.");
 
-    private int TimeoutMs(TimeSpan? timeout) =>
+    private int GetTimeoutMs(TimeSpan? timeout) =>
         (int)
             (
-                timeout is null ? _options.OperationTimeout : FirecloudClientOptions.Checked(timeout.Value, nameof(timeout))
+                timeout is null ? _options.OperationTimeout : FirecloudClientOptions.ValidateTimeout(timeout.Value, nameof(timeout))
             ).TotalMilliseconds;
 
-    internal static Operation Put(StoreValue value, Expiry expires) =>
-        expires.Keeps ? Set(UpdateCondition.None, value, expires) : expires.On(Operation.Put(value.Bytes ?? []));
+    internal static Operation CreatePut(StoreValue value, Expiry expires) =>
+        expires.KeepsExisting ? CreateConditionalSet(UpdateCondition.None, value, expires) : expires.ApplyTo(Operation.Put(value.Bytes ?? []));
 
-    private static Operation Set(UpdateCondition condition, StoreValue value, Expiry expires) =>
-        expires.On(
-            Operation.Of(
+    private static Operation CreateConditionalSet(UpdateCondition condition, StoreValue value, Expiry expires) =>
+        expires.ApplyTo(
+            Operation.FromUpdate(
                 new Update
                 {
                     If = condition,
@@ -568,18 +568,18 @@ public sealed class FirecloudClient : IAsyncDisposable, IDisposable
         );
 
     // Closes the client after the application's actor system has terminated.
-    private async Task EndAsync()
+    private async Task OnSystemTerminatedAsync()
     {
         AbortPendingCalls();
-        if (_store is ConnectingStore)
-            await _store.DisposeAsync().ConfigureAwait(false);
+        if (_connection is DeferredConnection)
+            await _connection.DisposeAsync().ConfigureAwait(false);
     }
 
     // Completes all pending calls as refused. ClientCall converts the result to Unknown for writes that were already sent.
     private void AbortPendingCalls()
     {
         _closed = true;
-        foreach (var call in _underWay.Keys)
-            call.Complete(ClosedBefore);
+        foreach (var call in _inFlightCalls.Keys)
+            call.Complete(ClientClosedResult);
     }
 }

@@ -11,10 +11,10 @@ public sealed record FirecloudClientOptions
     /// reference.conf).
     /// </summary>
     internal static GatewayLimits GatewayLimits { get; } =
-        new(MaxPending: 16384, AttemptMs: 1500, BackoffMs: 20, QuorumGraceMs: 300)
+        new(MaxPending: 16384, AttemptTimeoutMs: 1500, BackoffMs: 20, QuorumGraceMs: 300)
         {
             MaxBatches = 1,
-            Memory = AvailableMemory.Share(128 << 20, part: 8),
+            MaxPendingBytes = AvailableMemory.GetFraction(128 << 20, divisor: 8),
         };
 
     /// <summary>Gets the timeout of operations that do not specify their own timeout. The default is 5 seconds.</summary>
@@ -22,7 +22,7 @@ public sealed record FirecloudClientOptions
     public TimeSpan OperationTimeout
     {
         get;
-        init => field = Checked(value, nameof(OperationTimeout));
+        init => field = ValidateTimeout(value, nameof(OperationTimeout));
     } = TimeSpan.FromSeconds(5);
 
     /// <summary>Gets the maximum time to wait for the first node to respond when connecting. The default is 5 seconds.</summary>
@@ -30,7 +30,7 @@ public sealed record FirecloudClientOptions
     public TimeSpan ConnectTimeout
     {
         get;
-        init => field = Checked(value, nameof(ConnectTimeout));
+        init => field = ValidateTimeout(value, nameof(ConnectTimeout));
     } = TimeSpan.FromSeconds(5);
 
     /// <summary>
@@ -42,7 +42,7 @@ public sealed record FirecloudClientOptions
     public TimeSpan QuorumGrace
     {
         get;
-        init => field = value == TimeSpan.Zero ? value : Checked(value, nameof(QuorumGrace));
+        init => field = value == TimeSpan.Zero ? value : ValidateTimeout(value, nameof(QuorumGrace));
     } = TimeSpan.FromSeconds(1);
 
     /// <summary>Gets the name of the actor system that the nodes use. The default is "firecloud".</summary>
@@ -81,10 +81,10 @@ public sealed record FirecloudClientOptions
         + $"Secret = {(Secret is null ? "none" : "set")}, AllowInsecure = {AllowInsecure}";
 
     /// <summary>Gets the minimum allowed timeout.</summary>
-    internal static TimeSpan Shortest { get; } = TimeSpan.FromMilliseconds(10);
+    internal static TimeSpan MinTimeout { get; } = TimeSpan.FromMilliseconds(10);
 
-    internal static TimeSpan Checked(TimeSpan value, string name) =>
-        value >= Shortest && value <= TimeSpan.FromMinutes(10)
+    internal static TimeSpan ValidateTimeout(TimeSpan value, string name) =>
+        value >= MinTimeout && value <= TimeSpan.FromMinutes(10)
             ? value
             : throw new ArgumentOutOfRangeException(name, value, "The value must be between 10 ms and 10 minutes, for example 5 s.");
 }

@@ -29,7 +29,7 @@ public static class FirecloudJson
     /// </param>
     /// <returns>A result that contains the deserialized value and its version, or null if the key does not exist.</returns>
     /// <exception cref="JsonException">The stored value is not valid JSON for the requested type.</exception>
-    public static async ValueTask<Answer<JsonEntry<T>?>> GetJsonAsync<T>(
+    public static async ValueTask<FirecloudResult<JsonEntry<T>?>> GetJsonAsync<T>(
         this FirecloudClient client,
         StoreKey key,
         JsonTypeInfo<T> type,
@@ -37,8 +37,8 @@ public static class FirecloudJson
         CancellationToken cancellationToken = default
     )
     {
-        var got = await client.RunAsync(key, FirecloudClient.Get, timeout, cancellationToken).ConfigureAwait(false);
-        return Answers.Of(got, found =>
+        var result = await client.RunAsync(key, FirecloudClient.GetOperation, timeout, cancellationToken).ConfigureAwait(false);
+        return ResultConverter.ToResult(result, found =>
             found.Value is null ? null : new JsonEntry<T>(JsonSerializer.Deserialize(found.Value, type)!, found.Version)
         );
     }
@@ -57,7 +57,7 @@ public static class FirecloudJson
     /// A token that cancels the operation. A cancelled operation returns Refused, or Unknown if the write was already sent.
     /// </param>
     /// <returns>A result that contains the version of the new value.</returns>
-    public static ValueTask<Answer<EntryVersion>> PutJsonAsync<T>(
+    public static ValueTask<FirecloudResult<EntryVersion>> PutJsonAsync<T>(
         this FirecloudClient client,
         StoreKey key,
         T value,

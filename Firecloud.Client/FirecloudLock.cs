@@ -50,16 +50,16 @@ public sealed record LockOptions
 public sealed class FirecloudLock : IAsyncDisposable
 {
     // The watch starts after a delay, because most locks are released sooner and then need no watch.
-    private static readonly TimeSpan WatchAfter = TimeSpan.FromMilliseconds(250);
+    private static readonly TimeSpan WatchDelay = TimeSpan.FromMilliseconds(250);
 
     private readonly FirecloudClient _client;
     private readonly LockKey _key;
     private readonly TimeProvider _time;
     private readonly CancellationTokenSource _lost = new();
-    private readonly CancellationTokenSource _given = new();
-    private readonly ITimer _end;
-    private readonly Task _renewing;
-    private long _until; // The timestamp of _time until which the lock is considered held.
+    private readonly CancellationTokenSource _released = new();
+    private readonly ITimer _expiryTimer;
+    private readonly Task _renewalTask;
+    private long _heldUntil; // The timestamp of _time until which the lock is considered held.
 
     /// <param name="client">The client that renews and releases the lock.</param>
     /// <param name="key">The key and holder name of the acquired lock.</param>
@@ -68,10 +68,10 @@ public sealed class FirecloudLock : IAsyncDisposable
     /// <param name="time">The provider of the monotonic clock that measures the lease.</param>
     internal FirecloudLock(FirecloudClient client, LockKey key, EntryVersion version, long sentAt, TimeProvider time)
     {
-        (_client, _key, _time, Token, Lost) = (client, key, time, version.ToToken(), _lost.Token);
-        _end = time.CreateTimer(_ => WaitForEnd(), null, Timeout.InfiniteTimeSpan, Timeout.InfiniteTimeSpan);
-        HoldSince(sentAt);
-        _renewing = RenewAsync(sentAt);
+        (_client, _key, _time, FencingToken, Lost) = (client, key, time, version.ToToken(), _lost.Token);
+        _expiryTimer = time.CreateTimer(_ => CheckExpiry(), null, Timeout.InfiniteTimeSpan, Timeout.InfiniteTimeSpan);
+        ExtendFrom(sentAt);
+        _renewalTask = RenewAsync(sentAt);
         if (key.IsWatched)
             _ = WatchAsync();
     }
@@ -87,101 +87,101 @@ public sealed class FirecloudLock : IAsyncDisposable
     /// the lock was lost or released.
     /// </summary>
     public bool IsHeld =>
-        !_lost.IsCancellationRequested && !_given.IsCancellationRequested && _time.GetTimestamp() < Volatile.Read(ref _until);
+        !_lost.IsCancellationRequested && !_released.IsCancellationRequested && _time.GetTimestamp() < Volatile.Read(ref _heldUntil);
 
     /// <summary>
     /// Gets the fencing token. In ordinal string order, the token is greater than the token of every earlier holder. Pass the
     /// token to the protected resource, which should reject lower tokens.
     /// </summary>
-    public string Token { get; }
+    public string FencingToken { get; }
 
     /// <summary>Releases the lock. If no node is reachable, the lock expires when its lease ends.</summary>
     public async ValueTask DisposeAsync()
     {
-        if (_given.IsCancellationRequested)
+        if (_released.IsCancellationRequested)
             return;
         var wasHeld = IsHeld;
-        await _given.CancelAsync().ConfigureAwait(false);
-        await _renewing.ConfigureAwait(false);
-        await _end.DisposeAsync().ConfigureAwait(false);
+        await _released.CancelAsync().ConfigureAwait(false);
+        await _renewalTask.ConfigureAwait(false);
+        await _expiryTimer.DisposeAsync().ConfigureAwait(false);
         if (wasHeld)
             await _key.ReleaseAsync(_client).ConfigureAwait(false);
     }
 
     /// <summary>Stops the renewals and reports the lock as lost. The key stays until its lease ends.</summary>
-    internal void Abandon() => Lose();
+    internal void Abandon() => SignalLost();
 
-    private void HoldSince(long sentAt)
+    private void ExtendFrom(long sentAt)
     {
-        Volatile.Write(ref _until, sentAt + (long)(_key.Lease.TotalSeconds * 0.9 * _time.TimestampFrequency));
-        WaitForEnd();
+        Volatile.Write(ref _heldUntil, sentAt + (long)(_key.Lease.TotalSeconds * 0.9 * _time.TimestampFrequency));
+        CheckExpiry();
     }
 
     // Reports the lock as lost if its deadline has passed, and otherwise restarts the timer. The timer can fire before the
     // deadline, because it uses a coarser clock or because the lock was renewed in the meantime.
-    private void WaitForEnd()
+    private void CheckExpiry()
     {
-        var left = _time.GetElapsedTime(_time.GetTimestamp(), Volatile.Read(ref _until));
-        if (left <= TimeSpan.Zero)
-            Lose();
+        var remaining = _time.GetElapsedTime(_time.GetTimestamp(), Volatile.Read(ref _heldUntil));
+        if (remaining <= TimeSpan.Zero)
+            SignalLost();
         else
-            _end.Change(left + TimeSpan.FromMilliseconds(1), Timeout.InfiniteTimeSpan);
+            _expiryTimer.Change(remaining + TimeSpan.FromMilliseconds(1), Timeout.InfiniteTimeSpan);
     }
 
     // Cancels the Lost token asynchronously. Running the callbacks inline could deadlock, because a callback that releases the
     // lock waits for the timer that calls this method.
-    private void Lose()
+    private void SignalLost()
     {
-        if (!_given.IsCancellationRequested)
+        if (!_released.IsCancellationRequested)
             _ = _lost.CancelAsync();
     }
 
     private async Task WatchAsync()
     {
-        using var ended = CancellationTokenSource.CreateLinkedTokenSource(_given.Token, Lost);
-        await Task.Delay(WatchAfter, _time, ended.Token).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
-        var place = _client.Watches.LockPlaces.WaitAsync(ended.Token);
-        await place.ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
-        if (!place.IsCompletedSuccessfully)
+        using var stopSource = CancellationTokenSource.CreateLinkedTokenSource(_released.Token, Lost);
+        await Task.Delay(WatchDelay, _time, stopSource.Token).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        var slotTask = _client.Watches.LockWatchSlots.WaitAsync(stopSource.Token);
+        await slotTask.ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        if (!slotTask.IsCompletedSuccessfully)
             return;
         // Errors of the watch are ignored, because the renewals and the expiration timer detect a lost lock without the watch.
-        var removed = _key.UntilRemovedAsync(_client, ended.Token);
+        var removed = _key.WaitUntilRemovedAsync(_client, stopSource.Token);
         await removed.ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
         if (removed.IsCompletedSuccessfully)
-            Lose();
+            SignalLost();
         // Keep the slot for as long as the node retains the idle watch.
-        await Task.Delay(WatchChannels.OneKeyKeptMs).ConfigureAwait(false);
-        _client.Watches.LockPlaces.Release();
+        await Task.Delay(WatchChannels.SingleKeyIdleTimeoutMs).ConfigureAwait(false);
+        _client.Watches.LockWatchSlots.Release();
     }
 
     // Renews the lock periodically. The client measures the lease from the time at which it sent the last request, so each
     // renewal is scheduled from that time rather than from the arrival of the response.
     private async Task RenewAsync(long sentAt)
     {
-        var interval = _key.RenewEvery;
+        var interval = _key.RenewalInterval;
         while (true)
         {
-            var pause = interval - _time.GetElapsedTime(sentAt);
-            await Task.Delay(pause > TimeSpan.Zero ? pause : TimeSpan.Zero, _time, _given.Token)
+            var delay = interval - _time.GetElapsedTime(sentAt);
+            await Task.Delay(delay > TimeSpan.Zero ? delay : TimeSpan.Zero, _time, _released.Token)
                 .ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
             if (!IsHeld)
                 return;
             sentAt = _time.GetTimestamp();
-            var renewed = await _key.RenewAsync(_client, null, _given.Token).ConfigureAwait(false);
+            var renewed = await _key.RenewAsync(_client, null, _released.Token).ConfigureAwait(false);
             if (!IsHeld)
                 return; // A late response must not revive a lock that was already reported as not held.
             if (renewed is { Kind: ResultKind.Done, Outcome: Outcome.Applied })
             {
-                HoldSince(sentAt);
+                ExtendFrom(sentAt);
             }
             else if (renewed.Kind == ResultKind.Done)
             {
                 // The renewal failed its condition, so the lock key was deleted or overwritten.
-                Volatile.Write(ref _until, 0);
-                Lose();
+                Volatile.Write(ref _heldUntil, 0);
+                SignalLost();
                 return;
             }
-            interval = renewed.Kind == ResultKind.Done ? _key.RenewEvery : _key.RenewEvery / 5;
+            interval = renewed.Kind == ResultKind.Done ? _key.RenewalInterval : _key.RenewalInterval / 5;
         }
     }
 }

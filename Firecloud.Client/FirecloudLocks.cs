@@ -6,7 +6,7 @@ namespace Firecloud.Client;
 /// <summary>Provides extension methods that acquire distributed locks. Each lock has at most one holder at a time.</summary>
 public static class FirecloudLocks
 {
-    private const int MostPauseMs = 250;
+    private const int MaxRetryDelayMs = 250;
 
     /// <summary>Acquires a distributed lock, and waits while another holder has the lock.</summary>
     /// <param name="client">The client that acquires and renews the lock.</param>
@@ -29,8 +29,8 @@ public static class FirecloudLocks
     )
     {
         options ??= new LockOptions();
-        var answer = await client.LockUnlessCancelledAsync(name, options, cancellationToken).ConfigureAwait(false);
-        return answer.Result
+        var result = await client.LockUnlessCancelledAsync(name, options, cancellationToken).ConfigureAwait(false);
+        return result.Result
             ?? throw new FirecloudException($"The lock was not acquired within {options.Wait.TotalSeconds:0.###} s, because another holder has it.");
     }
 
@@ -38,19 +38,19 @@ public static class FirecloudLocks
     /// Tries to acquire a lock like <see cref="TryLockAsync"/>, but throws on cancellation instead of returning a result.
     /// </summary>
     /// <exception cref="OperationCanceledException">The wait was cancelled before the lock was acquired.</exception>
-    internal static async Task<Answer<FirecloudLock?>> LockUnlessCancelledAsync(
+    internal static async Task<FirecloudResult<FirecloudLock?>> LockUnlessCancelledAsync(
         this FirecloudClient client,
         StoreKey name,
         LockOptions options,
         CancellationToken cancellationToken
     )
     {
-        var answer = await client.TryLockAsync(name, options, cancellationToken).ConfigureAwait(false);
+        var result = await client.TryLockAsync(name, options, cancellationToken).ConfigureAwait(false);
         // Return an acquired lock even after cancellation, because otherwise the lock would keep being renewed and no caller
         // could release it.
-        if (answer is not Done<FirecloudLock?>({ }))
+        if (result is not Done<FirecloudLock?>({ }))
             cancellationToken.ThrowIfCancellationRequested();
-        return answer;
+        return result;
     }
 
     /// <summary>
@@ -68,7 +68,7 @@ public static class FirecloudLocks
     /// result is Unknown, the caller does not hold the lock, but other callers may have to wait until the client has released the
     /// lock or the lease has ended.
     /// </returns>
-    public static async Task<Answer<FirecloudLock?>> TryLockAsync(
+    public static async Task<FirecloudResult<FirecloudLock?>> TryLockAsync(
         this FirecloudClient client,
         StoreKey name,
         LockOptions? options = null,
@@ -76,26 +76,26 @@ public static class FirecloudLocks
     )
     {
         options ??= new LockOptions();
-        var (clock, key) = (Stopwatch.StartNew(), LockKey.New(name, options));
-        for (var pauseMs = 10; ; pauseMs = Math.Min(2 * pauseMs, MostPauseMs))
+        var (clock, key) = (Stopwatch.StartNew(), LockKey.Create(name, options));
+        for (var delayMs = 10; ; delayMs = Math.Min(2 * delayMs, MaxRetryDelayMs))
         {
-            var taken = await key.TakeAsync(client, null, cancellationToken).ConfigureAwait(false);
-            if (taken is Done<FirecloudLock?>({ }))
-                return taken;
-            var isOver = options.Wait != Timeout.InfiniteTimeSpan && clock.Elapsed >= options.Wait;
-            if (isOver || cancellationToken.IsCancellationRequested || !(MayPass(taken) && client.IsOpen))
+            var result = await key.TryAcquireAsync(client, null, cancellationToken).ConfigureAwait(false);
+            if (result is Done<FirecloudLock?>({ }))
+                return result;
+            var hasTimedOut = options.Wait != Timeout.InfiniteTimeSpan && clock.Elapsed >= options.Wait;
+            if (hasTimedOut || cancellationToken.IsCancellationRequested || !(IsRetryable(result) && client.IsOpen))
             {
-                key.Forget(client);
-                return key.Overall(taken);
+                key.ReleaseIfUnconfirmed(client);
+                return key.GetOverallResult(result);
             }
-            await Task.Delay(Random.Shared.Next(pauseMs / 2, pauseMs + 1), cancellationToken)
+            await Task.Delay(Random.Shared.Next(delayMs / 2, delayMs + 1), cancellationToken)
                 .ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
         }
     }
 
     // Returns true if a later attempt may succeed, because the lock has another holder, the outcome is unknown, or the refusal is
     // transient.
-    private static bool MayPass(Answer<FirecloudLock?> result) =>
+    private static bool IsRetryable(FirecloudResult<FirecloudLock?> result) =>
         result is not Refused<FirecloudLock?> refused
         || refused.Reason
             is RefusalReason.NoQuorum

@@ -10,9 +10,9 @@ namespace Firecloud.Client;
 /// </summary>
 public static class FirecloudScans
 {
-    private const int KeysAtOnce = 256;
-    private static readonly TimeSpan AnswerTime = TimeSpan.FromSeconds(5);
-    private static readonly TimeSpan Patience = TimeSpan.FromSeconds(30);
+    private const int PageSize = 256;
+    private static readonly TimeSpan AttemptTimeout = TimeSpan.FromSeconds(5);
+    private static readonly TimeSpan RetryTimeout = TimeSpan.FromSeconds(30);
 
     /// <summary>
     /// Lists the keys that start with a prefix, in no particular order. The scan examines every key in the cluster, regardless of
@@ -28,11 +28,11 @@ public static class FirecloudScans
         [EnumeratorCancellation] CancellationToken cancellationToken = default
     )
     {
-        var (cursor, bytes, nodes) = (0L, Encoding.UTF8.GetBytes(prefix), new AnyNode(client, AnswerTime));
+        var (cursor, bytes, nodes) = (0L, Encoding.UTF8.GetBytes(prefix), new NodeFailover(client, AttemptTimeout));
         do
         {
-            var question = new KeysQuestion(cursor, KeysAtOnce, bytes);
-            var page = await nodes.AskAsync<KeysAnswer>(question, Patience, cancellationToken).ConfigureAwait(false);
+            var request = new KeysRequest(cursor, PageSize, bytes);
+            var page = await nodes.RequestAsync<KeysResponse>(request, RetryTimeout, cancellationToken).ConfigureAwait(false);
             foreach (var key in page.Keys)
                 yield return key.Bytes;
             cursor = page.Cursor;
@@ -57,7 +57,7 @@ public static class FirecloudScans
         await foreach (var key in client.KeysAsync(prefix, cancellationToken).ConfigureAwait(false))
         {
             keys.Add(key);
-            if (keys.Count < KeysAtOnce)
+            if (keys.Count < PageSize)
                 continue;
             foreach (var entry in await ReadAsync().ConfigureAwait(false))
                 yield return entry;
@@ -67,12 +67,12 @@ public static class FirecloudScans
 
         async Task<List<KeyValuePair<StoreKey, Entry>>> ReadAsync()
         {
-            var answers = await client.GetManyAsync(keys, cancellationToken: cancellationToken).ConfigureAwait(false);
+            var results = await client.GetManyAsync(keys, cancellationToken: cancellationToken).ConfigureAwait(false);
             cancellationToken.ThrowIfCancellationRequested();
             var found = new List<KeyValuePair<StoreKey, Entry>>();
             for (var i = 0; i < keys.Count; i++)
             {
-                if (answers[i].Result is { } entry)
+                if (results[i].Result is { } entry)
                     found.Add(new(keys[i], entry));
             }
             keys.Clear();

@@ -18,11 +18,11 @@ public enum WatchEventKind
     Deleted = 2,
 
     /// <summary>The watch has delivered the existing state. All following events are changes.</summary>
-    Current = 3,
+    CaughtUp = 3,
 
     /// <summary>
     /// Changes may have been missed. Unless <see cref="WatchOptions.OnlyChanges"/> is set, the watch lists all existing keys
-    /// again, followed by <see cref="Current"/>. Discard any cached key that is not listed.
+    /// again, followed by <see cref="CaughtUp"/>. Discard any cached key that is not listed.
     /// </summary>
     Gap = 4,
 }
@@ -38,7 +38,7 @@ public readonly record struct WatchEvent(WatchEventKind Kind, StoreKey Key, Entr
     /// token as <see cref="WatchOptions.ResumeAfter"/>. The token is null if the watch cannot resume from this event; keep the
     /// previous token in that case.
     /// </summary>
-    public string? Token { get; init; }
+    public string? ResumeToken { get; init; }
 }
 
 /// <summary>The options that control how a watch starts.</summary>
@@ -51,7 +51,7 @@ public sealed record WatchOptions
     public bool OnlyChanges { get; init; }
 
     /// <summary>
-    /// Gets the <see cref="WatchEvent.Token"/> from which to resume, or null to start a new watch. A resumed watch delivers the
+    /// Gets the <see cref="WatchEvent.ResumeToken"/> from which to resume, or null to start a new watch. A resumed watch delivers the
     /// changes since that event, or a <see cref="WatchEventKind.Gap"/> if those changes are no longer available.
     /// </summary>
     public string? ResumeAfter { get; init; }
@@ -76,14 +76,14 @@ public sealed record WatchOptions
 /// </remarks>
 public static class FirecloudWatches
 {
-    private const int ReadAtOnce = 256;
-    private static readonly TimeSpan Pause = TimeSpan.FromMilliseconds(200);
+    private const int ReadBatchSize = 256;
+    private static readonly TimeSpan RetryDelay = TimeSpan.FromMilliseconds(200);
     // A healthy node responds within 3 s, even if no key has changed.
-    private static readonly TimeSpan AnswerTime = TimeSpan.FromSeconds(4);
+    private static readonly TimeSpan AttemptTimeout = TimeSpan.FromSeconds(4);
 
     // The resume token of gap events and of the events that list existing keys. The token contains no log positions, so a caller
     // that resumes from the middle of a listing (before the CaughtUp event) receives a gap instead of silently missing keys.
-    private static readonly string GapToken = WatchTokens.Print(new WatchToken([]));
+    private static readonly string GapToken = WatchTokens.Format(new WatchToken([]));
 
     /// <summary>
     /// Watches the keys that start with a prefix. The watch first lists the existing keys and then delivers changes. The watch
@@ -102,7 +102,7 @@ public static class FirecloudWatches
         string prefix = "",
         WatchOptions? options = null,
         CancellationToken cancellationToken = default
-    ) => FollowAsync(client, new WatchQuestion(Encoding.UTF8.GetBytes(prefix), 0, 0, null), options, cancellationToken);
+    ) => RunWatchAsync(client, new WatchRequest(Encoding.UTF8.GetBytes(prefix), 0, 0, null), options, cancellationToken);
 
     /// <summary>
     /// Watches a single key. The watch first delivers the current value, if the key exists, and then delivers changes. Longer
@@ -123,12 +123,12 @@ public static class FirecloudWatches
         CancellationToken cancellationToken = default
     ) =>
         key.Bytes is { Length: > 0 } bytes
-            ? FollowAsync(client, new WatchQuestion(bytes, 0, 0, null) { IsOneKey = true }, options, cancellationToken)
+            ? RunWatchAsync(client, new WatchRequest(bytes, 0, 0, null) { IsExactKey = true }, options, cancellationToken)
             : throw new ArgumentException("The key is empty. A key must have at least one byte.", nameof(key));
 
-    private static async IAsyncEnumerable<WatchEvent> FollowAsync(
+    private static async IAsyncEnumerable<WatchEvent> RunWatchAsync(
         FirecloudClient client,
-        WatchQuestion what,
+        WatchRequest watchRequest,
         WatchOptions? options,
         [EnumeratorCancellation] CancellationToken cancellationToken
     )
@@ -138,7 +138,7 @@ public static class FirecloudWatches
         using var stop = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken);
         try
         {
-            await foreach (var next in EventsAsync(client, what, options ?? new WatchOptions(), stop.Token).ConfigureAwait(false))
+            await foreach (var next in ReadEventsAsync(client, watchRequest, options ?? new WatchOptions(), stop.Token).ConfigureAwait(false))
                 yield return next;
         }
         finally
@@ -147,61 +147,61 @@ public static class FirecloudWatches
         }
     }
 
-    private static async IAsyncEnumerable<WatchEvent> EventsAsync(
+    private static async IAsyncEnumerable<WatchEvent> ReadEventsAsync(
         FirecloudClient client,
-        WatchQuestion what,
+        WatchRequest watchRequest,
         WatchOptions options,
         [EnumeratorCancellation] CancellationToken cancellationToken
     )
     {
-        var (nodes, monitor) = (new AnyNode(client, AnswerTime), new StallMonitor(client, what, options.OnStall));
-        var reader = new WatchReader(what with { Token = WatchTokens.Parse(options.ResumeAfter) });
+        var (nodes, monitor) = (new NodeFailover(client, AttemptTimeout), new StallMonitor(client, watchRequest, options.OnStall));
+        var reader = new WatchReader(watchRequest with { Token = WatchTokens.Parse(options.ResumeAfter) });
         for (var isFirst = options.ResumeAfter is null; ; isFirst = false)
         {
-            var answer = await RequestAsync<WatchAnswer>(nodes, monitor, reader.Question, cancellationToken)
+            var response = await RequestAsync<WatchResponse>(nodes, monitor, reader.NextRequest, cancellationToken)
                 .ConfigureAwait(false);
-            var (news, toRead) = reader.Take(answer, client.Time.MonotonicMs());
-            var isHeartbeat = answer is { Begins: false, States.Count: 0 };
-            var token = isHeartbeat || answer.Token is null ? null : WatchTokens.Print(answer.Token);
-            if (reader.MustList(answer))
+            var (changes, keysToRead) = reader.ProcessResponse(response, client.Time.MonotonicMs());
+            var isHeartbeat = response is { IsNewChannel: false, States.Count: 0 };
+            var token = isHeartbeat || response.Token is null ? null : WatchTokens.Format(response.Token);
+            if (reader.RequiresFullRead(response))
             {
                 if (!isFirst)
-                    yield return new WatchEvent(WatchEventKind.Gap, default, null) { Token = GapToken };
+                    yield return new WatchEvent(WatchEventKind.Gap, default, null) { ResumeToken = GapToken };
                 if (!options.OnlyChanges)
                 {
-                    var all = what.IsOneKey
-                        ? ReadAsync(client, monitor, [new Key(what.Prefix)], cancellationToken)
+                    var listing = watchRequest.IsExactKey
+                        ? ReadAsync(client, monitor, [new Key(watchRequest.Prefix)], cancellationToken)
                         : ListAsync(client, nodes, monitor, reader, cancellationToken);
-                    await foreach (var (key, result) in all.ConfigureAwait(false))
+                    await foreach (var (key, result) in listing.ConfigureAwait(false))
                     {
                         if (result.Value is not null)
-                            yield return EventOf(key, result) with
+                            yield return CreateEvent(key, result) with
                             {
-                                Token = GapToken,
+                                ResumeToken = GapToken,
                             };
                     }
                     reader.OnListed(client.Time.MonotonicMs());
                 }
-                yield return new WatchEvent(WatchEventKind.Current, default, null) { Token = token };
+                yield return new WatchEvent(WatchEventKind.CaughtUp, default, null) { ResumeToken = token };
             }
-            var events = news.Select(EventOf).ToList();
-            await foreach (var (key, result) in ReadAsync(client, monitor, toRead, cancellationToken).ConfigureAwait(false))
+            var events = changes.Select(CreateEvent).ToList();
+            await foreach (var (key, result) in ReadAsync(client, monitor, keysToRead, cancellationToken).ConfigureAwait(false))
             {
                 reader.OnRead(key, result.Value is null ? result.Chosen : result.Version, client.Time.MonotonicMs());
-                events.Add(EventOf(key, result));
+                events.Add(CreateEvent(key, result));
             }
             for (var i = 0; i < events.Count; i++)
-                yield return i + 1 < events.Count ? events[i] : events[i] with { Token = token };
+                yield return i + 1 < events.Count ? events[i] : events[i] with { ResumeToken = token };
             if (options.OnProgress is { } onProgress)
                 await onProgress().ConfigureAwait(false);
         }
     }
 
-    private static Task<T> RequestAsync<T>(AnyNode nodes, StallMonitor monitor, object request, CancellationToken stop) =>
-        monitor.WaitAsync(nodes.AskAsync<T>(request, TimeSpan.MaxValue, stop), () => nodes.LastError);
+    private static Task<T> RequestAsync<T>(NodeFailover nodes, StallMonitor monitor, object request, CancellationToken stop) =>
+        monitor.WaitAsync(nodes.RequestAsync<T>(request, TimeSpan.MaxValue, stop), () => nodes.LastError);
 
-    private static WatchEvent EventOf(WatchedState state) =>
-        EventOf(
+    private static WatchEvent CreateEvent(WatchedState state) =>
+        CreateEvent(
             state.Key,
             new OperationResult(ResultKind.Done)
             {
@@ -211,14 +211,14 @@ public static class FirecloudWatches
             }
         );
 
-    private static WatchEvent EventOf(Key key, in OperationResult result) =>
-        Answers.EntryOf(result) is { } entry
+    private static WatchEvent CreateEvent(Key key, in OperationResult result) =>
+        ResultConverter.CreateEntry(result) is { } entry
             ? new WatchEvent(WatchEventKind.Set, key.Bytes, entry)
             : new WatchEvent(WatchEventKind.Deleted, key.Bytes, null);
 
     private static async IAsyncEnumerable<(Key Key, OperationResult Result)> ListAsync(
         FirecloudClient client,
-        AnyNode nodes,
+        NodeFailover nodes,
         StallMonitor monitor,
         WatchReader reader,
         [EnumeratorCancellation] CancellationToken stop
@@ -226,8 +226,8 @@ public static class FirecloudWatches
     {
         for (var cursor = 0L; ; )
         {
-            var question = new KeysQuestion(cursor, ReadAtOnce, reader.Question.Prefix);
-            var page = await RequestAsync<KeysAnswer>(nodes, monitor, question, stop).ConfigureAwait(false);
+            var request = new KeysRequest(cursor, ReadBatchSize, reader.NextRequest.Prefix);
+            var page = await RequestAsync<KeysResponse>(nodes, monitor, request, stop).ConfigureAwait(false);
             await foreach (var read in ReadAsync(client, monitor, page.Keys, stop).ConfigureAwait(false))
                 yield return read;
             cursor = page.Cursor;
@@ -245,32 +245,32 @@ public static class FirecloudWatches
     )
     {
         var lastError = "";
-        foreach (var part in keys.Chunk(ReadAtOnce))
+        foreach (var chunk in keys.Chunk(ReadBatchSize))
         {
-            foreach (var read in await monitor.WaitAsync(ReadAllAsync(part), () => lastError).ConfigureAwait(false))
+            foreach (var read in await monitor.WaitAsync(ReadAllAsync(chunk), () => lastError).ConfigureAwait(false))
                 yield return read;
         }
 
-        async Task<List<(Key Key, OperationResult Result)>> ReadAllAsync(Key[] left)
+        async Task<List<(Key Key, OperationResult Result)>> ReadAllAsync(Key[] remaining)
         {
             var done = new List<(Key Key, OperationResult Result)>();
             while (true)
             {
-                (StoreKey, Operation)[] gets = [.. left.Select(k => ((StoreKey)k.Bytes, FirecloudClient.Get))];
+                (StoreKey, Operation)[] gets = [.. remaining.Select(k => ((StoreKey)k.Bytes, FirecloudClient.GetOperation))];
                 var results = await client.RunAsync(gets, null, stop).ConfigureAwait(false);
                 stop.ThrowIfCancellationRequested();
                 if (!client.IsOpen)
                     throw new FirecloudException("The client was closed.");
-                var reads = left.Zip(results).ToArray();
+                var reads = remaining.Zip(results).ToArray();
                 done.AddRange(reads.Where(r => r.Second.Kind == ResultKind.Done));
                 var failed = Array.FindAll(reads, r =>
                     r.Second is { Kind: not ResultKind.Done, Reason: not RefusalReason.BadRequest }
                 );
                 if (failed.Length == 0)
                     return done;
-                left = [.. failed.Select(r => r.First)];
+                remaining = [.. failed.Select(r => r.First)];
                 lastError = $"A key cannot be read. {failed[0].Second.Message}";
-                await Task.Delay(Pause, stop).ConfigureAwait(false);
+                await Task.Delay(RetryDelay, stop).ConfigureAwait(false);
             }
         }
     }

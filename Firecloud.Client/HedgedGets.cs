@@ -16,77 +16,77 @@ internal sealed class HedgedGets(Gateway gateway)
     /// <summary>
     /// The time in milliseconds after which a pending get is hedged. Nearly all gets complete faster than this.
     /// </summary>
-    public const int AfterMs = 20;
+    public const int HedgeDelayMs = 20;
 
     // At most one in twenty gets is hedged, because extra requests would only add load when all members are slow.
-    private const double PerGet = 0.05;
-    private const double MostAtOnce = 10;
+    private const double BudgetPerGet = 0.05;
+    private const double MaxBudget = 10;
 
     private readonly Queue<(ClientCall Get, long SentMs)> _gets = new();
     private readonly List<Hedge> _hedges = [];
-    private double _left = MostAtOnce;
+    private double _budget = MaxBudget;
 
     /// <summary>Gets a value indicating whether any tracked get or hedged request may still be pending.</summary>
-    public bool MayBeLate => _gets.Count + _hedges.Count > 0;
+    public bool HasPendingGets => _gets.Count + _hedges.Count > 0;
 
     public void Add(ClientCall get, long nowMs)
     {
         _gets.Enqueue((get, nowMs));
-        _left = Math.Min(_left + PerGet, MostAtOnce);
+        _budget = Math.Min(_budget + BudgetPerGet, MaxBudget);
     }
 
-    public void Look(long nowMs)
+    public void Poll(long nowMs)
     {
-        foreach (var late in _hedges.Where(h => h.IsOver))
-            gateway.Cancel(late);
-        _hedges.RemoveAll(h => h.IsOver);
-        while (_gets.TryPeek(out var oldest) && (oldest.Get.IsAnswered || nowMs - oldest.SentMs >= AfterMs))
+        foreach (var finished in _hedges.Where(h => h.IsFinished))
+            gateway.Cancel(finished);
+        _hedges.RemoveAll(h => h.IsFinished);
+        while (_gets.TryPeek(out var oldest) && (oldest.Get.IsCompleted || nowMs - oldest.SentMs >= HedgeDelayMs))
         {
             _gets.Dequeue();
             // Do not hedge a get that has no target, because no member is available and the hedged request would also have to
             // wait.
-            if (oldest.Get.IsAnswered || oldest.Get.Target < 0 || _left < 1)
+            if (oldest.Get.IsCompleted || oldest.Get.Target < 0 || _budget < 1)
                 continue;
             var hedge = new Hedge(oldest.Get, gateway);
             gateway.Submit(hedge);
             // The exclusion applies only to the first choice of target, so retries may use any member.
-            hedge.WithoutQuorum = 0;
+            hedge.MembersWithoutQuorum = 0;
             if (hedge.Target < 0)
             {
                 gateway.Cancel(hedge); // No other member is available.
                 continue;
             }
-            _left--;
+            _budget--;
             _hedges.Add(hedge);
         }
     }
 
     private sealed class Hedge : PendingRequest
     {
-        private readonly ClientCall _first;
+        private readonly ClientCall _original;
         private readonly Gateway _gateway;
-        private bool _isAnswered;
+        private bool _isCompleted;
 
-        public Hedge(ClientCall first, Gateway gateway)
-            : base(first.Key, first.Operation, first.TimeoutMs)
+        public Hedge(ClientCall original, Gateway gateway)
+            : base(original.Key, original.Operation, original.TimeoutMs)
         {
-            (_first, _gateway) = (first, gateway);
+            (_original, _gateway) = (original, gateway);
             // Exclude the target of the original get, so that the gateway selects a different member.
-            WithoutQuorum = 1u << first.Target;
-            TraceParent = first.TraceParent;
+            MembersWithoutQuorum = 1u << original.Target;
+            TraceParent = original.TraceParent;
         }
 
         /// <summary>Gets a value indicating whether the hedged request or the original get has completed.</summary>
-        public bool IsOver => _isAnswered || _first.IsAnswered;
+        public bool IsFinished => _isCompleted || _original.IsCompleted;
 
         public override void Complete(in OperationResult result)
         {
-            _isAnswered = true;
-            if (result.Kind != ResultKind.Done || _first.IsAnswered)
+            _isCompleted = true;
+            if (result.Kind != ResultKind.Done || _original.IsCompleted)
                 // A failed hedged request does not fail the original get, which continues until its own timeout.
                 return;
-            _first.Complete(result);
-            _gateway.Cancel(_first);
+            _original.Complete(result);
+            _gateway.Cancel(_original);
         }
     }
 }

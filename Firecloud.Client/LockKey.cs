@@ -11,11 +11,11 @@ internal sealed class LockKey(StoreKey key, byte[] holder, TimeSpan lease)
 {
     private static readonly TimeSpan RetryDelay = TimeSpan.FromMilliseconds(200);
 
-    private bool _isDoubtful; // True if an attempt may have acquired the lock for this holder without confirmation.
+    private bool _mayBeAcquired; // True if an attempt may have acquired the lock for this holder without confirmation.
 
     public TimeSpan Lease { get; } = lease;
 
-    public TimeSpan RenewEvery { get; init; } = lease / 3;
+    public TimeSpan RenewalInterval { get; init; } = lease / 3;
 
     /// <summary>Gets a value indicating whether the lock's key is watched. See <see cref="LockOptions.Watch"/>.</summary>
     public bool IsWatched { get; init; }
@@ -23,10 +23,10 @@ internal sealed class LockKey(StoreKey key, byte[] holder, TimeSpan lease)
     /// <summary>
     /// Gets the timeout of one renewal attempt, which is a fraction of the lease so that there is time for further attempts.
     /// </summary>
-    private TimeSpan Patience => TimeSpan.FromSeconds(Math.Clamp(Lease.TotalSeconds / 3, 0.1, 10));
+    private TimeSpan AttemptTimeout => TimeSpan.FromSeconds(Math.Clamp(Lease.TotalSeconds / 3, 0.1, 10));
 
     /// <summary>Creates a lock key with a new random holder name.</summary>
-    public static LockKey New(StoreKey key, LockOptions options) =>
+    public static LockKey Create(StoreKey key, LockOptions options) =>
         new(key, System.Text.Encoding.ASCII.GetBytes(RandomNumberGenerator.GetHexString(32, lowercase: true)), options.Lease)
         {
             IsWatched = options.Watch,
@@ -37,7 +37,7 @@ internal sealed class LockKey(StoreKey key, byte[] holder, TimeSpan lease)
     /// renewing it. A returned lock therefore always has enough time left for its next renewal.
     /// </summary>
     /// <returns>The lock, or a Done result whose value is null if the lock has another holder.</returns>
-    public async Task<Answer<FirecloudLock?>> TakeAsync(
+    public async Task<FirecloudResult<FirecloudLock?>> TryAcquireAsync(
         FirecloudClient client,
         TimeSpan? timeout,
         CancellationToken cancellationToken
@@ -45,10 +45,10 @@ internal sealed class LockKey(StoreKey key, byte[] holder, TimeSpan lease)
     {
         var sentAt = client.Time.GetTimestamp();
         var result = await client
-            .RunAsync(key, Lasting(LockOperations.Take(holder)), timeout, cancellationToken)
+            .RunAsync(key, WithLease(LockOperations.Acquire(holder)), timeout, cancellationToken)
             .ConfigureAwait(false);
-        _isDoubtful |= result.Kind == ResultKind.Unknown || IsGranted();
-        if (_isDoubtful && !IsUsable() && !cancellationToken.IsCancellationRequested)
+        _mayBeAcquired |= result.Kind == ResultKind.Unknown || IsGranted();
+        if (_mayBeAcquired && !IsUsable() && !cancellationToken.IsCancellationRequested)
         {
             sentAt = client.Time.GetTimestamp();
             result = await RenewAsync(client, timeout, cancellationToken).ConfigureAwait(false);
@@ -65,9 +65,9 @@ internal sealed class LockKey(StoreKey key, byte[] holder, TimeSpan lease)
         // If an earlier attempt is unconfirmed, it may have acquired the lock or may still acquire it. The result is then
         // Unknown, unless the response shows that another holder has the lock.
         var hasOtherHolder = result.Value is { } value && !value.AsSpan().SequenceEqual(holder);
-        return _isDoubtful && result.Kind == ResultKind.Done && !hasOtherHolder
+        return _mayBeAcquired && result.Kind == ResultKind.Done && !hasOtherHolder
             ? Unconfirmed("it is not confirmed")
-            : Answers.Of(result, _ => default(FirecloudLock));
+            : ResultConverter.ToResult(result, _ => default(FirecloudLock));
 
         bool IsGranted() => result is { Kind: ResultKind.Done, Outcome: Outcome.Applied };
 
@@ -75,21 +75,21 @@ internal sealed class LockKey(StoreKey key, byte[] holder, TimeSpan lease)
     }
 
     /// <summary>Converts the result of the last attempt into the result of all attempts.</summary>
-    public Answer<FirecloudLock?> Overall(Answer<FirecloudLock?> last) =>
-        _isDoubtful && last is Refused<FirecloudLock?> refused
+    public FirecloudResult<FirecloudLock?> GetOverallResult(FirecloudResult<FirecloudLock?> last) =>
+        _mayBeAcquired && last is Refused<FirecloudLock?> refused
             ? Unconfirmed($"the last attempt failed ({refused.Reason})")
             : last;
 
     /// <summary>Extends the lock by a full lease duration, if this holder still has the lock.</summary>
     public Task<OperationResult> RenewAsync(FirecloudClient client, TimeSpan? timeout, CancellationToken cancellationToken) =>
-        client.RunAsync(key, Lasting(LockOperations.Renew(holder)), timeout ?? Patience, cancellationToken);
+        client.RunAsync(key, WithLease(LockOperations.Renew(holder)), timeout ?? AttemptTimeout, cancellationToken);
 
     /// <summary>
     /// Abandons the acquisition. If an unconfirmed attempt may have acquired the lock, the lock is released in the background.
     /// </summary>
-    public void Forget(FirecloudClient client)
+    public void ReleaseIfUnconfirmed(FirecloudClient client)
     {
-        if (_isDoubtful)
+        if (_mayBeAcquired)
             _ = ReleaseAsync(client);
     }
 
@@ -103,22 +103,22 @@ internal sealed class LockKey(StoreKey key, byte[] holder, TimeSpan lease)
     /// </summary>
     /// <exception cref="OperationCanceledException">The watch was cancelled.</exception>
     /// <exception cref="FirecloudException">The client was closed.</exception>
-    public async Task UntilRemovedAsync(FirecloudClient client, CancellationToken stop)
+    public async Task WaitUntilRemovedAsync(FirecloudClient client, CancellationToken stop)
     {
-        await foreach (var told in client.WatchKeyAsync(key, new WatchOptions { OnlyChanges = true }, stop).ConfigureAwait(false))
+        await foreach (var watchEvent in client.WatchKeyAsync(key, new WatchOptions { OnlyChanges = true }, stop).ConfigureAwait(false))
         {
-            if (told.Entry is { } entry && entry.Value.Span.SequenceEqual(holder))
+            if (watchEvent.Entry is { } entry && entry.Value.Span.SequenceEqual(holder))
                 continue; // The event is a renewal by this holder.
             // Confirm the loss with a linearizable read, because the event may predate the acquisition of the lock.
-            var now = await client.RunAsync(key, Operation.Get, Patience, stop).ConfigureAwait(false);
+            var current = await client.RunAsync(key, Operation.Get, AttemptTimeout, stop).ConfigureAwait(false);
             // Retry the read until it succeeds. The watch reports the removal of the lock key only once, so giving up here would
             // leave the loss of the lock undetected by the watch.
-            while (now.Kind != ResultKind.Done && client.IsOpen)
+            while (current.Kind != ResultKind.Done && client.IsOpen)
             {
                 await Task.Delay(RetryDelay, stop).ConfigureAwait(false);
-                now = await client.RunAsync(key, Operation.Get, Patience, stop).ConfigureAwait(false);
+                current = await client.RunAsync(key, Operation.Get, AttemptTimeout, stop).ConfigureAwait(false);
             }
-            if (now.Kind == ResultKind.Done && !now.Value.AsSpan().SequenceEqual(holder))
+            if (current.Kind == ResultKind.Done && !current.Value.AsSpan().SequenceEqual(holder))
                 return;
         }
     }
@@ -126,7 +126,7 @@ internal sealed class LockKey(StoreKey key, byte[] holder, TimeSpan lease)
     private static Unknown<FirecloudLock?> Unconfirmed(string reason) =>
         new($"An earlier attempt may have acquired the lock, but {reason}. The caller does not hold the lock. Try again.");
 
-    private Operation Lasting(Operation operation) =>
+    private Operation WithLease(Operation operation) =>
         operation with
         {
             ExpiresAt = (long)Lease.TotalMilliseconds,

@@ -8,6 +8,6 @@ namespace Firecloud.Client;
 internal sealed record Membership(IReadOnlyList<string> Nodes, SizeLimits? Limits)
 {
     /// <summary>Creates a snapshot from member slots, skipping the vacant slots.</summary>
-    public static Membership Of(IEnumerable<Member> members, SizeLimits? limits = null) =>
-        new([.. members.Where(m => m != Member.Nobody).Select(m => m.ToString()).Distinct()], limits);
+    public static Membership From(IEnumerable<Member> members, SizeLimits? limits = null) =>
+        new([.. members.Where(m => m != Member.Vacant).Select(m => m.ToString()).Distinct()], limits);
 }

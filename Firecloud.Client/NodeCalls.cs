@@ -6,32 +6,32 @@ using Firecloud.Transport;
 namespace Firecloud.Client;
 
 /// <summary>Sends requests and admin commands to a specific node. Key operations go through the gateway instead.</summary>
-internal sealed class NodeCalls(IStore store, FirecloudClientOptions options)
+internal sealed class NodeCalls(IClusterConnection connection, FirecloudClientOptions options)
 {
     private const string AdminActor = "master";
 
     // This codec works with any cluster, because it validates member and shard indexes against the largest possible
     // configuration.
-    private static readonly Codec AnyCluster = new(Votes.MaxMembers, 65536);
+    private static readonly Codec AnyClusterCodec = new(Votes.MaxMembers, 65536);
 
     /// <summary>
     /// Gets the addresses (host:port) of the current members, with healthy members first. Until a node has responded, the list
     /// contains the seed addresses.
     /// </summary>
-    public IReadOnlyList<string> Contacts => store.Membership.Nodes;
+    public IReadOnlyList<string> Contacts => connection.Membership.Nodes;
 
     /// <summary>
-    /// Gets or sets the address (host:port) of the node that <see cref="AnyNode"/> tries first, so that all watches of the client
+    /// Gets or sets the address (host:port) of the node that <see cref="NodeFailover"/> tries first, so that all watches of the client
     /// use the same node. This property is thread-safe.
     /// </summary>
-    public string? Preferred { get; set; }
+    public string? PreferredNode { get; set; }
 
     /// <summary>Waits until the client has learned the members, and returns them.</summary>
     /// <exception cref="FirecloudException">No seed responded in time.</exception>
-    public async Task<Membership> MembershipAsync(TimeSpan timeout, CancellationToken cancellationToken)
+    public async Task<Membership> GetMembershipAsync(TimeSpan timeout, CancellationToken cancellationToken)
     {
-        await store.ConnectedAsync(timeout, cancellationToken).ConfigureAwait(false);
-        return store.Membership;
+        await connection.WaitUntilConnectedAsync(timeout, cancellationToken).ConfigureAwait(false);
+        return connection.Membership;
     }
 
     /// <summary>Writes an error to <see cref="FirecloudClientOptions.Log"/>, or else to standard error.</summary>
@@ -45,43 +45,43 @@ internal sealed class NodeCalls(IStore store, FirecloudClientOptions options)
 
     /// <inheritdoc cref="FirecloudClient.StatusAsync"/>
     public async Task<NodeStatus> StatusAsync(string node, TimeSpan timeout) =>
-        await AskAsync(node, ActorNames.Clients, new StatusRequest(), timeout).ConfigureAwait(false) is StatusReply reply
+        await RequestAsync(node, ActorNames.Clients, new StatusRequest(), timeout).ConfigureAwait(false) is StatusReply reply
             ? NodeStatus.FromJson(reply.Json)!
             : throw new FirecloudException($"{node} did not return its status. Check that the node runs a compatible version.");
 
     /// <summary>Sends an admin command to a node.</summary>
-    public Task<AdminReply> OrderAsync(string node, AdminOrder order, TimeSpan timeout, CancellationToken stop = default) =>
-        SendCommandAsync(node, new AdminRequest(order), timeout, stop);
+    public Task<AdminReply> ExecuteCommandAsync(string node, AdminCommand command, TimeSpan timeout, CancellationToken stop = default) =>
+        SendCommandAsync(node, new AdminRequest(command), timeout, stop);
 
     /// <summary>Sends a membership command to a node.</summary>
-    public Task<AdminReply> OrderAsync(string node, MemberRequest order, TimeSpan timeout, CancellationToken stop = default) =>
-        SendCommandAsync(node, order, timeout, stop);
+    public Task<AdminReply> ExecuteCommandAsync(string node, MemberRequest command, TimeSpan timeout, CancellationToken stop = default) =>
+        SendCommandAsync(node, command, timeout, stop);
 
     /// <returns>The node's response, which states whether the command was executed or refused.</returns>
     /// <exception cref="FirecloudException">The command was not sent, or its outcome is unknown; see
-    /// <see cref="FirecloudException.MayHaveHappened"/>.</exception>
+    /// <see cref="FirecloudException.IsOutcomeUnknown"/>.</exception>
     /// <exception cref="OperationCanceledException">The call was cancelled before the command was sent.</exception>
     private async Task<AdminReply> SendCommandAsync(string node, object command, TimeSpan timeout, CancellationToken stop)
     {
         // Send a read-only request first to detect a dead node or a missing permission. After the command is sent, neither can be
         // distinguished from a lost response.
-        await AskAsync(node, AdminActor, new ConfigurationRequest(), timeout, stop).ConfigureAwait(false);
+        await RequestAsync(node, AdminActor, new ConfigurationRequest(), timeout, stop).ConfigureAwait(false);
         var changesState = command is not MemberRequest { IsDryRun: true };
         object response;
         try
         {
-            response = await AskAsync(node, AdminActor, command, timeout, stop).ConfigureAwait(false);
+            response = await RequestAsync(node, AdminActor, command, timeout, stop).ConfigureAwait(false);
         }
         catch (Exception e) when (changesState && e is FirecloudException or OperationCanceledException)
         {
             throw new FirecloudException(
                 $"The command was sent to {node}, but no response arrived. The command may have taken effect. Run 'firecloud status' to check.",
-                mayHaveHappened: true
+                isOutcomeUnknown: true
             );
         }
         return response switch
         {
-            AdminReply { IsUnknown: true } unknown => throw new FirecloudException(unknown.Message, mayHaveHappened: true),
+            AdminReply { IsUnknown: true } unknown => throw new FirecloudException(unknown.Message, isOutcomeUnknown: true),
             AdminReply reply => reply,
             _ => throw new FirecloudException($"{node} sent an unexpected response. Check that the node runs a compatible version.", changesState),
         };
@@ -89,7 +89,7 @@ internal sealed class NodeCalls(IStore store, FirecloudClientOptions options)
 
     /// <summary>Sends a request to an actor on a node and returns the decoded response.</summary>
     /// <exception cref="FirecloudException">The node did not respond in time, or its response cannot be decoded.</exception>
-    public async Task<object> AskAsync(
+    public async Task<object> RequestAsync(
         string node,
         string actor,
         object message,
@@ -97,10 +97,10 @@ internal sealed class NodeCalls(IStore store, FirecloudClientOptions options)
         CancellationToken cancellationToken = default
     )
     {
-        var frame = await AskFrameAsync(node, actor, message, timeout, cancellationToken).ConfigureAwait(false);
+        var frame = await RequestFrameAsync(node, actor, message, timeout, cancellationToken).ConfigureAwait(false);
         try
         {
-            return AnyCluster.Decode(frame.Bytes.Span);
+            return AnyClusterCodec.Decode(frame.Bytes.Span);
         }
         catch (MalformedBytesException e)
         {
@@ -110,7 +110,7 @@ internal sealed class NodeCalls(IStore store, FirecloudClientOptions options)
 
     /// <summary>Sends a request to an actor on a node and returns the response frame without decoding it.</summary>
     /// <exception cref="FirecloudException">The node did not respond in time.</exception>
-    public async Task<Frame> AskFrameAsync(
+    public async Task<Frame> RequestFrameAsync(
         string node,
         string actor,
         object message,
@@ -118,23 +118,23 @@ internal sealed class NodeCalls(IStore store, FirecloudClientOptions options)
         CancellationToken cancellationToken = default
     )
     {
-        var address = ClientSystem.Addresses([node])[0];
+        var address = ClientSystem.ParseAddresses([node])[0];
         try
         {
-            var system = await store.Started.WaitAsync(timeout, cancellationToken).ConfigureAwait(false);
+            var system = await connection.SystemTask.WaitAsync(timeout, cancellationToken).ConfigureAwait(false);
             var path = $"akka.udp://{options.NodeSystemName}@{address}/user/{ActorNames.Node}/{actor}";
             var target = ((ExtendedActorSystem)system).Provider.ResolveActorRef(path);
             return await target
-                .Ask<Frame>(new Frame(AnyCluster.Encode(message)), timeout, cancellationToken)
+                .Ask<Frame>(new Frame(AnyClusterCodec.Encode(message)), timeout, cancellationToken)
                 .ConfigureAwait(false);
         }
         catch (Exception e) when (e is AskTimeoutException or TimeoutException)
         {
-            var needsSecret = options.Secret is not null && (actor == AdminActor || message is ScanQuestion);
-            var what = message is ScanQuestion ? "Backups" : "Admin commands";
+            var needsSecret = options.Secret is not null && (actor == AdminActor || message is ScanRequest);
+            var requestKind = message is ScanRequest ? "Backups" : "Admin commands";
             throw new FirecloudException(
                 $"{node} did not respond within {timeout.TotalMilliseconds:0} ms."
-                    + (needsSecret ? $" {what} require the members' secret." : ""),
+                    + (needsSecret ? $" {requestKind} require the members' secret." : ""),
                 e
             );
         }

@@ -8,15 +8,15 @@ namespace Firecloud.Client;
 /// <param name="nodes">The client's helper for sending requests to individual nodes.</param>
 internal sealed class SharedWatches(NodeCalls nodes)
 {
-    private const int MostLocks = 32;
+    private const int MaxWatchedLocks = 32;
 
-    private readonly Dictionary<(string Node, ulong Channel, long After), Task<object>> _underWay = [];
+    private readonly Dictionary<(string Node, ulong Channel, long After), Task<object>> _inFlightRequests = [];
 
     /// <summary>
     /// Gets the semaphore that limits the number of watched locks, because a client may hold more locks than a node allows it to
     /// watch.
     /// </summary>
-    public SemaphoreSlim LockPlaces { get; } = new(MostLocks);
+    public SemaphoreSlim LockWatchSlots { get; } = new(MaxWatchedLocks);
 
     /// <summary>Gets the watches that are currently stalled, each with a message for the health check.</summary>
     public ConcurrentDictionary<StallMonitor, string> Stalled { get; } = [];
@@ -24,39 +24,39 @@ internal sealed class SharedWatches(NodeCalls nodes)
     /// <summary>
     /// Sends a watch request to a node. Watches that are at the same position of the same channel on that node share one request.
     /// </summary>
-    /// <inheritdoc cref="NodeCalls.AskAsync"/>
-    public async Task<object> AskAsync(string node, WatchQuestion question, TimeSpan timeout, CancellationToken stop)
+    /// <inheritdoc cref="NodeCalls.RequestAsync"/>
+    public async Task<object> RequestAsync(string node, WatchRequest request, TimeSpan timeout, CancellationToken stop)
     {
-        if (question.Channel != 0)
+        if (request.Channel != 0)
         {
-            var answer = await Join(node, question, timeout, out var isOwn).WaitAsync(stop).ConfigureAwait(false);
+            var response = await GetOrStartRequest(node, request, timeout, out var isInitiator).WaitAsync(stop).ConfigureAwait(false);
             // A response that opens a new channel depends on the resume token of the watch that sent the request. Other watches
             // cannot use that response and send their own request.
-            if (isOwn || answer is not WatchAnswer { Begins: true })
-                return answer;
+            if (isInitiator || response is not WatchResponse { IsNewChannel: true })
+                return response;
         }
-        return await nodes.AskAsync(node, ActorNames.Clients, question, timeout, stop).ConfigureAwait(false);
+        return await nodes.RequestAsync(node, ActorNames.Clients, request, timeout, stop).ConfigureAwait(false);
     }
 
-    private Task<object> Join(string node, WatchQuestion question, TimeSpan timeout, out bool isOwn)
+    private Task<object> GetOrStartRequest(string node, WatchRequest request, TimeSpan timeout, out bool isInitiator)
     {
-        var place = (node, question.Channel, question.After);
-        lock (_underWay)
+        var requestKey = (node, request.Channel, request.After);
+        lock (_inFlightRequests)
         {
-            isOwn = !_underWay.TryGetValue(place, out var answer);
-            return answer ?? (_underWay[place] = Task.Run(AskForAllAsync));
+            isInitiator = !_inFlightRequests.TryGetValue(requestKey, out var response);
+            return response ?? (_inFlightRequests[requestKey] = Task.Run(SendSharedRequestAsync));
         }
 
-        async Task<object> AskForAllAsync()
+        async Task<object> SendSharedRequestAsync()
         {
             try
             {
-                return await nodes.AskAsync(node, ActorNames.Clients, question, timeout).ConfigureAwait(false);
+                return await nodes.RequestAsync(node, ActorNames.Clients, request, timeout).ConfigureAwait(false);
             }
             finally
             {
-                lock (_underWay)
-                    _underWay.Remove(place);
+                lock (_inFlightRequests)
+                    _inFlightRequests.Remove(requestKey);
             }
         }
     }

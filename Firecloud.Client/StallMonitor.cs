@@ -9,7 +9,7 @@ namespace Firecloud.Client;
 /// <param name="client">The client that runs the watch.</param>
 /// <param name="watch">The watched key or prefix.</param>
 /// <param name="onStall">An optional callback that receives an error message every 6 s while the watch is stalled.</param>
-internal sealed class StallMonitor(FirecloudClient client, WatchQuestion watch, Action<string>? onStall)
+internal sealed class StallMonitor(FirecloudClient client, WatchRequest watch, Action<string>? onStall)
 {
     // The timeout is long enough that a single failover is not reported as a stall: it takes 4 s to detect a dead node and about
     // 1 s to resume at the next node.
@@ -45,7 +45,7 @@ internal sealed class StallMonitor(FirecloudClient client, WatchQuestion watch, 
     private string Describe(TimeSpan duration, string error)
     {
         var name = Encoding.UTF8.GetString(watch.Prefix).ReplaceLineEndings(" ");
-        return $"The watch of {(watch.IsOneKey ? "key" : "prefix")} '{name}' has been stalled for {duration.TotalSeconds:0} s. "
+        return $"The watch of {(watch.IsExactKey ? "key" : "prefix")} '{name}' has been stalled for {duration.TotalSeconds:0} s. "
             + (error.Length > 0 ? error : "No node has responded.");
     }
 }

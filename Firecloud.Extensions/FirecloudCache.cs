@@ -13,9 +13,9 @@ namespace Firecloud.Extensions;
 
 internal sealed class FirecloudCache(FirecloudClient client, string prefix) : IBufferDistributedCache
 {
-    private const byte Plain = 0;
-    private const byte HasEnd = 1;
-    private const int EndSize = 8;
+    private const byte PlainTag = 0;
+    private const byte AbsoluteExpirationTag = 1;
+    private const int TimestampSize = 8;
 
     public async Task<byte[]?> GetAsync(string key, CancellationToken token = default) =>
         (await ReadAsync(key, token).ConfigureAwait(false))?.ToArray();
@@ -39,24 +39,24 @@ internal sealed class FirecloudCache(FirecloudClient client, string prefix) : IB
     )
     {
         var now = client.Time.GetUtcNow();
-        var end = options.AbsoluteExpirationRelativeToNow is { } life ? now + life : options.AbsoluteExpiration;
-        if (end <= now)
-            throw new ArgumentOutOfRangeException(nameof(options), end, "The absolute expiration must be in the future.");
+        var absoluteExpiration = options.AbsoluteExpirationRelativeToNow is { } lifetime ? now + lifetime : options.AbsoluteExpiration;
+        if (absoluteExpiration <= now)
+            throw new ArgumentOutOfRangeException(nameof(options), absoluteExpiration, "The absolute expiration must be in the future.");
         // Ignore the sliding expiration if the absolute expiration comes first, because the sliding one could never take effect.
-        var sliding = end - now <= options.SlidingExpiration ? null : options.SlidingExpiration;
-        var (slides, head) = (sliding is not null && end is not null, 1);
-        var bytes = new byte[(slides ? EndSize : 0) + 1 + value.Length];
-        if (slides)
+        var sliding = absoluteExpiration - now <= options.SlidingExpiration ? null : options.SlidingExpiration;
+        var (hasBothExpirations, headerSize) = (sliding is not null && absoluteExpiration is not null, 1);
+        var bytes = new byte[(hasBothExpirations ? TimestampSize : 0) + 1 + value.Length];
+        if (hasBothExpirations)
         {
-            bytes[0] = HasEnd;
-            BinaryPrimitives.WriteInt64LittleEndian(bytes.AsSpan(1), end!.Value.ToUnixTimeMilliseconds());
-            head += EndSize;
+            bytes[0] = AbsoluteExpirationTag;
+            BinaryPrimitives.WriteInt64LittleEndian(bytes.AsSpan(1), absoluteExpiration!.Value.ToUnixTimeMilliseconds());
+            headerSize += TimestampSize;
         }
-        value.CopyTo(bytes.AsSpan(head));
+        value.CopyTo(bytes.AsSpan(headerSize));
         var expires =
-            sliding is { } idle ? Expiry.WhenIdleFor(idle)
+            sliding is { } slidingWindow ? Expiry.Sliding(slidingWindow)
             : options.AbsoluteExpirationRelativeToNow is { } relative ? Expiry.After(relative)
-            : end is { } at ? Expiry.At(at)
+            : absoluteExpiration is { } expiresAt ? Expiry.At(expiresAt)
             : Expiry.Never;
         var put = await client.PutAsync(prefix + key, bytes, expires, cancellationToken: token).ConfigureAwait(false);
         token.ThrowIfCancellationRequested();
@@ -90,17 +90,17 @@ internal sealed class FirecloudCache(FirecloudClient client, string prefix) : IB
     // Reads an entry and resets its sliding expiration in a single operation.
     private async Task<ReadOnlyMemory<byte>?> ReadAsync(string key, CancellationToken token)
     {
-        var got = await client.GetAndRenewAsync(prefix + key, cancellationToken: token).ConfigureAwait(false);
+        var result = await client.GetAndRenewAsync(prefix + key, cancellationToken: token).ConfigureAwait(false);
         token.ThrowIfCancellationRequested();
-        if (got.Result is not { } entry)
+        if (result.Result is not { } entry)
             return null;
         var headerSize = entry.Value.Span switch
         {
-            [Plain, ..] => 1,
-            [HasEnd, ..] when entry.Value.Length > EndSize => 1 + EndSize,
+            [PlainTag, ..] => 1,
+            [AbsoluteExpirationTag, ..] when entry.Value.Length > TimestampSize => 1 + TimestampSize,
             _ => throw new InvalidDataException($"{prefix}{key} was not written by this cache."),
         };
-        if (headerSize == 1 || !IsOver(entry.Value.Span[1..]))
+        if (headerSize == 1 || !IsExpired(entry.Value.Span[1..]))
             return entry.Value[headerSize..];
         // The absolute expiration has passed, so delete the entry. Otherwise each read would renew its sliding expiration and
         // keep it stored. If the delete fails, the next read retries it.
@@ -108,6 +108,6 @@ internal sealed class FirecloudCache(FirecloudClient client, string prefix) : IB
         return null;
     }
 
-    private bool IsOver(ReadOnlySpan<byte> end) =>
-        BinaryPrimitives.ReadInt64LittleEndian(end) <= client.Time.GetUtcNow().ToUnixTimeMilliseconds();
+    private bool IsExpired(ReadOnlySpan<byte> absoluteExpiration) =>
+        BinaryPrimitives.ReadInt64LittleEndian(absoluteExpiration) <= client.Time.GetUtcNow().ToUnixTimeMilliseconds();
 }

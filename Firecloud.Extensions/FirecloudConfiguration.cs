@@ -8,29 +8,29 @@ namespace Firecloud.Extensions;
 /// <param name="prefix">
 /// The key prefix. The rest of each key is the name of the setting, with ':' as the section separator.
 /// </param>
-/// <param name="patience">
+/// <param name="startupTimeout">
 /// The maximum time to wait for the settings at startup. After this time, the application starts without the settings.
 /// </param>
-internal sealed class FirecloudConfigurationSource(FirecloudOptions options, string prefix, TimeSpan patience)
+internal sealed class FirecloudConfigurationSource(FirecloudOptions options, string prefix, TimeSpan startupTimeout)
     : IConfigurationSource
 {
-    public IConfigurationProvider Build(IConfigurationBuilder builder) => new Provider(options, prefix, patience);
+    public IConfigurationProvider Build(IConfigurationBuilder builder) => new Provider(options, prefix, startupTimeout);
 
     /// <summary>Returns an error message for each Firecloud configuration source that currently cannot reload.</summary>
-    public static IEnumerable<string> ErrorsOf(IConfiguration? configuration) =>
+    public static IEnumerable<string> GetErrors(IConfiguration? configuration) =>
         ((configuration as IConfigurationRoot)?.Providers ?? []).SelectMany(provider =>
             provider switch
             {
-                Provider own => own.Errors,
-                ChainedConfigurationProvider chained => ErrorsOf(chained.Configuration),
+                Provider firecloudProvider => firecloudProvider.Errors,
+                ChainedConfigurationProvider chained => GetErrors(chained.Configuration),
                 _ => [],
             }
         );
 
-    private sealed class Provider(FirecloudOptions options, string prefix, TimeSpan patience) : ConfigurationProvider, IDisposable
+    private sealed class Provider(FirecloudOptions options, string prefix, TimeSpan startupTimeout) : ConfigurationProvider, IDisposable
     {
-        private readonly CancellationTokenSource _ends = new();
-        private readonly ManualResetEventSlim _isKnown = new();
+        private readonly CancellationTokenSource _stopSource = new();
+        private readonly ManualResetEventSlim _initialLoad = new();
         private volatile FirecloudClient? _client;
         private volatile string? _failure;
 
@@ -42,24 +42,24 @@ internal sealed class FirecloudConfigurationSource(FirecloudOptions options, str
             {
                 // Create the client here rather than in the background task, so that invalid options throw to the caller.
                 // Otherwise the application would silently run without its settings.
-                var (client, stop) = (options.Connect(null), _ends.Token);
+                var (client, stop) = (options.CreateClient(null), _stopSource.Token);
                 _client = client;
                 _ = Task.Run(() => WatchAsync(client, stop), CancellationToken.None);
             }
-            _isKnown.Wait(patience);
+            _initialLoad.Wait(startupTimeout);
         }
 
         public void Dispose()
         {
-            if (_ends.IsCancellationRequested)
+            if (_stopSource.IsCancellationRequested)
                 return;
-            _ends.Cancel();
-            _ends.Dispose();
+            _stopSource.Cancel();
+            _stopSource.Dispose();
         }
 
         // Raises the reload token and catches exceptions from callbacks, so that a failing callback does not stop later reloads.
         // Errors go to standard error, because no logger is available while the configuration is being built.
-        private void TellApplication()
+        private void NotifyReload()
         {
             try
             {
@@ -75,37 +75,37 @@ internal sealed class FirecloudConfigurationSource(FirecloudOptions options, str
         {
             // Firecloud keys are case-sensitive, but .NET configuration keys are not. Keep the keys in the order of arrival, so
             // that the key received last wins if several keys differ only in case.
-            var (data, isWhole) = (new OrderedDictionary<string, string?>(StringComparer.Ordinal), false);
+            var (data, isComplete) = (new OrderedDictionary<string, string?>(StringComparer.Ordinal), false);
             try
             {
-                await foreach (var told in client.WatchAsync(prefix, cancellationToken: stop).ConfigureAwait(false))
+                await foreach (var watchEvent in client.WatchAsync(prefix, cancellationToken: stop).ConfigureAwait(false))
                 {
-                    switch (told.Kind)
+                    switch (watchEvent.Kind)
                     {
                         case WatchEventKind.Set:
-                            var name = told.Key.Text[prefix.Length..];
+                            var name = watchEvent.Key.Text[prefix.Length..];
                             data.Remove(name);
-                            data.Add(name, told.Entry!.Text);
+                            data.Add(name, watchEvent.Entry!.Text);
                             break;
                         case WatchEventKind.Deleted:
-                            data.Remove(told.Key.Text[prefix.Length..]);
+                            data.Remove(watchEvent.Key.Text[prefix.Length..]);
                             break;
                         case WatchEventKind.Gap:
                             data.Clear();
-                            isWhole = false;
+                            isComplete = false;
                             break;
                         default:
-                            isWhole = true;
+                            isComplete = true;
                             break;
                     }
-                    if (!isWhole)
+                    if (!isComplete)
                         continue; // Keep the previous settings until the listing of all keys is complete.
                     var settings = new Dictionary<string, string?>(data.Count, StringComparer.OrdinalIgnoreCase);
                     foreach (var (key, value) in data)
                         settings[key] = value;
                     Data = settings;
-                    _isKnown.Set();
-                    TellApplication();
+                    _initialLoad.Set();
+                    NotifyReload();
                 }
             }
             catch (OperationCanceledException) when (stop.IsCancellationRequested)
@@ -119,7 +119,7 @@ internal sealed class FirecloudConfigurationSource(FirecloudOptions options, str
                 var failure = $"The configuration '{prefix}' is no longer reloaded. {e.Message}";
                 _failure = failure;
                 client.Nodes.Log(failure, e);
-                _isKnown.Set();
+                _initialLoad.Set();
             }
             finally
             {

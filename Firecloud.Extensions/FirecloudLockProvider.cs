@@ -17,10 +17,10 @@ internal sealed class FirecloudLockProvider(FirecloudClient client, LockOptions?
             CancellationToken cancellationToken = default
         )
         {
-            var answer = await client
+            var result = await client
                 .LockUnlessCancelledAsync(name, options with { Wait = timeout }, cancellationToken)
                 .ConfigureAwait(false);
-            return answer.Result is { } held ? new Handle(held) : null;
+            return result.Result is { } heldLock ? new Handle(heldLock) : null;
         }
 
         public async ValueTask<IDistributedSynchronizationHandle> AcquireAsync(
@@ -41,12 +41,12 @@ internal sealed class FirecloudLockProvider(FirecloudClient client, LockOptions?
         ) => AcquireAsync(timeout, cancellationToken).AsTask().GetAwaiter().GetResult();
     }
 
-    private sealed class Handle(FirecloudLock held) : IDistributedSynchronizationHandle
+    private sealed class Handle(FirecloudLock heldLock) : IDistributedSynchronizationHandle
     {
-        public CancellationToken HandleLostToken => held.Lost;
+        public CancellationToken HandleLostToken => heldLock.Lost;
 
         public void Dispose() => DisposeAsync().AsTask().GetAwaiter().GetResult();
 
-        public ValueTask DisposeAsync() => held.DisposeAsync();
+        public ValueTask DisposeAsync() => heldLock.DisposeAsync();
     }
 }

@@ -25,7 +25,7 @@ public sealed partial class FirecloudOptions
     /// <inheritdoc cref="FirecloudClientOptions.OperationTimeout"/>
     public TimeSpan OperationTimeout { get; set; } = TimeSpan.FromSeconds(5);
 
-    internal FirecloudClient Connect(ILogger<FirecloudClient>? logger) =>
+    internal FirecloudClient CreateClient(ILogger<FirecloudClient>? logger) =>
         FirecloudClient.Create(
             [.. Nodes],
             new FirecloudClientOptions
@@ -33,7 +33,7 @@ public sealed partial class FirecloudOptions
                 Secret = Secret,
                 AllowInsecure = AllowInsecure,
                 OperationTimeout = OperationTimeout,
-                Log = logger is null ? null : (text, cause) => Failed(logger, cause, text),
+                Log = logger is null ? null : (text, cause) => LogClientError(logger, cause, text),
             }
         );
 
@@ -53,7 +53,7 @@ public sealed partial class FirecloudOptions
     }
 
     [LoggerMessage(1, LogLevel.Error, "{Text}")]
-    private static partial void Failed(ILogger logger, Exception? cause, string text);
+    private static partial void LogClientError(ILogger logger, Exception? cause, string text);
 
     /// <summary>
     /// Validates the options at application startup, so that invalid settings are reported before the first request.
@@ -64,7 +64,7 @@ public sealed partial class FirecloudOptions
         {
             try
             {
-                FirecloudClient.Check([.. options.Nodes], options.OperationTimeout);
+                FirecloudClient.ValidateSettings([.. options.Nodes], options.OperationTimeout);
                 return ValidateOptionsResult.Success;
             }
             catch (ArgumentException e)

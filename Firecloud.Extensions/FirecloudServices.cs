@@ -29,8 +29,8 @@ public static class FirecloudServices
     /// </param>
     public static IServiceCollection AddFirecloud(this IServiceCollection services, Action<FirecloudOptions>? configure = null)
     {
-        Add(services, Options.Options.DefaultName, "Firecloud", configure);
-        return services.AddSingleton(s => Connect(s, Options.Options.DefaultName));
+        AddClientOptions(services, Options.Options.DefaultName, "Firecloud", configure);
+        return services.AddSingleton(s => CreateClient(s, Options.Options.DefaultName));
     }
 
     /// <summary>
@@ -48,8 +48,8 @@ public static class FirecloudServices
         Action<FirecloudOptions>? configure = null
     )
     {
-        Add(services, name, $"Firecloud:{name}", configure);
-        return services.AddKeyedSingleton(name, (s, _) => Connect(s, name));
+        AddClientOptions(services, name, $"Firecloud:{name}", configure);
+        return services.AddKeyedSingleton(name, (s, _) => CreateClient(s, name));
     }
 
     /// <summary>
@@ -89,7 +89,7 @@ public static class FirecloudServices
     /// The prefix of the keys that hold settings. With the default prefix, the key "config:Logging:LogLevel:Default" provides the
     /// setting Logging:LogLevel:Default.
     /// </param>
-    /// <param name="patience">
+    /// <param name="startupTimeout">
     /// The maximum time to wait for the cluster at startup. After this time, the application starts without these settings and
     /// loads them when the cluster becomes available. The default is 10 seconds.
     /// </param>
@@ -97,12 +97,12 @@ public static class FirecloudServices
         this IConfigurationBuilder builder,
         Action<FirecloudOptions> configure,
         string prefix = "config:",
-        TimeSpan? patience = null
+        TimeSpan? startupTimeout = null
     )
     {
         var options = new FirecloudOptions();
         configure(options);
-        return builder.Add(new FirecloudConfigurationSource(options, prefix, patience ?? TimeSpan.FromSeconds(10)));
+        return builder.Add(new FirecloudConfigurationSource(options, prefix, startupTimeout ?? TimeSpan.FromSeconds(10)));
     }
 
     /// <summary>
@@ -150,22 +150,22 @@ public static class FirecloudServices
     {
         builder
             .Services.AddOptions<KeyManagementOptions>()
-            .Configure<FirecloudClient>((options, client) => options.XmlRepository = new FirecloudKeys(client, key));
+            .Configure<FirecloudClient>((options, client) => options.XmlRepository = new FirecloudXmlRepository(client, key));
         return builder;
     }
 
-    private static FirecloudClient Connect(IServiceProvider services, string name) =>
+    private static FirecloudClient CreateClient(IServiceProvider services, string name) =>
         services
             .GetRequiredService<IOptionsMonitor<FirecloudOptions>>()
             .Get(name)
-            .Connect(services.GetService<ILogger<FirecloudClient>>());
+            .CreateClient(services.GetService<ILogger<FirecloudClient>>());
 
-    private static void Add(IServiceCollection services, string name, string section, Action<FirecloudOptions>? configure)
+    private static void AddClientOptions(IServiceCollection services, string name, string section, Action<FirecloudOptions>? configure)
     {
         var options = services.AddOptions<FirecloudOptions>(name).ValidateOnStart();
         if (configure is null)
             options
-                .Configure<IConfiguration>((_, all) => FirecloudOptions.CheckTypes(all.GetSection(section)))
+                .Configure<IConfiguration>((_, configuration) => FirecloudOptions.CheckTypes(configuration.GetSection(section)))
                 .BindConfiguration(section);
         else
             options.Configure(configure);

@@ -4,12 +4,12 @@ namespace Firecloud.Host;
 internal static class ExitCodes
 {
     /// <summary>The command succeeded.</summary>
-    public const int Done = 0;
+    public const int Success = 0;
 
     /// <summary>
     /// The command completed with a negative result. For example, the key does not exist or a comparison failed.
     /// </summary>
-    public const int No = 1;
+    public const int NegativeResult = 1;
 
     /// <summary>The command line or the configuration is invalid. No node was started and no request was sent.</summary>
     public const int BadInput = 2;
@@ -24,10 +24,10 @@ internal static class ExitCodes
     public const int CannotStart = 5;
 
     /// <summary>The command completed, but its result could not be written to standard output.</summary>
-    public const int NotPrinted = 6;
+    public const int OutputFailed = 6;
 
     /// <summary>An unhandled exception occurred, which indicates a bug.</summary>
-    public const int Bug = 70;
+    public const int InternalError = 70;
 
     /// <summary>The program passed to the lock command exists but cannot be executed.</summary>
     public const int CannotExecute = 126;
@@ -39,5 +39,5 @@ internal static class ExitCodes
     /// The base exit code for a command that a signal interrupted, to which the signal number is added. A write in flight may
     /// have been applied.
     /// </summary>
-    public const int Signal = 128;
+    public const int SignalBase = 128;
 }

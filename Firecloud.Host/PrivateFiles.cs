@@ -14,7 +14,7 @@ internal static class PrivateFiles
     /// Sets the umask so that new files get at most mode 0600 and new directories at most mode 0700. The umask also applies to
     /// files that RocksDB creates.
     /// </summary>
-    public static void Begin()
+    public static void RestrictUmask()
     {
         if (!OperatingSystem.IsWindows())
             _ = umask(GroupAndOthers);

@@ -10,14 +10,14 @@ RunCommand.AddTo(root);
 foreach (
     var command in (Command[])
         [
-            .. ClientCommands.All(),
-            .. AdminCommands.All(),
+            .. ClientCommands.CreateAll(),
+            .. AdminCommands.CreateAll(),
             InitCommand.Create(),
             ConfigCommand.Create(),
             CompletionCommand.Create(),
-            SecretOptions.ClientSecret(),
-            SecretOptions.NewSecret(),
-            .. RespTools.All(),
+            SecretOptions.CreateClientSecretCommand(),
+            SecretOptions.CreateNewSecretCommand(),
+            .. RespTools.CreateAll(),
         ]
 )
 {
@@ -31,8 +31,8 @@ try
 }
 catch (BadInputException e)
 {
-    Printer.Error(e.Message);
-    Printer.Error("Run 'firecloud --help' for usage.");
+    Printer.PrintError(e.Message);
+    Printer.PrintError("Run 'firecloud --help' for usage.");
     return ExitCodes.BadInput;
 }
 
@@ -44,24 +44,24 @@ var isNode = parsed.CommandResult.Command == root;
 // Restrict the umask for every command except lock. The lock command creates no files, and the program that it runs must inherit
 // the caller's umask.
 if (parsed.CommandResult.Command.Name != LockCommand.Name)
-    PrivateFiles.Begin();
+    PrivateFiles.RestrictUmask();
 if (!isNode)
-    StandardOutput.Use();
+    StandardOutput.RedirectConsole();
 try
 {
     // Only asynchronous client commands need CommandCancellation to handle signals. A node installs its own handlers, and a
     // synchronous command does not contact the cluster, so a signal can safely terminate it.
     return isNode || parsed.Action is SynchronousCommandLineAction
         ? await parsed.InvokeAsync(invocation)
-        : await Interruption.RunAsync(stop => parsed.InvokeAsync(invocation, stop));
+        : await CommandCancellation.RunAsync(stop => parsed.InvokeAsync(invocation, stop));
 }
 catch (Exception e) when (e is IOException or UnauthorizedAccessException)
 {
-    Printer.Error($"Failed to write the complete result to standard output ({e.Message}). Any changes that the command made remain in effect.");
-    return ExitCodes.NotPrinted;
+    Printer.PrintError($"Failed to write the complete result to standard output ({e.Message}). Any changes that the command made remain in effect.");
+    return ExitCodes.OutputFailed;
 }
 catch (Exception e)
 {
-    Printer.Error($"Internal error. Please report this bug: {e}");
-    return ExitCodes.Bug;
+    Printer.PrintError($"Internal error. Please report this bug: {e}");
+    return ExitCodes.InternalError;
 }

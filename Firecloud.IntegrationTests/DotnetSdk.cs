@@ -11,18 +11,18 @@ internal static class DotnetSdk
     private static readonly SemaphoreSlim RepositoryLock = new(1);
 
     /// <summary>Runs a command that builds projects outside the solution.</summary>
-    public static Task<Finished> RunAsync(ProcessStartInfo info)
+    public static Task<ProcessResult> RunAsync(ProcessStartInfo info)
     {
         // Remove the MSBuild variables, because they were inherited from the "dotnet test" command that started this process.
         var inherited = info.Environment.Keys.Where(name => name.StartsWith("MSBUILD", StringComparison.OrdinalIgnoreCase));
         foreach (var name in inherited.ToList())
             info.Environment.Remove(name);
         info.Environment["MSBUILDDISABLENODEREUSE"] = "1";
-        return Command.RunAsync(info, patience: Timeout);
+        return Command.RunAsync(info, maxDuration: Timeout);
     }
 
     /// <summary>Runs a command that builds or publishes projects of the solution. Such commands run one at a time.</summary>
-    public static async Task<Finished> RunInRepositoryAsync(ProcessStartInfo info)
+    public static async Task<ProcessResult> RunInRepositoryAsync(ProcessStartInfo info)
     {
         info.WorkingDirectory = Command.Root;
         await RepositoryLock.WaitAsync();

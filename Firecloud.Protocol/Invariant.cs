@@ -37,10 +37,10 @@ internal static class Invariant
     )
     {
         if (!condition)
-            Broken(expression);
+            ThrowViolation(expression);
     }
 
     [DoesNotReturn]
-    private static void Broken(string expression) =>
+    private static void ThrowViolation(string expression) =>
         throw new InvariantViolationException($"Invariant violated: {expression}. This is a bug in Firecloud. Please report it.");
 }

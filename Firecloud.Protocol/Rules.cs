@@ -29,67 +29,67 @@ internal class Rules
     /// Returns the member that a response is attributed to. This must be the authenticated sender rather than the last relay, or
     /// one vote could count twice. Mutant: quorum2.
     /// </summary>
-    public virtual int Origin(ReplicaAnswer answer) => answer.From;
+    public virtual int GetSender(ReplicaResponse response) => response.From;
 
     /// <summary>
     /// Returns true if a response comes from an outdated incarnation of a member. Such a response must not count, because the
     /// member has since lost the promise that it made. Mutant: nolives.
     /// </summary>
-    public virtual bool IsOutdated(long knownLife, long ownLife) => knownLife > ownLife;
+    public virtual bool IsOutdated(long knownIncarnation, long responseIncarnation) => knownIncarnation > responseIncarnation;
 
     /// <summary>
     /// Returns true if a stored record counts towards a quorum. A record that was copied rather than accepted must not count, or
     /// a value that was never chosen could be read and then lost. Mutant: countheard.
     /// </summary>
-    public virtual bool CountsAsHeld(in StoredRecord answer) => !answer.Heard;
+    public virtual bool CountsAsAccepted(in StoredRecord stored) => !stored.IsUnaccepted;
 
     /// <summary>
     /// Returns the members whose returned records may be used. Records from outdated incarnations are excluded, because they may
     /// have been deleted and purged on all other members. Mutant: newestcounted.
     /// </summary>
-    public virtual uint Tells(uint counted, uint answered) => counted;
+    public virtual uint GetUsableResponders(uint counted, uint responded) => counted;
 
     /// <summary>
     /// Gets a value indicating whether a replica that copies a record also promises the record's ballot in the same sync.
     /// Otherwise, the replica could acknowledge an older owner's write without storing it. Mutant: heardabove.
     /// </summary>
-    public virtual bool HearingPromises => true;
+    public virtual bool PromisesOnCopy => true;
 
     /// <summary>
     /// Returns true if an owner has lost its shard because it has encountered a version above its own ballot, regardless of any
     /// promises that it received. Mutant: heardabove.
     /// </summary>
-    public virtual bool HasLost(EntryVersion newest, Ballot held) => newest.Ballot > held;
+    public virtual bool HasLostOwnership(EntryVersion newest, Ballot currentBallot) => newest.Ballot > currentBallot;
 
     /// <summary>
     /// Returns true if an Accept must be rejected because its ballot is lower than that of the stored record. The replica would
     /// otherwise acknowledge a record that it does not store. Mutant: heardabove.
     /// </summary>
-    public virtual bool IsBelow(Ballot ballot, in RecordFacts own) => ballot < own.Version.Ballot;
+    public virtual bool IsBelowStoredBallot(Ballot ballot, in RecordMetadata stored) => ballot < stored.Version.Ballot;
 
     /// <summary>
     /// Returns true if the operation makes the replica promise its ballot, which applies to every operation except Read. Without
     /// the promise, an older owner could write between a Prepare and its Accept. Mutant: lookupnopromise.
     /// </summary>
-    public virtual bool Promises(ReplicaAsk ask) => ask != ReplicaAsk.Read;
+    public virtual bool MakesPromise(ReplicaOperation operation) => operation != ReplicaOperation.Read;
 
     /// <summary>
     /// Returns true if a message belongs to the local epoch. Votes from different epochs must never be combined, because their
     /// quorums need not intersect. Mutant: keepballot.
     /// </summary>
-    public virtual bool SameEpoch(uint theirs, uint own) => theirs == own;
+    public virtual bool IsSameEpoch(uint remote, uint local) => remote == local;
 
     /// <summary>
     /// Returns the boot ID to include in a ballot. Without a new random ID at every start, a restarted node could assign the same
     /// version to two values. Mutant: noboot.
     /// </summary>
-    public virtual ulong BootOfBallot(ulong boot) => boot;
+    public virtual ulong GetBallotBootId(ulong boot) => boot;
 
     /// <summary>
     /// Gets a value indicating whether a replica syncs its state before it sends a response that depends on that state.
     /// Otherwise, a crash could revoke a promise or a record that a quorum has counted. Mutant: unsynced.
     /// </summary>
-    public virtual bool SyncsBeforeAnswering => true;
+    public virtual bool SyncsBeforeResponding => true;
 
     /// <summary>
     /// Returns true if the key's record is durable, so that a response can return it without waiting for the pending sync. An
@@ -110,21 +110,21 @@ internal class Rules
     /// Returns true if a store belongs to the current occupant of a member slot. A member that was removed and added again must
     /// not vote with its old store, because it has missed the purges in between. Mutant: readdold.
     /// </summary>
-    public virtual bool IsMemoryOf(StoreIdentity memory, Member member) => memory.Since == member.Since;
+    public virtual bool IsStoreOf(StoreIdentity store, Member member) => store.JoinedInEpoch == member.JoinedInEpoch;
 
     /// <summary>
     /// Returns true if a message is accepted from another epoch. Most messages are not, because the quorums of different epochs
     /// need not intersect. Gateway requests and replies are safe, because a request specifies its ballot and decided results
     /// never change. Mutants: oldread, oldchunk.
     /// </summary>
-    public virtual bool MayCross(object message) =>
-        message is RequestBatch or ReplyBatch or ConfigurationNews or ConfigurationQuestion;
+    public virtual bool CanCrossEpochs(object message) =>
+        message is RequestBatch or ReplyBatch or ConfigurationUpdate or ConfigurationUpdateRequest;
 
     /// <summary>
     /// Returns true if the next epoch may use the given votes. Every new quorum must intersect every earlier quorum that may have
     /// chosen a record, or that record could be lost. Mutant: jump.
     /// </summary>
-    public virtual bool MayBecome(ConfigurationRecord record, Votes votes) => record.MayBecome(votes);
+    public virtual bool CanTransitionTo(ConfigurationRecord record, Votes votes) => record.CanTransitionTo(votes);
 
     // ---- Reads ----
 
@@ -150,46 +150,46 @@ internal class Rules
     /// Returns true if a Prepare call proves that the latest version is chosen, which requires a quorum to have accepted that
     /// version. Mutant: nowriteback.
     /// </summary>
-    public virtual bool LookupDecides(RecordRound round, Votes votes, EntryVersion newest) =>
-        round.HeldByQuorum(votes, newest, this);
+    public virtual bool PrepareProvesChosen(RecordCall call, Votes votes, EntryVersion newest) =>
+        call.IsAcceptedByQuorum(votes, newest, this);
 
     /// <summary>
     /// Returns true if a quorum read proves that the latest version is chosen, which requires a quorum to have accepted that
     /// version. Mutant: anyread.
     /// </summary>
-    public virtual bool ReadDecides(RecordRound round, Votes votes, EntryVersion newest) =>
-        round.HeldByQuorum(votes, newest, this);
+    public virtual bool ReadProvesChosen(RecordCall call, Votes votes, EntryVersion newest) =>
+        call.IsAcceptedByQuorum(votes, newest, this);
 
     /// <summary>
     /// Returns true if a Read response includes the value. A large value that was omitted from the response must not be reported
     /// as absent. Mutant: withheldvalue.
     /// </summary>
-    public virtual bool KnowsValue(in StoredRecord newest) => !newest.Withheld;
+    public virtual bool IncludesValue(in StoredRecord newest) => !newest.IsValueOmitted;
 
     /// <summary>
     /// Returns true if a scan may return a record, which requires a quorum to have accepted it. A record on fewer members may
     /// have been deleted and purged on all others. Mutant: anyscan.
     /// </summary>
-    public virtual bool ScanDecides(Votes votes, uint holders) => IsQuorum(votes, holders);
+    public virtual bool ScanProvesChosen(Votes votes, uint acceptors) => IsQuorum(votes, acceptors);
 
     /// <summary>
     /// Returns true if a key can be evicted from the cache. A key with an in-flight write or Prepare call must stay, or a later
     /// operation could use an outdated value. Mutants: evictinflight, evictlookup.
     /// </summary>
-    public virtual bool MayEvict(KeyState state) => state.IsIdle;
+    public virtual bool CanEvict(KeyState state) => state.IsIdle;
 
     /// <summary>
     /// Returns true if an operation may execute as a blind write. A blind write must not overtake a Prepare call for its key, or
     /// the waiting requests could use an outdated value. Mutant: evictlookup.
     /// </summary>
-    public virtual bool MayGoBlind(KeyState state, in Job job) =>
-        state.Lookup is null && job.Fresh && job.Request.Operation.IsBlind;
+    public virtual bool CanWriteBlindly(KeyState state, in PendingOperation pendingOperation) =>
+        state.PendingPrepare is null && pendingOperation.IsFirstAttempt && pendingOperation.Request.Operation.IsBlind;
 
     /// <summary>
     /// Returns true if the result of a Prepare call is obsolete, because the key was written while the call was in flight.
     /// Mutant: evictlookup.
     /// </summary>
-    public virtual bool IsVoid(KeyState state) => state.Latest is not null;
+    public virtual bool IsPrepareObsolete(KeyState state) => state.Latest is not null;
 
     // ---- At-most-once execution ----
 
@@ -197,70 +197,70 @@ internal class Rules
     /// Returns true if a batch is newer than the last one from its gateway. Batches must execute in the order sent or not at all.
     /// Mutant: reordered.
     /// </summary>
-    public virtual bool InOrder(GatewayPeer gateway, ulong serial) => serial > gateway.LastSerial;
+    public virtual bool IsInOrder(GatewayPeer gateway, ulong serial) => serial > gateway.LastSerial;
 
     /// <summary>
     /// Returns true if a request is a first attempt that executes under the ballot that it specified and before any of its
     /// retries. Only such an attempt may be a blind write. Mutants: blindanyballot, samepath.
     /// </summary>
-    public virtual bool IsFresh(Request request, Ballot held, bool isOvertaken) =>
-        request.Attempt == 1 && request.Named == held && !isOvertaken;
+    public virtual bool IsFirstAttempt(Request request, Ballot currentBallot, bool isReordered) =>
+        request.Attempt == 1 && request.FirstAttemptBallot == currentBallot && !isReordered;
 
     /// <summary>
     /// Returns the lowest ballot under which a request may execute. This is the ballot of the request's floor or, for a retry,
     /// the first attempt's ballot if that is higher. If attempts can be reordered, the maximum boot ID forces a strictly higher
     /// ballot, because no coordinator uses that ID. Mutant: lowretry.
     /// </summary>
-    public virtual Ballot LeastBallot(Request request)
+    public virtual Ballot GetMinBallot(Request request)
     {
         if (request.Attempt == 1)
             return request.Floor.Ballot;
-        var strictly = (request.Mode & RequestMode.Strictly) != 0 && !request.Named.IsNone;
-        var named = strictly ? request.Named with { Boot = ulong.MaxValue } : request.Named;
-        return named > request.Floor.Ballot ? named : request.Floor.Ballot;
+        var requiresHigherBallot = (request.Mode & RequestMode.RequireHigherBallot) != 0 && !request.FirstAttemptBallot.IsNone;
+        var requested = requiresHigherBallot ? request.FirstAttemptBallot with { Boot = ulong.MaxValue } : request.FirstAttemptBallot;
+        return requested > request.Floor.Ballot ? requested : request.Floor.Ballot;
     }
 
     /// <summary>
     /// Returns true if a requested ballot is within the ballot jump limit. Only members may raise a shard's round far above the
     /// highest known round, because a client could otherwise exhaust all rounds. Mutant: farfloor.
     /// </summary>
-    public virtual bool IsInReach(Ballot named, Ballot seen, bool isTrusted)
+    public virtual bool IsWithinJumpLimit(Ballot requested, Ballot seen, bool isTrusted)
     {
-        var above = named.Epoch == seen.Epoch ? seen.Round : 0;
-        return named <= seen || named.Round <= (isTrusted ? Ballot.LastRound / 2 : above + Ballot.MostLifted);
+        var baseRound = requested.Epoch == seen.Epoch ? seen.Round : 0;
+        return requested <= seen || requested.Round <= (isTrusted ? Ballot.MaxRound / 2 : baseRound + Ballot.MaxRoundJump);
     }
 
     /// <summary>
     /// Returns true if a first attempt was provably sent after its gateway was added to the gateway table. If the gateway had
     /// been evicted, an older first attempt could arrive after its retry has executed. Mutant: forgottenorder.
     /// </summary>
-    public virtual bool IsSentSince(Request request, ulong knownFrom) =>
-        knownFrom == 0 || (request.Floor.Ballot == request.Named && request.Floor.Sequence > knownFrom);
+    public virtual bool WasSentSince(Request request, ulong trackedSinceSequence) =>
+        trackedSinceSequence == 0 || (request.Floor.Ballot == request.FirstAttemptBallot && request.Floor.Sequence > trackedSinceSequence);
 
     /// <summary>
     /// Creates the record for a blind write, which starts a new deduplication list and sets the deduplication watermark to cover
     /// all earlier versions.
     /// </summary>
-    public virtual Record Blind(EntryVersion version, RequestId request, in Decision decision) =>
-        Record.Blind(version, request, decision);
+    public virtual Record CreateBlindWriteRecord(EntryVersion version, RequestId request, in Decision decision) =>
+        Record.ForBlindWrite(version, request, decision);
 
     /// <summary>
     /// Returns true if an earlier attempt of the request may have been evicted from the record's deduplication list. Mutant:
     /// nofloor.
     /// </summary>
-    public virtual bool MayBeForgotten(Record latest, Request request) => latest.Forgotten > request.Floor;
+    public virtual bool MayHaveBeenEvicted(Record latest, Request request) => latest.DedupWatermark > request.Floor;
 
     /// <summary>
     /// Returns true if a failed condition must be stored in the record. This is required for retries, to supersede any partial
     /// write from an earlier attempt. Mutant: nofence.
     /// </summary>
-    public virtual bool WritesNo(bool fresh) => !fresh;
+    public virtual bool RecordsFailedCondition(bool isFirstAttempt) => !isFirstAttempt;
 
     /// <summary>
     /// Returns true if the gateway may treat a failed condition as final. A failure that is not stored in the record is final
     /// only if no second attempt has been sent. Mutant: loosenno.
     /// </summary>
-    public virtual bool TakesNo(Reply reply, int attempts) => reply.Kept || (attempts == 1 && reply.Attempt == 1);
+    public virtual bool IsFailedConditionFinal(Reply reply, int attempts) => reply.IsOutcomeRecorded || (attempts == 1 && reply.Attempt == 1);
 
     // ---- Recovery ----
 
@@ -268,19 +268,19 @@ internal class Rules
     /// Gets a value indicating whether a replica stores a recovering member's new incarnation number before it transfers its
     /// state. Otherwise, the member's lost promises would still count. Mutant: noregister.
     /// </summary>
-    public virtual bool NotesLives => true;
+    public virtual bool RegistersIncarnations => true;
 
     /// <summary>
     /// Returns a new incarnation number that exceeds those of all earlier epochs. The members that stored the earlier numbers may
     /// have left, and a reused number would let responses from a lost store count. Mutant: lifetwice.
     /// </summary>
-    public virtual long LifeAfter(long known, uint epoch) => Lives.After(known, epoch);
+    public virtual long NextIncarnation(long known, uint epoch) => CrashVector.NextIncarnation(known, epoch);
 
     /// <summary>
     /// Returns the purge watermark that a recovering replica adopts from a chunk. The sender must read the watermark after the
     /// records, or a delayed message could restore a deleted value. Mutant: droppedfirst.
     /// </summary>
-    public virtual EntryVersion DroppedIn(StateChunk chunk) => chunk.Dropped;
+    public virtual EntryVersion GetPurgeWatermark(StateChunk chunk) => chunk.PurgeWatermark;
 
     // ---- Tombstone purging ----
 
@@ -288,33 +288,33 @@ internal class Rules
     /// Returns true if an Accept must be rejected because the key is not stored and the version is not above the purge watermark.
     /// A delayed message could otherwise restore a deleted value. Mutant: nodropped.
     /// </summary>
-    public virtual bool IsTooOld(in RecordFacts own, EntryVersion version, EntryVersion dropped) =>
-        !own.Held && version <= dropped;
+    public virtual bool IsTooOld(in RecordMetadata stored, EntryVersion version, EntryVersion purgeWatermark) =>
+        !stored.Exists && version <= purgeWatermark;
 
     /// <summary>
     /// Returns true if a copied record must be rejected because the key is not stored and the version is not above the purge
     /// watermark. Anti-entropy could otherwise restore a deleted value. Mutant: exchangefree.
     /// </summary>
-    public virtual bool IsTooOldToHear(in RecordFacts own, EntryVersion version, EntryVersion dropped) =>
-        !own.Held && version <= dropped;
+    public virtual bool IsTooOldToCopy(in RecordMetadata stored, EntryVersion version, EntryVersion purgeWatermark) =>
+        !stored.Exists && version <= purgeWatermark;
 
     /// <summary>
     /// Returns true if a tombstone can be purged, which requires every member to have accepted it. A member without the tombstone
     /// could restore the old value. Mutants: dropquorum, dropsurvey.
     /// </summary>
-    public virtual bool MayDrop(Votes votes, uint accepted) => accepted == votes.AllMembers;
+    public virtual bool CanPurge(Votes votes, uint accepted) => accepted == votes.AllMembers;
 
     /// <summary>
     /// Gets a value indicating whether a record that a replica rejected as too old is rewritten only if it is still the key's
     /// latest record. Mutant: rewriteold.
     /// </summary>
-    public virtual bool RewritesNewest => true;
+    public virtual bool RewritesOnlyNewest => true;
 
     /// <summary>
     /// Returns the record of an absent key. Its deduplication watermark equals the purge watermark, because purged tombstones may
     /// have contained requests up to that version. Mutant: noforgotten.
     /// </summary>
-    public virtual Record Absent(EntryVersion dropped) => Record.Absent(dropped);
+    public virtual Record CreateAbsentRecord(EntryVersion purgeWatermark) => Record.Absent(purgeWatermark);
 
     // ---- Expiration ----
 
@@ -322,13 +322,13 @@ internal class Rules
     /// Returns true if the value has expired according to the local clock. The clocks of other nodes are never used. Mutants:
     /// earlyexpiry, lateexpiry.
     /// </summary>
-    public virtual bool IsOver(Record record, long wallMs) => record.Expires != 0 && record.Expires <= wallMs;
+    public virtual bool IsExpired(Record record, long wallMs) => record.EffectiveExpiresAt != 0 && record.EffectiveExpiresAt <= wallMs;
 
     /// <summary>
     /// Returns the time against which an owner checks a value's expiration. For a lease, the time is derived from the monotonic
     /// clock, so that a wall-clock jump cannot end the lease early. Mutant: leasebyclock.
     /// </summary>
-    public virtual long ClockFor(Record record, long wallMs, long knownForMs) =>
+    public virtual long GetExpiryClockMs(Record record, long wallMs, long knownForMs) =>
         record.LeaseMs == 0 ? wallMs : record.ExpiresAt - record.LeaseMs + knownForMs;
 
     /// <summary>
@@ -342,7 +342,7 @@ internal class Rules
     /// Returns true if a value that a replica reported as expired has also expired according to the owner's clock. Mutant:
     /// believedreport.
     /// </summary>
-    public virtual bool IsOverAsReported(Record record, long wallMs) => IsOver(record, wallMs);
+    public virtual bool ConfirmsReportedExpiry(Record record, long wallMs) => IsExpired(record, wallMs);
 
     /// <summary>
     /// Gets a value indicating whether a tombstone must be chosen before a value is reported as expired. Otherwise, the value
@@ -353,19 +353,19 @@ internal class Rules
     /// <summary>
     /// Returns the record against which a write to an expired key is evaluated, which has no value. Mutant: foundexpired.
     /// </summary>
-    public virtual Record Over(Record record) => record.Over;
+    public virtual Record AsExpired(Record record) => record.AsExpired;
 
     /// <summary>
     /// Returns the record that a quorum read may return, or null if the get must be redirected to the owner. If the value has
     /// expired by the local clock, a non-owner must report neither the value nor its absence. Mutants: readerexpires, lateread.
     /// </summary>
-    public virtual Record? ReadTells(Record newest, long wallMs) => IsOver(newest, wallMs) ? null : newest;
+    public virtual Record? GetQuorumReadResult(Record newest, long wallMs) => IsExpired(newest, wallMs) ? null : newest;
 
     /// <summary>
     /// Returns true if the value has not changed since the given request. After an expiration, the value that a failed condition
     /// was evaluated against is no longer known. Mutant: expiredno.
     /// </summary>
-    public virtual bool IsAsLeftBy(Record record, in Writer writer) => record.IsAsLeftBy(writer);
+    public virtual bool IsUnchangedSince(Record record, in DedupEntry entry) => record.IsUnchangedSince(entry);
 
     // ---- Watches ----
 
@@ -379,7 +379,7 @@ internal class Rules
     /// Returns true if a watch can continue without a gap event. No change is missed while the complete logs of a quorum are
     /// tailed, because every chosen write appears in at least one of them. Mutant: silentgap.
     /// </summary>
-    public virtual bool MayGoOn(Votes votes, uint followed) => IsQuorum(votes, followed);
+    public virtual bool CanContinueWithoutGap(Votes votes, uint tailedMembers) => IsQuorum(votes, tailedMembers);
 
     /// <summary>
     /// Returns true if a member still counts towards the watch quorum after entries of its change log were lost. Unless the loss
@@ -390,7 +390,7 @@ internal class Rules
     /// <param name="isHarmless">True if all lost entries are older than the start of every watcher.</param>
     /// <param name="votes">The votes of the members.</param>
     /// <param name="counting">The members that counted before the loss, as a bit mask in which bit i represents member i.</param>
-    public virtual bool CountsAfterHole(bool isHarmless, Votes votes, uint counting) => isHarmless;
+    public virtual bool CountsAfterMissingEntries(bool isHarmless, Votes votes, uint counting) => isHarmless;
 
     /// <summary>
     /// Returns the version up to which the watch hub ignores new log entries of a key. A version that the hub stopped polling for
@@ -402,29 +402,29 @@ internal class Rules
     /// Returns true if a log position refers to the current change log. A member starts a new log at every restart, which
     /// invalidates all earlier positions. Mutant: oldlineage.
     /// </summary>
-    public virtual bool IsSameLog(ulong theirs, ulong own) => theirs == own;
+    public virtual bool IsSameLog(ulong remote, ulong local) => remote == local;
 
     /// <summary>
     /// Returns the log position to include in a resume token. The position covers only settled entries, because later entries
     /// have not been reported to watchers yet. Mutant: earlytoken.
     /// </summary>
-    public virtual long Known(ChangeFeed feed) => feed.Settled;
+    public virtual long GetTokenPosition(ChangeFeed feed) => feed.FirstUnsettledPosition;
 
     /// <summary>
     /// Gets the number of past log entries that a node reads when it starts tailing a change log. Recently accepted writes may
     /// still be chosen later. Mutant: lookback.
     /// </summary>
-    public virtual int LookBack => ChangeLog.LookBack;
+    public virtual int LookBackEntries => ChangeLog.LookBack;
 
     /// <summary>
     /// Returns the state that is reported to watchers. This is the result of a linearizable read, because a version that one
     /// member has accepted may never be chosen. Mutant: toldinflight.
     /// </summary>
-    public virtual OperationResult WatchTells(in OperationResult read, EntryVersion accepted) => read;
+    public virtual OperationResult GetReportedState(in OperationResult read, EntryVersion accepted) => read;
 
     /// <summary>
     /// Returns true if a new watcher must list its keys after the node's first response, even if it has listed them before.
     /// Changes between an earlier listing and that response would be missed. Mutant: listfirst.
     /// </summary>
-    public virtual bool ListsAfterBeginning(bool hasListed) => true;
+    public virtual bool ListsAfterStart(bool hasListed) => true;
 }

@@ -21,7 +21,7 @@ public sealed class NullableMemoryTests
             new EnumerationOptions { MatchCasing = MatchCasing.CaseInsensitive }
         );
         Assert.Contains(files, file => Path.GetFileName(file) == "Firecloud.Extensions.dll");
-        var found = files.SelectMany(file => Conversions(file, type => type.Name != nameof(Examples))).ToList();
+        var found = files.SelectMany(file => FindConversions(file, type => type.Name != nameof(Examples))).ToList();
         Assert.True(
             found.Count == 0,
             "These methods may turn null into empty memory. Check for null in a separate statement and call the constructor:\n"
@@ -32,14 +32,14 @@ public sealed class NullableMemoryTests
     [Fact]
     public void Assembly_scan_finds_each_form_of_null_to_memory_conversion()
     {
-        var found = Conversions(typeof(Examples).Assembly.Location, type => type.Name == nameof(Examples));
+        var found = FindConversions(typeof(Examples).Assembly.Location, type => type.Name == nameof(Examples));
         Assert.Equal(
             [nameof(Examples.Conditional), nameof(Examples.Switch), nameof(Examples.NullArray), nameof(Examples.Coalesce)],
             found.Select(name => name.Split('.')[^1])
         );
     }
 
-    private static List<string> Conversions(string file, Func<TypeDefinition, bool> includes)
+    private static List<string> FindConversions(string file, Func<TypeDefinition, bool> includes)
     {
         using var module = ModuleDefinition.ReadModule(file);
         return
@@ -56,15 +56,15 @@ public sealed class NullableMemoryTests
     // Matches a null literal that is converted to a memory type, or an array conversion whose result is wrapped in Nullable<T>.
     private static bool MayLoseNull(Instruction instruction) =>
         instruction.OpCode == OpCodes.Ldnull
-            ? ConvertsArray(Following(instruction))
+            ? ConvertsArray(NextExecutedInstruction(instruction))
             : ConvertsArray(instruction)
-                && Following(instruction).Operand is MethodReference { Name: ".ctor", DeclaringType.Name: "Nullable`1" };
+                && NextExecutedInstruction(instruction).Operand is MethodReference { Name: ".ctor", DeclaringType.Name: "Nullable`1" };
 
     private static bool ConvertsArray(Instruction instruction) =>
         instruction.Operand is MethodReference { Name: "op_Implicit", Parameters: [{ ParameterType.IsArray: true }] } method
         && MemoryTypes.Contains(method.DeclaringType.Name);
 
-    private static Instruction Following(Instruction instruction) =>
+    private static Instruction NextExecutedInstruction(Instruction instruction) =>
         instruction.Next is { OpCode.FlowControl: FlowControl.Branch, Operand: Instruction target } ? target : instruction.Next;
 
     private static class Examples

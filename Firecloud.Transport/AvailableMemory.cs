@@ -12,11 +12,11 @@ internal static class AvailableMemory
     /// <summary>
     /// Returns a default size in bytes: a fraction of the available memory, clamped between 1 MiB and an upper limit.
     /// </summary>
-    /// <param name="most">The upper limit in bytes.</param>
-    /// <param name="part">The divisor of the available memory. For example, 4 selects a quarter.</param>
-    /// <param name="available">The available memory in bytes.</param>
-    public static long Share(long most, int part, long available) => Math.Clamp(available / part, MiB, most);
+    /// <param name="maxBytes">The upper limit in bytes.</param>
+    /// <param name="divisor">The divisor of the available memory. For example, 4 selects a quarter.</param>
+    /// <param name="availableBytes">The available memory in bytes.</param>
+    public static long GetFraction(long maxBytes, int divisor, long availableBytes) => Math.Clamp(availableBytes / divisor, MiB, maxBytes);
 
-    /// <inheritdoc cref="Share(long, int, long)"/>
-    public static long Share(long most, int part) => Share(most, part, Bytes);
+    /// <inheritdoc cref="GetFraction(long, int, long)"/>
+    public static long GetFraction(long maxBytes, int divisor) => GetFraction(maxBytes, divisor, Bytes);
 }

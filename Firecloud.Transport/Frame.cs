@@ -48,8 +48,8 @@ public sealed record Frame(ReadOnlyMemory<byte> Bytes)
     internal byte[] Serialize()
     {
         _isSerialized = true;
-        var isWhole = MemoryMarshal.TryGetArray(Bytes, out var array) && array.Count == array.Array!.Length;
-        return isWhole ? array.Array! : Bytes.ToArray();
+        var coversEntireArray = MemoryMarshal.TryGetArray(Bytes, out var array) && array.Count == array.Array!.Length;
+        return coversEntireArray ? array.Array! : Bytes.ToArray();
     }
 }
 
@@ -60,10 +60,10 @@ public sealed record Frame(ReadOnlyMemory<byte> Bytes)
 public sealed class FrameSerializer(ExtendedActorSystem system) : Serializer(system)
 {
     /// <summary>The serializer ID, which must be unique in the actor system. Akka reserves the IDs 0 to 40.</summary>
-    public const int Number = 739;
+    public const int SerializerId = 739;
 
     /// <inheritdoc/>
-    public override int Identifier => Number;
+    public override int Identifier => SerializerId;
 
     /// <inheritdoc/>
     public override bool IncludeManifest => false;
@@ -85,7 +85,7 @@ public sealed class FrameSerializer(ExtendedActorSystem system) : Serializer(sys
 public sealed class RefusingSerializer(ExtendedActorSystem system) : Serializer(system)
 {
     /// <summary>The serializer ID, which must be unique in the actor system. Akka reserves the IDs 0 to 40.</summary>
-    public const int Number = 738;
+    public const int SerializerId = 738;
 
     /// <summary>
     /// Initializes the serializer. Akka calls this overload if the replaced serializer has a configuration section.
@@ -96,7 +96,7 @@ public sealed class RefusingSerializer(ExtendedActorSystem system) : Serializer(
         : this(system) { }
 
     /// <inheritdoc/>
-    public override int Identifier => Number;
+    public override int Identifier => SerializerId;
 
     /// <inheritdoc/>
     public override bool IncludeManifest => true;

@@ -17,11 +17,11 @@ internal static class Invariant
     )
     {
         if (!condition)
-            Broken(expression);
+            ThrowViolation(expression);
     }
 
     [DoesNotReturn]
-    private static void Broken(string expression) =>
+    private static void ThrowViolation(string expression) =>
         throw new UnreachableException(
             $"Invariant violated: {expression}. This is a bug in the Firecloud transport. Please report it."
         );

@@ -28,7 +28,7 @@ public sealed record PeerIdentity(Address Address, int Member, string? Client)
 
 internal sealed class PeerDirectory
 {
-    private static readonly ConditionalWeakTable<ActorSystem, PeerDirectory> All = [];
+    private static readonly ConditionalWeakTable<ActorSystem, PeerDirectory> Instances = [];
 
     private readonly ConcurrentDictionary<Address, PeerIdentity> _peers = new();
     private readonly ConcurrentDictionary<Address, bool> _reachable = new();
@@ -36,7 +36,7 @@ internal sealed class PeerDirectory
     /// <summary>
     /// Returns the peer directory of an actor system. The directory is empty if the system does not use the UDP transport.
     /// </summary>
-    public static PeerDirectory Of(ActorSystem system) => All.GetValue(system, _ => new PeerDirectory());
+    public static PeerDirectory For(ActorSystem system) => Instances.GetValue(system, _ => new PeerDirectory());
 
     public PeerIdentity? Find(Address address) => _peers.GetValueOrDefault(address);
 

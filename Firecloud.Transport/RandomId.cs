@@ -8,7 +8,7 @@ internal static class RandomId
     /// <summary>
     /// Returns a random 64-bit ID. The result is never 0 or ulong.MaxValue, because the protocols reserve those values.
     /// </summary>
-    public static ulong Draw()
+    public static ulong Next()
     {
         Span<byte> bytes = stackalloc byte[8];
         RandomNumberGenerator.Fill(bytes);

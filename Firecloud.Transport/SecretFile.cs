@@ -17,7 +17,7 @@ internal static class SecretFile
     /// </returns>
     /// <exception cref="IOException">The file cannot be opened.</exception>
     /// <exception cref="UnauthorizedAccessException">Access to the file is denied.</exception>
-    public static string? WhyExposed(string path)
+    public static string? GetPermissionError(string path)
     {
         if (OperatingSystem.IsWindows())
             return null;

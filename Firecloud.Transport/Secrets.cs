@@ -11,20 +11,20 @@ namespace Firecloud.Transport;
 internal static class Secrets
 {
     private const string FilePrefix = "file:";
-    private const int MaxName = 64;
+    private const int MaxNameLength = 64;
 
     /// <summary>The minimum number of random bytes that a secret must encode.</summary>
     public const int MinBytes = 32;
 
     /// <summary>Generates a new secret of 32 random bytes, encoded as 43 base64url characters.</summary>
-    public static string New() => Base64Url.EncodeToString(RandomNumberGenerator.GetBytes(MinBytes));
+    public static string Generate() => Base64Url.EncodeToString(RandomNumberGenerator.GetBytes(MinBytes));
 
     /// <summary>Derives a client secret from a member secret. The derivation is one-way.</summary>
-    /// <param name="members">
+    /// <param name="memberSecret">
     /// A member secret in configuration syntax: either the secret itself, or "file:PATH" to use the first secret in a file.
     /// </param>
     /// <exception cref="ConfigurationException">The file cannot be read, or the secret is too weak.</exception>
-    public static string ForClients(string members) => KeyRing.ClientSecret(Expand("the secret", members).First());
+    public static string DeriveClientSecret(string memberSecret) => KeyRing.DeriveClientSecret(ResolveEntry("the secret", memberSecret).First());
 
     /// <summary>
     /// Checks that a secret encodes at least 32 bytes in hexadecimal, base64 or base64url. Weak secrets are rejected because an
@@ -32,7 +32,7 @@ internal static class Secrets
     /// </summary>
     /// <param name="secret">The secret to check.</param>
     /// <returns>A description of the weakness to append to the secret's name, or null if the secret is acceptable.</returns>
-    public static string? Weakness(string secret)
+    public static string? FindWeakness(string secret)
     {
         ArgumentNullException.ThrowIfNull(secret);
         Span<byte> bytes = stackalloc byte[2 * MinBytes];
@@ -51,8 +51,8 @@ internal static class Secrets
     /// <param name="acceptsDerived">True if clients may use the secrets that are derived from the members' secrets.</param>
     internal static KeyRing? Read(Config section, bool acceptsDerived)
     {
-        var members = List(section, "secrets");
-        var clients = Clients(section);
+        var members = ReadSecretList(section, "secrets");
+        var clients = ReadClientSecrets(section);
         if (acceptsDerived && clients.Count > 0)
         {
             // Reject the combination, so that a secret is never accepted as a side effect of removing an entry from
@@ -63,7 +63,7 @@ internal static class Secrets
             );
         }
         if (acceptsDerived)
-            clients = [.. members.Select(secret => (KeyRing.Unnamed, KeyRing.ClientSecret(secret)))];
+            clients = [.. members.Select(secret => (KeyRing.DefaultClientName, KeyRing.DeriveClientSecret(secret)))];
         if (members.Count > 0)
             return new KeyRing(members, clients);
         return clients.Count == 0
@@ -79,97 +79,97 @@ internal static class Secrets
     {
         if (secret.Length > 4_096)
             return 0;
-        byte[] all;
+        byte[] decoded;
         if (secret.All(char.IsAsciiHexDigit))
         {
             // Try hexadecimal first, because hexadecimal text is also valid base64 and would then appear to contain more bytes.
             if (secret.Length % 2 != 0)
                 return 0;
-            all = Convert.FromHexString(secret);
+            decoded = Convert.FromHexString(secret);
         }
         else
         {
             var text = secret.TrimEnd('=').Replace('+', '-').Replace('/', '_');
             if (text.Any(char.IsWhiteSpace) || !Base64Url.IsValid(text))
                 return 0;
-            all = Base64Url.DecodeFromChars(text);
+            decoded = Base64Url.DecodeFromChars(text);
         }
-        all.AsSpan(0, Math.Min(all.Length, bytes.Length)).CopyTo(bytes);
-        return all.Length;
+        decoded.AsSpan(0, Math.Min(decoded.Length, bytes.Length)).CopyTo(bytes);
+        return decoded.Length;
     }
 
-    private static List<string> List(Config section, string key)
+    private static List<string> ReadSecretList(Config section, string key)
     {
-        var entries = SettingTypes.Strings(section, key);
-        var secrets = entries.SelectMany((entry, i) => Expand($"{UdpSettings.Section}.{key}[{i}]", entry)).ToList();
-        return Few(secrets, $"{UdpSettings.Section}.{key}", KeyRing.MaxSecrets);
+        var entries = SettingTypes.GetStrings(section, key);
+        var secrets = entries.SelectMany((entry, i) => ResolveEntry($"{UdpSettings.Section}.{key}[{i}]", entry)).ToList();
+        return CheckCount(secrets, $"{UdpSettings.Section}.{key}", KeyRing.MaxSecrets);
     }
 
-    private static List<(string Name, string Secret)> Clients(Config section)
+    private static List<(string Name, string Secret)> ReadClientSecrets(Config section)
     {
         const string Key = "client-secrets";
         var secrets = new List<(string, string)>();
-        var entries = SettingTypes.Items(SettingTypes.Find(section, Key));
+        var entries = SettingTypes.GetItems(SettingTypes.Find(section, Key));
         for (var i = 0; i < entries.Count; i++)
         {
-            var at = $"{UdpSettings.Section}.{Key}[{i}]";
-            var (name, from) = entries[i].IsObject()
-                ? Named(at, entries[i].GetObject())
-                : (KeyRing.Unnamed, entries[i].GetString().Trim('"'));
-            secrets.AddRange(Expand(at, from).Select(secret => (name, secret)));
+            var settingPath = $"{UdpSettings.Section}.{Key}[{i}]";
+            var (name, source) = entries[i].IsObject()
+                ? ReadNamedClient(settingPath, entries[i].GetObject())
+                : (KeyRing.DefaultClientName, entries[i].GetString().Trim('"'));
+            secrets.AddRange(ResolveEntry(settingPath, source).Select(secret => (name, secret)));
         }
         foreach (var client in secrets.GroupBy(c => c.Item1))
         {
-            var whose = client.Key == KeyRing.Unnamed ? "" : $", client {client.Key},";
-            Few([.. client], $"{UdpSettings.Section}.{Key}{whose}", KeyRing.MaxSecrets);
+            var clientSuffix = client.Key == KeyRing.DefaultClientName ? "" : $", client {client.Key},";
+            CheckCount([.. client], $"{UdpSettings.Section}.{Key}{clientSuffix}", KeyRing.MaxSecrets);
         }
-        return Few(secrets, $"{UdpSettings.Section}.{Key}", KeyRing.MaxClients);
+        return CheckCount(secrets, $"{UdpSettings.Section}.{Key}", KeyRing.MaxClientSecrets);
     }
 
-    private static (string Name, string From) Named(string at, HoconObject entry)
+    private static (string Name, string Source) ReadNamedClient(string settingPath, HoconObject entry)
     {
         foreach (var key in entry.Items.Keys)
         {
             if (key is "name" or "secret")
                 continue;
-            throw new ConfigurationException($"{at}.{key} is not a known setting. A client entry supports only name and secret.");
+            throw new ConfigurationException($"{settingPath}.{key} is not a known setting. A client entry supports only name and secret.");
         }
-        var (name, from) = (Text("name"), Text("secret"));
-        if (name.Length is 0 or > MaxName || !name.All(c => char.IsAsciiLetterOrDigit(c) || c is '.' or '_' or '-'))
+        var (name, source) = (ReadString("name"), ReadString("secret"));
+        if (name.Length is 0 or > MaxNameLength || !name.All(c => char.IsAsciiLetterOrDigit(c) || c is '.' or '_' or '-'))
         {
-            throw new ConfigurationException($"{at}.name must consist of 1 to {MaxName} letters, digits, dots, dashes or underscores.");
+            throw new ConfigurationException($"{settingPath}.name must consist of 1 to {MaxNameLength} letters, digits, dots, dashes or underscores.");
         }
-        if (name is "members" or KeyRing.Unnamed)
+        if (name is "members" or KeyRing.DefaultClientName)
         {
-            throw new ConfigurationException($"{at}.name = {name} is a reserved name. Choose another name.");
+            throw new ConfigurationException($"{settingPath}.name = {name} is a reserved name. Choose another name.");
         }
-        return (name, from);
+        return (name, source);
 
-        string Text(string key) =>
+        string ReadString(string key) =>
             entry.GetKey(key)?.GetString() is { } text
                 ? text.Trim()
                 : throw new ConfigurationException(
-                    $"{at}.{key} is missing or is not a string. Specify a client as {{ name = \"billing\", secret = \"file:PATH\" }}."
+                    $"{settingPath}.{key} is missing or is not a string. Specify a client as {{ name = \"billing\", secret = \"file:PATH\" }}."
                 );
     }
 
-    private static List<T> Few<T>(List<T> secrets, string name, int most) =>
-        secrets.Count <= most
+    private static List<T> CheckCount<T>(List<T> secrets, string name, int maxCount) =>
+        secrets.Count <= maxCount
             ? secrets
             : throw new ConfigurationException(
-                $"{name} has {secrets.Count} secrets, but at most {most} are allowed. Remove the secrets that are no longer in use."
+                $"{name} has {secrets.Count} secrets, but at most {maxCount} are allowed. Remove the secrets that are no longer in use."
             );
 
-    private static List<string> Expand(string name, string entry)
+    private static List<string> ResolveEntry(string name, string entry)
     {
         if (!entry.StartsWith(FilePrefix, StringComparison.Ordinal))
-            return [Checked(name, entry.Trim())];
+            return [Validate(name, entry.Trim())];
         var path = entry[FilePrefix.Length..];
         string[] lines;
         try
         {
-            if (SecretFile.WhyExposed(path) is { } exposed)
-                throw new ConfigurationException($"{name}: {exposed}");
+            if (SecretFile.GetPermissionError(path) is { } permissionError)
+                throw new ConfigurationException($"{name}: {permissionError}");
             lines = File.ReadAllLines(path);
         }
         catch (Exception e) when (e is IOException or UnauthorizedAccessException or ArgumentException or NotSupportedException)
@@ -179,11 +179,11 @@ internal static class Secrets
         var secrets = lines.Select(line => line.Trim()).Where(line => line.Length > 0).ToList();
         if (secrets.Count == 0)
             throw new ConfigurationException($"{name}: the file {path} is empty. The file must contain one secret per line, newest first.");
-        return [.. secrets.Select((secret, i) => Checked($"{name}, {path} line {i + 1}", secret))];
+        return [.. secrets.Select((secret, i) => Validate($"{name}, {path} line {i + 1}", secret))];
     }
 
-    private static string Checked(string name, string secret) =>
-        Weakness(secret) is not { } weakness
+    private static string Validate(string name, string secret) =>
+        FindWeakness(secret) is not { } weakness
             ? secret
             : throw new ConfigurationException(
                 $"{name} has {secret.Length} characters and {weakness}. Generate a secret with: firecloud new-secret. Then "

@@ -26,13 +26,13 @@ internal static class SettingTypes
     }
 
     /// <summary>Checks the settings that occur in both configurations. Other settings are ignored.</summary>
-    /// <param name="given">The configuration to check.</param>
+    /// <param name="actual">The configuration to check.</param>
     /// <param name="reference">The defaults.</param>
     /// <param name="path">The path of both configurations, or an empty string for the root.</param>
     /// <exception cref="ConfigurationException">A setting has the wrong type.</exception>
-    public static void Check(Config given, Config reference, string path = "")
+    public static void Check(Config actual, Config reference, string path = "")
     {
-        if (given.Root is { } root && ShapeOf(root) != Shape.Missing)
+        if (actual.Root is { } root && GetShape(root) != Shape.Missing)
             Check(root, reference.Root, path);
     }
 
@@ -41,48 +41,48 @@ internal static class SettingTypes
         path.Split('.').Aggregate((HoconValue?)config.Root, (value, key) => value?.GetObject()?.GetKey(key));
 
     /// <summary>Returns true if the value is a list, including an empty list.</summary>
-    public static bool IsList(HoconValue? value) => value is not null && ShapeOf(value) == Shape.List;
+    public static bool IsList(HoconValue? value) => value is not null && GetShape(value) == Shape.List;
 
     /// <summary>Returns the items of a list, without the phantom item that Akka's parser creates for <c>[ ]</c>.</summary>
-    public static List<HoconValue> Items(HoconValue? list) =>
-        list is null ? [] : [.. Elements(list).OfType<HoconArray>().SelectMany(a => a).Where(v => ShapeOf(v) != Shape.Missing)];
+    public static List<HoconValue> GetItems(HoconValue? list) =>
+        list is null ? [] : [.. GetElements(list).OfType<HoconArray>().SelectMany(a => a).Where(v => GetShape(v) != Shape.Missing)];
 
     /// <summary>Returns the items of a list that has passed <see cref="Check(Config, Config, string)"/> as strings.</summary>
-    public static List<string> Strings(Config config, string path) => [.. Items(Find(config, path)).Select(v => v.GetString())];
+    public static List<string> GetStrings(Config config, string path) => [.. GetItems(Find(config, path)).Select(v => v.GetString())];
 
     /// <summary>Creates the error for a value of the wrong type. The message never contains a secret.</summary>
-    public static ConfigurationException Mismatch(string path, HoconValue value, string expected)
+    public static ConfigurationException CreateMismatchError(string path, HoconValue value, string expected)
     {
         var isSensitive = path[(path.LastIndexOf('.') + 1)..] is "secret" or "secrets" or "client-secrets" or "users";
         return new ConfigurationException($"{path} = {Format(value, isSensitive)}: expected {expected}.");
     }
 
-    private static void Check(HoconValue given, HoconValue reference, string path)
+    private static void Check(HoconValue actual, HoconValue reference, string path)
     {
-        var shape = ShapeOf(given);
-        switch (ShapeOf(reference))
+        var shape = GetShape(actual);
+        switch (GetShape(reference))
         {
             case Shape.Section when shape == Shape.Section:
-                foreach (var (key, value) in given.GetObject().Items)
+                foreach (var (key, value) in actual.GetObject().Items)
                 {
-                    if (reference.GetObject().GetKey(key) is { } known)
-                        Check(value, known, path.Length == 0 ? key : $"{path}.{key}");
+                    if (reference.GetObject().GetKey(key) is { } referenceValue)
+                        Check(value, referenceValue, path.Length == 0 ? key : $"{path}.{key}");
                 }
                 break;
             case Shape.Section:
-                throw Mismatch(path, given, "a section, written as { name = value }");
-            case Shape.List when shape != Shape.List || !Items(given).TrueForAll(item => IsValidItem(item, path)):
-                throw Mismatch(path, given, "a list of single values, written as [\"first\", \"second\"]");
+                throw CreateMismatchError(path, actual, "a section, written as { name = value }");
+            case Shape.List when shape != Shape.List || !GetItems(actual).TrueForAll(item => IsValidItem(item, path)):
+                throw CreateMismatchError(path, actual, "a list of single values, written as [\"first\", \"second\"]");
             case Shape.Scalar when shape != Shape.Scalar:
-                throw Mismatch(path, given, DescribeScalar(reference.GetString()));
+                throw CreateMismatchError(path, actual, DescribeScalar(reference.GetString()));
         }
     }
 
     // A list item must be a single value. The only exception is client-secrets, whose items may be objects with a name and a
     // secret.
     private static bool IsValidItem(HoconValue item, string path) =>
-        ShapeOf(item) == Shape.Scalar
-        || (ShapeOf(item) == Shape.Section && path.EndsWith(".client-secrets", StringComparison.Ordinal));
+        GetShape(item) == Shape.Scalar
+        || (GetShape(item) == Shape.Section && path.EndsWith(".client-secrets", StringComparison.Ordinal));
 
     private static string DescribeScalar(string example) =>
         example.Split(' ') switch
@@ -96,9 +96,9 @@ internal static class SettingTypes
 
     private static bool IsNumber(string text) => long.TryParse(text, CultureInfo.InvariantCulture, out _);
 
-    private static Shape ShapeOf(HoconValue value)
+    private static Shape GetShape(HoconValue value)
     {
-        var elements = Elements(value).ToList();
+        var elements = GetElements(value).ToList();
         if (elements.Count == 0)
             return Shape.Missing;
         if (elements.TrueForAll(e => e is HoconLiteral))
@@ -113,15 +113,15 @@ internal static class SettingTypes
 
     // Returns the elements of a value with its substitutions expanded. The depth limit leaves a cyclic substitution unexpanded,
     // so that the value is classified as Shape.Mixed instead of causing infinite recursion.
-    private static IEnumerable<IHoconElement> Elements(HoconValue value, int depth = 0) =>
+    private static IEnumerable<IHoconElement> GetElements(HoconValue value, int depth = 0) =>
         value.Values.SelectMany(element =>
             element is HoconSubstitution { ResolvedValue: { } resolved } && depth < MaxSubstitutionDepth
-                ? Elements(resolved, depth + 1)
+                ? GetElements(resolved, depth + 1)
                 : [element]
         );
 
     private static string Format(HoconValue value, bool hide, int depth = 0) =>
-        ShapeOf(value) switch
+        GetShape(value) switch
         {
             Shape.Missing => "(no value)",
             Shape.Null => "null",
@@ -129,7 +129,7 @@ internal static class SettingTypes
             _ when depth > MaxSubstitutionDepth => "…",
             _ => string.Join(
                 ' ',
-                Elements(value)
+                GetElements(value)
                     .Where(element => !IsWhitespace(element))
                     .Select(element =>
                         element switch

@@ -15,11 +15,11 @@ namespace Firecloud.Transport;
 /// The transport settings, which determine whether text datagrams from other machines are accepted.
 /// </param>
 /// <param name="sender">The sender that transmits the responses.</param>
-/// <param name="refusals">The tracker that counts rejected datagrams.</param>
+/// <param name="rejections">The tracker that counts rejected datagrams.</param>
 /// <param name="log">The log that receives the first exception of the handler.</param>
-internal sealed class TextDatagrams(UdpSettings settings, DatagramSender sender, Refusals refusals, ILoggingAdapter log)
+internal sealed class TextDatagrams(UdpSettings settings, DatagramSender sender, RejectionTracker rejections, ILoggingAdapter log)
 {
-    private readonly LoopbackRoute _loopback = new();
+    private readonly LoopbackSourceCheck _loopback = new();
     private long _count;
     private long _handlerErrors;
 
@@ -35,16 +35,16 @@ internal sealed class TextDatagrams(UdpSettings settings, DatagramSender sender,
     /// Returns the maximum size of a response in bytes. A response to a remote address is limited to the size of the request,
     /// because the unverified address could be used for an amplification attack.
     /// </summary>
-    public static int MaxAnswerBytes(IPAddress to, int askedBytes) =>
-        IPAddress.IsLoopback(to) ? DatagramHeader.MaxDatagram : askedBytes;
+    public static int GetMaxResponseBytes(IPAddress to, int requestBytes) =>
+        IPAddress.IsLoopback(to) ? DatagramHeader.MaxDatagramSize : requestBytes;
 
-    public void Take(ReadOnlySpan<byte> text, SocketAddress from)
+    public void OnDatagram(ReadOnlySpan<byte> text, SocketAddress from)
     {
         // Text datagrams are unauthenticated. If a secret is configured, accept them only from this machine unless allow-insecure
         // is on.
-        if (settings.Ring is not null && !settings.AllowInsecure && !_loopback.IsOwn(from, MonotonicClock.NowUs))
+        if (settings.Ring is not null && !settings.AllowInsecure && !_loopback.IsLocal(from, MonotonicClock.NowUs))
         {
-            refusals.Count(DatagramError.Unsealed, from, MonotonicClock.NowUs);
+            rejections.Count(DatagramError.Unsealed, from, MonotonicClock.NowUs);
             return;
         }
         _count++;
@@ -68,11 +68,11 @@ internal sealed class TextDatagrams(UdpSettings settings, DatagramSender sender,
         private readonly DatagramSender _sender;
         private readonly SocketAddress _to;
 
-        public Reply(DatagramSender sender, SocketAddress from, int askedBytes)
+        public Reply(DatagramSender sender, SocketAddress from, int requestBytes)
         {
             _sender = sender;
             From = (IPEndPoint)new IPEndPoint(IPAddress.Any, 0).Create(from);
-            MaxBytes = MaxAnswerBytes(From.Address, askedBytes);
+            MaxBytes = GetMaxResponseBytes(From.Address, requestBytes);
             _to = From.Serialize(); // Copy the address because the receive thread reuses its SocketAddress instance.
         }
 
@@ -83,7 +83,7 @@ internal sealed class TextDatagrams(UdpSettings settings, DatagramSender sender,
         public void Send(ReadOnlySpan<byte> text)
         {
             if (text.Length <= MaxBytes)
-                _sender.Send(text, _to, PeerKey.Of(_to));
+                _sender.Send(text, _to, PeerKey.From(_to));
         }
     }
 }

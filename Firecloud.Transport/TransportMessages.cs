@@ -70,8 +70,8 @@ internal delegate void DatagramTextHandler(ReadOnlySpan<byte> text, IDatagramRep
 internal sealed record SetTextHandler(DatagramTextHandler? Handler);
 
 /// <summary>A management command that requests a snapshot of the transport's counters.</summary>
-/// <param name="Answer">The callback that receives the snapshot before the command's task completes.</param>
-internal sealed record GetStatistics(Action<TransportStatistics> Answer);
+/// <param name="Callback">The callback that receives the snapshot before the command's task completes.</param>
+internal sealed record GetStatistics(Action<TransportStatistics> Callback);
 
 /// <summary>
 /// A management command that closes the session with a peer, including all its associations, and establishes a new session.
@@ -106,7 +106,7 @@ internal sealed record Inject(Address Peer, ReadOnlyMemory<byte> Datagram);
 internal sealed record LinkFault
 {
     /// <summary>Gets a fault that drops all datagrams in both directions.</summary>
-    public static LinkFault Cut { get; } = new() { DropIn = 1, DropOut = 1 };
+    public static LinkFault Partition { get; } = new() { DropIn = 1, DropOut = 1 };
 
     /// <summary>Gets the probability, from 0 to 1, that an incoming datagram is dropped.</summary>
     public double DropIn { get; init; }
@@ -123,7 +123,7 @@ internal sealed record LinkFault
     public double Reorder { get; init; }
 
     /// <summary>Gets the maximum additional delay of a reordered datagram.</summary>
-    public TimeSpan ReorderBy { get; init; } = TimeSpan.FromMilliseconds(3);
+    public TimeSpan MaxReorderDelay { get; init; } = TimeSpan.FromMilliseconds(3);
 
     /// <summary>Gets the delay that is added to every outgoing datagram.</summary>
     public TimeSpan Delay { get; init; }

@@ -90,7 +90,7 @@ public sealed record TransportStatistics(Address LocalAddress, IReadOnlyList<Pee
     public long RelayRefused { get; init; }
 
     /// <summary>Gets the number of datagrams that were not relayed because relay-rate was exceeded.</summary>
-    public long RelayOverRate { get; init; }
+    public long RelayRateLimited { get; init; }
 
     /// <summary>Gets the number of datagrams that this node received through a relay.</summary>
     public long ArrivedByRelay { get; init; }
@@ -101,7 +101,7 @@ public sealed record TransportStatistics(Address LocalAddress, IReadOnlyList<Pee
     /// <summary>
     /// Gets the number of redundant datagram copies sent over additional paths because packet loss was suspected.
     /// </summary>
-    public long SecondPaths { get; init; }
+    public long RedundantCopies { get; init; }
 
     /// <summary>Gets the number of times that the route to a member changed.</summary>
     public long RouteChanges { get; init; }
@@ -139,7 +139,7 @@ public sealed record PeerStatistics(Address? Peer, string EndPoint)
     /// <summary>
     /// Gets the number of bytes that the peer's session uses of the client-buffers limit, or 0 if the peer is not a client.
     /// </summary>
-    public long HeldBytes { get; init; }
+    public long ReservedBytes { get; init; }
 
     /// <summary>Gets whether round trips to the peer currently complete.</summary>
     public bool Reachable { get; init; }
@@ -148,7 +148,7 @@ public sealed record PeerStatistics(Address? Peer, string EndPoint)
     public int Member { get; init; } = -1;
 
     /// <summary>Gets whether the peer is a member from which this node receives datagrams directly.</summary>
-    public bool Heard { get; init; }
+    public bool DirectLinkUp { get; init; }
 
     /// <summary>Gets whether the peer is a member to which a route is known.</summary>
     public bool RouteKnown { get; init; }
@@ -183,7 +183,7 @@ public sealed record PeerStatistics(Address? Peer, string EndPoint)
     public long Lost { get; init; }
 
     /// <summary>Gets the number of datagrams that were declared lost but were acknowledged later.</summary>
-    public long LostInError { get; init; }
+    public long SpuriousLosses { get; init; }
 
     /// <summary>
     /// Gets the largest datagram size that the path is known to support, in bytes, or 0 if there is no session.

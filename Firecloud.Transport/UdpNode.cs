@@ -21,42 +21,42 @@ namespace Firecloud.Transport;
 /// <summary>Runs one instance of the transport, including its socket and the links to its peers.</summary>
 internal sealed class UdpNode
 {
-    private const long TidyIntervalUs = 10_000_000;
+    private const long CleanupIntervalUs = 10_000_000;
 
     private readonly UdpSocket _socket;
     private readonly LinkFaults _faults;
     private readonly KernelBuffers _buffers;
     private readonly DatagramReceiver _receiver;
-    private long _tidyAtUs;
-    private volatile RouteKeeper? _routes;
-    private volatile PeerClaim _claim;
+    private long _nextCleanupAtUs;
+    private volatile RouteManager? _routes;
+    private volatile AddressClaimValidator _addressValidator;
     private volatile bool _isClosing;
 
     /// <summary>
     /// Binds the socket and starts receiving. Incoming associations are accepted only after <see cref="Listener"/> is set.
     /// </summary>
     /// <exception cref="System.Net.Sockets.SocketException">The address cannot be bound.</exception>
-    public UdpNode(UdpSettings settings, ActorSystem system, IPAddress bind, ILoggingAdapter log)
+    public UdpNode(UdpSettings settings, ActorSystem system, IPAddress bindAddress, ILoggingAdapter log)
     {
         (Settings, Log) = (settings, log);
-        _socket = new UdpSocket(new IPEndPoint(bind, settings.Port), settings.ReceiveBufferBytes, settings.SendBufferBytes);
+        _socket = new UdpSocket(new IPEndPoint(bindAddress, settings.Port), settings.ReceiveBufferBytes, settings.SendBufferBytes);
         LocalAddress = new Address(UdpTransport.Scheme, system.Name, settings.Hostname, _socket.Local.Port);
-        Refusals = new Refusals(log, settings.Ring is not null);
+        Rejections = new RejectionTracker(log, settings.Ring is not null);
         Clients = settings.Ring is null ? null : new ClientBudgets(settings.ClientBufferBytes);
-        Peers = PeerDirectory.Of(system);
-        Frames = FrameWays.Of(system);
+        Peers = PeerDirectory.For(system);
+        FastPath = FrameFastPath.For(system);
         if (settings.FastPath)
-            Frames.Enable(log);
-        News = new PeerNews(system, log, settings);
+            FastPath.Enable(log);
+        Events = new PeerEventPublisher(system, log, settings);
         Links = new LinkTable(this);
         _faults = new LinkFaults(settings.FaultSeed);
         var sender = new DatagramSender(_socket, _faults, Alarm, settings.DatagramsPerCall);
-        Texts = new TextDatagrams(settings, sender, Refusals, log);
+        TextDatagrams = new TextDatagrams(settings, sender, Rejections, log);
         Network = new RoutedNetwork(sender);
-        _claim = new PeerClaim(settings, members: null);
+        _addressValidator = new AddressClaimValidator(settings, members: null);
         SetMembers(settings.Members);
         Versions = VersionRange.Advertised(system.Settings.Config);
-        Handshakes = new HandshakeDatagrams(settings, Versions, Boot, AkkaAddress.ToString(), Network);
+        Handshakes = new HandshakeDatagrams(settings, Versions, BootId, AkkaAddress.ToString(), Network);
         if (settings.Ring is not null)
             ThreadPool.UnsafeQueueUserWorkItem(static _ => KeyPair.WarmUp(), null);
         _buffers = new KernelBuffers(_socket, log);
@@ -72,7 +72,7 @@ internal sealed class UdpNode
         );
         if (_buffers.ReceiveBytes < settings.ReceiveBufferBytes)
         {
-            log.Warning("F116 {Warning}", UdpSocket.TooSmall(_buffers.ReceiveBytes, settings.ReceiveBufferBytes));
+            log.Warning("F116 {Warning}", UdpSocket.FormatSmallBufferWarning(_buffers.ReceiveBytes, settings.ReceiveBufferBytes));
         }
     }
 
@@ -89,7 +89,7 @@ internal sealed class UdpNode
     public Address AkkaAddress => LocalAddress.WithProtocol("akka." + UdpTransport.Scheme);
 
     /// <summary>Gets the random ID that distinguishes this process from earlier processes at the same address.</summary>
-    public ulong Boot { get; } = RandomId.Draw();
+    public ulong BootId { get; } = RandomId.Next();
 
     public Alarm Alarm { get; } = new();
 
@@ -98,13 +98,13 @@ internal sealed class UdpNode
     public RoutedNetwork Network { get; }
 
     /// <summary>Gets the route manager, or null if this node is not a cluster member.</summary>
-    public RouteKeeper? Routes => _routes;
+    public RouteManager? Routes => _routes;
 
     public HandshakeDatagrams Handshakes { get; }
 
-    public TextDatagrams Texts { get; }
+    public TextDatagrams TextDatagrams { get; }
 
-    public PeerNews News { get; }
+    public PeerEventPublisher Events { get; }
 
     /// <summary>
     /// Gets the memory budget of the clients, or null if no secret is configured and clients cannot be identified.
@@ -115,20 +115,20 @@ internal sealed class UdpNode
     public PeerDirectory Peers { get; }
 
     /// <summary>Gets the fast path, which lets frames bypass Akka.Remote.</summary>
-    public FrameWays Frames { get; }
+    public FrameFastPath FastPath { get; }
 
     /// <summary>Gets the validator for the addresses that peers claim in their handshakes.</summary>
-    public PeerClaim Claim => _claim;
+    public AddressClaimValidator AddressValidator => _addressValidator;
 
-    public Refusals Refusals { get; }
+    public RejectionTracker Rejections { get; }
 
     public IAssociationEventListener? Listener { get; set; }
 
     /// <summary>Gets whether path MTU discovery is possible, which requires IP fragmentation to be disabled.</summary>
-    public bool MayProbeSizes => _socket.NeverFragments;
+    public bool CanDiscoverPathMtu => _socket.IsFragmentationDisabled;
 
     /// <summary>Gets whether any received datagrams are unread or are still being processed.</summary>
-    public bool HasDatagramsWaiting => _receiver.HasWaiting;
+    public bool HasPendingDatagrams => _receiver.HasPending;
 
     public bool IsStopped => _isClosing || Alarm.IsOff;
 
@@ -137,34 +137,34 @@ internal sealed class UdpNode
     public void SetMembers(IReadOnlyList<string> names)
     {
         Settings.Members = names;
-        var members = Members.Of(names, $"{LocalAddress.Host}:{LocalAddress.Port}");
-        _claim = new PeerClaim(Settings, members);
+        var members = MemberTable.TryCreate(names, $"{LocalAddress.Host}:{LocalAddress.Port}");
+        _addressValidator = new AddressClaimValidator(Settings, members);
         if (members is null)
         {
             (Network.Overlay, _routes) = (null, null);
             return;
         }
         // IP addresses resolve synchronously. Host names resolve in the background, and the timer retries failed lookups.
-        _ = members.ResolveAsync(heard: 0);
+        _ = members.ResolveAsync(skipMask: 0);
         var router = new Router(
             members.Self,
             members.Count,
             Settings.Routes,
             (ulong)TimeProvider.System.GetUtcNow().Ticks,
-            new Random(unchecked((int)Boot)),
+            new Random(unchecked((int)BootId)),
             MonotonicClock.NowUs
         );
         Network.Overlay = new Overlay(members, router, Settings.RelayBytesPerSecond);
-        _routes = new RouteKeeper(this, members, router);
+        _routes = new RouteManager(this, members, router);
         Alarm.Set(MonotonicClock.NowUs);
     }
 
-    public void SetFault(IPEndPoint peer, LinkFault? fault) => _faults.Set(PeerKey.Of(peer), fault);
+    public void SetFault(IPEndPoint peer, LinkFault? fault) => _faults.Set(PeerKey.From(peer), fault);
 
     public void Inject(IPEndPoint peer, ReadOnlySpan<byte> datagram) => _socket.Send(datagram, peer.Serialize());
 
     /// <summary>Closes the session with a peer and establishes a new session. Does nothing if there is no session.</summary>
-    public void Renew(IPEndPoint peer) => Links.ByKey(PeerKey.Of(peer))?.Renew();
+    public void Reconnect(IPEndPoint peer) => Links.FindByKey(PeerKey.From(peer))?.Reconnect();
 
     /// <summary>Flushes the queued data for a limited time, notifies all peers and closes the socket.</summary>
     public async Task ShutdownAsync()
@@ -172,8 +172,8 @@ internal sealed class UdpNode
         _isClosing = true;
         foreach (var link in Links.All)
             link.BeginShutdown();
-        var untilUs = MonotonicClock.NowUs + Settings.ShutdownFlushUs;
-        while (MonotonicClock.NowUs < untilUs && !Alarm.IsOff && Links.All.Any(link => !link.IsFlushed))
+        var deadlineUs = MonotonicClock.NowUs + Settings.ShutdownFlushUs;
+        while (MonotonicClock.NowUs < deadlineUs && !Alarm.IsOff && Links.All.Any(link => !link.IsFlushed))
             await Task.Delay(2);
         foreach (var link in Links.All)
             link.EndShutdown();
@@ -183,7 +183,7 @@ internal sealed class UdpNode
     /// <summary>Closes the socket immediately without notifying the peers.</summary>
     public void Stop()
     {
-        News.End();
+        Events.Stop();
         Alarm.TurnOff();
         _socket.Dispose();
     }
@@ -196,30 +196,30 @@ internal sealed class UdpNode
             DatagramsOut = Network.Sender.Datagrams,
             BytesIn = _receiver.Bytes,
             BytesOut = Network.Sender.Bytes,
-            Malformed = Refusals.Of(DatagramError.Malformed),
-            WrongChecksum = Refusals.Of(DatagramError.Checksum),
-            WrongKey = Refusals.Of(DatagramError.WrongKey),
-            Forged = Refusals.Of(DatagramError.Forged),
-            Replayed = Refusals.Of(DatagramError.Replayed),
-            Unsealed = Refusals.Of(DatagramError.Unsealed),
-            MessagesRefused = Refusals.Messages,
-            WrongVersion = Refusals.Versions,
+            Malformed = Rejections.GetCount(DatagramError.Malformed),
+            WrongChecksum = Rejections.GetCount(DatagramError.Checksum),
+            WrongKey = Rejections.GetCount(DatagramError.WrongKey),
+            Forged = Rejections.GetCount(DatagramError.Forged),
+            Replayed = Rejections.GetCount(DatagramError.Replayed),
+            Unsealed = Rejections.GetCount(DatagramError.Unsealed),
+            MessagesRefused = Rejections.RejectedMessages,
+            WrongVersion = Rejections.VersionMismatches,
             ClientBytes = Clients?.Bytes ?? 0,
             UnknownSession = _receiver.UnknownSessions,
-            TextDatagrams = Texts.Count,
-            TextHandlerErrors = Texts.HandlerErrors,
+            TextDatagrams = TextDatagrams.Count,
+            TextHandlerErrors = TextDatagrams.HandlerErrors,
             SendErrors = _socket.SendErrors,
             SendCalls = _socket.SendCalls,
             ReceiveCalls = _socket.ReceiveCalls,
             Relayed = Interlocked.Read(ref Network.Counters.Relayed),
-            RelayRefused = Interlocked.Read(ref Network.Counters.Refused),
-            RelayOverRate = Interlocked.Read(ref Network.Counters.OverRate),
-            ArrivedByRelay = Interlocked.Read(ref Network.Counters.Arrived),
-            SentByRelay = Interlocked.Read(ref Network.Counters.Sent),
-            SecondPaths = Interlocked.Read(ref Network.Counters.SecondPaths),
+            RelayRefused = Interlocked.Read(ref Network.Counters.Rejected),
+            RelayRateLimited = Interlocked.Read(ref Network.Counters.RateLimited),
+            ArrivedByRelay = Interlocked.Read(ref Network.Counters.ReceivedViaRelay),
+            SentByRelay = Interlocked.Read(ref Network.Counters.SentViaRelay),
+            RedundantCopies = Interlocked.Read(ref Network.Counters.RedundantCopies),
             RouteChanges = Routes?.Changes ?? 0,
-            Suspicions = News.Suspicions,
-            InternalErrors = News.InternalErrors,
+            Suspicions = Events.Suspicions,
+            InternalErrors = Events.InternalErrors,
             KernelDrops = _buffers.Drops,
             ReceiveBuffer = _buffers.ReceiveBytes,
             SendBuffer = _buffers.SendBytes,
@@ -229,30 +229,30 @@ internal sealed class UdpNode
     {
         while (!Alarm.IsOff)
         {
-            var (nowUs, excuseUs) = Alarm.Wait();
+            var (nowUs, pauseUs) = Alarm.Wait();
             if (Alarm.IsOff)
                 return;
             try
             {
-                OnTimer(nowUs, excuseUs);
+                OnTimer(nowUs, pauseUs);
             }
             catch (Exception e)
             {
-                News.OnInternalError(e, "timer");
+                Events.OnInternalError(e, "timer");
             }
         }
     }
 
-    private void OnTimer(long nowUs, long excuseUs)
+    private void OnTimer(long nowUs, long pauseUs)
     {
         _faults.Flush(_socket, nowUs);
-        _buffers.WarnOfDrops(nowUs);
-        if (nowUs >= _tidyAtUs)
+        _buffers.WarnIfDropped(nowUs);
+        if (nowUs >= _nextCleanupAtUs)
         {
-            _tidyAtUs = nowUs + TidyIntervalUs;
-            Clients?.Tidy();
+            _nextCleanupAtUs = nowUs + CleanupIntervalUs;
+            Clients?.RemoveEmptyGroups();
         }
-        var nextUs = Math.Min(_faults.NextDueUs, Routes?.OnTimer(nowUs, excuseUs) ?? long.MaxValue);
-        Alarm.Set(Math.Min(nextUs, Links.OnTimer(nowUs, excuseUs)));
+        var nextUs = Math.Min(_faults.NextDueUs, Routes?.OnTimer(nowUs, pauseUs) ?? long.MaxValue);
+        Alarm.Set(Math.Min(nextUs, Links.OnTimer(nowUs, pauseUs)));
     }
 }

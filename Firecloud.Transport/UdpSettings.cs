@@ -29,83 +29,83 @@ internal sealed class UdpSettings
     {
         SettingTypes.Check(config, Defaults, Section);
         _config = config;
-        Hostname = Text("hostname");
+        Hostname = ReadString("hostname");
         if (Hostname.Length is 0 or > 253)
-            throw Bad("hostname", Hostname, "must be an IPv4 address or a host name");
-        Port = (int)Whole("port", 0, 65_535);
-        MaximumFrameBytes = (int)Bytes("maximum-frame-size", 32 * 1024, 64 << 20);
-        MaxDatagramBytes = (int)Bytes("max-datagram", 1_200, DatagramHeader.MaxDatagram);
-        MaxDatagramLoopbackBytes = (int)Bytes("max-datagram-loopback", 1_200, DatagramHeader.MaxDatagram);
-        SendWindowBytes = Bytes("send-window", 16 * 1024, 1L << 30);
-        InitialWindowBytes = Bytes("initial-window", 2_400, SendWindowBytes);
-        ReceiveWindowBytes = (int)Bytes("receive-window", 64 * 1024, 64 << 20);
-        QueueCapBytes = Memory(
+            throw InvalidSetting("hostname", Hostname, "must be an IPv4 address or a host name");
+        Port = (int)ReadInteger("port", 0, 65_535);
+        MaximumFrameBytes = (int)ReadByteSize("maximum-frame-size", 32 * 1024, 64 << 20);
+        MaxDatagramBytes = (int)ReadByteSize("max-datagram", 1_200, DatagramHeader.MaxDatagramSize);
+        MaxDatagramLoopbackBytes = (int)ReadByteSize("max-datagram-loopback", 1_200, DatagramHeader.MaxDatagramSize);
+        SendWindowBytes = ReadByteSize("send-window", 16 * 1024, 1L << 30);
+        InitialWindowBytes = ReadByteSize("initial-window", 2_400, SendWindowBytes);
+        ReceiveWindowBytes = (int)ReadByteSize("receive-window", 64 * 1024, 64 << 20);
+        QueueCapBytes = ReadMemorySize(
             "queue-cap",
             MaximumFrameBytes,
             4L << 30,
-            unset: Math.Max(MaximumFrameBytes, AvailableMemory.Share(64 << 20, part: 16))
+            defaultBytes: Math.Max(MaximumFrameBytes, AvailableMemory.GetFraction(64 << 20, divisor: 16))
         );
-        MaxAssociations = (int)Whole("max-associations", 2, 10_000);
-        MaxPeers = (int)Whole("max-peers", 1, 1_000_000);
-        AckDelayUs = TimeUs("ack-delay", 0, 100);
-        MinProbeUs = TimeUs("min-probe-timeout", 1, 10_000);
-        MaxProbeUs = TimeUs("max-probe-timeout", MinProbeUs / 1_000, 10_000);
-        InitialProbeUs = TimeUs("initial-probe-timeout", 1, 10_000);
-        KeepaliveUs = TimeUs("keepalive-interval", 5, 60_000);
-        UnreachableAfterUs = TimeUs("unreachable-after", 3 * KeepaliveUs / 1_000, 600_000);
-        SuspectAfterUs = TimeUs("suspect-after", Math.Min(20, UnreachableAfterUs / 1_000), UnreachableAfterUs / 1_000);
-        ConnectTimeoutUs = TimeUs("connect-timeout", 10, 1_000);
-        LingerUs = TimeUs("linger", 0, 600_000);
-        UnclaimedAfterUs = TimeUs("unclaimed-after", 100, 3_600_000);
-        IdleReapUs = TimeUs("idle-session-reap", 100, 30L * 86_400_000);
-        ShutdownFlushUs = TimeUs("shutdown-flush", 0, 10_000);
-        ReceiveBufferBytes = (int)Bytes("receive-buffer", 64 * 1024, 1 << 30);
-        SendBufferBytes = (int)Bytes("send-buffer", 64 * 1024, 1 << 30);
-        DatagramsPerCall = (int)Whole("datagrams-per-call", 1, SendBatch.Most);
-        FastPath = OnOff("fast-path");
-        FaultSeed = (int)Whole("fault-seed", 0, int.MaxValue);
-        Members = [.. Strings("members").Select(CheckedPeer)];
+        MaxAssociations = (int)ReadInteger("max-associations", 2, 10_000);
+        MaxPeers = (int)ReadInteger("max-peers", 1, 1_000_000);
+        AckDelayUs = ReadDurationUs("ack-delay", 0, 100);
+        MinProbeUs = ReadDurationUs("min-probe-timeout", 1, 10_000);
+        MaxProbeUs = ReadDurationUs("max-probe-timeout", MinProbeUs / 1_000, 10_000);
+        InitialProbeUs = ReadDurationUs("initial-probe-timeout", 1, 10_000);
+        KeepaliveUs = ReadDurationUs("keepalive-interval", 5, 60_000);
+        UnreachableAfterUs = ReadDurationUs("unreachable-after", 3 * KeepaliveUs / 1_000, 600_000);
+        SuspectAfterUs = ReadDurationUs("suspect-after", Math.Min(20, UnreachableAfterUs / 1_000), UnreachableAfterUs / 1_000);
+        ConnectTimeoutUs = ReadDurationUs("connect-timeout", 10, 1_000);
+        LingerUs = ReadDurationUs("linger", 0, 600_000);
+        UnclaimedAfterUs = ReadDurationUs("unclaimed-after", 100, 3_600_000);
+        IdleReapUs = ReadDurationUs("idle-session-reap", 100, 30L * 86_400_000);
+        ShutdownFlushUs = ReadDurationUs("shutdown-flush", 0, 10_000);
+        ReceiveBufferBytes = (int)ReadByteSize("receive-buffer", 64 * 1024, 1 << 30);
+        SendBufferBytes = (int)ReadByteSize("send-buffer", 64 * 1024, 1 << 30);
+        DatagramsPerCall = (int)ReadInteger("datagrams-per-call", 1, SendBatch.MaxDatagrams);
+        FastPath = ReadBoolean("fast-path");
+        FaultSeed = (int)ReadInteger("fault-seed", 0, int.MaxValue);
+        Members = [.. ReadStrings("members").Select(NormalizeMember)];
         if (Members.Count > ProbePayload.MaxMembers)
         {
-            throw Bad("members", $"{Members.Count} entries", $"must have at most {ProbePayload.MaxMembers} entries");
+            throw InvalidSetting("members", $"{Members.Count} entries", $"must have at most {ProbePayload.MaxMembers} entries");
         }
-        foreach (var twice in Members.GroupBy(m => m).Where(g => g.Count() > 1))
-            throw Bad("members", twice.Key, "each member must be listed only once");
-        var intervalUs = TimeUs("probe-interval", 10, 1_000);
+        foreach (var duplicate in Members.GroupBy(m => m).Where(g => g.Count() > 1))
+            throw InvalidSetting("members", duplicate.Key, "each member must be listed only once");
+        var intervalUs = ReadDurationUs("probe-interval", 10, 1_000);
         Routes = new RouteSettings(
             intervalUs,
-            TimeUs("link-timeout", 3 * intervalUs / 1_000, 10_000),
-            TimeUs("hold-down", 100, 60_000)
+            ReadDurationUs("link-timeout", 3 * intervalUs / 1_000, 10_000),
+            ReadDurationUs("hold-down", 100, 60_000)
         );
-        RelayBytesPerSecond = Bytes("relay-rate", 0, 16L << 30);
-        AllowInsecure = OnOff("allow-insecure");
-        Ring = Secrets.Read(config, OnOff("derived-client-secret"));
-        ClientBufferBytes = Memory("client-buffers", 1 << 20, 1L << 40, AvailableMemory.Share(256 << 20, part: 4));
-        MaxClientAssociations = (int)Whole("client-max-associations", 2, 10_000);
-        ClientRights = new MessageRights(Strings("client-paths"), Integers("client-serializers"), []);
-        MemberRights = new MessageRights([], Integers("member-serializers"), Strings("member-manifests"))
+        RelayBytesPerSecond = ReadByteSize("relay-rate", 0, 16L << 30);
+        AllowInsecure = ReadBoolean("allow-insecure");
+        Ring = Secrets.Read(config, ReadBoolean("derived-client-secret"));
+        ClientBufferBytes = ReadMemorySize("client-buffers", 1 << 20, 1L << 40, AvailableMemory.GetFraction(256 << 20, divisor: 4));
+        MaxClientAssociations = (int)ReadInteger("client-max-associations", 2, 10_000);
+        ClientPermissions = new MessagePermissions(ReadStrings("client-paths"), ReadIntegers("client-serializers"), []);
+        MemberPermissions = new MessagePermissions([], ReadIntegers("member-serializers"), ReadStrings("member-manifests"))
         {
-            SystemMessages = OnOff("system-messages"),
-            ForeignSenders = OnOff("foreign-senders"),
+            AllowsSystemMessages = ReadBoolean("system-messages"),
+            AllowsForeignSenders = ReadBoolean("foreign-senders"),
         };
         foreach (var key in (string[])["client-paths", "client-serializers"])
         {
             // Reject an empty list, because it disables the restriction and would give clients the same access as members.
-            if (Ring is { Clients.Count: > 0 } && Strings(key).Count == 0)
-                throw Bad(key, "[]", "must not be empty when client secrets are accepted; list the values that clients may use");
+            if (Ring is { Clients.Count: > 0 } && ReadStrings(key).Count == 0)
+                throw InvalidSetting(key, "[]", "must not be empty when client secrets are accepted; list the values that clients may use");
         }
-        if (IPAddress.TryParse(Hostname, out var bound))
-            RequireSecretBeyond(bound);
+        if (IPAddress.TryParse(Hostname, out var bindAddress))
+            RequireSecretUnlessLoopback(bindAddress);
     }
 
     /// <summary>Verifies that a secret is configured if the transport listens on a non-loopback address.</summary>
-    /// <param name="bound">The IP address to which <see cref="Hostname"/> resolves.</param>
+    /// <param name="bindAddress">The IP address to which <see cref="Hostname"/> resolves.</param>
     /// <exception cref="ConfigurationException">
     /// The address is not a loopback address, no secret is configured, and allow-insecure is off.
     /// </exception>
-    public void RequireSecretBeyond(IPAddress bound)
+    public void RequireSecretUnlessLoopback(IPAddress bindAddress)
     {
-        if (Ring is not null || AllowInsecure || IPAddress.IsLoopback(bound))
+        if (Ring is not null || AllowInsecure || IPAddress.IsLoopback(bindAddress))
             return;
         throw new ConfigurationException(
             $"{Section}.hostname = {Hostname}: without a secret, the transport may only listen on a loopback address "
@@ -162,10 +162,10 @@ internal sealed class UdpSettings
     /// Gets the permissions of peers that authenticated with a member secret. If no secret is configured, these permissions apply
     /// to all peers.
     /// </summary>
-    public MessageRights MemberRights { get; }
+    public MessagePermissions MemberPermissions { get; }
 
     /// <summary>Gets the permissions of peers that authenticated with a client secret.</summary>
-    public MessageRights ClientRights { get; }
+    public MessagePermissions ClientPermissions { get; }
 
     /// <summary>Gets the total number of bytes that clients may use before each client is limited to its fair share.</summary>
     public long ClientBufferBytes { get; }
@@ -194,19 +194,19 @@ internal sealed class UdpSettings
 
     /// <summary>Creates the session settings for a peer.</summary>
     /// <param name="peer">The IP address of the peer.</param>
-    /// <param name="kept">
+    /// <param name="isPersistent">
     /// True if the peer is one of the <see cref="Members"/>, whose sessions are kept alive permanently.
     /// </param>
-    /// <param name="mayProbe">True if IP fragmentation is disabled, which path MTU discovery requires.</param>
+    /// <param name="canDiscoverPathMtu">True if IP fragmentation is disabled, which path MTU discovery requires.</param>
     /// <param name="account">The memory account of the session, or null if the peer is not a client.</param>
-    public SessionSettings ForPeer(IPAddress peer, bool kept, bool mayProbe, IByteAccount? account = null) =>
+    public SessionSettings ForPeer(IPAddress peer, bool isPersistent, bool canDiscoverPathMtu, IByteAccount? account = null) =>
         new()
         {
             Account = account,
             MaxDatagramBytes =
                 IPAddress.IsLoopback(peer) ? MaxDatagramLoopbackBytes
-                : mayProbe ? MaxDatagramBytes
-                : PathMtu.Base,
+                : canDiscoverPathMtu ? MaxDatagramBytes
+                : PathMtu.BaseSize,
             InitialWindowBytes = InitialWindowBytes,
             SendWindowBytes = SendWindowBytes,
             ReceiveWindowBytes = ReceiveWindowBytes,
@@ -221,7 +221,7 @@ internal sealed class UdpSettings
             UnreachableAfterUs = UnreachableAfterUs,
             SuspectAfterUs = SuspectAfterUs,
             LingerUs = LingerUs,
-            Kept = kept,
+            IsPersistent = isPersistent,
         };
 
     /// <summary>
@@ -233,45 +233,45 @@ internal sealed class UdpSettings
         Members.Count > 0
         && ((peer is not null && Members.Contains($"{peer.Host}:{peer.Port}")) || Members.Contains(remote.ToString()));
 
-    private string CheckedPeer(string text) =>
-        HostPort.WhyNone(text, out var host, out var port) is null
+    private string NormalizeMember(string text) =>
+        HostPort.ParseOrGetError(text, out var host, out var port) is null
             ? $"{host}:{port}"
-            : throw Bad("members", text, "each entry must have the form host:port");
+            : throw InvalidSetting("members", text, "each entry must have the form host:port");
 
-    private string Text(string key) =>
-        _config.GetString(key, null) ?? throw Bad(key, "(missing)", "must be set; use UdpTransport.DefaultConfig() as a fallback to get the defaults");
+    private string ReadString(string key) =>
+        _config.GetString(key, null) ?? throw InvalidSetting(key, "(missing)", "must be set; use UdpTransport.DefaultConfig() as a fallback to get the defaults");
 
-    private List<string> Strings(string key) => SettingTypes.Strings(_config, key);
+    private List<string> ReadStrings(string key) => SettingTypes.GetStrings(_config, key);
 
-    private IEnumerable<int> Integers(string key) =>
-        Strings(key)
+    private IEnumerable<int> ReadIntegers(string key) =>
+        ReadStrings(key)
             .Select(text =>
                 int.TryParse(text, CultureInfo.InvariantCulture, out var value)
                     ? value
-                    : throw Bad(key, text, "must be a list of integers")
+                    : throw InvalidSetting(key, text, "must be a list of integers")
             );
 
-    private bool OnOff(string key) =>
-        Text(key) switch
+    private bool ReadBoolean(string key) =>
+        ReadString(key) switch
         {
             "on" or "true" => true,
             "off" or "false" => false,
-            var text => throw Bad(key, text, "must be on or off"),
+            var text => throw InvalidSetting(key, text, "must be on or off"),
         };
 
-    private long Whole(string key, long min, long max)
+    private long ReadInteger(string key, long min, long max)
     {
-        var text = Text(key);
+        var text = ReadString(key);
         if (!long.TryParse(text, NumberStyles.AllowLeadingSign, CultureInfo.InvariantCulture, out var value))
         {
-            throw Bad(key, text, "must be an integer");
+            throw InvalidSetting(key, text, "must be an integer");
         }
-        return value >= min && value <= max ? value : throw Bad(key, text, $"must be {min} to {max}");
+        return value >= min && value <= max ? value : throw InvalidSetting(key, text, $"must be {min} to {max}");
     }
 
-    private long Bytes(string key, long min, long max)
+    private long ReadByteSize(string key, long min, long max)
     {
-        var text = Text(key);
+        var text = ReadString(key);
         long? value;
         try
         {
@@ -281,21 +281,21 @@ internal sealed class UdpSettings
         {
             value = null;
         }
-        return value >= min && value <= max ? value.Value : throw Bad(key, text, $"must be {min} to {max} bytes");
+        return value >= min && value <= max ? value.Value : throw InvalidSetting(key, text, $"must be {min} to {max} bytes");
     }
 
-    private long Memory(string key, long min, long max, long unset) =>
-        Bytes(key, 0, max) switch
+    private long ReadMemorySize(string key, long min, long max, long defaultBytes) =>
+        ReadByteSize(key, 0, max) switch
         {
-            0 => unset,
+            0 => defaultBytes,
             var bytes when bytes >= min => bytes,
-            var bytes => throw Bad(key, $"{bytes}", $"must be 0, or {min} to {max} bytes"),
+            var bytes => throw InvalidSetting(key, $"{bytes}", $"must be 0, or {min} to {max} bytes"),
         };
 
     // Reads a duration, checks it against limits given in milliseconds, and returns it in microseconds.
-    private long TimeUs(string key, long minMs, long maxMs)
+    private long ReadDurationUs(string key, long minMs, long maxMs)
     {
-        var text = Text(key);
+        var text = ReadString(key);
         TimeSpan value;
         try
         {
@@ -303,12 +303,12 @@ internal sealed class UdpSettings
         }
         catch (Exception e) when (e is FormatException or OverflowException or ArgumentException)
         {
-            throw Bad(key, text, "must be a duration, for example 100 ms");
+            throw InvalidSetting(key, text, "must be a duration, for example 100 ms");
         }
         var inRange = value >= TimeSpan.FromMilliseconds(minMs) && value <= TimeSpan.FromMilliseconds(maxMs);
-        return inRange ? (long)value.TotalMicroseconds : throw Bad(key, text, $"must be {minMs} ms to {maxMs} ms");
+        return inRange ? (long)value.TotalMicroseconds : throw InvalidSetting(key, text, $"must be {minMs} ms to {maxMs} ms");
     }
 
-    private static ConfigurationException Bad(string key, string value, string limit) =>
-        new($"{Section}.{key} = {value}: {limit}.");
+    private static ConfigurationException InvalidSetting(string key, string value, string requirement) =>
+        new($"{Section}.{key} = {value}: {requirement}.");
 }

@@ -48,10 +48,10 @@ public sealed class UdpTransport : Akka.Remote.Transport.Transport
         _settings = new UdpSettings(config);
         MaximumPayloadBytes = _settings.MaximumFrameBytes;
         var address = new Address("akka." + Scheme, system.Name, _settings.Hostname, ushort.MaxValue).ToString();
-        if (address.Length > Hello.MaxAddress || !Ascii.IsValid(address))
+        if (address.Length > Hello.MaxAddressLength || !Ascii.IsValid(address))
         {
             throw new ConfigurationException(
-                $"The address {address} must consist of at most {Hello.MaxAddress} ASCII characters. "
+                $"The address {address} must consist of at most {Hello.MaxAddressLength} ASCII characters. "
                     + "Change the hostname setting or the name of the actor system."
             );
         }
@@ -73,11 +73,11 @@ public sealed class UdpTransport : Akka.Remote.Transport.Transport
         ArgumentNullException.ThrowIfNull(system);
         try
         {
-            var taken = ((IRemoteActorRefProvider)((ExtendedActorSystem)system).Provider).Transport.ManagementCommand(command);
+            var commandTask = ((IRemoteActorRefProvider)((ExtendedActorSystem)system).Provider).Transport.ManagementCommand(command);
             // Also wait for termination, because Akka would wait 30 s for a response if the actor system terminates in the
             // meantime.
-            await Task.WhenAny(taken, system.WhenTerminated).ConfigureAwait(false);
-            return taken.IsCompleted && await taken.ConfigureAwait(false);
+            await Task.WhenAny(commandTask, system.WhenTerminated).ConfigureAwait(false);
+            return commandTask.IsCompleted && await commandTask.ConfigureAwait(false);
         }
         catch (RemoteTransportException)
         {
@@ -88,10 +88,10 @@ public sealed class UdpTransport : Akka.Remote.Transport.Transport
     /// <summary>Returns a snapshot of the transport's statistics.</summary>
     /// <param name="system">An actor system that uses this transport.</param>
     /// <returns>The statistics, or null if the transport is not running.</returns>
-    public static async Task<TransportStatistics?> StatisticsOf(ActorSystem system)
+    public static async Task<TransportStatistics?> GetStatisticsAsync(ActorSystem system)
     {
         TransportStatistics? statistics = null;
-        await Manage(system, new GetStatistics(answer => statistics = answer)).ConfigureAwait(false);
+        await Manage(system, new GetStatistics(snapshot => statistics = snapshot)).ConfigureAwait(false);
         return statistics;
     }
 
@@ -104,32 +104,32 @@ public sealed class UdpTransport : Akka.Remote.Transport.Transport
     /// address of a message.
     /// </param>
     /// <returns>The identity, or null if there is no session with the peer.</returns>
-    public static PeerIdentity? PeerOf(ActorSystem system, Address address)
+    public static PeerIdentity? FindPeer(ActorSystem system, Address address)
     {
         ArgumentNullException.ThrowIfNull(system);
         ArgumentNullException.ThrowIfNull(address);
-        return PeerDirectory.Of(system).Find(address);
+        return PeerDirectory.For(system).Find(address);
     }
 
     /// <inheritdoc/>
     public override async Task<(Address, TaskCompletionSource<IAssociationEventListener>)> Listen()
     {
-        if (Installation.Fault(typeof(UdpTransport).Assembly, Assembly.Load) is { } fault)
+        if (DependencyCheck.FindError(typeof(UdpTransport).Assembly, Assembly.Load) is { } dependencyError)
         {
-            throw new RemoteTransportException(fault, null);
+            throw new RemoteTransportException(dependencyError, null);
         }
-        var where = $"{_settings.Hostname}:{_settings.Port}";
+        var endpoint = $"{_settings.Hostname}:{_settings.Port}";
         UdpNode node;
         try
         {
-            var bind = await Resolve(_settings.Hostname).ConfigureAwait(false);
-            _settings.RequireSecretBeyond(bind);
-            node = new UdpNode(_settings, System, bind, _log);
+            var bindAddress = await ResolveAsync(_settings.Hostname).ConfigureAwait(false);
+            _settings.RequireSecretUnlessLoopback(bindAddress);
+            node = new UdpNode(_settings, System, bindAddress, _log);
         }
         catch (SocketException e) when (e.SocketErrorCode == SocketError.AddressAlreadyInUse)
         {
             throw new RemoteTransportException(
-                $"UDP address {where} is already in use. Stop the process that uses it (see ss -lunp), or configure "
+                $"UDP address {endpoint} is already in use. Stop the process that uses it (see ss -lunp), or configure "
                     + "another port in akka.remote.firecloud-udp.port (for a Firecloud node, in firecloud.members).",
                 e
             );
@@ -137,7 +137,7 @@ public sealed class UdpTransport : Akka.Remote.Transport.Transport
         catch (SocketException e)
         {
             throw new RemoteTransportException(
-                $"Cannot bind UDP address {where} ({e.SocketErrorCode}). Configure an IPv4 address "
+                $"Cannot bind UDP address {endpoint} ({e.SocketErrorCode}). Configure an IPv4 address "
                     + "or host name of this machine in akka.remote.firecloud-udp.hostname (for a Firecloud node, in firecloud.members).",
                 e
             );
@@ -163,24 +163,24 @@ public sealed class UdpTransport : Akka.Remote.Transport.Transport
         // Yield immediately, because Akka calls this method from an actor's constructor and DNS resolution may block.
         await Task.CompletedTask.ConfigureAwait(ConfigureAwaitOptions.ForceYielding);
         if (_node is not { IsStopped: false } node)
-            throw NoAssociation(remoteAddress, "the transport has shut down");
+            throw CreateAssociationError(remoteAddress, "the transport has shut down");
         if (remoteAddress.Host is not { Length: > 0 } host || remoteAddress.Port is not (> 0 and <= 65_535))
         {
-            throw NoAssociation(remoteAddress, "the address has no valid host and port");
+            throw CreateAssociationError(remoteAddress, "the address has no valid host and port");
         }
         var timeout = TimeSpan.FromMicroseconds(_settings.ConnectTimeoutUs);
         IPEndPoint remote;
         try
         {
-            remote = new IPEndPoint(await Resolve(host).WaitAsync(timeout).ConfigureAwait(false), remoteAddress.Port.Value);
+            remote = new IPEndPoint(await ResolveAsync(host).WaitAsync(timeout).ConfigureAwait(false), remoteAddress.Port.Value);
         }
         catch (Exception e) when (e is SocketException or TimeoutException)
         {
             // Omit the inner exception, because Akka.Remote would log its stack trace on every connection attempt.
-            throw NoAssociation(remoteAddress, $"the host {host} cannot be resolved to an IPv4 address ({e.Message})");
+            throw CreateAssociationError(remoteAddress, $"the host {host} cannot be resolved to an IPv4 address ({e.Message})");
         }
-        var link = node.Links.To(remote)
-            ?? throw NoAssociation(remoteAddress, $"the limit of {_settings.MaxPeers} peers is reached (max-peers)");
+        var link = node.Links.GetOrCreate(remote)
+            ?? throw CreateAssociationError(remoteAddress, $"the limit of {_settings.MaxPeers} peers is reached (max-peers)");
         return await link.Associate(remoteAddress, MonotonicClock.NowUs).ConfigureAwait(false);
     }
 
@@ -200,10 +200,10 @@ public sealed class UdpTransport : Akka.Remote.Transport.Transport
         switch (message)
         {
             case SetTextHandler text:
-                node.Texts.Handler = text.Handler;
+                node.TextDatagrams.Handler = text.Handler;
                 return true;
             case GetStatistics statistics:
-                statistics.Answer(node.Snapshot());
+                statistics.Callback(node.Snapshot());
                 return true;
             case SetMembers members:
                 node.SetMembers(members.Names);
@@ -212,23 +212,23 @@ public sealed class UdpTransport : Akka.Remote.Transport.Transport
                 node.Stop();
                 return true;
             case SetLinkFault { Peer: { Host: { } host, Port: { } port } } set:
-                node.SetFault(new IPEndPoint(await Resolve(host).ConfigureAwait(false), port), set.Fault);
+                node.SetFault(new IPEndPoint(await ResolveAsync(host).ConfigureAwait(false), port), set.Fault);
                 return true;
             case Inject { Peer: { Host: { } host, Port: { } port } } inject:
-                node.Inject(new IPEndPoint(await Resolve(host).ConfigureAwait(false), port), inject.Datagram.Span);
+                node.Inject(new IPEndPoint(await ResolveAsync(host).ConfigureAwait(false), port), inject.Datagram.Span);
                 return true;
             case RenewSession { Peer: { Host: { } host, Port: { } port } }:
-                node.Renew(new IPEndPoint(await Resolve(host).ConfigureAwait(false), port));
+                node.Reconnect(new IPEndPoint(await ResolveAsync(host).ConfigureAwait(false), port));
                 return true;
             default:
                 return false;
         }
     }
 
-    private static InvalidAssociationException NoAssociation(Address remote, string reason) =>
+    private static InvalidAssociationException CreateAssociationError(Address remote, string reason) =>
         new($"Failed to associate with {remote}: {reason}.");
 
-    internal static async Task<IPAddress> Resolve(string host)
+    internal static async Task<IPAddress> ResolveAsync(string host)
     {
         if (IPAddress.TryParse(host, out var literal) && literal.AddressFamily == AddressFamily.InterNetwork)
             return literal;

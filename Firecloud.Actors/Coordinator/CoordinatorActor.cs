@@ -24,44 +24,44 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
     /// </summary>
     private const int IdleTickMs = 250;
 
-    private const int QuietAfterMs = 1000;
+    private const int IdleAfterMs = 1000;
     // The limit applies per frame. The client library sends at most 500 requests in a frame.
-    private const int MostOfClient = 1024;
-    private static readonly TimeSpan LookAgainAfter = TimeSpan.FromMilliseconds(5);
+    private const int MaxRequestsPerClientFrame = 1024;
+    private static readonly TimeSpan RecheckDelay = TimeSpan.FromMilliseconds(5);
 
     private readonly Protocol.Coordinator _coordinator;
-    private readonly ClientTurns _clients = new(mostAtOnce: 64 << 10, mostWaiting: 32 << 20);
-    private readonly EarlyRequests _early;
+    private readonly FairClientQueue _clientQueue = new(maxBytesPerFlush: 64 << 10, maxQueuedBytes: 32 << 20);
+    private readonly StartupRequestBuffer _startupRequests;
     private readonly RequestTraces _traces = new();
     private readonly OperationMeter _meter = new();
-    private readonly WaitingReplies _replies;
+    private readonly ReplyQueue _replies;
     private readonly OwnershipTracker _ownership;
     private NodeContext _node;
-    private Pace _pace = null!;
-    private LinksChanged? _links;
-    private long _lastWorkMs;
+    private AdaptiveTicker _ticker = null!;
+    private MembershipViewChanged? _membershipView;
+    private long _lastActivityMs;
     private long _lastAnnounceMs;
-    private bool _flushing;
-    private bool _looksAgain;
+    private bool _isFlushScheduled;
+    private bool _isRecheckScheduled;
 
     public CoordinatorActor(NodeContext node)
     {
         _node = node;
-        _early = new EarlyRequests(NowMs);
-        var ways = FrameWays.Of(Context.System);
-        _replies = new WaitingReplies(ways.HasRoom, (gateway, batch) =>
+        _startupRequests = new StartupRequestBuffer(NowMs);
+        var fastPath = FrameFastPath.For(Context.System);
+        _replies = new ReplyQueue(fastPath.HasCapacity, (gateway, batch) =>
         {
             _traces.End(batch);
             // The sender of a request that Akka delivered is a plain actor reference. The reference must be wrapped, because the
             // transport's backpressure check counts only frames that are sent through a wrapped reference.
-            _node.EncodeToSend(batch).SendTo(ways.To(gateway), Self);
+            _node.EncodeToSend(batch).SendTo(fastPath.Wrap(gateway), Self);
         });
         _ownership = new OwnershipTracker(node.Configuration.Shards);
         var settings = node.Settings;
         var limits = new CoordinatorLimits(settings.Gateway, settings.Proposer, settings.MaxGateways, settings.FrameSize)
         {
             TickMs = settings.TickMs,
-            AnnounceMs = settings.AnnounceMs,
+            AnnounceIntervalMs = settings.AnnounceMs,
         };
         // The random boot ID is a sufficient seed, because the retry jitter only needs to differ between nodes.
         _coordinator = new Protocol.Coordinator(
@@ -70,7 +70,7 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
             node.Boot,
             limits,
             new Random((int)node.Boot),
-            gateway: RandomId.Draw()
+            gatewayId: RandomId.Next()
         );
     }
 
@@ -82,18 +82,18 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
 
     protected override void PreStart()
     {
-        _coordinator.Gateway.Answered = (PendingRequest pending, in OperationResult result) =>
+        _coordinator.Gateway.RequestCompleted = (PendingRequest pending, in OperationResult result) =>
         {
-            _meter.Count(pending, result);
-            _traces.Answered(pending, result);
+            _meter.RecordOperation(pending, result);
+            _traces.OnCompleted(pending, result);
         };
         _coordinator.OnTick(NowMs);
-        _pace = new Pace(Timers, _node.Settings.TickMs, IdleTickMs) { IsBusy = true };
+        _ticker = new AdaptiveTicker(Timers, _node.Settings.TickMs, IdleTickMs) { IsBusy = true };
     }
 
     protected override void PostStop()
     {
-        foreach (var pending in _early.Take(hasQuorum: true, NowMs))
+        foreach (var pending in _startupRequests.TakeDue(hasQuorum: true, NowMs))
             pending.Complete(OperationResult.Refused(RefusalReason.NotReady, "The node is shutting down. Nothing was written."));
         _coordinator.Gateway.Close("The node is shutting down.");
     }
@@ -104,108 +104,108 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
         // Update the clock for every message, because after a process pause the next tick is queued behind older messages.
         _coordinator.WallMs = WallMs;
         if (message is not (Tick or Flush))
-            OnWork();
+            OnActivity();
         switch (message)
         {
             case PendingRequest pending:
-                Take(pending);
+                AcceptRequest(pending);
                 break;
             case Frame frame:
-                if (!IsOfClient(frame) || _clients.IsNow(frame, Sender))
+                if (!IsClientRequestFrame(frame) || _clientQueue.AdmitOrEnqueue(frame, Sender))
                     OnFrame(frame, Sender);
                 break;
             case RefreshRequest refresh:
                 _coordinator.OnRefresh(refresh);
                 break;
-            case ReplicaAnswer answer:
-                OnAnswer(answer);
+            case ReplicaResponse response:
+                OnResponse(response);
                 break;
             case FloorQuery query:
-                query.Answer.TrySetResult(_coordinator.Gateway.Floor(query.Shard));
+                query.Completion.TrySetResult(_coordinator.Gateway.GetFloor(query.Shard));
                 break;
             case RaiseFloors raise:
                 _coordinator.Gateway.RaiseFloors(raise.Floor);
                 break;
             case CancelRequest cancel:
-                if (_early.Remove(cancel.Pending))
+                if (_startupRequests.Remove(cancel.Pending))
                     cancel.Pending.Complete(OperationResult.Refused(RefusalReason.Cancelled, "The operation was cancelled. Nothing was written."));
                 _coordinator.Gateway.Cancel(cancel.Pending);
                 break;
             case Tick:
                 OnTick();
                 break;
-            case Look:
-                _looksAgain = false;
+            case Recheck:
+                _isRecheckScheduled = false;
                 break; // The flush that is scheduled below performs the check.
-            case RecordAdopted adopted:
-                (_node, _links) = (_node.Next(adopted.Record), null);
+            case ConfigurationInstalled installed:
+                (_node, _membershipView) = (_node.WithConfiguration(installed.Record), null);
                 _coordinator.Adopt(_node.Configuration);
                 break;
-            case LinksChanged links when links.Epoch != _node.Configuration.Epoch:
+            case MembershipViewChanged view when view.Epoch != _node.Configuration.Epoch:
                 return;
-            case LinksChanged links:
-                OnLinks(links);
+            case MembershipViewChanged view:
+                OnMembershipViewChanged(view);
                 break;
-            case Promises promises:
+            case PromisedBallots promises:
                 _coordinator.OnPromises(promises.ByShard);
                 break;
             case Flush:
-                _flushing = false;
+                _isFlushScheduled = false;
                 Send(_coordinator.Flush());
-                LookAgain();
-                if (!TakeWaiting())
+                ScheduleRecheck();
+                if (!ProcessQueuedClientFrames())
                     return;
                 break;
             // This case comes last because an interface type check costs more than all the other checks together.
             case IReadOnlyList<PendingRequest> batch:
-                foreach (var each in batch)
-                    Take(each);
+                foreach (var request in batch)
+                    AcceptRequest(request);
                 break;
             default:
                 Unhandled(message);
                 return;
         }
-        if (_flushing)
+        if (_isFlushScheduled)
             return;
-        _flushing = true;
+        _isFlushScheduled = true;
         Self.Tell(Flush.Instance, ActorRefs.NoSender);
     }
 
     // Ticks immediately when an idle node receives work, because the last tick may be old and new timeouts must start from the
     // current time.
-    private void OnWork()
+    private void OnActivity()
     {
-        _lastWorkMs = NowMs;
-        if (_pace.IsBusy)
+        _lastActivityMs = NowMs;
+        if (_ticker.IsBusy)
             return;
-        _coordinator.OnTick(_lastWorkMs);
-        _pace.IsBusy = true;
+        _coordinator.OnTick(_lastActivityMs);
+        _ticker.IsBusy = true;
     }
 
-    private void Take(PendingRequest pending)
+    private void AcceptRequest(PendingRequest pending)
     {
-        _node.Counters.RequestsTaken++;
-        pending.TakenAt = Stopwatch.GetTimestamp();
-        if (SizeViolation(pending.Key, pending.Operation) is { } wrong)
+        _node.Counters.RequestsSubmitted++;
+        pending.ReceivedTimestamp = Stopwatch.GetTimestamp();
+        if (ValidateSize(pending.Key, pending.Operation) is { } sizeError)
         {
-            pending.Complete(OperationResult.Refused(RefusalReason.BadRequest, wrong));
+            pending.Complete(OperationResult.Refused(RefusalReason.BadRequest, sizeError));
         }
-        else if (pending.Operation.Wrong is { } unfit)
+        else if (pending.Operation.ValidationError is { } validationError)
         {
-            pending.Complete(OperationResult.Refused(RefusalReason.BadRequest, $"{unfit} Nothing was written."));
+            pending.Complete(OperationResult.Refused(RefusalReason.BadRequest, $"{validationError} Nothing was written."));
         }
-        else if (HasQuorum || !_early.Hold(pending, NowMs))
+        else if (HasQuorum || !_startupRequests.TryAdd(pending, NowMs))
         {
-            Run(pending);
+            SubmitIfReady(pending);
         }
     }
 
-    private void Run(PendingRequest pending)
+    private void SubmitIfReady(PendingRequest pending)
     {
         if (!_coordinator.IsReady)
         {
-            var why = _links?.WhyNotVoting ?? "The node is starting.";
-            pending.Complete(OperationResult.Refused(RefusalReason.NotReady, $"{why} Nothing was written. Try again later."));
+            var reason = _membershipView?.NotVotingReason ?? "The node is starting.";
+            pending.Complete(OperationResult.Refused(RefusalReason.NotReady, $"{reason} Nothing was written. Try again later."));
         }
         else
         {
@@ -213,26 +213,26 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
         }
     }
 
-    private void OnAnswer(ReplicaAnswer answer)
+    private void OnResponse(ReplicaResponse response)
     {
-        foreach (var item in answer.Items)
+        foreach (var item in response.Items)
         {
-            if (item.Verdict == ReplicaVerdict.Refused)
-                _node.Counters.QuestionsRefused++;
+            if (item.Status == ReplicaStatus.Refused)
+                _node.Counters.BallotRejections++;
         }
-        _traces.OnAnswer(answer);
-        _coordinator.Proposer.OnAnswer(answer);
+        _traces.OnResponse(response);
+        _coordinator.Proposer.OnResponse(response);
     }
 
-    private bool IsOfClient(Frame frame) =>
-        Codec.KindOf(frame.Bytes.Span) == MessageKind.Requests && !_node.IsMember(Sender.Path.Address);
+    private bool IsClientRequestFrame(Frame frame) =>
+        Codec.PeekKind(frame.Bytes.Span) == MessageKind.Requests && !_node.IsMember(Sender.Path.Address);
 
-    private bool TakeWaiting()
+    private bool ProcessQueuedClientFrames()
     {
-        _clients.OnFlush();
-        if (_clients.IsEmpty)
+        _clientQueue.OnFlush();
+        if (_clientQueue.IsEmpty)
             return false;
-        while (_clients.TryNext(out var frame, out var sender))
+        while (_clientQueue.TryDequeue(out var frame, out var sender))
             OnFrame(frame, sender);
         return true;
     }
@@ -247,14 +247,14 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
         frame.Release();
         switch (message)
         {
-            case ReplicaAnswer answer when answer.From != _node.Self:
-                _node.Counters.ReplicaAnswersReceived++;
-                OnAnswer(answer);
+            case ReplicaResponse response when response.From != _node.Self:
+                _node.Counters.ReplicaResponsesReceived++;
+                OnResponse(response);
                 break;
             case RequestBatch batch:
                 OnRequests(batch, sender);
                 break;
-            case ReplyBatch batch when IsFrom(batch.From):
+            case ReplyBatch batch when IsSenderMember(batch.From):
                 _coordinator.OnReplies(batch);
                 break;
             case RefreshRequest refresh when refresh.From != _node.Self:
@@ -275,81 +275,81 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
     {
         var address = sender.Path.Address;
         var isMember = _node.IsMember(address);
-        if (!isMember && batch.Requests.Count > MostOfClient)
+        if (!isMember && batch.Requests.Count > MaxRequestsPerClientFrame)
         {
             _node.Counters.CountBadFrame();
             return;
         }
-        var isTrusted = isMember || UdpTransport.PeerOf(Context.System, address) is { Client: null };
-        if (batch.Requests.Any(r => Violation(r, isMember) is not null))
+        var isTrusted = isMember || UdpTransport.FindPeer(Context.System, address) is { Client: null };
+        if (batch.Requests.Any(r => ValidateRequest(r, isMember) is not null))
         {
             batch = batch with
             {
-                Requests = [.. batch.Requests.Select(r => r with { Invalid = r.Invalid ?? Violation(r, isMember) })],
+                Requests = [.. batch.Requests.Select(r => r with { ValidationError = r.ValidationError ?? ValidateRequest(r, isMember) })],
             };
         }
-        _traces.Begin(batch);
+        _traces.StartOwnerActivities(batch);
         _coordinator.OnRequests(batch, sender, new Requester(address, address.Host, isTrusted));
     }
 
     // Only size limits apply to requests from members, because members write reserved keys on behalf of their clients.
-    private string? Violation(Request request, bool isMember) =>
+    private string? ValidateRequest(Request request, bool isMember) =>
         isMember
-            ? SizeViolation(request.Key, request.Operation)
-            : _node.Settings.Limits.Violation(request.Key, request.Operation.Value?.Length ?? 0);
+            ? ValidateSize(request.Key, request.Operation)
+            : _node.Settings.Limits.Validate(request.Key, request.Operation.Value?.Length ?? 0);
 
     // The key that stores the membership record is exempt from the size limits. Otherwise, small limits would reject writes of
     // that record, which would block every membership change and every restore.
-    private string? SizeViolation(Key key, Operation operation) =>
-        key == ConfigurationRecord.Key ? null : _node.Settings.Limits.Violation(key.Length, operation.Value?.Length ?? 0);
+    private string? ValidateSize(Key key, Operation operation) =>
+        key == ConfigurationRecord.Key ? null : _node.Settings.Limits.Validate(key.Length, operation.Value?.Length ?? 0);
 
     private bool HasQuorum =>
-        _links is { State: not NodeState.Waiting } links && _node.Configuration.Votes.IsQuorum(links.Usable);
+        _membershipView is { State: not NodeState.Waiting } view && _node.Configuration.Votes.IsQuorum(view.Usable);
 
-    private void TakeEarly()
+    private void ReleaseStartupRequests()
     {
-        foreach (var pending in _early.Take(HasQuorum, NowMs))
-            Run(pending);
+        foreach (var pending in _startupRequests.TakeDue(HasQuorum, NowMs))
+            SubmitIfReady(pending);
     }
 
-    private bool IsFrom(int member) =>
+    private bool IsSenderMember(int member) =>
         member != _node.Self && member < _node.Peers.Count && Sender.Path.Address == _node.Peers[member].Coordinator.Path.Address;
 
-    private void OnLinks(LinksChanged links)
+    private void OnMembershipViewChanged(MembershipViewChanged view)
     {
-        if (_links?.Reachable != links.Reachable)
+        if (_membershipView?.Reachable != view.Reachable)
             // Announce shard ownership on the next tick, so that a member that was unreachable is updated quickly.
             _lastAnnounceMs = 0;
-        _links = links;
-        _coordinator.IsReady = links.State != NodeState.Waiting;
-        _coordinator.SetReachable(links.Usable, links.Suspected | links.New);
-        _coordinator.SetFull(links.Full);
-        TakeEarly();
+        _membershipView = view;
+        _coordinator.IsReady = view.State != NodeState.Waiting;
+        _coordinator.SetReachable(view.Usable, view.Suspected | view.WarmingUp);
+        _coordinator.SetDiskFullMembers(view.Full);
+        ReleaseStartupRequests();
     }
 
     private void OnTick()
     {
         var now = NowMs;
         _coordinator.OnTick(now);
-        TakeEarly();
-        _node.Counters.ShardsHeld = _coordinator.Proposer.ShardsHeld;
+        ReleaseStartupRequests();
+        _node.Counters.ShardsOwned = _coordinator.Proposer.OwnedShardCount;
         if (_ownership.TakeChange(_coordinator.Proposer) is { } owned)
             Context.Parent.Tell(owned, Self);
-        _node.Counters.RequestsPending = _coordinator.Gateway.Pending;
-        if (_meter.Summary(now) is { } operations)
+        _node.Counters.RequestsPending = _coordinator.Gateway.PendingCount;
+        if (_meter.TakeSummary(now) is { } operations)
             _node.Counters.Operations = operations;
-        if (now - _lastWorkMs > QuietAfterMs && _coordinator.Gateway.Pending == 0)
-            _pace.IsBusy = false;
+        if (now - _lastActivityMs > IdleAfterMs && _coordinator.Gateway.PendingCount == 0)
+            _ticker.IsBusy = false;
         if (now - _lastAnnounceMs < _node.Settings.AnnounceMs)
             return;
         _lastAnnounceMs = now;
-        _traces.EndOld();
-        if (_coordinator.TakeAnnouncements() is not { } news)
+        _traces.EndExpired();
+        if (_coordinator.TakeAnnouncements() is not { } announcements)
             return;
-        var frame = _node.Encode(news);
+        var frame = _node.Encode(announcements);
         foreach (var peer in _node.Others)
             peer.Coordinator.Tell(frame, ActorRefs.NoSender);
-        foreach (var gateway in _coordinator.RecentGateways().Cast<IActorRef>())
+        foreach (var gateway in _coordinator.GetRecentGateways().Cast<IActorRef>())
         {
             if (!_node.IsMember(gateway.Path.Address))
                 gateway.Tell(frame, Self);
@@ -365,7 +365,7 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
             _node.Counters.RequestsForwarded++;
             _node.EncodeToSend(batch).SendTo(_node.Peers[member].Coordinator, Self);
         }
-        _replies.SendWaiting();
+        _replies.SendQueued();
         foreach (var (gateway, batch) in output.ToGateway)
             _replies.Send((IActorRef)gateway, batch);
     }
@@ -378,8 +378,8 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
         {
             if ((members >> member & 1) == 0)
                 continue;
-            if ((_links?.Reachable >> member & 1) == 1)
-                _traces.Ask(member, _node, request);
+            if ((_membershipView?.Reachable >> member & 1) == 1)
+                _traces.StartReplicaActivities(member, _node, request);
             var replica = _node.Peers[member].Replica;
             if (member == _node.Self)
             {
@@ -393,17 +393,17 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
 
     // Schedules another flush while a hedged request may become overdue or replies are waiting for send capacity. Without the
     // timer, neither condition would be checked until the next message arrives.
-    private void LookAgain()
+    private void ScheduleRecheck()
     {
-        if (_looksAgain || (!_coordinator.MayBeLate && _replies.IsEmpty))
+        if (_isRecheckScheduled || (!_coordinator.MayNeedHedging && _replies.IsEmpty))
             return;
-        _looksAgain = true;
-        Timers.StartSingleTimer(Look.Instance, Look.Instance, LookAgainAfter);
+        _isRecheckScheduled = true;
+        Timers.StartSingleTimer(Recheck.Instance, Recheck.Instance, RecheckDelay);
     }
 
-    private sealed class Look
+    private sealed class Recheck
     {
-        public static readonly Look Instance = new();
+        public static readonly Recheck Instance = new();
     }
 }
 
@@ -411,5 +411,5 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
 /// <param name="Shard">The shard index.</param>
 internal sealed record FloorQuery(int Shard)
 {
-    public TaskCompletionSource<EntryVersion> Answer { get; } = new(TaskCreationOptions.RunContinuationsAsynchronously);
+    public TaskCompletionSource<EntryVersion> Completion { get; } = new(TaskCreationOptions.RunContinuationsAsynchronously);
 }

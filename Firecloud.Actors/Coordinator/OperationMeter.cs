@@ -9,65 +9,65 @@ namespace Firecloud.Actors.Coordinator;
 internal sealed class OperationMeter
 {
     private const int WindowMs = 10_000;
-    private const int SummaryMs = 1000;
-    private const long MostMicros = 600_000_000; // This value equals the longest allowed operation timeout.
+    private const int SummaryIntervalMs = 1000;
+    private const long MaxLatencyMicros = 600_000_000; // This value equals the longest allowed operation timeout.
 
-    private readonly OperationTimes?[] _kinds = new OperationTimes?[Enum.GetValues<OperationKind>().Max(k => (int)k) + 1];
-    private long _windowMs;
-    private long _summaryMs;
-    private bool _isNew;
+    private readonly OperationStatistics?[] _statisticsByKind = new OperationStatistics?[Enum.GetValues<OperationKind>().Max(k => (int)k) + 1];
+    private long _windowStartMs;
+    private long _lastSummaryMs;
+    private bool _hasNewSamples;
 
-    public void Count(PendingRequest request, in OperationResult result)
+    public void RecordOperation(PendingRequest request, in OperationResult result)
     {
         var kind = request.Operation.Kind;
-        var times = _kinds[(int)kind] ??= new OperationTimes($"{kind}");
-        var took = Stopwatch.GetElapsedTime(request.TakenAt);
-        times.Window.RecordValue(Math.Clamp((long)took.TotalMicroseconds, 1, MostMicros));
-        times.Answers[(int)result.Kind]++;
-        _isNew = true;
-        NodeTelemetry.Record(times.Kind, result, took);
+        var statistics = _statisticsByKind[(int)kind] ??= new OperationStatistics($"{kind}");
+        var latency = Stopwatch.GetElapsedTime(request.ReceivedTimestamp);
+        statistics.Window.RecordValue(Math.Clamp((long)latency.TotalMicroseconds, 1, MaxLatencyMicros));
+        statistics.ResultCounts[(int)result.Kind]++;
+        _hasNewSamples = true;
+        NodeTelemetry.RecordOperation(statistics.Kind, result, latency);
     }
 
     /// <summary>
     /// Returns the statistics for each operation kind, at most once per second. Returns null if no summary is due or nothing has
     /// changed.
     /// </summary>
-    public IReadOnlyList<OperationStatus>? Summary(long nowMs)
+    public IReadOnlyList<OperationStatus>? TakeSummary(long nowMs)
     {
-        var isOver = nowMs - _windowMs >= WindowMs;
-        if (nowMs - _summaryMs < SummaryMs || (!_isNew && !isOver))
+        var hasWindowEnded = nowMs - _windowStartMs >= WindowMs;
+        if (nowMs - _lastSummaryMs < SummaryIntervalMs || (!_hasNewSamples && !hasWindowEnded))
             return null;
-        (_summaryMs, _isNew) = (nowMs, false);
-        OperationStatus[] summary = [.. _kinds.OfType<OperationTimes>().Select(k => k.Status)];
-        if (isOver)
+        (_lastSummaryMs, _hasNewSamples) = (nowMs, false);
+        OperationStatus[] summary = [.. _statisticsByKind.OfType<OperationStatistics>().Select(k => k.Status)];
+        if (hasWindowEnded)
         {
-            _windowMs = nowMs;
-            foreach (var times in _kinds)
-                times?.Window.Reset();
+            _windowStartMs = nowMs;
+            foreach (var statistics in _statisticsByKind)
+                statistics?.Window.Reset();
         }
         return summary;
     }
 
-    private sealed class OperationTimes(string kind)
+    private sealed class OperationStatistics(string kind)
     {
         public string Kind { get; } = kind;
 
         /// <summary>Gets the latency histogram of the current window, in microseconds with two significant digits.</summary>
-        public LongHistogram Window { get; } = new(MostMicros, 2);
+        public LongHistogram Window { get; } = new(MaxLatencyMicros, 2);
 
         /// <summary>Gets the number of completed operations, indexed by <see cref="ResultKind"/>.</summary>
-        public long[] Answers { get; } = new long[Enum.GetValues<ResultKind>().Length + 1];
+        public long[] ResultCounts { get; } = new long[Enum.GetValues<ResultKind>().Length + 1];
 
         public OperationStatus Status =>
             new(
                 Kind,
-                Answers[(int)ResultKind.Done],
-                Answers[(int)ResultKind.Refused],
-                Answers[(int)ResultKind.Unknown],
-                At(50),
-                At(99)
+                ResultCounts[(int)ResultKind.Done],
+                ResultCounts[(int)ResultKind.Refused],
+                ResultCounts[(int)ResultKind.Unknown],
+                GetPercentile(50),
+                GetPercentile(99)
             );
 
-        private long? At(double percentile) => Window.TotalCount == 0 ? null : Window.GetValueAtPercentile(percentile);
+        private long? GetPercentile(double percentile) => Window.TotalCount == 0 ? null : Window.GetValueAtPercentile(percentile);
     }
 }

@@ -10,13 +10,13 @@ namespace Firecloud.Actors.Coordinator;
 /// </summary>
 internal sealed class RequestTraces
 {
-    private const int Most = 4096;
-    private static readonly TimeSpan Patience = TimeSpan.FromSeconds(30);
+    private const int MaxActivities = 4096;
+    private static readonly TimeSpan ActivityTimeout = TimeSpan.FromSeconds(30);
     private static readonly ActivitySource Source = new(NodeTelemetry.Name);
 
-    private readonly Dictionary<RequestId, (Activity Activity, Key Key)> _underWay = [];
+    private readonly Dictionary<RequestId, (Activity Activity, Key Key)> _inFlight = [];
     private readonly Dictionary<Key, Activity> _byKey = []; // Maps each key to its most recent in-flight activity.
-    private readonly Dictionary<(ulong Round, int Member), Activity> _asked = [];
+    private readonly Dictionary<(ulong Round, int Member), Activity> _replicaCalls = [];
     private PendingRequest? _submitted;
 
     /// <summary>Submits a request from a local client to the gateway and starts the gateway activity for the request.</summary>
@@ -29,14 +29,14 @@ internal sealed class RequestTraces
         coordinator.Submit(pending);
         // A request is not in flight if it completed synchronously, or if it was refused for lack of capacity before it received
         // an ID.
-        var isUnderWay = _submitted is not null && pending.Id != default;
+        var isInFlight = _submitted is not null && pending.Id != default;
         _submitted = null;
-        if (activity is not null && !(isUnderWay && TryAdd(pending.Id, activity, pending.Key)))
+        if (activity is not null && !(isInFlight && TryAdd(pending.Id, activity, pending.Key)))
             End(activity);
     }
 
     /// <summary>Ends the gateway activity of a completed request and records the result.</summary>
-    public void Answered(PendingRequest pending, in OperationResult result)
+    public void OnCompleted(PendingRequest pending, in OperationResult result)
     {
         if (_submitted == pending)
             _submitted = null;
@@ -44,13 +44,13 @@ internal sealed class RequestTraces
     }
 
     /// <summary>Starts an owner activity for each traced request in a batch from another gateway.</summary>
-    public void Begin(RequestBatch batch)
+    public void StartOwnerActivities(RequestBatch batch)
     {
         if (!Source.HasListeners())
             return;
         foreach (var request in batch.Requests)
         {
-            if (request.TraceParent is null || _underWay.ContainsKey(request.Id))
+            if (request.TraceParent is null || _inFlight.ContainsKey(request.Id))
                 continue; // Most requests are not traced.
             if (Start("owner", request.Operation.Kind, request.TraceParent) is { } activity)
                 TryAdd(request.Id, activity, request.Key);
@@ -60,7 +60,7 @@ internal sealed class RequestTraces
     /// <summary>Ends the owner activities of the requests that a reply batch completes.</summary>
     public void End(ReplyBatch batch)
     {
-        if (_underWay.Count == 0)
+        if (_inFlight.Count == 0)
             return;
         foreach (var reply in batch.Replies)
         {
@@ -69,28 +69,28 @@ internal sealed class RequestTraces
     }
 
     /// <summary>Starts a replica activity for each item of a replica request that belongs to a traced read or write.</summary>
-    public void Ask(int member, NodeContext node, ReplicaRequest request)
+    public void StartReplicaActivities(int member, NodeContext node, ReplicaRequest request)
     {
-        if (_underWay.Count == 0)
+        if (_inFlight.Count == 0)
             return;
         foreach (var item in request.Items)
         {
-            if (_asked.Count >= Most || _asked.ContainsKey((item.Round, member)) || CallerOf(item) is not { } caller)
+            if (_replicaCalls.Count >= MaxActivities || _replicaCalls.ContainsKey((item.CallId, member)) || FindParentActivity(item) is not { } parent)
                 continue;
-            if (Start("replica", item.Ask, caller.Id) is { } activity)
-                _asked.Add((item.Round, member), activity.SetTag("server.address", node.Name(member)));
+            if (Start("replica", item.Operation, parent.Id) is { } activity)
+                _replicaCalls.Add((item.CallId, member), activity.SetTag("server.address", node.GetMemberAddress(member)));
         }
     }
 
     /// <summary>Ends the replica activities of the items in a replica response.</summary>
-    public void OnAnswer(ReplicaAnswer answer)
+    public void OnResponse(ReplicaResponse response)
     {
-        if (_asked.Count == 0)
+        if (_replicaCalls.Count == 0)
             return;
-        foreach (var item in answer.Items)
+        foreach (var item in response.Items)
         {
-            if (_asked.Remove((item.Round, answer.From), out var activity))
-                End(activity.SetTag("firecloud.verdict", $"{item.Verdict}"));
+            if (_replicaCalls.Remove((item.CallId, response.From), out var activity))
+                End(activity.SetTag("firecloud.verdict", $"{item.Status}"));
         }
     }
 
@@ -98,28 +98,28 @@ internal sealed class RequestTraces
     /// Ends activities that have timed out, for example because the request was forwarded or abandoned, or because the replica is
     /// unreachable.
     /// </summary>
-    public void EndOld()
+    public void EndExpired()
     {
-        if (_underWay.Count == 0 && _asked.Count == 0)
+        if (_inFlight.Count == 0 && _replicaCalls.Count == 0)
             return;
         // Activities take their start time from the system clock.
-        var before = TimeProvider.System.GetUtcNow().UtcDateTime - Patience;
-        foreach (var (id, _) in _underWay.Where(r => r.Value.Activity.StartTimeUtc < before).ToArray())
+        var cutoff = TimeProvider.System.GetUtcNow().UtcDateTime - ActivityTimeout;
+        foreach (var (id, _) in _inFlight.Where(r => r.Value.Activity.StartTimeUtc < cutoff).ToArray())
             End(Remove(id));
-        foreach (var (id, activity) in _asked.Where(a => a.Value.StartTimeUtc < before).ToArray())
+        foreach (var (id, activity) in _replicaCalls.Where(a => a.Value.StartTimeUtc < cutoff).ToArray())
         {
-            _asked.Remove(id);
+            _replicaCalls.Remove(id);
             End(activity);
         }
     }
 
-    private Activity? CallerOf(in ReplicaItem item)
+    private Activity? FindParentActivity(in ReplicaItem item)
     {
         if (item.Record is { } record)
         {
-            foreach (var writer in record.Writers)
+            foreach (var dedupEntry in record.RecentRequests)
             {
-                if (_underWay.TryGetValue(writer.Id, out var found))
+                if (_inFlight.TryGetValue(dedupEntry.Id, out var found))
                     return found.Activity;
             }
             return null;
@@ -131,7 +131,7 @@ internal sealed class RequestTraces
 
     private bool TryAdd(RequestId id, Activity activity, Key key)
     {
-        if (!_underWay.TryAdd(id, (activity, key)))
+        if (!_inFlight.TryAdd(id, (activity, key)))
             return false;
         _byKey[key] = activity;
         return true;
@@ -139,28 +139,28 @@ internal sealed class RequestTraces
 
     private Activity? Remove(RequestId id)
     {
-        if (!_underWay.Remove(id, out var request))
+        if (!_inFlight.Remove(id, out var request))
             return null;
         if (_byKey.GetValueOrDefault(request.Key) == request.Activity)
             _byKey.Remove(request.Key);
         return request.Activity;
     }
 
-    private Activity? Start<T>(string role, T what, string? caller)
+    private Activity? Start<T>(string role, T operation, string? parentId)
         where T : struct, Enum
     {
-        if (caller is null || _underWay.Count >= Most || !Source.HasListeners())
+        if (parentId is null || _inFlight.Count >= MaxActivities || !Source.HasListeners())
             return null;
         // Respect the sampling decision of the caller that started the trace.
-        if (!ActivityContext.TryParse(caller, null, isRemote: true, out var context) || !IsKept(context))
+        if (!ActivityContext.TryParse(parentId, null, isRemote: true, out var context) || !IsSampled(context))
             return null;
-        var activity = Source.StartActivity($"{role} {what}", ActivityKind.Server, context);
+        var activity = Source.StartActivity($"{role} {operation}", ActivityKind.Server, context);
         // Clear the ambient activity, because this thread goes on to process unrelated requests.
         Activity.Current = null;
         return activity?.SetTag("db.system.name", "firecloud");
     }
 
-    private static bool IsKept(in ActivityContext context) => context.TraceFlags.HasFlag(ActivityTraceFlags.Recorded);
+    private static bool IsSampled(in ActivityContext context) => context.TraceFlags.HasFlag(ActivityTraceFlags.Recorded);
 
     private static void End(Activity? activity)
     {

@@ -16,7 +16,7 @@ namespace Firecloud.Actors.Master;
 /// </summary>
 internal sealed class MasterActor : UntypedActor, IWithTimers
 {
-    private sealed record Answer(IActorRef To, bool AsFrame, TransportStatistics? Transport);
+    private sealed record TransportStatisticsReceived(IActorRef ReplyTo, bool AsFrame, TransportStatistics? Transport);
 
     private const int MaxClients = 100;
 
@@ -35,52 +35,52 @@ internal sealed class MasterActor : UntypedActor, IWithTimers
 
     private readonly long _startedMs;
     private NodeContext _node;
-    private MemberChanges _changes = null!;
-    private Pace _pace = null!;
-    private LinksChanged? _links;
+    private MembershipChangeRunner _changes = null!;
+    private AdaptiveTicker _ticker = null!;
+    private MembershipViewChanged? _membershipView;
 
     public MasterActor(NodeContext node) => (_node, _startedMs) = (node, node.Time.MonotonicMs());
 
     public ITimerScheduler Timers { get; set; } = null!;
 
-    private uint Whole => _links is { } links ? links.Usable & ~links.Suspected : 0;
+    private uint HealthyMembers => _membershipView is { } view ? view.Usable & ~view.Suspected : 0;
 
     protected override void PreStart()
     {
-        _changes = new MemberChanges(_node, Self);
-        _pace = new Pace(Timers, TickMs, IdleTickMs) { IsBusy = _changes.IsUnderWay };
+        _changes = new MembershipChangeRunner(_node, Self);
+        _ticker = new AdaptiveTicker(Timers, TickMs, IdleTickMs) { IsBusy = _changes.IsInProgress };
     }
 
     protected override void OnReceive(object message)
     {
         switch (message)
         {
-            case LinksChanged links when links.Epoch == _node.Configuration.Epoch:
-                _links = links;
+            case MembershipViewChanged view when view.Epoch == _node.Configuration.Epoch:
+                _membershipView = view;
                 break;
-            case LinksChanged:
+            case MembershipViewChanged:
                 break; // Ignore the view because it belongs to a different epoch, whose members may differ.
-            case RecordAdopted adopted:
-                _node = _node.Next(adopted.Record);
-                _links = _links?.Epoch == _node.Configuration.Epoch ? _links : null;
-                _changes.OnAdopted(adopted);
-                _pace.IsBusy = _changes.IsUnderWay;
+            case ConfigurationInstalled installed:
+                _node = _node.WithConfiguration(installed.Record);
+                _membershipView = _membershipView?.Epoch == _node.Configuration.Epoch ? _membershipView : null;
+                _changes.OnConfigurationInstalled(installed);
+                _ticker.IsBusy = _changes.IsInProgress;
                 break;
-            case MemberChanges.Answered answered:
-                _changes.OnAnswered(answered);
+            case MembershipChangeRunner.OperationCompleted completed:
+                _changes.OnOperationCompleted(completed);
                 break;
             case Tick:
-                _changes.OnTick(Whole);
+                _changes.OnTick(HealthyMembers);
                 break;
             case MemberRequest request:
-                Order(request, reply => reply);
+                ExecuteMembershipCommand(request, reply => reply);
                 break;
             case StatusRequest:
-                AskTransport(frame: false);
+                QueryTransportStatistics(asFrame: false);
                 break;
-            case Answer answer:
-                answer.To.Tell(
-                    answer.AsFrame ? _node.Encode(new StatusReply(Status(answer.Transport).ToJson())) : Status(answer.Transport),
+            case TransportStatisticsReceived received:
+                received.ReplyTo.Tell(
+                    received.AsFrame ? _node.Encode(new StatusReply(BuildStatus(received.Transport).ToJson())) : BuildStatus(received.Transport),
                     Self
                 );
                 break;
@@ -95,36 +95,36 @@ internal sealed class MasterActor : UntypedActor, IWithTimers
 
     private void OnFrame(Frame frame)
     {
-        var isMessage = _node.TryDecode(frame, out var message);
-        if (isMessage && message is AdminRequest or MemberRequest && !MayAdminister(Sender))
+        var isDecoded = _node.TryDecode(frame, out var message);
+        if (isDecoded && message is AdminRequest or MemberRequest && !IsAuthorizedAdmin(Sender))
         {
             var reply = new AdminReply(false, "Admin commands require the members' secret (--secret-file). Nothing was changed.");
             Sender.Tell(_node.Encode(reply), Self);
             return;
         }
-        if (isMessage && message is AdminRequest order)
+        if (isDecoded && message is AdminRequest command)
         {
             Context
-                .Parent.Ask<AdminReply>(order, TimeSpan.FromSeconds(5))
+                .Parent.Ask<AdminReply>(command, TimeSpan.FromSeconds(5))
                 .PipeTo(Sender, Self, reply => _node.Encode(reply), _ => _node.Encode(TimedOut));
             return;
         }
-        switch (isMessage ? message : null)
+        switch (isDecoded ? message : null)
         {
             case MemberRequest request:
                 var node = _node;
-                Order(request, reply => node.Encode(reply));
+                ExecuteMembershipCommand(request, reply => node.Encode(reply));
                 break;
-            case ScanAnswer page:
+            case ScanResponse page:
                 _changes.OnPage(page);
                 break;
             case AdminReply:
                 break; // The member could not return a page. The re-replication retries the request.
             case StatusRequest:
-                AskTransport(frame: true);
+                QueryTransportStatistics(asFrame: true);
                 break;
             case ConfigurationRequest:
-                Sender.Tell(_node.Encode(Configuration()), Self);
+                Sender.Tell(_node.Encode(BuildConfigurationReply()), Self);
                 break;
             default:
                 _node.Counters.CountBadFrame();
@@ -134,31 +134,31 @@ internal sealed class MasterActor : UntypedActor, IWithTimers
 
     // Local actors may always send admin commands. The dead-letter actor is not treated as local, because Akka reports it as the
     // sender of a remote message that has no sender.
-    private bool MayAdminister(IActorRef sender)
+    private bool IsAuthorizedAdmin(IActorRef sender)
     {
         if (sender.Path.Address == Self.Path.Address && !sender.Equals(Context.System.DeadLetters))
             return true;
-        var principal = _node.Settings.Access.ForPeer(UdpTransport.PeerOf(Context.System, sender.Path.Address));
+        var principal = _node.Settings.Access.ForPeer(UdpTransport.FindPeer(Context.System, sender.Path.Address));
         return AccessPolicy.Authorize(principal, AccessLevel.Admin) == AccessDecision.Allowed;
     }
 
-    private void Order(MemberRequest request, Func<AdminReply, object> written)
+    private void ExecuteMembershipCommand(MemberRequest request, Func<AdminReply, object> toMessage)
     {
-        var asker = Sender;
-        _changes.OnTick(Whole);
-        _changes.Order(request, reply => asker.Tell(written(reply), ActorRefs.NoSender));
+        var requester = Sender;
+        _changes.OnTick(HealthyMembers);
+        _changes.Execute(request, reply => requester.Tell(toMessage(reply), ActorRefs.NoSender));
     }
 
     // Queries the transport for every status request, so that the status shows the current routes.
-    private void AskTransport(bool frame)
+    private void QueryTransportStatistics(bool asFrame)
     {
-        var to = Sender;
+        var replyTo = Sender;
         UdpTransport
-            .StatisticsOf(Context.System)
-            .PipeTo(Self, Self, transport => new Answer(to, frame, transport), _ => new Answer(to, frame, null));
+            .GetStatisticsAsync(Context.System)
+            .PipeTo(Self, Self, transport => new TransportStatisticsReceived(replyTo, asFrame, transport), _ => new TransportStatisticsReceived(replyTo, asFrame, null));
     }
 
-    private ConfigurationReply Configuration()
+    private ConfigurationReply BuildConfigurationReply()
     {
         var configuration = _node.Configuration;
         var votes = configuration.Votes.ToArray();
@@ -167,37 +167,37 @@ internal sealed class MasterActor : UntypedActor, IWithTimers
             _node.Self,
             configuration.Epoch,
             configuration.Shards,
-            [.. configuration.Members.Select((m, i) => m == Member.Nobody ? ConfigurationReply.FreePlace(i) : m.ToString())],
+            [.. configuration.Members.Select((m, i) => m == Member.Vacant ? ConfigurationReply.GetVacantSlotAddress(i) : m.ToString())],
             votes,
-            limits.Key,
-            limits.Value,
-            _links?.State == NodeState.Voting && !_node.IsWarmingUp
+            limits.MaxKeyBytes,
+            limits.MaxValueBytes,
+            _membershipView?.State == NodeState.Voting && !_node.IsWarmingUp
         );
     }
 
-    private NodeStatus Status(TransportStatistics? transport)
+    private NodeStatus BuildStatus(TransportStatistics? transport)
     {
-        var (configuration, links) = (_node.Configuration, _links);
-        var usable = links?.Usable ?? 0;
+        var (configuration, view) = (_node.Configuration, _membershipView);
+        var usable = view?.Usable ?? 0;
         return new NodeStatus
         {
             Node = _node.Self,
-            Address = _node.Name(_node.Self),
-            State = links?.State switch
+            Address = _node.GetMemberAddress(_node.Self),
+            State = view?.State switch
             {
                 NodeState.Voting => "voting",
-                NodeState.LostMemory => "recovering",
+                NodeState.Recovering => "recovering",
                 NodeState.StoreFailed => "failed",
                 _ => "waiting",
             },
-            Why = links is null ? "The node is starting." : links.WhyNotVoting,
-            Cluster = links is { ClusterId: not 0 } ? links.ClusterId.ToString("x", null) : null,
+            NotVotingReason = view is null ? "The node is starting." : view.NotVotingReason,
+            Cluster = view is { ClusterId: not 0 } ? view.ClusterId.ToString("x", null) : null,
             Epoch = configuration.Epoch,
             Revision = _node.Record.Revision,
-            Goal = _node.Record.Goal is { } goal ? MemberChange.Members(goal) : null,
+            Goal = _node.Record.Goal is { } goal ? MemberChange.FormatMembers(goal) : null,
             Change = _changes.Progress,
             Shards = configuration.Shards,
-            VotesReachable = configuration.Votes.Of(usable),
+            VotesReachable = configuration.Votes.CountVotes(usable),
             VotesNeeded = configuration.Votes.Quorum,
             Serving = configuration.Votes.IsQuorum(usable) && !_node.IsWarmingUp,
             Store = _node.Counters.Store,
@@ -206,55 +206,55 @@ internal sealed class MasterActor : UntypedActor, IWithTimers
                 .. configuration
                     .Members.Select(
                         (m, i) =>
-                            m == Member.Nobody
+                            m == Member.Vacant
                                 ? null
                                 : new MemberStatus(
                                     i,
                                     m.ToString(),
                                     configuration.Votes[i],
                                     i == configuration.Votes.Master,
-                                    ((links?.Reachable ?? 0) >> i & 1) != 0,
-                                    ((links?.Voting ?? 0) >> i & 1) != 0,
-                                    ((links?.Full ?? 0) >> i & 1) != 0,
-                                    RouteTo(i, transport),
-                                    transport?.Peers.Any(p => p.Member == i && p.Heard) ?? false,
-                                    i < _node.Counters.Differing.Count ? _node.Counters.Differing[i] : 0,
-                                    LinkTo(i, transport)
+                                    ((view?.Reachable ?? 0) >> i & 1) != 0,
+                                    ((view?.Voting ?? 0) >> i & 1) != 0,
+                                    ((view?.Full ?? 0) >> i & 1) != 0,
+                                    DescribeRoute(i, transport),
+                                    transport?.Peers.Any(p => p.Member == i && p.DirectLinkUp) ?? false,
+                                    i < _node.Counters.DifferingShards.Count ? _node.Counters.DifferingShards[i] : 0,
+                                    GetLinkStatus(i, transport)
                                 )
                     )
                     .OfType<MemberStatus>(),
             ],
-            Clients = Clients(transport),
-            Counters = Counters(transport),
+            Clients = GetClientStatuses(transport),
+            Counters = CollectCounters(transport),
             Operations = _node.Counters.Operations,
             Version = NodeContext.ProgramVersion,
-            MaxKeyBytes = _node.Settings.Limits.Key,
-            MaxValueBytes = _node.Settings.Limits.Value,
+            MaxKeyBytes = _node.Settings.Limits.MaxKeyBytes,
+            MaxValueBytes = _node.Settings.Limits.MaxValueBytes,
             MemoryBytes = Environment.WorkingSet,
             ClockMs = _node.Time.UnixMs(),
             UptimeMs = _node.Time.MonotonicMs() - _startedMs,
-            AkkaCluster = _node.Settings.JoinsCluster ? AkkaMembers() : [],
+            AkkaCluster = _node.Settings.JoinsCluster ? DescribeAkkaMembers() : [],
         };
     }
 
-    private static ClientStatus[] Clients(TransportStatistics? transport) =>
+    private static ClientStatus[] GetClientStatuses(TransportStatistics? transport) =>
         transport is null
             ? []
             :
             [
                 .. transport
                     .Peers.Where(p => p is { Client: not null, Peer: not null })
-                    .OrderByDescending(p => p.HeldBytes)
+                    .OrderByDescending(p => p.ReservedBytes)
                     .Take(MaxClients)
-                    .Select(p => new ClientStatus(p.Client!, $"{p.Peer!.Host}:{p.Peer.Port}", p.HeldBytes)),
+                    .Select(p => new ClientStatus(p.Client!, $"{p.Peer!.Host}:{p.Peer.Port}", p.ReservedBytes)),
             ];
 
-    private static LinkStatus? LinkTo(int member, TransportStatistics? transport) =>
+    private static LinkStatus? GetLinkStatus(int member, TransportStatistics? transport) =>
         transport?.Peers.FirstOrDefault(p => p.Member == member) is { } peer
             ? new LinkStatus(peer.RoundTripMicros, peer.DatagramsOut, peer.Lost, peer.Retransmitted, peer.BytesIn, peer.BytesOut)
             : null;
 
-    private string? RouteTo(int member, TransportStatistics? transport)
+    private string? DescribeRoute(int member, TransportStatistics? transport)
     {
         if (member == _node.Self)
             return null;
@@ -264,13 +264,13 @@ internal sealed class MasterActor : UntypedActor, IWithTimers
             : "via " + string.Join(" and ", peer.Relays);
     }
 
-    private SortedDictionary<string, long> Counters(TransportStatistics? transport)
+    private SortedDictionary<string, long> CollectCounters(TransportStatistics? transport)
     {
         var counters = _node.Counters;
         return new SortedDictionary<string, long>(StringComparer.Ordinal)
         {
             ["badFrames"] = counters.BadFrames,
-            ["behind"] = counters.Behind,
+            ["behind"] = counters.RecordsBehind,
             ["messagesRefused"] = transport?.MessagesRefused ?? 0,
             ["datagramsDroppedByKernel"] = transport?.KernelDrops ?? -1,
             ["datagramsForged"] = transport?.Forged ?? 0,
@@ -281,25 +281,25 @@ internal sealed class MasterActor : UntypedActor, IWithTimers
             ["clients"] = transport?.Peers.Count(p => p.Client is not null) ?? 0,
             ["datagramsWrongVersion"] = transport?.WrongVersion ?? 0,
             ["datagramsWrongKey"] = transport?.WrongKey ?? 0,
-            ["divergent"] = counters.Divergent,
-            ["heard"] = counters.Heard,
+            ["divergent"] = counters.DivergentKeys,
+            ["heard"] = counters.RecordsRepaired,
             ["keys"] = counters.Keys,
-            ["questionsRefused"] = counters.QuestionsRefused,
+            ["questionsRefused"] = counters.BallotRejections,
             ["recovered"] = counters.RecordsRecovered,
             ["relayed"] = transport?.Relayed ?? 0,
-            ["replicaAnswersReceived"] = counters.ReplicaAnswersReceived,
+            ["replicaAnswersReceived"] = counters.ReplicaResponsesReceived,
             ["replicaRequestsHandled"] = counters.ReplicaRequestsHandled,
             ["replicaRequestsSent"] = counters.ReplicaRequestsSent,
             ["requestsForwarded"] = counters.RequestsForwarded,
             ["requestsPending"] = counters.RequestsPending,
-            ["requestsTaken"] = counters.RequestsTaken,
+            ["requestsTaken"] = counters.RequestsSubmitted,
             ["routeChanges"] = transport?.RouteChanges ?? 0,
-            ["shardsHeld"] = counters.ShardsHeld,
+            ["shardsHeld"] = counters.ShardsOwned,
             ["suspicions"] = transport?.Suspicions ?? 0,
         };
     }
 
-    private static string[] AkkaMembers()
+    private static string[] DescribeAkkaMembers()
     {
         var state = Cluster.Get(Context.System).State;
         return [.. state.Members.Select(m => $"{m.Address} {m.Status}{(state.Unreachable.Contains(m) ? " unreachable" : "")}")];

@@ -19,7 +19,7 @@ public sealed class FirecloudNode : IExtension, ILocalGateway
 
     private FirecloudNode(ExtendedActorSystem system, NodeSettings settings)
     {
-        var boot = RandomId.Draw();
+        var boot = RandomId.Next();
         var store = OpenStore(settings, boot);
         if (ValidateMembership(settings, store.Configuration, store.Identity) is { } error)
         {
@@ -28,9 +28,9 @@ public sealed class FirecloudNode : IExtension, ILocalGateway
         }
         var log = Logging.GetLogger(system, typeof(FirecloudNode));
         _context = new NodeContext(settings, store.Configuration, boot, log, system.Time());
-        var (context, openAgain) = (_context, (Func<IOpenStore>)(() => OpenStore(settings, boot)));
-        var adopted = (Action<NodeContext>)(next => _context = next);
-        _actor = system.ActorOf(Props.Create(() => new NodeActor(context, store, openAgain, adopted)), ActorNames.Node);
+        var (context, reopenStore) = (_context, (Func<IOpenStore>)(() => OpenStore(settings, boot)));
+        var onContextChanged = (Action<NodeContext>)(next => _context = next);
+        _actor = system.ActorOf(Props.Create(() => new NodeActor(context, store, reopenStore, onContextChanged)), ActorNames.Node);
         LocalGateways.Add(system, this);
     }
 
@@ -139,7 +139,7 @@ public sealed class FirecloudNode : IExtension, ILocalGateway
     {
         var query = new Coordinator.FloorQuery(key.Shard(Configuration.Shards));
         _actor.Tell(query, ActorRefs.NoSender);
-        return query.Answer.Task;
+        return query.Completion.Task;
     }
 
     /// <summary>Sends the node's current state to an actor as <see cref="INodeEvent"/>s, followed by all later changes.</summary>
@@ -162,34 +162,34 @@ public sealed class FirecloudNode : IExtension, ILocalGateway
     /// <param name="timeout">The maximum time to wait for the result.</param>
     /// <returns>A human-readable description of the result.</returns>
     public async Task<string> ForceRecoveryAsync(TimeSpan timeout) =>
-        (await _actor.Ask<AdminReply>(new AdminRequest(AdminOrder.ForceRecovery), timeout)).Message;
+        (await _actor.Ask<AdminReply>(new AdminRequest(AdminCommand.ForceRecovery), timeout)).Message;
 
     /// <summary>Executes a membership command and returns the reply.</summary>
-    internal Task<AdminReply> OrderAsync(MemberRequest request, TimeSpan timeout) => _actor.Ask<AdminReply>(request, timeout);
+    internal Task<AdminReply> ExecuteMembershipCommandAsync(MemberRequest request, TimeSpan timeout) => _actor.Ask<AdminReply>(request, timeout);
 
     /// <summary>Requests a page of keys from the replica of a member, which may be the local member.</summary>
     /// <param name="member">The index of the member to query.</param>
-    /// <param name="question">The scan request, which specifies where the page starts.</param>
+    /// <param name="request">The scan request, which specifies where the page starts.</param>
     /// <param name="timeout">The maximum time to wait for the response.</param>
     /// <returns>The page, or null if the member cannot serve the scan or the response does not match the request.</returns>
     /// <exception cref="AskTimeoutException">The member did not respond in time.</exception>
-    internal async Task<ScanAnswer?> PageAsync(int member, ScanQuestion question, TimeSpan timeout)
+    internal async Task<ScanResponse?> ScanPageAsync(int member, ScanRequest request, TimeSpan timeout)
     {
-        var frame = await _context.Peers[member].Scans.Ask<Frame>(_context.Encode(question), timeout).ConfigureAwait(false);
-        var isPage =
+        var frame = await _context.Peers[member].Scans.Ask<Frame>(_context.Encode(request), timeout).ConfigureAwait(false);
+        var isMatchingPage =
             _context.TryDecode(frame, out var message)
-            && message is ScanAnswer page
+            && message is ScanResponse page
             && page.From == member
-            && page.Nonce == question.Nonce;
-        return isPage ? (ScanAnswer)message : null;
+            && page.Nonce == request.Nonce;
+        return isMatchingPage ? (ScanResponse)message : null;
     }
 
     /// <summary>Runs the startup checks on the data directory without changing it.</summary>
     /// <exception cref="StoreRefusedException">The node would refuse to start with this data directory.</exception>
-    /// <exception cref="DamagedStoreException">The store is corrupt, and the node would move it aside at startup.</exception>
+    /// <exception cref="StoreCorruptedException">The store is corrupt, and the node would move it aside at startup.</exception>
     internal static void InspectStore(NodeSettings settings)
     {
-        var stored = RocksFolder.Inspect(settings.Storage.OptionsFor(settings.Self, settings.Configuration));
+        var stored = RocksDirectory.Inspect(settings.Storage.CreateStoreOptions(settings.Self, settings.Configuration));
         if (stored is var (record, identity) && ValidateMembership(settings, record, identity) is { } error)
             throw new StoreRefusedException(error);
     }
@@ -198,7 +198,7 @@ public sealed class FirecloudNode : IExtension, ILocalGateway
     {
         var (storage, configuration) = (settings.Storage, settings.Configuration);
         return storage.IsOnDisk
-            ? RocksRecordStore.OpenOrBeginAnew(storage.OptionsFor(settings.Self, configuration))
+            ? RocksRecordStore.OpenOrRecreate(storage.CreateStoreOptions(settings.Self, configuration))
             : new MemoryRecordStore(configuration.Shards, configuration.Members.Count) { Identity = new StoreIdentity(boot) };
     }
 
@@ -209,23 +209,23 @@ public sealed class FirecloudNode : IExtension, ILocalGateway
         if (record is null)
             return null;
         var members = record.Configuration.Members;
-        var own = settings.Self < members.Count ? members[settings.Self] : Protocol.Member.Nobody;
-        var place = members.ToList().FindIndex(m => m.IsAt(settings.Address));
-        var (isThere, isItsMemory) = (place == settings.Self, identity.IsWhole && identity.Since == own.Since);
-        if (isThere && (isItsMemory || !identity.IsWhole))
+        var configuredMember = settings.Self < members.Count ? members[settings.Self] : Protocol.Member.Vacant;
+        var slot = members.ToList().FindIndex(m => m.HasSameAddress(settings.Address));
+        var (isInConfiguredSlot, isCurrentStore) = (slot == settings.Self, identity.IsComplete && identity.JoinedInEpoch == configuredMember.JoinedInEpoch);
+        if (isInConfiguredSlot && (isCurrentStore || !identity.IsComplete))
             return null;
         // The member's store has moved to a new address. The node may start, and waits until the cluster configuration contains
         // the new address.
-        if (place < 0 && own != Protocol.Member.Nobody && isItsMemory)
+        if (slot < 0 && configuredMember != Protocol.Member.Vacant && isCurrentStore)
             return null;
-        if (isThere)
+        if (isInConfiguredSlot)
         {
-            return $"The data directory {settings.Storage.Folder} predates the removal of {settings.Address}. Rejoining the cluster requires an empty data directory.";
+            return $"The data directory {settings.Storage.DataDirectory} predates the removal of {settings.Address}. Rejoining the cluster requires an empty data directory.";
         }
-        return place < 0
+        return slot < 0
             ? $"{settings.Address} is no longer a member of this cluster. The stored configuration is {record.Configuration}. To rejoin, run 'firecloud member add' "
-                + $"and start the node with an empty data directory instead of {settings.Storage.Folder}."
-            : $"{settings.Address} is member {place} of this cluster, but the node is configured as member {settings.Self}. Correct the firecloud.node setting.";
+                + $"and start the node with an empty data directory instead of {settings.Storage.DataDirectory}."
+            : $"{settings.Address} is member {slot} of this cluster, but the node is configured as member {settings.Self}. Correct the firecloud.node setting.";
     }
 
     private sealed class Provider : ExtensionIdProvider<FirecloudNode>

@@ -24,15 +24,15 @@ internal sealed class KeyScanException(in OperationResult result) : Exception(re
 /// <param name="node">The local node, which sends the scan requests to the members.</param>
 internal sealed class KeyScan(FirecloudNode node)
 {
-    private const int Batch = 64;
-    private static readonly TimeSpan Patience = TimeSpan.FromSeconds(2);
+    private const int BatchSize = 64;
+    private static readonly TimeSpan RequestTimeout = TimeSpan.FromSeconds(2);
 
     private ulong _nonce;
 
     /// <summary>
     /// Returns the total number of Merkle tree leaves in all shards, which is the exclusive upper bound for cursors.
     /// </summary>
-    public static long Places(FirecloudNode node) => (long)node.Configuration.Shards * HashTree.Leaves;
+    public static long GetLeafCount(FirecloudNode node) => (long)node.Configuration.Shards * MerkleTree.LeafCount;
 
     /// <summary>Reads the next page of keys, starting at a cursor.</summary>
     /// <param name="cursor">The cursor returned with the previous page, or 0 to start a new scan.</param>
@@ -40,115 +40,115 @@ internal sealed class KeyScan(FirecloudNode node)
     /// The approximate number of keys to examine before filtering. The number may be exceeded because Merkle tree leaves are read
     /// completely.
     /// </param>
-    /// <param name="rounds">The number of pages to request from each member before returning at the next leaf boundary.</param>
+    /// <param name="maxPages">The number of pages to request from each member before returning at the next leaf boundary.</param>
     /// <param name="filter">A predicate that selects the keys to return.</param>
-    /// <param name="stop">A token that cancels the scan.</param>
+    /// <param name="cancellationToken">A token that cancels the scan.</param>
     /// <exception cref="KeyScanException">The members that respond do not form a quorum.</exception>
-    public async Task<KeyPage> ReadAsync(long cursor, int count, int rounds, Predicate<Key> filter, CancellationToken stop)
+    public async Task<KeyPage> ReadAsync(long cursor, int count, int maxPages, Predicate<Key> filter, CancellationToken cancellationToken)
     {
-        var places = Places(node);
-        if (cursor < 0 || cursor >= places)
+        var leafCount = GetLeafCount(node);
+        if (cursor < 0 || cursor >= leafCount)
             return new KeyPage([], 0);
         var scan = new Scan(
             node.Configuration,
-            from: new ScanPosition((int)(cursor / HashTree.Leaves), (int)(cursor % HashTree.Leaves), null)
+            from: new ScanPosition((int)(cursor / MerkleTree.LeafCount), (int)(cursor % MerkleTree.LeafCount), null)
         );
-        await JoinAsync(scan, stop).ConfigureAwait(false);
-        var (found, open, seen, last) = (new List<Key>(), new List<Key>(), 0, cursor - 1);
+        await AddVotingMembersAsync(scan, cancellationToken).ConfigureAwait(false);
+        var (found, undecided, examinedCount, lastLeafIndex) = (new List<Key>(), new List<Key>(), 0, cursor - 1);
         while (true)
         {
-            var keys = scan.Take(Batch);
+            var keys = scan.TakeKeys(BatchSize);
             foreach (var key in keys)
             {
-                var place = PlaceOf(key.Key);
-                if (place > last && seen >= count)
-                    return await PageAsync(found, open, place, stop).ConfigureAwait(false);
-                (last, seen) = (place, seen + 1);
+                var leafIndex = GetLeafIndex(key.Key);
+                if (leafIndex > lastLeafIndex && examinedCount >= count)
+                    return await GetPageAsync(found, undecided, leafIndex, cancellationToken).ConfigureAwait(false);
+                (lastLeafIndex, examinedCount) = (leafIndex, examinedCount + 1);
                 if (ReservedKeys.Contains(key.Key) || !filter(key.Key))
                     continue;
-                (key.IsDecided ? found : open).Add(key.Key);
+                (key.IsDecided ? found : undecided).Add(key.Key);
             }
             if (scan.IsDone)
-                return await PageAsync(found, open, 0, stop).ConfigureAwait(false);
-            if (keys.Count == Batch)
+                return await GetPageAsync(found, undecided, 0, cancellationToken).ConfigureAwait(false);
+            if (keys.Count == BatchSize)
                 continue;
             // The scan can return only at a leaf boundary, because a cursor cannot represent a partially read leaf.
-            var at = ((long)scan.At.Shard * HashTree.Leaves) + scan.At.Leaf;
-            if (scan.At.Key is null && at > cursor && (seen >= count || rounds <= 0))
-                return await PageAsync(found, open, at, stop).ConfigureAwait(false);
-            rounds--;
-            await AskAsync(scan, stop).ConfigureAwait(false);
+            var nextCursor = ((long)scan.Position.Shard * MerkleTree.LeafCount) + scan.Position.Leaf;
+            if (scan.Position.Key is null && nextCursor > cursor && (examinedCount >= count || maxPages <= 0))
+                return await GetPageAsync(found, undecided, nextCursor, cancellationToken).ConfigureAwait(false);
+            maxPages--;
+            await FetchPagesAsync(scan, cancellationToken).ConfigureAwait(false);
         }
     }
 
-    private static long PlaceOf(Key key, int shards) => ((long)key.Shard(shards) * HashTree.Leaves) + key.Leaf;
+    private static long GetLeafIndex(Key key, int shards) => ((long)key.Shard(shards) * MerkleTree.LeafCount) + key.Leaf;
 
-    private long PlaceOf(Key key) => PlaceOf(key, node.Configuration.Shards);
+    private long GetLeafIndex(Key key) => GetLeafIndex(key, node.Configuration.Shards);
 
-    private async Task JoinAsync(Scan scan, CancellationToken stop)
+    private async Task AddVotingMembersAsync(Scan scan, CancellationToken cancellationToken)
     {
         try
         {
-            var status = await node.StatusAsync(Patience).WaitAsync(stop).ConfigureAwait(false);
+            var status = await node.StatusAsync(RequestTimeout).WaitAsync(cancellationToken).ConfigureAwait(false);
             foreach (var member in status.Members.Where(m => m.Reachable && m.Voting))
-                scan.Join(member.Node);
+                scan.AddMember(member.Node);
         }
         catch (AskTimeoutException)
         {
             throw new KeyScanException(
                 OperationResult.Refused(
                     RefusalReason.TimedOut,
-                    $"The node did not report its reachable members within {Patience.TotalSeconds:0} s. Nothing was changed. Try again."
+                    $"The node did not report its reachable members within {RequestTimeout.TotalSeconds:0} s. Nothing was changed. Try again."
                 )
             );
         }
-        Check(scan);
+        EnsureQuorum(scan);
     }
 
-    private void Check(Scan scan)
+    private void EnsureQuorum(Scan scan)
     {
         if (scan.HasQuorum)
             return;
         var votes = node.Configuration.Votes;
-        var reached = votes.Of(scan.Members);
+        var reachableVotes = votes.CountVotes(scan.Members);
         throw new KeyScanException(
             OperationResult.Refused(
                 RefusalReason.NoQuorum,
-                $"The scan could read from members with only {reached} of the {votes.Quorum} required votes. Nothing was changed, and it is safe to try again."
+                $"The scan could read from members with only {reachableVotes} of the {votes.Quorum} required votes. Nothing was changed, and it is safe to try again."
             ) with
             {
-                VotesReachable = reached,
+                VotesReachable = reachableVotes,
                 VotesNeeded = votes.Quorum,
             }
         );
     }
 
-    private async Task AskAsync(Scan scan, CancellationToken stop)
+    private async Task FetchPagesAsync(Scan scan, CancellationToken cancellationToken)
     {
         var members = Enumerable
             .Range(0, node.Configuration.Members.Count)
-            .Where(m => (scan.Members >> m & 1) != 0 && scan.Wants(m))
+            .Where(m => (scan.Members >> m & 1) != 0 && scan.NeedsPage(m))
             .ToArray();
-        var pages = await Task.WhenAll(members.Select(m => PageAsync(m, scan.Next(m), stop))).ConfigureAwait(false);
+        var pages = await Task.WhenAll(members.Select(m => GetPageAsync(m, scan.GetNextPosition(m), cancellationToken))).ConfigureAwait(false);
         for (var i = 0; i < members.Length; i++)
         {
-            if (pages[i] is not { } page || !scan.Add(page))
-                scan.Leave(members[i]);
+            if (pages[i] is not { } page || !scan.AddPage(page))
+                scan.RemoveMember(members[i]);
         }
-        Check(scan);
+        EnsureQuorum(scan);
     }
 
-    private async Task<ScanAnswer?> PageAsync(int member, ScanPosition after, CancellationToken stop)
+    private async Task<ScanResponse?> GetPageAsync(int member, ScanPosition after, CancellationToken cancellationToken)
     {
         try
         {
-            var question = new ScanQuestion(
+            var request = new ScanRequest(
                 node.Configuration.Epoch,
                 Interlocked.Increment(ref _nonce),
                 after,
                 WithValues: false
             );
-            return await node.PageAsync(member, question, Patience).WaitAsync(stop).ConfigureAwait(false);
+            return await node.ScanPageAsync(member, request, RequestTimeout).WaitAsync(cancellationToken).ConfigureAwait(false);
         }
         catch (AskTimeoutException)
         {
@@ -157,15 +157,15 @@ internal sealed class KeyScan(FirecloudNode node)
     }
 
     // Builds the result page. A key on which the members disagree is resolved with a regular Get operation.
-    private async Task<KeyPage> PageAsync(List<Key> found, List<Key> open, long cursor, CancellationToken stop)
+    private async Task<KeyPage> GetPageAsync(List<Key> found, List<Key> undecided, long cursor, CancellationToken cancellationToken)
     {
-        foreach (var part in open.Chunk(Batch))
+        foreach (var chunk in undecided.Chunk(BatchSize))
         {
-            var gets = part.Select(key => new PendingCall(key, Operation.Get, node.Settings.RequestTimeoutMs)).ToArray();
+            var gets = chunk.Select(key => new PendingCall(key, Operation.Get, node.Settings.RequestTimeoutMs)).ToArray();
             node.Submit(gets);
             foreach (var get in gets)
             {
-                var result = await get.Task.WaitAsync(stop).ConfigureAwait(false);
+                var result = await get.Task.WaitAsync(cancellationToken).ConfigureAwait(false);
                 if (result.Kind != ResultKind.Done)
                     throw new KeyScanException(result);
                 if (result.Value is not null)

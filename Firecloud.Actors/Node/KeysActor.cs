@@ -12,13 +12,13 @@ namespace Firecloud.Actors.Node;
 internal sealed class KeysActor(NodeContext node) : UntypedActor
 {
     // Each client is also limited to one scan, so that a single client cannot starve the others.
-    private const int MostAtOnce = 8;
-    private const int MostKeys = 1024;
-    private const int MostBytes = 1 << 20; // This is the approximate size limit of one response.
-    private const int RoundsPerAnswer = 4;
+    private const int MaxConcurrentScans = 8;
+    private const int MaxKeys = 1024;
+    private const int MaxBytes = 1 << 20; // This is the approximate size limit of one response.
+    private const int PagesPerResponse = 4;
 
     private readonly CancellationTokenSource _stopping = new();
-    private readonly HashSet<Address> _underWay = [];
+    private readonly HashSet<Address> _activeClients = [];
 
     protected override void OnReceive(object message)
     {
@@ -27,8 +27,8 @@ internal sealed class KeysActor(NodeContext node) : UntypedActor
             case Frame frame:
                 OnFrame(frame);
                 break;
-            case Ended ended:
-                _underWay.Remove(ended.Asker);
+            case ScanCompleted completed:
+                _activeClients.Remove(completed.Requester);
                 break;
             default:
                 Unhandled(message);
@@ -40,46 +40,46 @@ internal sealed class KeysActor(NodeContext node) : UntypedActor
 
     private void OnFrame(Frame frame)
     {
-        if (!node.TryDecode(frame, out var message) || message is not KeysQuestion question)
+        if (!node.TryDecode(frame, out var message) || message is not KeysRequest request)
         {
             node.Counters.CountBadFrame();
             return;
         }
-        if (_underWay.Count == MostAtOnce || !_underWay.Add(Sender.Path.Address))
+        if (_activeClients.Count == MaxConcurrentScans || !_activeClients.Add(Sender.Path.Address))
         {
             const string busy = "This node is already running a key scan for this client or has reached its limit of concurrent scans. Try again, or use another node.";
             Sender.Tell(node.Encode(new AdminReply(false, busy)), Self);
             return;
         }
-        _ = AnswerAsync(FirecloudNode.Find(Context.System)!, question, Sender, Self);
+        _ = RespondAsync(FirecloudNode.Find(Context.System)!, request, Sender, Self);
     }
 
-    private async Task AnswerAsync(FirecloudNode reader, KeysQuestion question, IActorRef asker, IActorRef self)
+    private async Task RespondAsync(FirecloudNode localNode, KeysRequest request, IActorRef requester, IActorRef self)
     {
-        object answer;
+        object response;
         try
         {
-            var most = Math.Min(MostKeys, Math.Max(1, MostBytes / reader.Limits.Key));
-            var page = await new KeyScan(reader)
+            var maxKeys = Math.Min(MaxKeys, Math.Max(1, MaxBytes / localNode.Limits.MaxKeyBytes));
+            var page = await new KeyScan(localNode)
                 .ReadAsync(
-                    question.Cursor,
-                    Math.Clamp(question.Count, 1, most),
-                    RoundsPerAnswer,
-                    key => key.Span.StartsWith(question.Prefix),
+                    request.Cursor,
+                    Math.Clamp(request.Count, 1, maxKeys),
+                    PagesPerResponse,
+                    key => key.Span.StartsWith(request.Prefix),
                     _stopping.Token
                 )
                 .ConfigureAwait(false);
-            answer = new KeysAnswer(page.Cursor, page.Keys);
+            response = new KeysResponse(page.Cursor, page.Keys);
         }
 #pragma warning disable CA1031 // Any failure, such as a member leaving during the scan, is returned to the client, which retries.
         catch (Exception e)
 #pragma warning restore CA1031
         {
-            answer = new AdminReply(false, e.Message);
+            response = new AdminReply(false, e.Message);
         }
-        asker.Tell(node.Encode(answer), self);
-        self.Tell(new Ended(asker.Path.Address), self);
+        requester.Tell(node.Encode(response), self);
+        self.Tell(new ScanCompleted(requester.Path.Address), self);
     }
 
-    private sealed record Ended(Address Asker);
+    private sealed record ScanCompleted(Address Requester);
 }

@@ -21,88 +21,88 @@ namespace Firecloud.Actors.Node;
 /// </summary>
 internal sealed class NodeActor : UntypedActor
 {
-    private readonly Action<NodeContext> _adopted;
+    private readonly Action<NodeContext> _onContextChanged;
     private readonly Func<IOpenStore> _openStore;
-    private readonly StoreOpened _opened;
+    private readonly StoreOpened _initialStore;
     private NodeContext _node;
     private IActorRef _master = ActorRefs.Nobody;
     private IActorRef _scans = ActorRefs.Nobody;
     private IActorRef _watch = ActorRefs.Nobody;
     private IActorRef _events = ActorRefs.Nobody;
-    private bool _leaves;
-    private IActorRef _links = ActorRefs.Nobody;
+    private bool _isLeaving;
+    private IActorRef _membership = ActorRefs.Nobody;
 
     /// <param name="node">The context that the node's actors share.</param>
     /// <param name="store">
     /// The open store. The caller opens the store so that a failure to open it is reported synchronously at startup.
     /// </param>
-    /// <param name="openAgain">A function that opens a new store after a corrupt store has been abandoned.</param>
-    /// <param name="adopted">A callback that receives the new node context whenever a cluster configuration is installed.</param>
-    public NodeActor(NodeContext node, IOpenStore store, Func<IOpenStore> openAgain, Action<NodeContext> adopted)
+    /// <param name="reopenStore">A function that opens a new store after a corrupt store has been abandoned.</param>
+    /// <param name="onContextChanged">A callback that receives the new node context whenever a cluster configuration is installed.</param>
+    public NodeActor(NodeContext node, IOpenStore store, Func<IOpenStore> reopenStore, Action<NodeContext> onContextChanged)
     {
-        (_node, _adopted) = (node, adopted);
-        IOpenStore? first = store;
-        _openStore = () => Interlocked.Exchange(ref first, null) ?? openAgain();
-        _opened = StoreOpened.Of(store);
+        (_node, _onContextChanged) = (node, onContextChanged);
+        IOpenStore? initialStore = store;
+        _openStore = () => Interlocked.Exchange(ref initialStore, null) ?? reopenStore();
+        _initialStore = StoreOpened.From(store);
     }
 
     protected override void PreStart()
     {
         var system = Context.System;
         var provider = ((ExtendedActorSystem)system).Provider;
-        var ways = FrameWays.Of(system);
+        var fastPath = FrameFastPath.For(system);
         _events = Context.ActorOf(Props.Create(() => new NodeEventsActor(_node.Configuration, _node.Self)), "events");
         // A disk-backed replica needs a mailbox for blocking actors, because a disk read can block the receive thread for longer
         // than the other members' failure detection timeout.
-        var ofReplica = _node.Settings.Storage.IsOnDisk ? BlockingActorMailbox.Id : Mailboxes.DefaultMailboxId;
+        var replicaMailbox = _node.Settings.Storage.IsOnDisk ? BlockingActorMailbox.Id : Mailboxes.DefaultMailboxId;
         var replica = Context.ActorOf(
-            Props.Create(() => new ReplicaActor(_node, _openStore)).WithDispatcher(FrameWays.Lane).WithMailbox(ofReplica),
+            Props.Create(() => new ReplicaActor(_node, _openStore)).WithDispatcher(FrameFastPath.InlineDispatcherId).WithMailbox(replicaMailbox),
             "replica"
         );
         var coordinator = Context.ActorOf(
-            Props.Create(() => new CoordinatorActor(_node)).WithDispatcher(FrameWays.Lane),
+            Props.Create(() => new CoordinatorActor(_node)).WithDispatcher(FrameFastPath.InlineDispatcherId),
             "coordinator"
         );
         _master = Context.ActorOf(Props.Create(() => new MasterActor(_node)), "master");
         var master = _master;
         var keys = Context.ActorOf(Props.Create(() => new KeysActor(_node)), "keys");
-        _watch = Context.ActorOf(Props.Create(() => new WatchActor(_node)).WithDispatcher(FrameWays.Lane), "watch");
+        _watch = Context.ActorOf(Props.Create(() => new WatchActor(_node)).WithDispatcher(FrameFastPath.InlineDispatcherId), "watch");
         var watch = _watch;
         var clients = Context.ActorOf(
-            Props.Create(() => new ClientsActor(coordinator, master, keys, watch, _node.Counters)).WithDispatcher(FrameWays.Lane),
+            Props.Create(() => new ClientRouterActor(coordinator, master, keys, watch, _node.Counters)).WithDispatcher(FrameFastPath.InlineDispatcherId),
             ActorNames.Clients
         );
         _scans = Context.ActorOf(Props.Create(() => new ScanActor(_node, replica)), ActorNames.Scans);
         var scans = _scans;
-        _node.SetPeers(configuration => [.. configuration.Members.Select(PeerOf)]);
-        _links = Context.ActorOf(Props.Create(() => new LinksActor(_node, _opened)), "links");
+        _node.SetPeerResolver(configuration => [.. configuration.Members.Select(CreatePeer)]);
+        _membership = Context.ActorOf(Props.Create(() => new MembershipActor(_node, _initialStore)), "links");
         if (_node.Configuration.Epoch > Configuration.FirstEpoch)
-            TellTransport(); // The transport's settings list only the initial members.
-        ways.Open(replica);
-        ways.Open(coordinator);
-        ways.Open(clients);
-        ways.Open(watch);
+            UpdateTransportMembers(); // The transport's settings list only the initial members.
+        fastPath.Register(replica);
+        fastPath.Register(coordinator);
+        fastPath.Register(clients);
+        fastPath.Register(watch);
 
-        Peer PeerOf(Protocol.Member member, int place) =>
-            place == _node.Self ? new Peer(replica, coordinator, ActorRefs.Nobody, scans, watch)
-            : member == Protocol.Member.Nobody ? Peer.Nobody
+        Peer CreatePeer(Protocol.Member member, int slot) =>
+            slot == _node.Self ? new Peer(replica, coordinator, ActorRefs.Nobody, scans, watch)
+            : member == Protocol.Member.Vacant ? Peer.Vacant
             : new Peer(
-                Frames(member, "replica"),
-                Frames(member, "coordinator"),
-                Remote(member, "links"),
-                Remote(member, ActorNames.Scans),
-                Frames(member, "watch")
+                ResolveFastPath(member, "replica"),
+                ResolveFastPath(member, "coordinator"),
+                ResolveRemote(member, "links"),
+                ResolveRemote(member, ActorNames.Scans),
+                ResolveFastPath(member, "watch")
             );
 
         // Heartbeats use regular Akka remoting instead of the fast path, so that they also detect an Akka association that has
         // stopped delivering messages.
-        IActorRef Remote(Protocol.Member member, string name)
+        IActorRef ResolveRemote(Protocol.Member member, string name)
         {
             var address = provider.DefaultAddress.WithHost(member.Host).WithPort(member.Port);
             return provider.ResolveActorRef(new RootActorPath(address) / "user" / ActorNames.Node / name);
         }
 
-        IActorRef Frames(Protocol.Member member, string name) => ways.To(Remote(member, name));
+        IActorRef ResolveFastPath(Protocol.Member member, string name) => fastPath.Wrap(ResolveRemote(member, name));
     }
 
     // Requests from in-process clients are also routed through this actor, so that the clients need only one actor reference.
@@ -110,7 +110,7 @@ internal sealed class NodeActor : UntypedActor
     {
         switch (message)
         {
-            case LinksChanged:
+            case MembershipViewChanged:
                 _master.Forward(message);
                 _watch.Forward(message);
                 _events.Forward(message);
@@ -121,28 +121,28 @@ internal sealed class NodeActor : UntypedActor
             case StatusRequest:
                 _master.Forward(message);
                 break;
-            case ConfigurationNews:
+            case ConfigurationUpdate:
                 _node.Peers[_node.Self].Replica.Forward(message);
                 break;
-            case RecordAdopted adopted:
-                OnAdopted(adopted);
+            case ConfigurationInstalled installed:
+                OnConfigurationInstalled(installed);
                 break;
-            case Removed removed:
+            case LocalMemberRemoved removed:
                 Leave(removed.Record);
                 break;
             case StoreOpened when _node.Record.IsNewerThan(new ConfigurationRecord(_node.Settings.Configuration)):
                 // A recreated store is empty, so the replica must be sent the current cluster configuration.
-                _node.Peers[_node.Self].Replica.Tell(new ConfigurationNews(_node.Record), Self);
-                _links.Forward(message);
+                _node.Peers[_node.Self].Replica.Tell(new ConfigurationUpdate(_node.Record), Self);
+                _membership.Forward(message);
                 break;
-            case Recovered or StoreOpened or ClusterKept or StoreFailed or DiskChanged:
-                _links.Forward(message);
+            case RecoveryProgress or StoreOpened or ClusterIdentitySynced or StoreFailed or DiskSpaceChanged:
+                _membership.Forward(message);
                 break;
-            case AdminRequest { Order: AdminOrder.ForceRecovery }:
+            case AdminRequest { Command: AdminCommand.ForceRecovery }:
                 _node.Peers[_node.Self].Replica.Forward(message);
                 break;
             case AdminRequest:
-                _links.Forward(message);
+                _membership.Forward(message);
                 break;
             case MemberRequest:
                 _master.Forward(message);
@@ -153,41 +153,41 @@ internal sealed class NodeActor : UntypedActor
         }
     }
 
-    private void OnAdopted(RecordAdopted adopted)
+    private void OnConfigurationInstalled(ConfigurationInstalled installed)
     {
-        var isNext = adopted.Record.Configuration.Epoch != _node.Configuration.Epoch;
-        _node = _node.Next(adopted.Record);
-        _adopted(_node);
-        if (isNext)
-            TellTransport();
-        foreach (var actor in (IActorRef[])[_node.Peers[_node.Self].Coordinator, _links, _master, _scans, _watch, _events])
-            actor.Tell(adopted, Self);
+        var isNewEpoch = installed.Record.Configuration.Epoch != _node.Configuration.Epoch;
+        _node = _node.WithConfiguration(installed.Record);
+        _onContextChanged(_node);
+        if (isNewEpoch)
+            UpdateTransportMembers();
+        foreach (var actor in (IActorRef[])[_node.Peers[_node.Self].Coordinator, _membership, _master, _scans, _watch, _events])
+            actor.Tell(installed, Self);
     }
 
-    private void TellTransport() =>
+    private void UpdateTransportMembers() =>
         _ = UdpTransport.Manage(
             Context.System,
-            new SetMembers([.. _node.Configuration.Members.Select(m => m == Protocol.Member.Nobody ? "" : $"{m}")])
+            new SetMembers([.. _node.Configuration.Members.Select(m => m == Protocol.Member.Vacant ? "" : $"{m}")])
         );
 
     // Shuts down a node that was removed from the cluster. The remaining members no longer use the node, and its traffic would
     // only interfere with them.
     private void Leave(ConfigurationRecord record)
     {
-        if (_leaves)
+        if (_isLeaving)
             return;
-        _leaves = true;
+        _isLeaving = true;
         Context
             .GetLogger()
             .Error(
                 "F207 {Member} is no longer a member of this cluster, so the node is shutting down. The current configuration is {Configuration}. To rejoin, run "
                     + "'firecloud member add' and start the node with an empty data directory instead of {DataDirectory}.",
-                _node.Name(_node.Self),
+                _node.GetMemberAddress(_node.Self),
                 record.Configuration,
-                _node.Settings.Storage.Folder
+                _node.Settings.Storage.DataDirectory
             );
-        Environment.ExitCode = NoMember.Instance.ExitCode;
-        _ = CoordinatedShutdown.Get(Context.System).Run(NoMember.Instance);
+        Environment.ExitCode = RemovedFromCluster.Instance.ExitCode;
+        _ = CoordinatedShutdown.Get(Context.System).Run(RemovedFromCluster.Instance);
     }
 
     // If the store is corrupt, the replica restarts with an empty store and recovers from the other members. Any other exception
@@ -195,7 +195,7 @@ internal sealed class NodeActor : UntypedActor
     // update cannot safely vote again, so the node shuts down instead of restarting the actor.
     protected override SupervisorStrategy SupervisorStrategy() => new OneForOneStrategy(-1, -1, e =>
         {
-            if (e is DamagedStoreException)
+            if (e is StoreCorruptedException)
             {
                 Context
                     .GetLogger()
@@ -211,9 +211,9 @@ internal sealed class NodeActor : UntypedActor
             return Directive.Stop;
         });
 
-    private sealed class NoMember : CoordinatedShutdown.Reason
+    private sealed class RemovedFromCluster : CoordinatedShutdown.Reason
     {
-        public static readonly NoMember Instance = new();
+        public static readonly RemovedFromCluster Instance = new();
 
         public override int ExitCode => 69;
     }

@@ -28,15 +28,15 @@ internal sealed class NodeEventsActor : UntypedActor
         switch (message)
         {
             case Subscribe subscribe:
-                foreach (var current in CurrentState())
+                foreach (var current in GetCurrentState())
                     subscribe.Subscriber.Tell(current, ActorRefs.NoSender);
                 Context.System.EventStream.Subscribe(subscribe.Subscriber, typeof(INodeEvent));
                 break;
-            case RecordAdopted adopted:
-                OnConfiguration(adopted.Record.Configuration);
+            case ConfigurationInstalled installed:
+                OnConfiguration(installed.Record.Configuration);
                 break;
-            case LinksChanged links:
-                OnLinks(links);
+            case MembershipViewChanged view:
+                OnMembershipViewChanged(view);
                 break;
             case ShardsOwned owned:
                 Publish(_ownership = new ShardOwnershipChanged(owned.Shards));
@@ -62,44 +62,44 @@ internal sealed class NodeEventsActor : UntypedActor
         state switch
         {
             NodeState.Voting => VotingState.Voting,
-            NodeState.LostMemory => VotingState.Recovering,
+            NodeState.Recovering => VotingState.Recovering,
             NodeState.StoreFailed => VotingState.Failed,
             _ => VotingState.Waiting,
         };
 
-    private INodeEvent[] CurrentState() =>
-        [Membership(), _state, .. _reachable.Select(address => new MemberReachable(address)), _quorum, _ownership];
+    private INodeEvent[] GetCurrentState() =>
+        [CreateMembershipEvent(), _state, .. _reachable.Select(address => new MemberReachable(address)), _quorum, _ownership];
 
-    private MembershipChanged Membership() =>
-        new(_configuration.Epoch, Slots(_configuration.Votes.AllMembers).ToDictionary(AddressOf, i => _configuration.Votes[i]));
+    private MembershipChanged CreateMembershipEvent() =>
+        new(_configuration.Epoch, GetSlots(_configuration.Votes.AllMembers).ToDictionary(GetAddress, i => _configuration.Votes[i]));
 
     private void OnConfiguration(Configuration configuration)
     {
         if (configuration.Epoch == _configuration.Epoch)
             return;
         _configuration = configuration;
-        Publish(Membership());
+        Publish(CreateMembershipEvent());
     }
 
-    private void OnLinks(LinksChanged links)
+    private void OnMembershipViewChanged(MembershipViewChanged view)
     {
         // Ignore a view from another epoch, because its bit masks may refer to different members.
-        if (links.Epoch != _configuration.Epoch)
+        if (view.Epoch != _configuration.Epoch)
             return;
-        PublishIfChanged(ref _state, new VotingStateChanged(ToVotingState(links.State)));
-        string[] reachable = [.. Slots(links.Reachable).Where(i => i != _self).Select(AddressOf)];
+        PublishIfChanged(ref _state, new VotingStateChanged(ToVotingState(view.State)));
+        string[] reachable = [.. GetSlots(view.Reachable).Where(i => i != _self).Select(GetAddress)];
         foreach (var address in _reachable.Except(reachable))
             Publish(new MemberUnreachable(address));
         foreach (var address in reachable.Except(_reachable))
             Publish(new MemberReachable(address));
         _reachable = reachable;
-        PublishIfChanged(ref _quorum, new QuorumChanged(_configuration.Votes.Of(links.Usable), _configuration.Votes.Quorum));
+        PublishIfChanged(ref _quorum, new QuorumChanged(_configuration.Votes.CountVotes(view.Usable), _configuration.Votes.Quorum));
     }
 
-    private IEnumerable<int> Slots(uint mask) =>
+    private IEnumerable<int> GetSlots(uint mask) =>
         Enumerable.Range(0, _configuration.Members.Count).Where(i => (mask >> i & 1) != 0);
 
-    private string AddressOf(int slot) => _configuration.Members[slot].ToString();
+    private string GetAddress(int slot) => _configuration.Members[slot].ToString();
 
     /// <summary>Requests the current state as events, followed by all later changes.</summary>
     /// <param name="Subscriber">The actor that receives the events.</param>

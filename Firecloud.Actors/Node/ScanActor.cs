@@ -15,13 +15,13 @@ internal sealed class ScanActor(NodeContext node, IActorRef replica) : UntypedAc
 {
     private const int MaxWaiting = 64;
     // A timeout is needed because a replica never responds if its store has failed or was recreated.
-    private const int PatienceMs = 5000;
+    private const int ReplicaTimeoutMs = 5000;
 
     // The replica is processing the request at the head of the queue.
-    private readonly Queue<(IActorRef Asker, ScanQuestion Question)> _waiting = new();
+    private readonly Queue<(IActorRef Requester, ScanRequest Request)> _queue = new();
     private NodeContext _node = node;
-    private ulong _ticket;
-    private long _askedMs;
+    private ulong _currentNonce;
+    private long _requestSentMs;
 
     protected override void OnReceive(object message)
     {
@@ -30,18 +30,18 @@ internal sealed class ScanActor(NodeContext node, IActorRef replica) : UntypedAc
             case Frame frame:
                 OnFrame(frame);
                 break;
-            case RecordAdopted adopted:
-                _node = _node.Next(adopted.Record);
+            case ConfigurationInstalled installed:
+                _node = _node.WithConfiguration(installed.Record);
                 break;
             // Match on the locally generated nonce, so that a page read before a request arrived is never used as the response to
             // that request.
-            case ScanAnswer page when page.Nonce == _ticket && _waiting.Count > 0:
-                Answer(page with { Nonce = _waiting.Peek().Question.Nonce });
+            case ScanResponse page when page.Nonce == _currentNonce && _queue.Count > 0:
+                Respond(page with { Nonce = _queue.Peek().Request.Nonce });
                 break;
-            case ScanAnswer:
+            case ScanResponse:
                 break;
-            case AdminReply no when _waiting.Count > 0:
-                Answer(no);
+            case AdminReply refusal when _queue.Count > 0:
+                Respond(refusal);
                 break;
             default:
                 Unhandled(message);
@@ -51,40 +51,40 @@ internal sealed class ScanActor(NodeContext node, IActorRef replica) : UntypedAc
 
     private void OnFrame(Frame frame)
     {
-        if (!_node.TryDecode(frame, out var message) || message is not ScanQuestion question)
+        if (!_node.TryDecode(frame, out var message) || message is not ScanRequest request)
         {
             _node.Counters.CountBadFrame();
             return;
         }
-        var why =
-            question.Epoch != _node.Configuration.Epoch
-                ? $"{_node.Name(_node.Self)} is at configuration epoch {_node.Configuration.Epoch}, but the scan request is for epoch {question.Epoch}. Restart the scan."
-            : _waiting.Count >= MaxWaiting
-                ? $"{_node.Name(_node.Self)} has reached the limit of {MaxWaiting} queued scan requests. Run fewer backups concurrently."
+        var reason =
+            request.Epoch != _node.Configuration.Epoch
+                ? $"{_node.GetMemberAddress(_node.Self)} is at configuration epoch {_node.Configuration.Epoch}, but the scan request is for epoch {request.Epoch}. Restart the scan."
+            : _queue.Count >= MaxWaiting
+                ? $"{_node.GetMemberAddress(_node.Self)} has reached the limit of {MaxWaiting} queued scan requests. Run fewer backups concurrently."
             : null;
-        if (why is not null)
+        if (reason is not null)
         {
-            Sender.Tell(_node.Encode(new AdminReply(false, why)), Self);
+            Sender.Tell(_node.Encode(new AdminReply(false, reason)), Self);
             return;
         }
-        _waiting.Enqueue((Sender, question));
-        if (_waiting.Count == 1)
-            Ask();
-        else if (_node.Time.MonotonicMs() - _askedMs > PatienceMs)
-            Answer(new AdminReply(false, $"The store of {_node.Name(_node.Self)} is not responding. Check the status of that node."));
+        _queue.Enqueue((Sender, request));
+        if (_queue.Count == 1)
+            SendNextRequest();
+        else if (_node.Time.MonotonicMs() - _requestSentMs > ReplicaTimeoutMs)
+            Respond(new AdminReply(false, $"The store of {_node.GetMemberAddress(_node.Self)} is not responding. Check the status of that node."));
     }
 
-    private void Answer(object answer)
+    private void Respond(object response)
     {
-        _waiting.Dequeue().Asker.Tell(_node.Encode(answer), Self);
-        Ask();
+        _queue.Dequeue().Requester.Tell(_node.Encode(response), Self);
+        SendNextRequest();
     }
 
-    private void Ask()
+    private void SendNextRequest()
     {
-        if (!_waiting.TryPeek(out var next))
+        if (!_queue.TryPeek(out var next))
             return;
-        _askedMs = _node.Time.MonotonicMs();
-        replica.Tell(next.Question with { Nonce = ++_ticket }, Self);
+        _requestSentMs = _node.Time.MonotonicMs();
+        replica.Tell(next.Request with { Nonce = ++_currentNonce }, Self);
     }
 }

@@ -20,9 +20,9 @@ namespace Firecloud.Actors.Replica;
 /// <summary>Hosts the replica of the local member, which stores records and votes on proposals.</summary>
 internal sealed class ReplicaActor : UntypedActor, IWithTimers
 {
-    private const int BusyCompareMs = 60;
-    private const int LookAtDiskMs = 200;
-    private const int LooksPerSize = 10;
+    private const int BusyAntiEntropyIntervalMs = 60;
+    private const int DiskCheckIntervalMs = 200;
+    private const int DiskChecksPerSizeUpdate = 10;
     private const int TickMs = 20;
     // This is about half the interval between expiration checks and between disk space checks.
     private const int IdleTickMs = 125;
@@ -31,25 +31,25 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
     private readonly Protocol.Replica _replica;
     private readonly ILoggingAdapter _log = Context.GetLogger();
     private readonly IActorRef _parent = Context.Parent;
-    private readonly SlowSyncs _slowSyncs = new();
-    private readonly IReadOnlyList<string> _setAside;
+    private readonly SlowSyncDetector _slowSyncs = new();
+    private readonly IReadOnlyList<string> _movedAsideDirectories;
     private NodeContext _node;
-    private Pace _pace = null!;
-    private string? _whyNotVoting;
-    private long _lookedAtDiskMs;
-    private int _looks;
-    private (long SizeBytes, long ToMergeBytes) _size;
-    private bool _failed;
-    private bool _flushing;
-    private long _divergentSaid;
-    private Recovered? _lastProgress;
+    private AdaptiveTicker _ticker = null!;
+    private string? _notVotingReason;
+    private long _lastDiskCheckMs;
+    private int _diskCheckCount;
+    private (long SizeBytes, long PendingCompactionBytes) _size;
+    private bool _hasFailed;
+    private bool _isFlushScheduled;
+    private long _loggedDivergenceCount;
+    private RecoveryProgress? _lastProgress;
 
     public ReplicaActor(NodeContext node, Func<IOpenStore> openStore)
     {
         (_node, _store) = (node, openStore());
-        _setAside = node.Settings.Storage.SetAside();
+        _movedAsideDirectories = node.Settings.Storage.GetMovedAsideDirectories();
         var frame = node.Settings.FrameSize;
-        var limits = new ReplicaLimits(frame, new CatchUpLimits(node.Settings.CompareMs, BusyCompareMs, frame))
+        var limits = new ReplicaLimits(frame, new AntiEntropyLimits(node.Settings.AntiEntropyIntervalMs, BusyAntiEntropyIntervalMs, frame))
         {
             NowMicros = () => (long)Stopwatch.GetElapsedTime(0).TotalMicroseconds,
         };
@@ -69,23 +69,23 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
 
     protected override void PreStart()
     {
-        _pace = new Pace(Timers, TickMs, Math.Min(IdleTickMs, _node.Settings.CompareMs)) { IsBusy = true };
-        BlockingActorMailbox.SetQuick(Context, NeedsNoDisk);
-        LookAtDisk();
+        _ticker = new AdaptiveTicker(Timers, TickMs, Math.Min(IdleTickMs, _node.Settings.AntiEntropyIntervalMs)) { IsBusy = true };
+        BlockingActorMailbox.SetNonBlockingFilter(Context, CanRunWithoutDiskAccess);
+        CheckDiskSpace();
         var self = Self;
-        _store.StartScrub(found => self.Tell(new Scrubbed(_store, found), ActorRefs.NoSender));
+        _store.StartScrub(error => self.Tell(new ScrubFailed(_store, error), ActorRefs.NoSender));
     }
 
     protected override void PreRestart(Exception reason, object message)
     {
-        if (reason is DamagedStoreException)
+        if (reason is StoreCorruptedException)
             _store.Abandon(reason.Message);
         base.PreRestart(reason, message);
     }
 
     protected override void PostRestart(Exception reason)
     {
-        Context.Parent.Tell(StoreOpened.Of(_store), Self);
+        Context.Parent.Tell(StoreOpened.From(_store), Self);
         base.PostRestart(reason);
     }
 
@@ -93,13 +93,13 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
 
     protected override void OnReceive(object message)
     {
-        if (_failed && message is not AdminRequest)
+        if (_hasFailed && message is not AdminRequest)
             return;
         try
         {
             Handle(message);
         }
-        catch (Exception e) when (StoreFailedException.Of(e, _node.Settings.Storage.Folder) is { } failure)
+        catch (Exception e) when (StoreFailedException.FromException(e, _node.Settings.Storage.DataDirectory) is { } failure)
         {
             Fail(failure);
         }
@@ -108,11 +108,11 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
 
     // Confirm requests only read promises, which are cached in memory, and a flush only starts a sync. Both can run inline, so
     // that a read at the shard owner needs no thread switch.
-    private static bool NeedsNoDisk(object message) =>
+    private static bool CanRunWithoutDiskAccess(object message) =>
         message switch
         {
             Frame frame => Codec.HasOnlyConfirms(frame.Bytes.Span),
-            ReplicaRequest local => local.Items.All(i => i.Ask == ReplicaAsk.Confirm),
+            ReplicaRequest local => local.Items.All(i => i.Operation == ReplicaOperation.Confirm),
             _ => message is Flush,
         };
 
@@ -127,50 +127,50 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
                 OnFrame(frame);
                 frame.Release();
                 break;
-            case ChangesQuestion local:
-                _replica.OnChanges(local);
+            case ChangesRequest local:
+                _replica.OnChangesRequest(local);
                 break;
             case Flush:
                 OnFlush();
                 return;
-            case Synced synced:
+            case SyncCompleted synced:
                 OnSynced(synced);
                 return;
-            case Scrubbed scrubbed:
-                OnScrubbed(scrubbed);
+            case ScrubFailed scrubFailure:
+                OnScrubFailed(scrubFailure);
                 return;
-            case LinksChanged links:
-                OnLinks(links);
+            case MembershipViewChanged membership:
+                OnMembershipViewChanged(membership);
                 break;
-            case ConfigurationNews news:
-                _replica.Learn(news.Record);
+            case ConfigurationUpdate update:
+                _replica.OnConfigurationCommitted(update.Record);
                 break;
-            case MemoryOutdated outdated:
+            case StaleStoreDetected stale:
                 // A stale store is treated as corrupt, because it has lost promises in the same way as a store with a truncated
                 // log.
-                if (outdated.Memory == _store.Identity.Id)
-                    throw new DamagedStoreException($"The store in {_node.Settings.Storage.Folder} is stale and cannot be trusted. {outdated.Reason}");
+                if (stale.StoreId == _store.Identity.Id)
+                    throw new StoreCorruptedException($"The store in {_node.Settings.Storage.DataDirectory} is stale and cannot be trusted. {stale.Reason}");
                 return;
             case Tick:
                 OnTick();
                 break;
-            case AdminRequest { Order: AdminOrder.ForceRecovery }:
-                Sender.Tell(Force());
+            case AdminRequest { Command: AdminCommand.ForceRecovery }:
+                Sender.Tell(ForceRecovery());
                 break;
-            case ScanQuestion question:
-                _replica.OnScan(question, Sender);
+            case ScanRequest request:
+                _replica.OnScanRequest(request, Sender);
                 break;
             default:
                 Unhandled(message);
                 return;
         }
         if (_replica.Recovery is { } recovery)
-            TellProgress(recovery);
-        if (_replica.OwesState)
-            _pace.IsBusy = true;
-        if (_flushing || !_replica.HasOutput)
+            ReportRecoveryProgress(recovery);
+        if (_replica.HasPendingStateRequests)
+            _ticker.IsBusy = true;
+        if (_isFlushScheduled || !_replica.HasOutput)
             return;
-        _flushing = true;
+        _isFlushScheduled = true;
         Self.Tell(Flush.Instance, ActorRefs.NoSender);
     }
 
@@ -178,7 +178,7 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
     // were waiting for the sync are never sent.
     private void Fail(StoreFailedException failure)
     {
-        _failed = true;
+        _hasFailed = true;
         _log.Error(failure, "F210 This node has stopped voting because its store failed: {Error}", failure.Message);
         _parent.Tell(new StoreFailed(failure.Message), Self);
     }
@@ -191,121 +191,121 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
             _node.Counters.ReplicaRequestsHandled++;
     }
 
-    private void LookAtDisk()
+    private void CheckDiskSpace()
     {
-        _lookedAtDiskMs = NowMs;
-        var (storage, room) = (_node.Settings.Storage, _store.Poll());
-        if (room.IsFull != _replica.Room.IsFull)
+        _lastDiskCheckMs = NowMs;
+        var (storage, diskSpace) = (_node.Settings.Storage, _store.Poll());
+        if (diskSpace.IsFull != _replica.DiskSpace.IsFull)
         {
-            _parent.Tell(new DiskChanged(room.IsFull), Self);
-            if (room.IsFull)
+            _parent.Tell(new DiskSpaceChanged(diskSpace.IsFull), Self);
+            if (diskSpace.IsFull)
                 _log.Warning(
                     "F211 The disk that holds {DataDirectory} is full ({FreeBytes} bytes free). The node does not accept new values.",
-                    storage.Folder,
-                    room.FreeBytes
+                    storage.DataDirectory,
+                    diskSpace.FreeBytes
                 );
             else
-                _log.Info("F212 The disk that holds {DataDirectory} is no longer full ({FreeBytes} bytes free).", storage.Folder, room.FreeBytes);
+                _log.Info("F212 The disk that holds {DataDirectory} is no longer full ({FreeBytes} bytes free).", storage.DataDirectory, diskSpace.FreeBytes);
         }
-        _replica.Room = room;
-        if (_looks++ % LooksPerSize == 0)
-            _size = _store.Size();
+        _replica.DiskSpace = diskSpace;
+        if (_diskCheckCount++ % DiskChecksPerSizeUpdate == 0)
+            _size = _store.GetSize();
         _node.Counters.Store = new StoreStatus(
             storage.IsOnDisk ? "disk" : "memory",
-            storage.IsOnDisk ? storage.Folder : null,
-            room.FreeBytes,
-            room.IsFull,
-            _setAside
+            storage.IsOnDisk ? storage.DataDirectory : null,
+            diskSpace.FreeBytes,
+            diskSpace.IsFull,
+            _movedAsideDirectories
         )
         {
             SizeBytes = _size.SizeBytes,
-            ToMergeBytes = _size.ToMergeBytes,
+            PendingCompactionBytes = _size.PendingCompactionBytes,
         };
     }
 
-    private void OnScrubbed(Scrubbed scrubbed)
+    private void OnScrubFailed(ScrubFailed scrubFailure)
     {
-        if (scrubbed.Store != _store)
+        if (scrubFailure.Store != _store)
             return;
-        ExceptionDispatchInfo.Throw(scrubbed.Found);
+        ExceptionDispatchInfo.Throw(scrubFailure.Error);
     }
 
-    private void OnLinks(LinksChanged links)
+    private void OnMembershipViewChanged(MembershipViewChanged membership)
     {
-        if (links.Memory != _store.Identity.Id || links.Epoch != _replica.Epoch)
+        if (membership.StoreId != _store.Identity.Id || membership.Epoch != _replica.Epoch)
             return; // Ignore a view that refers to an abandoned store or to a different epoch.
-        _whyNotVoting = links.WhyNotVoting;
-        var view = new ReplicaView(links.State, links.Reachable, links.Voting, links.Full)
+        _notVotingReason = membership.NotVotingReason;
+        var view = new ReplicaView(membership.State, membership.Reachable, membership.Voting, membership.Full)
         {
-            ClusterId = links.ClusterId,
-            Founders = links.Founders,
+            ClusterId = membership.ClusterId,
+            InitialStoreIds = membership.InitialStoreIds,
         };
         _replica.SetView(view, NowMs);
         // Tick quickly, so that anti-entropy starts immediately with a member that has become reachable.
-        _pace.IsBusy = true;
+        _ticker.IsBusy = true;
     }
 
     private void OnTick()
     {
         var now = NowMs;
-        if (now - _lookedAtDiskMs >= LookAtDiskMs)
-            LookAtDisk();
+        if (now - _lastDiskCheckMs >= DiskCheckIntervalMs)
+            CheckDiskSpace();
         _replica.OnTick(now, _node.Time.UnixMs());
-        if (_replica.Votes)
-            Report(_replica.CatchUp);
+        if (_replica.CanVote)
+            ReportAntiEntropy(_replica.AntiEntropy);
         // All other periodic work has an interval longer than the idle tick, so it does not need fast ticks.
-        _pace.IsBusy = !_replica.Votes || _replica.CatchUp.Behind > 0 || _replica.OwesState;
+        _ticker.IsBusy = !_replica.CanVote || _replica.AntiEntropy.MissingRecords > 0 || _replica.HasPendingStateRequests;
     }
 
-    private void Report(CatchUp catchUp)
+    private void ReportAntiEntropy(AntiEntropy antiEntropy)
     {
         var counters = _node.Counters;
-        (counters.Behind, counters.Heard, counters.Divergent) = (catchUp.Behind, catchUp.Taken, catchUp.Divergent);
-        counters.Differing = catchUp.Differing;
-        if (catchUp.Divergent == _divergentSaid)
+        (counters.RecordsBehind, counters.RecordsRepaired, counters.DivergentKeys) = (antiEntropy.MissingRecords, antiEntropy.CopiedRecords, antiEntropy.DivergenceCount);
+        counters.DifferingShards = antiEntropy.DifferingShards;
+        if (antiEntropy.DivergenceCount == _loggedDivergenceCount)
             return;
-        _divergentSaid = catchUp.Divergent;
+        _loggedDivergenceCount = antiEntropy.DivergenceCount;
         _log.Error(
             "F213 DIVERGENCE: two members store different values for the same version of key {Key}. This indicates a bug. Keep the logs, compare "
                 + "the key on every node, and report the problem. Divergences detected so far: {DivergenceCount}.",
-            catchUp.LastDivergent,
-            catchUp.Divergent
+            antiEntropy.LastDivergentKey,
+            antiEntropy.DivergenceCount
         );
     }
 
-    private void TellProgress(Recovery recovery)
+    private void ReportRecoveryProgress(Recovery recovery)
     {
-        _node.Counters.RecordsRecovered = recovery.RecordsTaken;
-        var progress = new Recovered(recovery.Progress(_node.Name));
+        _node.Counters.RecordsRecovered = recovery.RecordsCopied;
+        var progress = new RecoveryProgress(recovery.DescribeProgress(_node.GetMemberAddress));
         if (progress != _lastProgress)
             _parent.Tell(_lastProgress = progress, Self);
     }
 
-    private AdminReply Force()
+    private AdminReply ForceRecovery()
     {
-        if (_failed)
+        if (_hasFailed)
             return new AdminReply(false, "The store has failed. Repair the disk and restart the node.");
         if (_replica.Recovery is not { } recovery)
             return new AdminReply(false, "This node is not recovering. Nothing was changed.");
         _replica.ForceRecovery();
         return new AdminReply(
             true,
-            $"Recovery continues with the state of members that hold {_node.Configuration.Votes.Of(recovery.Answering)} votes, although a quorum requires "
+            $"Recovery continues with the state of members that hold {_node.Configuration.Votes.CountVotes(recovery.RespondingMembers)} votes, although a quorum requires "
                 + $"{_node.Configuration.Votes.Quorum}. Data that only the missing members stored may be lost, including later "
-                + $"membership changes. The members are now {MemberChange.Members(_node.Configuration)}."
+                + $"membership changes. The members are now {MemberChange.FormatMembers(_node.Configuration)}."
         );
     }
 
     private void OnFlush()
     {
-        _flushing = false;
+        _isFlushScheduled = false;
         var output = _replica.Flush();
-        foreach (var each in output.AtOnce)
+        foreach (var outgoing in output.Immediate)
         {
             // Switch the context first, because the following messages must be encoded with the new epoch.
-            if (each.Message is ConfigurationAdopted adopted)
-                _node = _node.Next(adopted.Record);
-            Send(Addressed(each));
+            if (outgoing.Message is ReplicaConfigurationInstalled installed)
+                _node = _node.WithConfiguration(installed.Record);
+            Send(ResolveRecipient(outgoing));
         }
         if (output.MustSync)
             SyncThenSend(output.AfterSync);
@@ -313,9 +313,9 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
 
     private void SyncThenSend(List<ReplicaMessage> waiting)
     {
-        var messages = new List<(IActorRef To, object Message)>(waiting.Count);
-        foreach (var each in waiting)
-            messages.Add(Addressed(each));
+        var messages = new List<(IActorRef Recipient, object Message)>(waiting.Count);
+        foreach (var outgoing in waiting)
+            messages.Add(ResolveRecipient(outgoing));
         _node.Counters.Keys = _store.Count;
         var sync = _store.SyncAsync();
         if (sync.IsCompletedSuccessfully)
@@ -327,18 +327,18 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
                 OnFlush();
             return;
         }
-        var (store, self, begin) = (_store, Self, Stopwatch.GetTimestamp());
+        var (store, self, startTimestamp) = (_store, Self, Stopwatch.GetTimestamp());
         // Send the waiting responses directly from the sync thread, which saves one thread switch on every write.
         _ = sync.AsTask()
             .ContinueWith(
-                done =>
+                syncTask =>
                 {
-                    var took = Stopwatch.GetElapsedTime(begin);
-                    if (done.IsCompletedSuccessfully)
+                    var elapsed = Stopwatch.GetElapsedTime(startTimestamp);
+                    if (syncTask.IsCompletedSuccessfully)
                         messages.ForEach(Send);
-                    NodeTelemetry.RecordSync(took);
+                    NodeTelemetry.RecordSync(elapsed);
                     self.Tell(
-                        new Synced(store, (long)took.TotalMilliseconds, done.Exception?.GetBaseException()),
+                        new SyncCompleted(store, (long)elapsed.TotalMilliseconds, syncTask.Exception?.GetBaseException()),
                         ActorRefs.NoSender
                     );
                 },
@@ -348,55 +348,55 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
             );
     }
 
-    private void OnSynced(Synced synced)
+    private void OnSynced(SyncCompleted synced)
     {
         if (synced.Store != _store)
             return; // The store was abandoned after the sync started.
         if (synced.Failure is not null)
             ExceptionDispatchInfo.Throw(synced.Failure);
-        if (_slowSyncs.Note(synced.TookMs, NowMs) is { } words)
-            _log.Warning("F214 {Warning}", words);
+        if (_slowSyncs.RecordSync(synced.DurationMs, NowMs) is { } warning)
+            _log.Warning("F214 {Warning}", warning);
         _replica.OnSynced();
         OnFlush();
     }
 
     // Resolves the recipient of an outgoing message. Only messages for other members are encoded.
-    private (IActorRef To, object Message) Addressed(in ReplicaMessage said) =>
-        said.To switch
+    private (IActorRef Recipient, object Message) ResolveRecipient(in ReplicaMessage outgoing) =>
+        outgoing.To switch
         {
-            ReplicaReceiver.Driver => News(said.Message),
-            ReplicaReceiver.Coordinator when said.Member == _node.Self => (_node.Peers[said.Member].Coordinator, said.Message),
-            ReplicaReceiver.Coordinator => (_node.Peers[said.Member].Coordinator, _node.Encode(said.Message)),
-            ReplicaReceiver.Watcher when said.Member == _node.Self => (_node.Peers[said.Member].Watch, said.Message),
-            ReplicaReceiver.Watcher => (_node.Peers[said.Member].Watch, _node.Encode(said.Message)),
-            _ => (_node.Peers[said.Member].Replica, _node.Encode(said.Message)),
+            ReplicaReceiver.Host => RouteNotification(outgoing.Message),
+            ReplicaReceiver.Coordinator when outgoing.Member == _node.Self => (_node.Peers[outgoing.Member].Coordinator, outgoing.Message),
+            ReplicaReceiver.Coordinator => (_node.Peers[outgoing.Member].Coordinator, _node.Encode(outgoing.Message)),
+            ReplicaReceiver.Watcher when outgoing.Member == _node.Self => (_node.Peers[outgoing.Member].Watch, outgoing.Message),
+            ReplicaReceiver.Watcher => (_node.Peers[outgoing.Member].Watch, _node.Encode(outgoing.Message)),
+            _ => (_node.Peers[outgoing.Member].Replica, _node.Encode(outgoing.Message)),
         };
 
-    private (IActorRef To, object Message) News(object news)
+    private (IActorRef Recipient, object Message) RouteNotification(object notification)
     {
-        switch (news)
+        switch (notification)
         {
-            case MemoryRecovered recovered:
-                _log.Info("F215 Recovery is complete: {RecordCount} records recovered, incarnation {Incarnation}.", recovered.Records, recovered.Life);
-                return (_parent, new Recovered(null));
-            case ConfigurationAdopted adopted:
-                object told = _replica.IsMember
-                    ? new RecordAdopted(adopted.Record, StoreOpened.Of(_store))
-                    : new Removed(adopted.Record);
-                return (_parent, told);
-            case ScanRead scan:
-                object answer = scan.Page is { } page
+            case RecoveryCompleted recovered:
+                _log.Info("F215 Recovery is complete: {RecordCount} records recovered, incarnation {Incarnation}.", recovered.Records, recovered.Incarnation);
+                return (_parent, new RecoveryProgress(null));
+            case ReplicaConfigurationInstalled installed:
+                object parentMessage = _replica.IsMember
+                    ? new ConfigurationInstalled(installed.Record, StoreOpened.From(_store))
+                    : new LocalMemberRemoved(installed.Record);
+                return (_parent, parentMessage);
+            case ScanPageResult scan:
+                object response = scan.Page is { } page
                     ? page
-                    : new AdminReply(false, $"{_node.Name(_node.Self)} cannot serve the scan because it is not voting. {_whyNotVoting}");
-                return ((IActorRef)scan.Asker, answer);
+                    : new AdminReply(false, $"{_node.GetMemberAddress(_node.Self)} cannot serve the scan because it is not voting. {_notVotingReason}");
+                return ((IActorRef)scan.Requester, response);
             default:
-                return (_parent, news);
+                return (_parent, notification);
         }
     }
 
-    private static void Send((IActorRef To, object Message) each) => each.To.Tell(each.Message, ActorRefs.NoSender);
+    private static void Send((IActorRef Recipient, object Message) outgoing) => outgoing.Recipient.Tell(outgoing.Message, ActorRefs.NoSender);
 
-    private sealed record Scrubbed(IOpenStore Store, Exception Found);
+    private sealed record ScrubFailed(IOpenStore Store, Exception Error);
 
-    private sealed record Synced(IOpenStore Store, long TookMs, Exception? Failure);
+    private sealed record SyncCompleted(IOpenStore Store, long DurationMs, Exception? Failure);
 }

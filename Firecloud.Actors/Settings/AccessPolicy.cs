@@ -52,17 +52,17 @@ internal sealed record Principal(string Name, AccessLevel Level, IReadOnlyList<b
         new(
             user.Name,
             user.IsAdmin ? AccessLevel.Admin
-                : user.MayWrite ? AccessLevel.Write
+                : user.CanWrite ? AccessLevel.Write
                 : AccessLevel.Read,
             [.. user.Prefixes.Select(Encoding.UTF8.GetBytes)]
         );
 
     /// <summary>Returns true if a scan or a notification may reveal the key to this principal.</summary>
-    public bool MayName(byte[] key) => AccessPolicy.Authorize(this, AccessLevel.Read, key) == AccessDecision.Allowed;
+    public bool CanSeeKey(byte[] key) => AccessPolicy.Authorize(this, AccessLevel.Read, key) == AccessDecision.Allowed;
 
     /// <summary>Returns true if the principal may read at least one key with the given prefix.</summary>
-    public bool MayNameAnyWith(byte[] prefix) =>
-        MayName(prefix) || Prefixes.Any(own => own.AsSpan().StartsWith(prefix) && MayName(own));
+    public bool CanSeeAnyKeyWithPrefix(byte[] prefix) =>
+        CanSeeKey(prefix) || Prefixes.Any(allowedPrefix => allowedPrefix.AsSpan().StartsWith(prefix) && CanSeeKey(allowedPrefix));
 
     /// <summary>
     /// Returns this principal with its level capped at Write, for logins without a password. Admin access always requires the

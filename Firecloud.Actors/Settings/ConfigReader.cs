@@ -14,78 +14,78 @@ internal sealed class ConfigReader(Config config, string path)
     private const long MiB = 1 << 20;
     private const long TiB = 1L << 40;
 
-    public string Name(string key) => $"{path}.{key}";
+    public string GetFullName(string key) => $"{path}.{key}";
 
-    public ConfigReader Section(string key) => new(config.GetConfig(key), Name(key));
+    public ConfigReader GetSection(string key) => new(config.GetConfig(key), GetFullName(key));
 
-    public int Int(string key, long least, long most) => (int)Checked(key, () => config.GetLong(key), least, most, "");
+    public int ReadInt(string key, long min, long max) => (int)ReadInRange(key, () => config.GetLong(key), min, max, "");
 
     /// <summary>Reads a listen address, or returns null if the setting is an empty string.</summary>
-    public ListenAddress? Listen(string key)
+    public ListenAddress? ReadListenAddress(string key)
     {
-        var text = Text(key);
+        var text = ReadString(key);
         if (text.Length == 0)
             return null;
-        return ListenAddress.TryRead(Name(key), text)
-            ?? throw Wrong(
+        return ListenAddress.ParseOrNull(GetFullName(key), text)
+            ?? throw InvalidSetting(
                 key,
                 text,
                 "not a valid address. Use host:port with a port from 0 to 65535 (0 selects any free port), for example 127.0.0.1:7379."
             );
     }
 
-    public int Milliseconds(string key, long least, long most) =>
-        (int)Checked(key, () => (long)config.GetTimeSpan(key, null, allowInfinite: false).TotalMilliseconds, least, most, " ms");
+    public int ReadMilliseconds(string key, long min, long max) =>
+        (int)ReadInRange(key, () => (long)config.GetTimeSpan(key, null, allowInfinite: false).TotalMilliseconds, min, max, " ms");
 
-    public int Bytes(string key, long least, long most) =>
-        (int)Checked(key, () => config.GetByteSize(key) ?? throw new FormatException("no size"), least, most, " B");
+    public int ReadBytes(string key, long min, long max) =>
+        (int)ReadInRange(key, () => config.GetByteSize(key) ?? throw new FormatException("no size"), min, max, " B");
 
     /// <summary>Reads a size in bytes that may exceed 2 GiB.</summary>
-    public long LongBytes(string key, long least, long most) =>
-        Checked(key, () => config.GetByteSize(key) ?? throw new FormatException("no size"), least, most, " B");
+    public long ReadLongBytes(string key, long min, long max) =>
+        ReadInRange(key, () => config.GetByteSize(key) ?? throw new FormatException("no size"), min, max, " B");
 
     /// <summary>
     /// Reads a memory limit in bytes. The value must be at least 1 MiB, or 0 to use one eighth of the memory that is available to
     /// the runtime.
     /// </summary>
     /// <param name="key">The name of the setting, relative to the section.</param>
-    /// <param name="most">The upper bound, in bytes, for the limit that is calculated when the setting is 0.</param>
-    public long MemoryBytes(string key, long most) =>
-        LongBytes(key, 0, TiB) switch
+    /// <param name="max">The upper bound, in bytes, for the limit that is calculated when the setting is 0.</param>
+    public long ReadMemoryLimit(string key, long max) =>
+        ReadLongBytes(key, 0, TiB) switch
         {
-            0 => AvailableMemory.Share(most, part: 8),
-            < MiB and var few => throw Wrong(key, $"{few} B", $"too small. Use 0 for the default, or a size from {MiB} B to {TiB} B."),
+            0 => AvailableMemory.GetFraction(max, divisor: 8),
+            < MiB and var size => throw InvalidSetting(key, $"{size} B", $"too small. Use 0 for the default, or a size from {MiB} B to {TiB} B."),
             var bytes => bytes,
         };
 
-    public bool OnOff(string key) => Read(key, () => config.GetBoolean(key), "on or off");
+    public bool ReadBoolean(string key) => Read(key, () => config.GetBoolean(key), "on or off");
 
-    public string Text(string key) => Read(key, () => config.GetString(key), "a string");
+    public string ReadString(string key) => Read(key, () => config.GetString(key), "a string");
 
-    public IList<string> Texts(string key) => SettingTypes.Strings(config, key);
+    public IList<string> ReadStrings(string key) => SettingTypes.GetStrings(config, key);
 
-    public IReadOnlyList<int> Ints(string key) =>
+    public IReadOnlyList<int> ReadInts(string key) =>
         [
-            .. Texts(key)
+            .. ReadStrings(key)
                 .Select(text =>
                     int.TryParse(text, CultureInfo.InvariantCulture, out var value)
                         ? value
-                        : throw Wrong(key, text, "not an integer. Use a list of integers, for example [2, 1, 1, 1].")
+                        : throw InvalidSetting(key, text, "not an integer. Use a list of integers, for example [2, 1, 1, 1].")
                 ),
         ];
 
     /// <summary>Creates an exception whose message names an invalid setting, its value and the remedy.</summary>
-    public ConfigurationException Wrong(string key, string value, string whatToDo) => new($"{Name(key)} = {value}: {whatToDo}");
+    public ConfigurationException InvalidSetting(string key, string value, string remedy) => new($"{GetFullName(key)} = {value}: {remedy}");
 
-    private long Checked(string key, Func<long> read, long least, long most, string unit)
+    private long ReadInRange(string key, Func<long> read, long min, long max, string unit)
     {
-        var value = Read(key, read, $"a number from {least}{unit} to {most}{unit}");
-        if (value >= least && value <= most)
+        var value = Read(key, read, $"a number from {min}{unit} to {max}{unit}");
+        if (value >= min && value <= max)
             return value;
-        throw Wrong(
+        throw InvalidSetting(
             key,
             value.ToString(CultureInfo.InvariantCulture) + unit,
-            $"out of range. The allowed range is {least}{unit} to {most}{unit}."
+            $"out of range. The allowed range is {min}{unit} to {max}{unit}."
         );
     }
 
@@ -97,7 +97,7 @@ internal sealed class ConfigReader(Config config, string path)
         }
         catch (Exception e) when (e is not ConfigurationException)
         {
-            throw Wrong(key, config.GetString(key, "(missing)") ?? "null", $"cannot be parsed. Expected {expected}.");
+            throw InvalidSetting(key, config.GetString(key, "(missing)") ?? "null", $"cannot be parsed. Expected {expected}.");
         }
     }
 }

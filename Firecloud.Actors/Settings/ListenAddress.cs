@@ -24,8 +24,8 @@ public sealed class ListenAddress
     public int Port { get; }
 
     /// <returns>The parsed address, or null if the text is not a valid address.</returns>
-    internal static ListenAddress? TryRead(string key, string text) =>
-        HostPort.WhyNone(text, out var host, out var port, leastPort: 0) is null
+    internal static ListenAddress? ParseOrNull(string key, string text) =>
+        HostPort.ParseOrGetError(text, out var host, out var port, minPort: 0) is null
             ? new ListenAddress(key, text, host, port)
             : null;
 
@@ -39,8 +39,8 @@ public sealed class ListenAddress
             return new IPEndPoint(address, Port);
         try
         {
-            var found = await Dns.GetHostAddressesAsync(_host, AddressFamily.InterNetwork).ConfigureAwait(false);
-            return new IPEndPoint(found[0], Port);
+            var addresses = await Dns.GetHostAddressesAsync(_host, AddressFamily.InterNetwork).ConfigureAwait(false);
+            return new IPEndPoint(addresses[0], Port);
         }
         catch (SocketException e)
         {

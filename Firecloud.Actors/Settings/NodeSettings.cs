@@ -14,50 +14,50 @@ public sealed class NodeSettings
     {
         Configuration = ReadConfiguration(reader);
         var members = Configuration.Members.Count;
-        Self = reader.Int("node", -1, Votes.MaxMembers - 1);
+        Self = reader.ReadInt("node", -1, Votes.MaxMembers - 1);
         if (Self < 0)
-            throw reader.Wrong("node", "-1", $"not set. Specify this node's index in the member list, from 0 to {members - 1}.");
+            throw reader.InvalidSetting("node", "-1", $"not set. Specify this node's index in the member list, from 0 to {members - 1}.");
         if (Self >= members)
-            throw reader.Wrong("node", $"{Self}", $"out of range. There are {members} members, so the allowed range is 0 to {members - 1}.");
-        Storage = new StorageSettings(reader.Section("storage"), Self, Address);
-        Limits = new SizeLimits(reader.Bytes("limits.key", 1, 65536), reader.Bytes("limits.value", 1, 8 << 20));
-        RequestTimeoutMs = reader.Milliseconds("request-timeout", 10, 600_000);
+            throw reader.InvalidSetting("node", $"{Self}", $"out of range. There are {members} members, so the allowed range is 0 to {members - 1}.");
+        Storage = new StorageSettings(reader.GetSection("storage"), Self, Address);
+        Limits = new SizeLimits(reader.ReadBytes("limits.key", 1, 65536), reader.ReadBytes("limits.value", 1, 8 << 20));
+        RequestTimeoutMs = reader.ReadMilliseconds("request-timeout", 10, 600_000);
         Gateway = ReadGatewayLimits(reader);
         Proposer = new ProposerLimits(
-            reader.Int("coordinator.max-inflight-calls", 16, 10_000_000),
-            reader.Int("coordinator.max-cached-keys", 16, 100_000_000),
-            reader.Int("coordinator.max-retransmit-backlog", 0, 10_000_000),
-            reader.Milliseconds("coordinator.retransmit-after", 20, 60_000),
-            reader.Milliseconds("coordinator.read-quorum-timeout", 1, 10_000),
-            reader.Milliseconds("coordinator.blind-write-delay", 0, 60_000),
-            reader.Milliseconds("coordinator.tombstone-purge-delay", 0, 600_000)
+            reader.ReadInt("coordinator.max-inflight-calls", 16, 10_000_000),
+            reader.ReadInt("coordinator.max-cached-keys", 16, 100_000_000),
+            reader.ReadInt("coordinator.max-retransmit-backlog", 0, 10_000_000),
+            reader.ReadMilliseconds("coordinator.retransmit-after", 20, 60_000),
+            reader.ReadMilliseconds("coordinator.read-quorum-timeout", 1, 10_000),
+            reader.ReadMilliseconds("coordinator.blind-write-delay", 0, 60_000),
+            reader.ReadMilliseconds("coordinator.tombstone-purge-delay", 0, 600_000)
         )
         {
-            MaxValue = Limits.Value,
-            MaxBatches = reader.Int("coordinator.max-batches", 1, 1000),
-            HedgeAfterMs = reader.Milliseconds("coordinator.hedge-after", 0, 10_000),
-            ReclaimAfterGets = reader.Int("coordinator.reclaim-after-gets", 0, 1_000_000),
-            Memory = reader.MemoryBytes("coordinator.memory", 256 << 20),
+            MaxValueBytes = Limits.MaxValueBytes,
+            MaxBatches = reader.ReadInt("coordinator.max-batches", 1, 1000),
+            HedgeAfterMs = reader.ReadMilliseconds("coordinator.hedge-after", 0, 10_000),
+            ReclaimAfterGets = reader.ReadInt("coordinator.reclaim-after-gets", 0, 1_000_000),
+            MaxMemoryBytes = reader.ReadMemoryLimit("coordinator.memory", 256 << 20),
         };
-        TickMs = reader.Milliseconds("coordinator.tick-interval", 5, 1000);
-        AnnounceMs = reader.Milliseconds("coordinator.announce-interval", 10, 60_000);
-        MaxGateways = reader.Int("coordinator.max-gateways", 16, 10_000_000);
-        FrameSize = reader.Bytes("frame-size", 1024, 1 << 20);
-        CompareMs = reader.Milliseconds("anti-entropy-interval", 20, 3_600_000);
-        HelloMs = reader.Milliseconds("heartbeat-interval", 20, 60_000);
-        Kv739 = reader.Text("kv739") == "auto" ? null : reader.OnOff("kv739");
-        Kv739MaxIds = reader.Int("kv739-max-ids", 16, 10_000_000);
-        JoinsCluster = reader.OnOff("cluster");
-        LogFormat = reader.Text("log-format") switch
+        TickMs = reader.ReadMilliseconds("coordinator.tick-interval", 5, 1000);
+        AnnounceMs = reader.ReadMilliseconds("coordinator.announce-interval", 10, 60_000);
+        MaxGateways = reader.ReadInt("coordinator.max-gateways", 16, 10_000_000);
+        FrameSize = reader.ReadBytes("frame-size", 1024, 1 << 20);
+        AntiEntropyIntervalMs = reader.ReadMilliseconds("anti-entropy-interval", 20, 3_600_000);
+        HeartbeatIntervalMs = reader.ReadMilliseconds("heartbeat-interval", 20, 60_000);
+        Kv739 = reader.ReadString("kv739") == "auto" ? null : reader.ReadBoolean("kv739");
+        Kv739MaxIds = reader.ReadInt("kv739-max-ids", 16, 10_000_000);
+        JoinsCluster = reader.ReadBoolean("cluster");
+        LogFormat = reader.ReadString("log-format") switch
         {
             "auto" => LogFormat.Auto,
             "text" => LogFormat.Text,
             "json" => LogFormat.Json,
-            var other => throw reader.Wrong("log-format", other, "must be auto, text or json."),
+            var other => throw reader.InvalidSetting("log-format", other, "must be auto, text or json."),
         };
-        Resp = new RespSettings(reader.Section("resp"));
-        Http = reader.Listen("http.listen");
-        AccessLevel? anonymous = reader.Text("anonymous-access") switch
+        Resp = new RespSettings(reader.GetSection("resp"));
+        Http = reader.ReadListenAddress("http.listen");
+        AccessLevel? anonymous = reader.ReadString("anonymous-access") switch
         {
             "auto" => null,
             "none" => AccessLevel.None,
@@ -65,7 +65,7 @@ public sealed class NodeSettings
             "read" => AccessLevel.Read,
             "write" => AccessLevel.Write,
             "admin" => AccessLevel.Admin,
-            var other => throw reader.Wrong("anonymous-access", other, "must be auto, none, status, read, write or admin."),
+            var other => throw reader.InvalidSetting("anonymous-access", other, "must be auto, none, status, read, write or admin."),
         };
         Access = new AccessPolicy(anonymous, Kv739, hasSecret, Resp);
     }
@@ -106,16 +106,16 @@ public sealed class NodeSettings
     public int FrameSize { get; }
 
     /// <summary>Gets the interval between anti-entropy rounds while no differences are found, in milliseconds.</summary>
-    public int CompareMs { get; }
+    public int AntiEntropyIntervalMs { get; }
 
     /// <summary>Gets the interval between heartbeats, in milliseconds.</summary>
-    public int HelloMs { get; }
+    public int HeartbeatIntervalMs { get; }
 
     /// <summary>
     /// Gets the time, in milliseconds, without a heartbeat response after which a session is reset even though datagrams still
     /// arrive. The time is at least three heartbeat intervals.
     /// </summary>
-    public int DeafAfterMs => Math.Max(2000, 3 * HelloMs);
+    public int UnresponsiveTimeoutMs => Math.Max(2000, 3 * HeartbeatIntervalMs);
 
     /// <summary>
     /// Gets a value indicating whether the node serves the kv739 text protocol. Null enables the protocol only if no secret or
@@ -159,11 +159,11 @@ public sealed class NodeSettings
         var transport = UdpTransport.DefaultConfig();
         SettingTypes.Check(config, Reference);
         SettingTypes.Check(config, transport);
-        UnknownKeys.Refuse(config, Reference, "firecloud");
-        UnknownKeys.Refuse(config, transport, UdpSettings.Section);
+        UnknownKeys.ThrowIfUnknown(config, Reference, "firecloud");
+        UnknownKeys.ThrowIfUnknown(config, transport, UdpSettings.Section);
         return new NodeSettings(
             new ConfigReader(config.WithFallback(Reference).GetConfig("firecloud"), "firecloud"),
-            hasSecret: SettingTypes.Strings(config, $"{UdpSettings.Section}.secrets").Count > 0
+            hasSecret: SettingTypes.GetStrings(config, $"{UdpSettings.Section}.secrets").Count > 0
         );
     }
 
@@ -183,26 +183,26 @@ public sealed class NodeSettings
 
     private static GatewayLimits ReadGatewayLimits(ConfigReader reader) =>
         new(
-            reader.Int("gateway.max-pending", 1, 1_000_000),
-            reader.Milliseconds("gateway.attempt-timeout", 20, 60_000),
-            reader.Milliseconds("gateway.backoff", 1, 10_000),
-            reader.Milliseconds("gateway.quorum-grace", 0, 10_000)
+            reader.ReadInt("gateway.max-pending", 1, 1_000_000),
+            reader.ReadMilliseconds("gateway.attempt-timeout", 20, 60_000),
+            reader.ReadMilliseconds("gateway.backoff", 1, 10_000),
+            reader.ReadMilliseconds("gateway.quorum-grace", 0, 10_000)
         )
         {
-            MaxBatches = reader.Int("gateway.max-batches", 1, 1000),
-            Memory = reader.MemoryBytes("gateway.memory", 128 << 20),
+            MaxBatches = reader.ReadInt("gateway.max-batches", 1, 1000),
+            MaxPendingBytes = reader.ReadMemoryLimit("gateway.memory", 128 << 20),
         };
 
     private static Configuration ReadConfiguration(ConfigReader reader)
     {
         var members = new List<Member>();
-        foreach (var text in reader.Texts("members"))
+        foreach (var text in reader.ReadStrings("members"))
         {
-            if (HostPort.WhyNone(text, out var host, out var port) is { } wrong)
-                throw reader.Wrong("members", $"\"{text}\"", wrong);
+            if (HostPort.ParseOrGetError(text, out var host, out var port) is { } error)
+                throw reader.InvalidSetting("members", $"\"{text}\"", error);
             var member = new Member(host, port);
             if (members.Contains(member))
-                throw reader.Wrong(
+                throw reader.InvalidSetting(
                     "members",
                     $"\"{text}\"",
                     $"Two members have the address {member}. Each member must have a unique address."
@@ -210,16 +210,16 @@ public sealed class NodeSettings
             members.Add(member);
         }
         if (members.Count == 0)
-            throw reader.Wrong("members", "[]", "not set. List every member as host:port, in the same order on all nodes.");
-        var shards = reader.Int("shards", 1, 65536);
-        var votes = reader.Ints("votes");
+            throw reader.InvalidSetting("members", "[]", "not set. List every member as host:port, in the same order on all nodes.");
+        var shards = reader.ReadInt("shards", 1, 65536);
+        var votes = reader.ReadInts("votes");
         try
         {
             return new Configuration(members, new Votes(votes), shards);
         }
         catch (ArgumentException e)
         {
-            throw reader.Wrong("votes", $"[{string.Join(", ", votes)}]", e.Message);
+            throw reader.InvalidSetting("votes", $"[{string.Join(", ", votes)}]", e.Message);
         }
     }
 }

@@ -9,7 +9,7 @@ public sealed class PasswordHash
 {
     private const string Scheme = "pbkdf2-sha256";
     private const int Iterations = 600_000;
-    private const int MostIterations = 10_000_000;
+    private const int MaxIterations = 10_000_000;
     private const int SaltSize = 16;
     private const int HashSize = 32;
 
@@ -43,7 +43,7 @@ public sealed class PasswordHash
             return false;
         if (!int.TryParse(parts[1], NumberStyles.None, CultureInfo.InvariantCulture, out var iterations))
             return false;
-        if (iterations is < 1 or > MostIterations)
+        if (iterations is < 1 or > MaxIterations)
             return false;
         Span<byte> salt = stackalloc byte[64];
         Span<byte> derived = stackalloc byte[64];

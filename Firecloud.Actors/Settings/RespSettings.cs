@@ -18,7 +18,7 @@ public enum AuditKind
 /// <summary>Describes a user account for the Redis protocol (RESP) and HTTP listeners.</summary>
 /// <param name="Name">The user name for the AUTH command. A client that sends no name logs in as "default".</param>
 /// <param name="Password">The hash of the user's password.</param>
-/// <param name="MayWrite">True if the user may modify keys.</param>
+/// <param name="CanWrite">True if the user may modify keys.</param>
 /// <param name="IsAdmin">
 /// True if the user may run admin commands, such as disconnecting other clients or deleting all keys.
 /// </param>
@@ -26,7 +26,7 @@ public enum AuditKind
 public sealed record RespUserSettings(
     string Name,
     PasswordHash Password,
-    bool MayWrite,
+    bool CanWrite,
     bool IsAdmin,
     IReadOnlyList<string> Prefixes
 );
@@ -38,43 +38,43 @@ public sealed class RespSettings
 
     internal RespSettings(ConfigReader reader)
     {
-        Listen = reader.Listen("listen");
-        MaxClients = reader.Int("max-clients", 1, 1_000_000);
-        MaxStrangers = reader.Int("max-unauthenticated-connections", 1, 100_000);
-        MaxPipeline = reader.Int("max-pipeline", 1, 65_536);
-        MaxQueryBytes = reader.Bytes("max-query-buffer", MiB, 1 << 30);
-        MaxOutputBytes = reader.Bytes("max-output", MiB, 1 << 30);
-        MemoryBytes = reader.MemoryBytes("memory", 256 * MiB);
-        OutputTimeoutMs = reader.Milliseconds("output-timeout", 100, 600_000);
-        LoginTimeoutMs = reader.Milliseconds("login-timeout", 100, 600_000);
-        KeepAliveMs = reader.Milliseconds("keepalive", 0, 7_200_000);
-        IdleTimeoutMs = reader.Milliseconds("idle-timeout", 0, 86_400_000);
-        IsProtected = reader.OnOff("protected-mode");
-        Users = [.. reader.Texts("users").Select(text => ReadUser(reader, text))];
-        if (Users.GroupBy(u => u.Name).FirstOrDefault(g => g.Count() > 1) is { } twice)
+        Listen = reader.ReadListenAddress("listen");
+        MaxClients = reader.ReadInt("max-clients", 1, 1_000_000);
+        MaxUnauthenticatedConnections = reader.ReadInt("max-unauthenticated-connections", 1, 100_000);
+        MaxPipeline = reader.ReadInt("max-pipeline", 1, 65_536);
+        MaxQueryBytes = reader.ReadBytes("max-query-buffer", MiB, 1 << 30);
+        MaxOutputBytes = reader.ReadBytes("max-output", MiB, 1 << 30);
+        MemoryBytes = reader.ReadMemoryLimit("memory", 256 * MiB);
+        OutputTimeoutMs = reader.ReadMilliseconds("output-timeout", 100, 600_000);
+        LoginTimeoutMs = reader.ReadMilliseconds("login-timeout", 100, 600_000);
+        KeepAliveMs = reader.ReadMilliseconds("keepalive", 0, 7_200_000);
+        IdleTimeoutMs = reader.ReadMilliseconds("idle-timeout", 0, 86_400_000);
+        IsProtected = reader.ReadBoolean("protected-mode");
+        Users = [.. reader.ReadStrings("users").Select(text => ReadUser(reader, text))];
+        if (Users.GroupBy(u => u.Name).FirstOrDefault(g => g.Count() > 1) is { } duplicate)
         {
-            throw reader.Wrong("users", $"\"{twice.Key} …\"", "the user name appears twice. Each user must have a unique name.");
+            throw reader.InvalidSetting("users", $"\"{duplicate.Key} …\"", "the user name appears twice. Each user must have a unique name.");
         }
-        AllowsFlush = reader.OnOff("allow-flushall");
-        Audit = reader.Text("audit") switch
+        AllowsFlush = reader.ReadBoolean("allow-flushall");
+        Audit = reader.ReadString("audit") switch
         {
             "off" => AuditKind.Off,
             "admin" => AuditKind.Admin,
             "writes" => AuditKind.Writes,
-            var other => throw reader.Wrong(
+            var other => throw reader.InvalidSetting(
                 "audit",
                 other,
                 "must be off, admin (logins and admin commands) or writes (all writes as well)."
             ),
         };
-        Certificate = reader.Text("tls.certificate");
-        CertificateKey = reader.Text("tls.key");
-        ClientCa = reader.Text("tls.client-ca");
-        ClientCrl = reader.Text("tls.client-crl");
-        SubjectIsUser = reader.OnOff("tls.subject-is-user");
+        Certificate = reader.ReadString("tls.certificate");
+        CertificateKey = reader.ReadString("tls.key");
+        ClientCa = reader.ReadString("tls.client-ca");
+        ClientCrl = reader.ReadString("tls.client-crl");
+        SubjectIsUser = reader.ReadBoolean("tls.subject-is-user");
         if (Certificate.Length > 0 != CertificateKey.Length > 0)
         {
-            throw reader.Wrong(
+            throw reader.InvalidSetting(
                 "tls.certificate",
                 $"\"{Certificate}\"",
                 $"tls.key = \"{CertificateKey}\": set both the certificate and the key, or neither."
@@ -82,7 +82,7 @@ public sealed class RespSettings
         }
         if (ClientCa.Length > 0 && Certificate.Length == 0)
         {
-            throw reader.Wrong(
+            throw reader.InvalidSetting(
                 "tls.client-ca",
                 $"\"{ClientCa}\"",
                 "client certificates require TLS. Set tls.certificate and tls.key as well."
@@ -90,7 +90,7 @@ public sealed class RespSettings
         }
         if ((ClientCrl.Length > 0 || SubjectIsUser) && ClientCa.Length == 0)
         {
-            throw reader.Wrong(
+            throw reader.InvalidSetting(
                 ClientCrl.Length > 0 ? "tls.client-crl" : "tls.subject-is-user",
                 ClientCrl.Length > 0 ? $"\"{ClientCrl}\"" : "on",
                 "this setting requires client certificates. Set tls.client-ca as well."
@@ -108,7 +108,7 @@ public sealed class RespSettings
     /// Gets the maximum number of connections that have not authenticated yet. These connections do not count toward
     /// <see cref="MaxClients"/>.
     /// </summary>
-    public int MaxStrangers { get; }
+    public int MaxUnauthenticatedConnections { get; }
 
     /// <summary>Gets the maximum number of in-flight operations per client.</summary>
     public int MaxPipeline { get; }
@@ -181,15 +181,15 @@ public sealed class RespSettings
         var parts = text.Split(' ', StringSplitOptions.RemoveEmptyEntries);
         var name = parts.Length > 0 ? parts[0] : "";
         if (parts.Length < 3)
-            throw Wrong("the entry must have the format \"NAME HASH RIGHTS [PREFIX …]\". Run 'firecloud hash-password' to create the HASH.");
+            throw InvalidUser("the entry must have the format \"NAME HASH RIGHTS [PREFIX …]\". Run 'firecloud hash-password' to create the HASH.");
         if (!PasswordHash.TryParse(parts[1], out var password))
-            throw Wrong("the second field is not a password hash. Run 'firecloud hash-password' to create a hash.");
+            throw InvalidUser("the second field is not a password hash. Run 'firecloud hash-password' to create a hash.");
         if (parts[2] is not ("read" or "write" or "admin"))
-            throw Wrong($"'{parts[2]}' is not a valid access level. Use read, write or admin.");
+            throw InvalidUser($"'{parts[2]}' is not a valid access level. Use read, write or admin.");
         if (parts[3..].Any(prefix => PasswordHash.TryParse(prefix, out _)))
-            throw Wrong("the entry contains a second password hash. Separate users with commas.");
+            throw InvalidUser("the entry contains a second password hash. Separate users with commas.");
         return new RespUserSettings(name, password!, parts[2] != "read", parts[2] == "admin", parts[3..]);
 
-        ConfigurationException Wrong(string whatToDo) => reader.Wrong("users", $"\"{name} …\"", whatToDo);
+        ConfigurationException InvalidUser(string remedy) => reader.InvalidSetting("users", $"\"{name} …\"", remedy);
     }
 }

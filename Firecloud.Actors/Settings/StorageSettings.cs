@@ -12,36 +12,36 @@ public sealed class StorageSettings
 
     internal StorageSettings(ConfigReader reader, int self, Member address)
     {
-        IsOnDisk = reader.Text("kind") switch
+        IsOnDisk = reader.ReadString("kind") switch
         {
             "disk" => true,
             "memory" => false,
-            var kind => throw reader.Wrong(
+            var kind => throw reader.InvalidSetting(
                 "kind",
                 kind,
                 "must be disk or memory. With memory, the node loses all its data when it stops."
             ),
         };
-        var folder = reader
-            .Text("data-dir")
+        var directory = reader
+            .ReadString("data-dir")
             .Replace("{node}", self.ToString(CultureInfo.InvariantCulture), StringComparison.Ordinal)
             .Replace("{address}", $"{address.Host}-{address.Port}", StringComparison.Ordinal);
-        if (string.IsNullOrWhiteSpace(folder))
-            throw reader.Wrong("data-dir", "\"\"", "must not be empty. Specify a directory, for example /var/lib/firecloud/node-{node}.");
-        Folder = Target(Path.GetFullPath(folder));
-        BlockCacheBytes = reader.MemoryBytes("block-cache", 64 * MiB);
-        WriteBufferBytes = reader.LongBytes("write-buffer", MiB, 1 << 30);
-        ReserveBytes = reader.LongBytes("reserve", 0, TiB);
+        if (string.IsNullOrWhiteSpace(directory))
+            throw reader.InvalidSetting("data-dir", "\"\"", "must not be empty. Specify a directory, for example /var/lib/firecloud/node-{node}.");
+        DataDirectory = ResolveSymbolicLink(Path.GetFullPath(directory));
+        BlockCacheBytes = reader.ReadMemoryLimit("block-cache", 64 * MiB);
+        WriteBufferBytes = reader.ReadLongBytes("write-buffer", MiB, 1 << 30);
+        ReserveBytes = reader.ReadLongBytes("reserve", 0, TiB);
         if (ReserveBytes != 0 && ReserveBytes < 3 * WriteBufferBytes)
         {
-            throw reader.Wrong(
+            throw reader.InvalidSetting(
                 "reserve",
                 $"{ReserveBytes} B",
                 $"too small. Use at least 3 times the write buffer size ({3 * WriteBufferBytes} B), or 0 for the default."
             );
         }
-        CompactionBytesPerSecond = Rate(reader, "compaction-rate", reader.LongBytes("compaction-rate", 0, TiB));
-        ScrubBytesPerSecond = Rate(reader, "scrub-rate", reader.LongBytes("scrub-rate", 0, TiB));
+        CompactionBytesPerSecond = ValidateRate(reader, "compaction-rate", reader.ReadLongBytes("compaction-rate", 0, TiB));
+        ScrubBytesPerSecond = ValidateRate(reader, "scrub-rate", reader.ReadLongBytes("scrub-rate", 0, TiB));
     }
 
     /// <summary>
@@ -52,7 +52,7 @@ public sealed class StorageSettings
     /// <summary>
     /// Gets the absolute path of the node's data directory. If the configured path is a symbolic link, this is the link's target.
     /// </summary>
-    public string Folder { get; }
+    public string DataDirectory { get; }
 
     /// <summary>Gets the size of the RocksDB block cache, in bytes.</summary>
     public long BlockCacheBytes { get; }
@@ -76,12 +76,12 @@ public sealed class StorageSettings
     public long ScrubBytesPerSecond { get; }
 
     /// <summary>Returns the directories of this node's corrupt stores that were moved aside and have not been deleted.</summary>
-    internal IReadOnlyList<string> SetAside() => IsOnDisk ? StoreFolder.SetAsideFrom(Folder) : [];
+    internal IReadOnlyList<string> GetMovedAsideDirectories() => IsOnDisk ? StoreDirectory.GetMovedAside(DataDirectory) : [];
 
-    internal RocksStoreOptions OptionsFor(int self, Configuration configuration) =>
+    internal RocksStoreOptions CreateStoreOptions(int self, Configuration configuration) =>
         new()
         {
-            Folder = Folder,
+            DataDirectory = DataDirectory,
             Member = self,
             Votes = configuration.Votes.ToArray(),
             Shards = configuration.Shards,
@@ -94,17 +94,17 @@ public sealed class StorageSettings
 
     // Resolves a symbolic link, so that renaming a corrupt store and creating its replacement both happen on the disk that the
     // link points to.
-    private static string Target(string folder)
+    private static string ResolveSymbolicLink(string directory)
     {
-        folder = Path.TrimEndingDirectorySeparator(folder);
-        var target = new DirectoryInfo(folder) is { LinkTarget: not null } link
+        directory = Path.TrimEndingDirectorySeparator(directory);
+        var target = new DirectoryInfo(directory) is { LinkTarget: not null } link
             ? link.ResolveLinkTarget(returnFinalTarget: true)
             : null;
-        return target is null ? folder : Path.TrimEndingDirectorySeparator(target.FullName);
+        return target is null ? directory : Path.TrimEndingDirectorySeparator(target.FullName);
     }
 
-    private static long Rate(ConfigReader reader, string key, long rate) =>
+    private static long ValidateRate(ConfigReader reader, string key, long rate) =>
         rate is 0 or >= MiB
             ? rate
-            : throw reader.Wrong(key, $"{rate} B", $"too low. Use 0, or at least {MiB} B (1 MiB) per second.");
+            : throw reader.InvalidSetting(key, $"{rate} B", $"too low. Use 0, or at least {MiB} B (1 MiB) per second.");
 }

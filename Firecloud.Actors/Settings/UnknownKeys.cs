@@ -12,18 +12,18 @@ internal static class UnknownKeys
     /// <param name="user">The user's configuration, without defaults.</param>
     /// <param name="reference">The reference configuration, which defines all known settings.</param>
     /// <param name="section">The path of the section to check, for example <c>firecloud</c>.</param>
-    /// <param name="open">The paths of subsections in which any name is allowed.</param>
+    /// <param name="openSections">The paths of subsections in which any name is allowed.</param>
     /// <exception cref="ConfigurationException">
     /// A setting is unknown. The message suggests the most similar known setting.
     /// </exception>
-    public static void Refuse(Config user, Config reference, string section, params string[] open)
+    public static void ThrowIfUnknown(Config user, Config reference, string section, params string[] openSections)
     {
-        var known = Paths(reference, section).ToHashSet();
-        foreach (var path in Paths(user, section))
+        var known = GetPaths(reference, section).ToHashSet();
+        foreach (var path in GetPaths(user, section))
         {
-            if (known.Contains(path) || open.Any(o => path.StartsWith($"{o}.", StringComparison.Ordinal)))
+            if (known.Contains(path) || openSections.Any(o => path.StartsWith($"{o}.", StringComparison.Ordinal)))
                 continue;
-            var nearest = known.MinBy(k => Distance(k, path));
+            var nearest = known.MinBy(k => EditDistance(k, path));
             throw new ConfigurationException(
                 $"{path} is not a Firecloud setting. Did you mean {nearest}? All settings are listed in reference.conf and udp-transport.conf."
             );
@@ -31,35 +31,35 @@ internal static class UnknownKeys
     }
 
     /// <summary>Returns the paths of all scalar and list settings in a section.</summary>
-    public static IEnumerable<string> Paths(Config config, string section) => Leaves(config, section).Select(l => l.Path);
+    public static IEnumerable<string> GetPaths(Config config, string section) => GetLeaves(config, section).Select(l => l.Path);
 
     /// <summary>Returns the path and the value of every scalar and list setting in a section.</summary>
-    public static IEnumerable<(string Path, HoconValue Value)> Leaves(Config config, string section) =>
-        config.HasPath(section) && config.GetConfig(section) is { IsEmpty: false } part ? Walk(part.Root, section) : [];
+    public static IEnumerable<(string Path, HoconValue Value)> GetLeaves(Config config, string section) =>
+        config.HasPath(section) && config.GetConfig(section) is { IsEmpty: false } sectionConfig ? Walk(sectionConfig.Root, section) : [];
 
     private static IEnumerable<(string Path, HoconValue Value)> Walk(HoconValue value, string path) =>
         value.IsObject()
-            ? value.GetObject().Items.SelectMany(each => Walk(each.Value, $"{path}.{Name(each.Key)}"))
+            ? value.GetObject().Items.SelectMany(item => Walk(item.Value, $"{path}.{QuoteIfNeeded(item.Key)}"))
             : [(path, value)];
 
     // Quotes a key that contains a dot, a comma or a space, as .NET type names do.
-    private static string Name(string key) => key.AsSpan().ContainsAny("., ") ? $"\"{key}\"" : key;
+    private static string QuoteIfNeeded(string key) => key.AsSpan().ContainsAny("., ") ? $"\"{key}\"" : key;
 
     // Computes the Levenshtein edit distance, keeping only two rows of the matrix.
-    private static int Distance(string left, string right)
+    private static int EditDistance(string left, string right)
     {
-        var above = Enumerable.Range(0, right.Length + 1).ToArray();
+        var previousRow = Enumerable.Range(0, right.Length + 1).ToArray();
         for (var i = 1; i <= left.Length; i++)
         {
             var row = new int[right.Length + 1];
             row[0] = i;
             for (var j = 1; j <= right.Length; j++)
             {
-                var change = above[j - 1] + (left[i - 1] == right[j - 1] ? 0 : 1);
-                row[j] = Math.Min(change, Math.Min(above[j], row[j - 1]) + 1);
+                var substitutionCost = previousRow[j - 1] + (left[i - 1] == right[j - 1] ? 0 : 1);
+                row[j] = Math.Min(substitutionCost, Math.Min(previousRow[j], row[j - 1]) + 1);
             }
-            above = row;
+            previousRow = row;
         }
-        return above[^1];
+        return previousRow[^1];
     }
 }

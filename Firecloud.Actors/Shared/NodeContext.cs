@@ -12,13 +12,13 @@ namespace Firecloud.Actors.Shared;
 /// <summary>Holds the references to the actors of one cluster member.</summary>
 /// <param name="Replica">The member's replica actor.</param>
 /// <param name="Coordinator">The member's coordinator actor.</param>
-/// <param name="Links">The member's membership actor, which exchanges heartbeats.</param>
+/// <param name="Membership">The member's membership actor, which exchanges heartbeats.</param>
 /// <param name="Scans">The member's scan actor, which returns pages of stored keys.</param>
 /// <param name="Watch">The member's watch actor, which notifies clients of changed keys.</param>
-internal sealed record Peer(IActorRef Replica, IActorRef Coordinator, IActorRef Links, IActorRef Scans, IActorRef Watch)
+internal sealed record Peer(IActorRef Replica, IActorRef Coordinator, IActorRef Membership, IActorRef Scans, IActorRef Watch)
 {
     /// <summary>The placeholder for a vacant member slot.</summary>
-    public static readonly Peer Nobody = new(
+    public static readonly Peer Vacant = new(
         ActorRefs.Nobody,
         ActorRefs.Nobody,
         ActorRefs.Nobody,
@@ -32,13 +32,13 @@ internal sealed record Peer(IActorRef Replica, IActorRef Coordinator, IActorRef 
 /// </summary>
 /// <param name="log">The log for messages that cannot be decoded.</param>
 /// <param name="time">The clock of the node.</param>
-internal sealed class NodeWide(ILoggingAdapter log, TimeProvider time)
+internal sealed class SharedNodeState(ILoggingAdapter log, TimeProvider time)
 {
-    private const long SaidEveryMs = 60_000;
+    private const long WarningIntervalMs = 60_000;
 
     private readonly ManualResetEventSlim _hasPeerResolver = new();
     private Func<Configuration, IReadOnlyList<Peer>>? _peerResolver;
-    private long _saidAt = -SaidEveryMs;
+    private long _lastWarningMs = -WarningIntervalMs;
 
     /// <summary>The ID of the cluster that this node belongs to, or 0 if the node has not joined a cluster.</summary>
     public ulong ClusterId;
@@ -62,30 +62,30 @@ internal sealed class NodeWide(ILoggingAdapter log, TimeProvider time)
     /// The supervisor can provide the resolver only after it has created its children, and a child may receive a message or a
     /// timer tick before then. Such a child waits here until the supervisor has finished.
     /// </remarks>
-    public IReadOnlyList<Peer> PeersOf(Configuration configuration) =>
+    public IReadOnlyList<Peer> GetPeers(Configuration configuration) =>
         _hasPeerResolver.Wait(TimeSpan.FromMinutes(1))
             ? _peerResolver!(configuration)
             : throw new InvalidOperationException("The node's supervisor did not finish starting within one minute.");
 
-    public void SayUnreadable(string why)
+    public void LogUndecodableMessage(string reason)
     {
-        var (now, before) = (time.MonotonicMs(), Volatile.Read(ref _saidAt));
-        if (now - before < SaidEveryMs || Interlocked.CompareExchange(ref _saidAt, now, before) != before)
+        var (now, lastWarningMs) = (time.MonotonicMs(), Volatile.Read(ref _lastWarningMs));
+        if (now - lastWarningMs < WarningIntervalMs || Interlocked.CompareExchange(ref _lastWarningMs, now, lastWarningMs) != lastWarningMs)
             return;
         log.Warning(
             "F216 A message was dropped because this version cannot decode it: {Error} If other members or clients run a newer version, upgrade this node.",
-            why
+            reason
         );
     }
 }
 
 /// <summary>
 /// Provides an actor with the settings, configuration, peers and codec for one epoch. When a new configuration is installed, each
-/// actor replaces its context by calling <see cref="Next"/>, starting with the replica.
+/// actor replaces its context by calling <see cref="WithConfiguration"/>, starting with the replica.
 /// </summary>
 internal sealed class NodeContext
 {
-    private readonly NodeWide _wide;
+    private readonly SharedNodeState _shared;
     private readonly Codec _codec;
     private readonly Lazy<IReadOnlyList<Peer>> _peers;
     private readonly Lazy<IReadOnlyList<Peer>> _others;
@@ -98,15 +98,15 @@ internal sealed class NodeContext
     /// <param name="log">The node's logger, which must be thread-safe.</param>
     /// <param name="time">The clock of the node.</param>
     public NodeContext(NodeSettings settings, ConfigurationRecord? record, ulong boot, ILoggingAdapter log, TimeProvider time)
-        : this(settings, record ?? new ConfigurationRecord(settings.Configuration), boot, new NodeWide(log, time)) { }
+        : this(settings, record ?? new ConfigurationRecord(settings.Configuration), boot, new SharedNodeState(log, time)) { }
 
-    private NodeContext(NodeSettings settings, ConfigurationRecord record, ulong boot, NodeWide wide)
+    private NodeContext(NodeSettings settings, ConfigurationRecord record, ulong boot, SharedNodeState shared)
     {
-        (Settings, Record, Boot, _wide) = (settings, record, boot, wide);
+        (Settings, Record, Boot, _shared) = (settings, record, boot, shared);
         var configuration = record.Configuration;
         _codec = new Codec(configuration.Members.Count, configuration.Shards, configuration.Epoch);
-        _peers = new(() => wide.PeersOf(configuration));
-        _others = new(() => [.. Peers.Where((p, i) => i != Self && p != Peer.Nobody)]);
+        _peers = new(() => shared.GetPeers(configuration));
+        _others = new(() => [.. Peers.Where((p, i) => i != Self && p != Peer.Vacant)]);
     }
 
     /// <summary>Gets the Firecloud version number without the commit hash.</summary>
@@ -131,10 +131,10 @@ internal sealed class NodeContext
     /// </summary>
     public ulong Boot { get; }
 
-    public NodeCounters Counters => _wide.Counters;
+    public NodeCounters Counters => _shared.Counters;
 
     /// <summary>Gets the clock of the node, which also drives the timers of the actors.</summary>
-    public TimeProvider Time => _wide.Time;
+    public TimeProvider Time => _shared.Time;
 
     /// <summary>Gets the actors of each member, indexed by member slot. The entry for this node holds local references.</summary>
     public IReadOnlyList<Peer> Peers => _peers.Value;
@@ -143,21 +143,21 @@ internal sealed class NodeContext
     public IReadOnlyList<Peer> Others => _others.Value;
 
     /// <summary>Returns a context for the same node with a newly installed configuration.</summary>
-    public NodeContext Next(ConfigurationRecord record) => new(Settings, record, Boot, _wide);
+    public NodeContext WithConfiguration(ConfigurationRecord record) => new(Settings, record, Boot, _shared);
 
     /// <summary>Returns true if the address belongs to another member of the cluster.</summary>
     public bool IsMember(Address address) => Others.Any(p => p.Coordinator.Path.Address == address);
 
-    public string Name(int member) => Configuration.Members[member].ToString();
+    public string GetMemberAddress(int member) => Configuration.Members[member].ToString();
 
     /// <summary>
     /// Sets the function that resolves the actors of the members. The supervisor calls this method once, after creating the local
     /// actors.
     /// </summary>
-    /// <param name="peersOf">
+    /// <param name="resolver">
     /// A function that returns the actors of each member of a configuration, indexed by member slot.
     /// </param>
-    public void SetPeers(Func<Configuration, IReadOnlyList<Peer>> peersOf) => _wide.SetPeerResolver(peersOf);
+    public void SetPeerResolver(Func<Configuration, IReadOnlyList<Peer>> resolver) => _shared.SetPeerResolver(resolver);
 
     /// <summary>
     /// Gets or sets the ID of the cluster that this node belongs to. The value is 0 until the node joins a cluster and does not
@@ -165,15 +165,15 @@ internal sealed class NodeContext
     /// </summary>
     public ulong ClusterId
     {
-        get => Volatile.Read(ref _wide.ClusterId);
-        set => Volatile.Write(ref _wide.ClusterId, value);
+        get => Volatile.Read(ref _shared.ClusterId);
+        set => Volatile.Write(ref _shared.ClusterId, value);
     }
 
     /// <summary>Gets or sets a value indicating whether the node is still running its warm-up requests.</summary>
     public bool IsWarmingUp
     {
-        get => _wide.IsWarmingUp;
-        set => _wide.IsWarmingUp = value;
+        get => _shared.IsWarmingUp;
+        set => _shared.IsWarmingUp = value;
     }
 
     public Frame Encode(object message) => new(_codec.Encode(message, ClusterId));
@@ -186,18 +186,18 @@ internal sealed class NodeContext
     /// <summary>
     /// Encodes a message without a cluster ID, so that nodes that belong to no cluster or to another cluster also decode it.
     /// </summary>
-    public Frame EncodeForAll(object message) => new(_codec.Encode(message));
+    public Frame EncodeWithoutClusterId(object message) => new(_codec.Encode(message));
 
     /// <summary>Returns true if the frame was encoded in a different epoch, in which case its content must be ignored.</summary>
-    public bool IsOfOtherEpoch(Frame frame) =>
-        Codec.EpochOf(frame.Bytes.Span) is not 0 and var epoch && epoch != Configuration.Epoch;
+    public bool IsFromOtherEpoch(Frame frame) =>
+        Codec.PeekEpoch(frame.Bytes.Span) is not 0 and var epoch && epoch != Configuration.Epoch;
 
     /// <summary>Decodes a frame. Returns false if the frame is malformed or comes from another cluster or epoch.</summary>
     public bool TryDecode(Frame frame, out object message)
     {
         message = "";
-        var theirs = Codec.ClusterOf(frame.Bytes.Span);
-        if ((theirs != 0 && ClusterId != 0 && theirs != ClusterId) || IsOfOtherEpoch(frame))
+        var senderClusterId = Codec.PeekClusterId(frame.Bytes.Span);
+        if ((senderClusterId != 0 && ClusterId != 0 && senderClusterId != ClusterId) || IsFromOtherEpoch(frame))
             return false;
         try
         {
@@ -206,7 +206,7 @@ internal sealed class NodeContext
         }
         catch (MalformedBytesException e)
         {
-            _wide.SayUnreadable(e.Message);
+            _shared.LogUndecodableMessage(e.Message);
             return false;
         }
     }

@@ -22,12 +22,12 @@ public sealed class NodeCounters
     public long ReplicaRequestsHandled { get; internal set; }
 
     /// <summary>Gets the number of response batches received from other members' replicas.</summary>
-    public long ReplicaAnswersReceived { get; internal set; }
+    public long ReplicaResponsesReceived { get; internal set; }
 
     /// <summary>
     /// Gets the number of replica operations that were rejected because the replica had promised a higher ballot.
     /// </summary>
-    public long QuestionsRefused { get; internal set; }
+    public long BallotRejections { get; internal set; }
 
     /// <summary>Gets the number of requests that the local gateway has accepted but not yet completed.</summary>
     public long RequestsPending { get; internal set; }
@@ -39,30 +39,30 @@ public sealed class NodeCounters
     public long RequestsForwarded { get; internal set; }
 
     /// <summary>Gets the number of requests that were submitted to the local gateway.</summary>
-    public long RequestsTaken { get; internal set; }
+    public long RequestsSubmitted { get; internal set; }
 
     /// <summary>Gets the number of keys in the local replica, including tombstones.</summary>
     public long Keys { get; internal set; }
 
     /// <summary>Gets the number of shards that the local coordinator owns.</summary>
-    public long ShardsHeld { get; internal set; }
+    public long ShardsOwned { get; internal set; }
 
     /// <summary>Gets the number of records that the local replica was missing in its most recent anti-entropy round.</summary>
-    public long Behind { get; internal set; }
+    public long RecordsBehind { get; internal set; }
 
     /// <summary>Gets the number of records that the local replica has received through anti-entropy or read repair.</summary>
-    public long Heard { get; internal set; }
+    public long RecordsRepaired { get; internal set; }
 
     /// <summary>
     /// Gets the number of keys for which two members stored different values under the same version. Any value other than 0
     /// indicates a bug.
     /// </summary>
-    public long Divergent { get; internal set; }
+    public long DivergentKeys { get; internal set; }
 
     /// <summary>
     /// Gets the number of shards that differed in the most recent anti-entropy round with each member, by member index.
     /// </summary>
-    public IReadOnlyList<int> Differing { get; internal set; } = [];
+    public IReadOnlyList<int> DifferingShards { get; internal set; } = [];
 
     /// <summary>
     /// Gets the statistics of the local gateway for each operation kind. The statistics are updated about once per second.
@@ -75,7 +75,7 @@ public sealed class NodeCounters
     /// <summary>
     /// Gets or sets the store watermark that this node has recorded for each member. Only tests read this property.
     /// </summary>
-    internal IReadOnlyList<Protocol.MemoryMark> Marks { get; set; } = [];
+    internal IReadOnlyList<Protocol.StoreWatermark> StoreWatermarks { get; set; } = [];
 
     internal void CountBadFrame() => Interlocked.Increment(ref _badFrames);
 }

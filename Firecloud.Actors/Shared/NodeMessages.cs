@@ -12,24 +12,24 @@ namespace Firecloud.Actors.Shared;
 /// <param name="State">The voting state of this node.</param>
 /// <param name="ClusterId">The cluster ID, or 0 if this node has not joined a cluster.</param>
 /// <param name="Full">A bit mask of the members whose disks are too full to accept new values.</param>
-/// <param name="Memory">The ID of the local store to which this view applies. See <see cref="StoreIdentity.Id"/>.</param>
-/// <param name="Founders">
+/// <param name="StoreId">The ID of the local store to which this view applies. See <see cref="StoreIdentity.Id"/>.</param>
+/// <param name="InitialStoreIds">
 /// The store IDs of the initial members, or an empty list if the cluster has not been bootstrapped.
 /// </param>
-/// <param name="WhyNotVoting">
+/// <param name="NotVotingReason">
 /// A human-readable reason why this node cannot vote or is unhealthy, or null if there is no problem.
 /// </param>
 /// <param name="Epoch">The epoch of the configuration to which the bit masks refer.</param>
-internal sealed record LinksChanged(
+internal sealed record MembershipViewChanged(
     uint Reachable,
     uint Suspected,
     uint Voting,
     NodeState State,
     ulong ClusterId,
     uint Full,
-    ulong Memory,
-    IReadOnlyList<ulong> Founders,
-    string? WhyNotVoting,
+    ulong StoreId,
+    IReadOnlyList<ulong> InitialStoreIds,
+    string? NotVotingReason,
     uint Epoch
 )
 {
@@ -39,37 +39,37 @@ internal sealed record LinksChanged(
     /// <summary>
     /// Gets a bit mask of the usable members that became available only recently. Other members are preferred as shard owners.
     /// </summary>
-    public uint New { get; init; }
+    public uint WarmingUp { get; init; }
 }
 
 /// <summary>
 /// Describes the replica's open store. The replica sends this message when it has replaced its store after a restart.
 /// </summary>
 /// <param name="Identity">The identity of the store.</param>
-/// <param name="WhyEmpty">A human-readable reason why the store contains no data from an earlier run.</param>
+/// <param name="EmptyReason">A human-readable reason why the store contains no data from an earlier run.</param>
 /// <param name="SyncedBatch">A thread-safe function that returns the number of the most recently synced batch.</param>
-/// <param name="Lives">A thread-safe function that returns the crash vector of the store.</param>
-internal sealed record StoreOpened(StoreIdentity Identity, string WhyEmpty, Func<ulong> SyncedBatch, Func<Lives> Lives)
+/// <param name="CrashVector">A thread-safe function that returns the crash vector of the store.</param>
+internal sealed record StoreOpened(StoreIdentity Identity, string EmptyReason, Func<ulong> SyncedBatch, Func<CrashVector> CrashVector)
 {
-    public static StoreOpened Of(IOpenStore store) =>
-        new(store.Identity, store.WhyEmpty, () => store.SyncedBatch, () => store.Lives);
+    public static StoreOpened From(IOpenStore store) =>
+        new(store.Identity, store.EmptyReason, () => store.SyncedBatch, () => store.CrashVector);
 }
 
 /// <summary>Notifies the local actors that the replica has installed a new cluster configuration.</summary>
 /// <param name="Record">The configuration that was installed.</param>
 /// <param name="Store">The state of the replica's store after the installation.</param>
-internal sealed record RecordAdopted(ConfigurationRecord Record, StoreOpened Store);
+internal sealed record ConfigurationInstalled(ConfigurationRecord Record, StoreOpened Store);
 
 /// <summary>Sent by the replica when this node has been removed from the cluster or replaced by another machine.</summary>
 /// <param name="Record">The configuration that no longer contains this node.</param>
-internal sealed record Removed(ConfigurationRecord Record);
+internal sealed record LocalMemberRemoved(ConfigurationRecord Record);
 
 /// <summary>
 /// Notifies the replica that its store is stale, because other members have seen a later state of the store than it now contains.
 /// </summary>
-/// <param name="Memory">The ID of the stale store. See <see cref="StoreIdentity.Id"/>.</param>
+/// <param name="StoreId">The ID of the stale store. See <see cref="StoreIdentity.Id"/>.</param>
 /// <param name="Reason">A human-readable description of the evidence that the store is stale.</param>
-internal sealed record MemoryOutdated(ulong Memory, string Reason);
+internal sealed record StaleStoreDetected(ulong StoreId, string Reason);
 
 /// <summary>Sent by the coordinator when the set of shards that it owns has changed.</summary>
 /// <param name="Shards">All shards that the coordinator now owns, in ascending order.</param>
@@ -80,11 +80,11 @@ internal sealed record ShardsOwned(IReadOnlyList<int> Shards);
 internal sealed record StoreFailed(string Reason);
 
 /// <summary>Sent by the replica when its disk becomes full or has free space again.</summary>
-/// <param name="Full">True if the disk is too full to accept new values.</param>
-internal sealed record DiskChanged(bool Full);
+/// <param name="IsFull">True if the disk is too full to accept new values.</param>
+internal sealed record DiskSpaceChanged(bool IsFull);
 
 /// <summary>Sent by the replica to report the progress of its recovery.</summary>
 /// <param name="Progress">
 /// A human-readable description of the progress, or null if recovery is complete and the replica can vote.
 /// </param>
-internal sealed record Recovered(string? Progress);
+internal sealed record RecoveryProgress(string? Progress);

@@ -41,21 +41,21 @@ public static class NodeTelemetry
         }
     );
 
-    internal static void RecordBatch(int questions) => Batches.Record(questions);
+    internal static void RecordBatch(int operationCount) => Batches.Record(operationCount);
 
-    internal static void RecordSync(TimeSpan took) => Syncs.Record(took.TotalSeconds);
+    internal static void RecordSync(TimeSpan duration) => Syncs.Record(duration.TotalSeconds);
 
-    internal static void Record(string kind, in OperationResult result, TimeSpan took)
+    internal static void RecordOperation(string kind, in OperationResult result, TimeSpan duration)
     {
         if (!Durations.Enabled)
             return;
-        var tags = new TagList { { "db.operation.name", kind }, { "firecloud.answer", AnswerOf(result) } };
+        var tags = new TagList { { "db.operation.name", kind }, { "firecloud.answer", GetOutcomeTag(result) } };
         if (result.Kind == ResultKind.Refused)
             tags.Add("error.type", $"{result.Reason}");
-        Durations.Record(took.TotalSeconds, tags);
+        Durations.Record(duration.TotalSeconds, tags);
     }
 
-    private static string AnswerOf(in OperationResult result) =>
+    private static string GetOutcomeTag(in OperationResult result) =>
         result.Kind switch
         {
             ResultKind.Done => "done",

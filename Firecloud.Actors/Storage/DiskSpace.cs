@@ -16,34 +16,34 @@ namespace Firecloud.Actors.Storage;
 
 internal sealed class DiskSpace
 {
-    public const string Name = "reserve";
-    public const string NewName = "reserve.new";
+    public const string ReserveFileName = "reserve";
+    public const string TemporaryFileName = "reserve.new";
 
     private readonly Lock _lock = new();
     private readonly string _path;
-    private readonly string _newPath;
-    private readonly long _reserve;
-    private readonly long _buffer;
-    private readonly Func<long> _free;
+    private readonly string _temporaryPath;
+    private readonly long _reserveBytes;
+    private readonly long _writeBufferBytes;
+    private readonly Func<long> _getFreeBytes;
     private long _freeBytes;
-    private volatile bool _full;
-    private volatile bool _exhausted;
+    private volatile bool _isFull;
+    private volatile bool _isExhausted;
 
     /// <summary>
     /// Checks the free space and creates the reserve file if there is enough space. Tests can supply a function that simulates
     /// the free space.
     /// </summary>
-    public DiskSpace(string folder, long reserveBytes, long writeBufferBytes, Func<long>? free = null)
+    public DiskSpace(string directory, long reserveBytes, long writeBufferBytes, Func<long>? free = null)
     {
-        (_path, _newPath) = (Path.Combine(folder, Name), Path.Combine(folder, NewName));
-        (_reserve, _buffer) = (reserveBytes, writeBufferBytes);
-        _free = free ?? FreeOf(folder);
-        File.Delete(_newPath);
-        if (new FileInfo(_path) is { Exists: true } found && found.Length != _reserve)
-            found.Delete();
+        (_path, _temporaryPath) = (Path.Combine(directory, ReserveFileName), Path.Combine(directory, TemporaryFileName));
+        (_reserveBytes, _writeBufferBytes) = (reserveBytes, writeBufferBytes);
+        _getFreeBytes = free ?? CreateFreeSpaceQuery(directory);
+        File.Delete(_temporaryPath);
+        if (new FileInfo(_path) is { Exists: true } existing && existing.Length != _reserveBytes)
+            existing.Delete();
         // The refresh below clears this flag if there is enough space to create the reserve.
-        _full = !File.Exists(_path);
-        Look(0);
+        _isFull = !File.Exists(_path);
+        Refresh(0);
     }
 
     /// <summary>Gets the number of free bytes at the most recent check.</summary>
@@ -53,41 +53,41 @@ internal sealed class DiskSpace
     /// Gets a value indicating whether the disk is full, which means that the reserve has been released and new values are
     /// refused.
     /// </summary>
-    public bool IsFull => _full;
+    public bool IsFull => _isFull;
 
     /// <summary>
     /// Gets a value indicating whether the disk lacks space even for essential writes such as promises and tombstones.
     /// </summary>
-    public bool IsExhausted => _exhausted;
+    public bool IsExhausted => _isExhausted;
 
-    private long Low => 3 * _buffer;
+    private long LowThresholdBytes => 3 * _writeBufferBytes;
 
     /// <summary>Checks the free space and releases or recreates the reserve as needed. This method is thread-safe.</summary>
-    /// <param name="coming">The number of bytes that are about to be written.</param>
-    public void Look(long coming)
+    /// <param name="pendingBytes">The number of bytes that are about to be written.</param>
+    public void Refresh(long pendingBytes)
     {
         lock (_lock)
         {
-            var free = _free();
-            if (!_full && free < Low + coming)
+            var free = _getFreeBytes();
+            if (!_isFull && free < LowThresholdBytes + pendingBytes)
             {
-                _full = true;
+                _isFull = true;
                 File.Delete(_path);
-                free = _free();
+                free = _getFreeBytes();
             }
-            else if (_full && free >= _reserve + 2 * Low && TryMakeReserve())
+            else if (_isFull && free >= _reserveBytes + 2 * LowThresholdBytes && TryCreateReserve())
             {
-                _full = false;
-                free = _free();
+                _isFull = false;
+                free = _getFreeBytes();
             }
-            _exhausted = free < (_exhausted ? Low : Low - _buffer) + coming;
+            _isExhausted = free < (_isExhausted ? LowThresholdBytes : LowThresholdBytes - _writeBufferBytes) + pendingBytes;
             Interlocked.Exchange(ref _freeBytes, free);
         }
     }
 
-    private static Func<long> FreeOf(string folder)
+    private static Func<long> CreateFreeSpaceQuery(string directory)
     {
-        var disk = new DriveInfo(Path.GetFullPath(folder));
+        var disk = new DriveInfo(Path.GetFullPath(directory));
         return () =>
         {
             try
@@ -101,7 +101,7 @@ internal sealed class DiskSpace
         };
     }
 
-    private bool TryMakeReserve()
+    private bool TryCreateReserve()
     {
         try
         {
@@ -109,16 +109,16 @@ internal sealed class DiskSpace
             {
                 Mode = FileMode.Create,
                 Access = FileAccess.Write,
-                PreallocationSize = _reserve,
+                PreallocationSize = _reserveBytes,
             };
-            using (var file = new FileStream(_newPath, options))
-                file.SetLength(_reserve);
-            File.Move(_newPath, _path, overwrite: true);
+            using (var file = new FileStream(_temporaryPath, options))
+                file.SetLength(_reserveBytes);
+            File.Move(_temporaryPath, _path, overwrite: true);
             return true;
         }
         catch (IOException)
         {
-            File.Delete(_newPath); // Another process used the free space first. The next check tries again.
+            File.Delete(_temporaryPath); // Another process used the free space first. The next check tries again.
             return false;
         }
     }

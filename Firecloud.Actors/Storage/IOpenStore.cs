@@ -12,7 +12,7 @@ internal interface IOpenStore : IRecordStore, IDisposable
     /// Gets a human-readable reason why the store has no data from an earlier run. The text is a clause that follows the words
     /// "this node".
     /// </summary>
-    string WhyEmpty { get; }
+    string EmptyReason { get; }
 
     /// <summary>
     /// Gets the number of the most recently synced batch, or 0 if the store is not durable. The value never decreases and can be
@@ -34,17 +34,17 @@ internal interface IOpenStore : IRecordStore, IDisposable
     /// nothing is written.
     /// </summary>
     /// <returns>The current disk space status.</returns>
-    StoreRoom Poll();
+    DiskSpaceStatus Poll();
 
     /// <summary>Returns the size of the store on disk and the number of bytes that await compaction.</summary>
-    (long SizeBytes, long ToMergeBytes) Size() => default;
+    (long SizeBytes, long PendingCompactionBytes) GetSize() => default;
 
     /// <summary>
     /// Starts a background scrub that repeatedly reads the entire store, so that corruption is detected before the data is
     /// needed.
     /// </summary>
-    /// <param name="failed">A callback that is invoked once, on another thread, with the error that the scrub found.</param>
-    void StartScrub(Action<Exception> failed);
+    /// <param name="onFailure">A callback that is invoked once, on another thread, with the error that the scrub found.</param>
+    void StartScrub(Action<Exception> onFailure);
 
     /// <summary>
     /// Marks the store as untrustworthy, so that it is never used again, even after a restart. The caller may only dispose of the

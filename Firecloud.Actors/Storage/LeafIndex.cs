@@ -10,12 +10,12 @@ namespace Firecloud.Actors.Storage;
 /// <param name="heap">The record heap that the addresses refer to.</param>
 /// <remarks>
 /// An attacker can construct keys that fall into the same leaf, but not keys that collide in this table, because the table uses
-/// <see cref="FloodProof"/>.
+/// <see cref="KeyedHash"/>.
 /// </remarks>
 internal sealed class LeafIndex(RecordHeap heap)
 {
     // The upper 24 bits of a slot hold part of the key's hash, which avoids most key comparisons.
-    private const int PlaceBits = 40;
+    private const int AddressBits = 40;
 
     private ulong[] _slots = new ulong[4]; // The value 0 marks an empty slot.
 
@@ -23,16 +23,16 @@ internal sealed class LeafIndex(RecordHeap heap)
     public int Count { get; private set; }
 
     /// <summary>Gets the heap addresses of all records, in no particular order.</summary>
-    public IEnumerable<long> Places => _slots.Where(s => s != 0).Select(PlaceOf);
+    public IEnumerable<long> Addresses => _slots.Where(s => s != 0).Select(UnpackAddress);
 
     /// <summary>Returns the slot of a key, or -1 if the key is not in the index.</summary>
     public int Find(Key key)
     {
-        var hash = HashOf(key);
+        var hash = ComputeHash(key);
         var mask = _slots.Length - 1;
-        for (var i = HomeOf(hash); _slots[i] != 0; i = (i + 1) & mask)
+        for (var i = GetHomeSlot(hash); _slots[i] != 0; i = (i + 1) & mask)
         {
-            if (_slots[i] >> PlaceBits == hash && heap.KeyAt(PlaceOf(_slots[i])).SequenceEqual(key.Span))
+            if (_slots[i] >> AddressBits == hash && heap.KeyAt(UnpackAddress(_slots[i])).SequenceEqual(key.Span))
                 return i;
         }
         return -1;
@@ -42,17 +42,17 @@ internal sealed class LeafIndex(RecordHeap heap)
     /// <param name="slot">A slot returned by <see cref="Find"/>. Adding or removing a key invalidates the slot.</param>
     public long this[int slot]
     {
-        get => PlaceOf(_slots[slot]);
-        set => _slots[slot] = Pack(_slots[slot] >> PlaceBits, value);
+        get => UnpackAddress(_slots[slot]);
+        set => _slots[slot] = Pack(_slots[slot] >> AddressBits, value);
     }
 
     /// <summary>Adds a key that is not yet in the index.</summary>
-    public void Add(Key key, long place)
+    public void Add(Key key, long address)
     {
         Count++;
         if (Count > _slots.Length / 4 * 3)
             Grow();
-        Insert(Pack(HashOf(key), place));
+        Insert(Pack(ComputeHash(key), address));
     }
 
     /// <summary>
@@ -65,7 +65,7 @@ internal sealed class LeafIndex(RecordHeap heap)
         var mask = _slots.Length - 1;
         for (var next = (slot + 1) & mask; _slots[next] != 0; next = (next + 1) & mask)
         {
-            if (((next - HomeOf(_slots[next] >> PlaceBits)) & mask) < ((next - slot) & mask))
+            if (((next - GetHomeSlot(_slots[next] >> AddressBits)) & mask) < ((next - slot) & mask))
                 continue; // This entry must stay because its probe sequence starts after the gap.
             _slots[slot] = _slots[next];
             slot = next;
@@ -75,35 +75,35 @@ internal sealed class LeafIndex(RecordHeap heap)
 
     private void Grow()
     {
-        var before = _slots;
-        _slots = new ulong[before.Length * 2];
-        foreach (var each in before)
+        var oldSlots = _slots;
+        _slots = new ulong[oldSlots.Length * 2];
+        foreach (var entry in oldSlots)
         {
-            if (each != 0)
-                Insert(each);
+            if (entry != 0)
+                Insert(entry);
         }
     }
 
     private void Insert(ulong packed)
     {
         var mask = _slots.Length - 1;
-        var i = HomeOf(packed >> PlaceBits);
+        var i = GetHomeSlot(packed >> AddressBits);
         while (_slots[i] != 0)
             i = (i + 1) & mask;
         _slots[i] = packed;
     }
 
     // Returns the first slot of the probe sequence by scaling the hash to the size of the table.
-    private int HomeOf(ulong hash) => (int)(hash * (ulong)_slots.Length >> (64 - PlaceBits));
+    private int GetHomeSlot(ulong hash) => (int)(hash * (ulong)_slots.Length >> (64 - AddressBits));
 
     // Mixes all bits of the hash code, because the last byte of a key may affect only the lowest bits.
-    internal static ulong HashOf(Key key) => unchecked((uint)key.GetHashCode() * 0x9E3779B1u) >> (PlaceBits - 32);
+    internal static ulong ComputeHash(Key key) => unchecked((uint)key.GetHashCode() * 0x9E3779B1u) >> (AddressBits - 32);
 
-    private static long PlaceOf(ulong packed) => (long)(packed & ((1UL << PlaceBits) - 1));
+    private static long UnpackAddress(ulong packed) => (long)(packed & ((1UL << AddressBits) - 1));
 
-    private static ulong Pack(ulong hash, long place)
+    private static ulong Pack(ulong hash, long address)
     {
-        Invariant.That(place is > 0 and < 1L << PlaceBits);
-        return hash << PlaceBits | (ulong)place;
+        Invariant.That(address is > 0 and < 1L << AddressBits);
+        return hash << AddressBits | (ulong)address;
     }
 }

@@ -21,25 +21,25 @@ internal readonly record struct LeafState(ulong Hash, int Count);
 /// </summary>
 internal sealed class LeafJournal
 {
-    private readonly int _mostInRow;
+    private readonly int _maxLeavesPerRow;
     private readonly LeafState[] _leaves; // Holds the state of each leaf after the most recent batch.
     // For each leaf, the batch whose ring row holds the leaf's latest state, or 0 if no ring row does.
-    private readonly ulong[] _rowOf;
+    private readonly ulong[] _ringBatchByLeaf;
     // For each leaf, the batch that wrote the leaf's dedicated row, or 0 if there is no such row.
-    private readonly ulong[] _ownOf;
-    private readonly (ulong Batch, int[] Places)[] _ring;
+    private readonly ulong[] _dedicatedBatchByLeaf;
+    private readonly (ulong Batch, int[] LeafIndexes)[] _ring;
 
     /// <summary>Creates a journal in which all leaves are empty.</summary>
     /// <param name="shards">The number of shards in the cluster.</param>
     /// <param name="rows">The number of rows in the ring. The number must never decrease for an existing store.</param>
-    /// <param name="mostInRow">
+    /// <param name="maxLeavesPerRow">
     /// The maximum number of leaves in a ring row. A batch that changes more leaves writes dedicated rows instead, which bounds
     /// the size of the ring.
     /// </param>
-    public LeafJournal(int shards, int rows, int mostInRow)
+    public LeafJournal(int shards, int rows, int maxLeavesPerRow)
     {
-        var places = shards * HashTree.Leaves;
-        (_mostInRow, _leaves, _rowOf, _ownOf) = (mostInRow, new LeafState[places], new ulong[places], new ulong[places]);
+        var leafCount = shards * MerkleTree.LeafCount;
+        (_maxLeavesPerRow, _leaves, _ringBatchByLeaf, _dedicatedBatchByLeaf) = (maxLeavesPerRow, new LeafState[leafCount], new ulong[leafCount], new ulong[leafCount]);
         _ring = new (ulong, int[])[rows];
         Array.Fill(_ring, (0ul, []));
     }
@@ -50,101 +50,101 @@ internal sealed class LeafJournal
     /// <summary>Adds the rows for the changed leaves to a write batch.</summary>
     /// <param name="changed">The new state of each changed leaf, by leaf index.</param>
     /// <param name="batch">The sequence number of the batch.</param>
-    /// <param name="to">The write batch that receives the rows.</param>
-    public void Fill(Dictionary<int, LeafState> changed, ulong batch, RocksBatch to)
+    /// <param name="writeBatch">The write batch that receives the rows.</param>
+    public void WriteChanges(Dictionary<int, LeafState> changed, ulong batch, RocksBatch writeBatch)
     {
         if (changed.Count == 0)
             return;
-        var fits = changed.Count <= _mostInRow;
-        foreach (var (at, leaf) in changed)
-            (_leaves[at], _rowOf[at]) = (leaf, fits ? batch : 0);
-        if (!fits)
+        var fitsInRow = changed.Count <= _maxLeavesPerRow;
+        foreach (var (leafIndex, leaf) in changed)
+            (_leaves[leafIndex], _ringBatchByLeaf[leafIndex]) = (leaf, fitsInRow ? batch : 0);
+        if (!fitsInRow)
         {
-            foreach (var at in changed.Keys)
-                WriteOwn(at, batch, to);
+            foreach (var leafIndex in changed.Keys)
+                WriteDedicatedRow(leafIndex, batch, writeBatch);
             return;
         }
         ref var slot = ref _ring[batch % (ulong)_ring.Length];
-        foreach (var at in slot.Places)
+        foreach (var leafIndex in slot.LeafIndexes)
         {
-            if (_rowOf[at] == slot.Batch)
-                WriteOwn(at, batch, to);
+            if (_ringBatchByLeaf[leafIndex] == slot.Batch)
+                WriteDedicatedRow(leafIndex, batch, writeBatch);
         }
         slot = (batch, [.. changed.Keys]);
-        WriteRow(slot.Places, batch, to);
+        WriteRingRow(slot.LeafIndexes, batch, writeBatch);
     }
 
     /// <summary>Loads the state of all leaves from a store.</summary>
-    /// <exception cref="DamagedStoreException">A stored row fails its checksum.</exception>
-    public void Load(RocksFolder folder, int members, int shards)
+    /// <exception cref="StoreCorruptedException">A stored row fails its checksum.</exception>
+    public void Load(RocksDirectory directory, int members, int shards)
     {
-        foreach (var (key, value) in folder.Scan(RocksLayout.KeyOf(RocksTable.Leaf)))
+        foreach (var (key, value) in directory.Scan(RocksLayout.KeyOf(RocksTable.Leaf)))
         {
-            var (state, batch) = folder.Parse(key, value, members, shards, (ref r) => (ReadState(ref r), r.Varint()));
-            var at = RocksLayout.ShardOf(key) * HashTree.Leaves + key[^1];
-            if (!IsPlace(at))
-                throw RocksErrors.OfUnknown($"A leaf of shard {RocksLayout.ShardOf(key)}", $"the store has only {shards} shards.");
-            (_leaves[at], _ownOf[at]) = (state, batch);
+            var (state, batch) = directory.Parse(key, value, members, shards, (ref r) => (ReadState(ref r), r.ReadVarint()));
+            var leafIndex = RocksLayout.ShardOf(key) * MerkleTree.LeafCount + key[^1];
+            if (!IsValidLeafIndex(leafIndex))
+                throw RocksErrors.UnknownFormat($"A leaf of shard {RocksLayout.ShardOf(key)}", $"the store has only {shards} shards.");
+            (_leaves[leafIndex], _dedicatedBatchByLeaf[leafIndex]) = (state, batch);
         }
-        foreach (var (key, value) in folder.Scan(RocksLayout.KeyOf(RocksTable.Leaves)))
+        foreach (var (key, value) in directory.Scan(RocksLayout.KeyOf(RocksTable.Leaves)))
         {
-            Take(folder.Parse(key, value, members, shards, ReadRow));
+            ApplyRow(directory.Parse(key, value, members, shards, ReadRow));
         }
     }
 
-    private void Take((ulong Batch, (int At, LeafState State)[] Leaves) row)
+    private void ApplyRow((ulong Batch, (int LeafIndex, LeafState State)[] Leaves) row)
     {
-        foreach (var (at, state) in row.Leaves)
+        foreach (var (leafIndex, state) in row.Leaves)
         {
-            if (row.Batch > _ownOf[at] && row.Batch > _rowOf[at])
-                (_leaves[at], _rowOf[at]) = (state, row.Batch);
+            if (row.Batch > _dedicatedBatchByLeaf[leafIndex] && row.Batch > _ringBatchByLeaf[leafIndex])
+                (_leaves[leafIndex], _ringBatchByLeaf[leafIndex]) = (state, row.Batch);
         }
-        _ring[row.Batch % (ulong)_ring.Length] = (row.Batch, [.. row.Leaves.Select(l => l.At)]);
+        _ring[row.Batch % (ulong)_ring.Length] = (row.Batch, [.. row.Leaves.Select(l => l.LeafIndex)]);
     }
 
-    private (ulong Batch, (int At, LeafState State)[] Leaves) ReadRow(ref ByteReader reader)
+    private (ulong Batch, (int LeafIndex, LeafState State)[] Leaves) ReadRow(ref ByteReader reader)
     {
-        var batch = reader.Varint();
-        var leaves = new (int, LeafState)[reader.Count(10)];
+        var batch = reader.ReadVarint();
+        var leaves = new (int, LeafState)[reader.ReadCount(10)];
         for (var i = 0; i < leaves.Length; i++)
         {
-            var at = reader.Number();
-            if (!IsPlace(at))
-                throw new MalformedBytesException($"The leaf index {at} is out of range, because the store has {_leaves.Length} leaves.");
-            leaves[i] = (at, ReadState(ref reader));
+            var leafIndex = reader.ReadInt32();
+            if (!IsValidLeafIndex(leafIndex))
+                throw new MalformedBytesException($"The leaf index {leafIndex} is out of range, because the store has {_leaves.Length} leaves.");
+            leaves[i] = (leafIndex, ReadState(ref reader));
         }
         return (batch, leaves);
     }
 
-    private bool IsPlace(int at) => at >= 0 && at < _leaves.Length;
+    private bool IsValidLeafIndex(int leafIndex) => leafIndex >= 0 && leafIndex < _leaves.Length;
 
-    private static LeafState ReadState(ref ByteReader reader) => new(reader.Fixed64(), reader.Number());
+    private static LeafState ReadState(ref ByteReader reader) => new(reader.ReadFixed64(), reader.ReadInt32());
 
-    private void WriteOwn(int at, ulong batch, RocksBatch to)
+    private void WriteDedicatedRow(int leafIndex, ulong batch, RocksBatch writeBatch)
     {
-        (_rowOf[at], _ownOf[at]) = (0, batch);
-        var rest = to.Begin(RocksTable.Leaf, at / HashTree.Leaves, at % HashTree.Leaves, []);
-        Write(rest, _leaves[at]);
-        rest.Varint(batch);
-        to.End();
+        (_ringBatchByLeaf[leafIndex], _dedicatedBatchByLeaf[leafIndex]) = (0, batch);
+        var payload = writeBatch.BeginEntry(RocksTable.Leaf, leafIndex / MerkleTree.LeafCount, leafIndex % MerkleTree.LeafCount, []);
+        Write(payload, _leaves[leafIndex]);
+        payload.WriteVarint(batch);
+        writeBatch.EndEntry();
     }
 
-    private void WriteRow(int[] places, ulong batch, RocksBatch to)
+    private void WriteRingRow(int[] leafIndexes, ulong batch, RocksBatch writeBatch)
     {
-        var rest = to.Begin(RocksTable.Leaves, (int)(batch % (ulong)_ring.Length), 0, []);
-        rest.Varint(batch);
-        rest.Varint((ulong)places.Length);
-        foreach (var at in places)
+        var payload = writeBatch.BeginEntry(RocksTable.Leaves, (int)(batch % (ulong)_ring.Length), 0, []);
+        payload.WriteVarint(batch);
+        payload.WriteVarint((ulong)leafIndexes.Length);
+        foreach (var leafIndex in leafIndexes)
         {
-            rest.Varint((ulong)at);
-            Write(rest, _leaves[at]);
+            payload.WriteVarint((ulong)leafIndex);
+            Write(payload, _leaves[leafIndex]);
         }
-        to.End();
+        writeBatch.EndEntry();
     }
 
-    private static void Write(ByteWriter rest, LeafState leaf)
+    private static void Write(ByteWriter payload, LeafState leaf)
     {
-        rest.Fixed64(leaf.Hash);
-        rest.Varint((ulong)leaf.Count);
+        payload.WriteFixed64(leaf.Hash);
+        payload.WriteVarint((ulong)leaf.Count);
     }
 }

@@ -11,9 +11,9 @@ internal sealed class MemoryRecordStore : IOpenStore
     private readonly RecordHeap _heap = new();
     // Records are indexed by shard and Merkle tree leaf, because anti-entropy requests the keys of one leaf at a time.
     private readonly LeafIndex?[] _records;
-    private readonly HashTree[] _trees;
+    private readonly MerkleTree[] _trees;
     private readonly Ballot[] _promised;
-    private readonly EntryVersion[] _dropped;
+    private readonly EntryVersion[] _purgeWatermarks;
     private readonly Dictionary<Key, int> _tombstones = []; // Maps the key of each tombstone to its shard.
     private readonly SortedSet<(long At, Key Key)> _expiring = new(Comparer<(long At, Key Key)>.Create(Compare));
 
@@ -22,20 +22,20 @@ internal sealed class MemoryRecordStore : IOpenStore
     /// <param name="members">The number of members in the cluster.</param>
     public MemoryRecordStore(int shards, int members)
     {
-        _records = new LeafIndex?[shards * HashTree.Leaves];
-        _trees = new HashTree[shards];
+        _records = new LeafIndex?[shards * MerkleTree.LeafCount];
+        _trees = new MerkleTree[shards];
         for (var i = 0; i < shards; i++)
-            _trees[i] = new HashTree();
+            _trees[i] = new MerkleTree();
         _promised = new Ballot[shards];
-        _dropped = new EntryVersion[shards];
-        Lives = new Lives(members);
+        _purgeWatermarks = new EntryVersion[shards];
+        CrashVector = new CrashVector(members);
     }
 
     /// <summary>
     /// Gets a value indicating whether a record's ballot may exceed its shard's promise. Tests set this property to exercise the
     /// redundant checks of that invariant.
     /// </summary>
-    internal bool MayOutrankPromises { get; init; }
+    internal bool AllowsBallotAbovePromise { get; init; }
 
     /// <summary>Gets the total size of the arrays that hold the records, in bytes. Only tests read this property.</summary>
     internal long HeapBytes => _heap.Bytes;
@@ -44,13 +44,13 @@ internal sealed class MemoryRecordStore : IOpenStore
     public StoreIdentity Identity { get; set; } = new(0);
 
     /// <inheritdoc/>
-    public string WhyEmpty => "kept its records in memory only and was restarted";
+    public string EmptyReason => "kept its records in memory only and was restarted";
 
     /// <inheritdoc/>
     public ConfigurationRecord? Configuration { get; set; }
 
     /// <inheritdoc/>
-    public Lives Lives { get; set; }
+    public CrashVector CrashVector { get; set; }
 
     /// <inheritdoc/>
     public long Count { get; private set; }
@@ -60,22 +60,22 @@ internal sealed class MemoryRecordStore : IOpenStore
 
     /// <inheritdoc/>
     public StoredRecord Get(int shard, Key key) =>
-        PlaceOf(shard, key) is var place and > 0 ? _heap.Read(place) : StoredRecord.None;
+        FindAddress(shard, key) is var address and > 0 ? _heap.Read(address) : StoredRecord.None;
 
     /// <inheritdoc/>
-    public RecordFacts GetFacts(int shard, Key key) =>
-        PlaceOf(shard, key) is var place and > 0 ? _heap.FactsAt(place, key) : default;
+    public RecordMetadata GetMetadata(int shard, Key key) =>
+        FindAddress(shard, key) is var address and > 0 ? _heap.MetadataAt(address, key) : default;
 
     /// <inheritdoc/>
-    public void Replace(int shard, Key key, in RecordFacts before, in StoredRecord after)
+    public void Replace(int shard, Key key, in RecordMetadata before, in StoredRecord after)
     {
-        Invariant.That(MayOutrankPromises || after.Record.Version.Ballot <= _promised[shard]);
-        Invariant.That(after.Record.Held || before.IsTombstone);
-        Change(shard, key, before, after);
+        Invariant.That(AllowsBallotAbovePromise || after.Record.Version.Ballot <= _promised[shard]);
+        Invariant.That(after.Record.Exists || before.IsTombstone);
+        ApplyChange(shard, key, before, after);
     }
 
     /// <inheritdoc/>
-    public void Forget(int shard, Key key) => Change(shard, key, GetFacts(shard, key), StoredRecord.None);
+    public void DiscardRecord(int shard, Key key) => ApplyChange(shard, key, GetMetadata(shard, key), StoredRecord.None);
 
     /// <inheritdoc/>
     public Ballot GetPromised(int shard) => _promised[shard];
@@ -88,52 +88,52 @@ internal sealed class MemoryRecordStore : IOpenStore
     }
 
     /// <inheritdoc/>
-    public EntryVersion GetDropped(int shard) => _dropped[shard];
+    public EntryVersion GetPurgeWatermark(int shard) => _purgeWatermarks[shard];
 
     /// <inheritdoc/>
-    public void RaiseDropped(int shard, EntryVersion version) => _dropped[shard] = EntryVersion.Max(_dropped[shard], version);
+    public void RaisePurgeWatermark(int shard, EntryVersion version) => _purgeWatermarks[shard] = EntryVersion.Max(_purgeWatermarks[shard], version);
 
     /// <inheritdoc/>
-    public IReadOnlyList<Key> Keys(int shard) => [.. Enumerable.Range(0, HashTree.Leaves).SelectMany(leaf => Keys(shard, leaf))];
+    public IReadOnlyList<Key> GetKeys(int shard) => [.. Enumerable.Range(0, MerkleTree.LeafCount).SelectMany(leaf => GetKeys(shard, leaf))];
 
     /// <inheritdoc/>
-    public IReadOnlyList<Key> Keys(int shard, int leaf) => [.. KeysOf(shard, leaf)];
+    public IReadOnlyList<Key> GetKeys(int shard, int leaf) => [.. EnumerateKeys(shard, leaf)];
 
     /// <inheritdoc/>
-    public IReadOnlyList<Key> Keys(int shard, int leaf, Key? after, int most)
+    public IReadOnlyList<Key> GetKeys(int shard, int leaf, Key? after, int maxCount)
     {
-        if (most == 0)
+        if (maxCount == 0)
             return [];
         // A bounded max-heap keeps the smallest keys. Only the keys that are returned are copied, because a leaf may hold a
         // million keys.
-        var found = new PriorityQueue<long, long>(
+        var smallest = new PriorityQueue<long, long>(
             Comparer<long>.Create((left, right) => _heap.KeyAt(right).SequenceCompareTo(_heap.KeyAt(left)))
         );
-        foreach (var place in At(shard, leaf)?.Places ?? [])
+        foreach (var address in At(shard, leaf)?.Addresses ?? [])
         {
-            if (after is { } last && _heap.KeyAt(place).SequenceCompareTo(last.Span) <= 0)
+            if (after is { } last && _heap.KeyAt(address).SequenceCompareTo(last.Span) <= 0)
                 continue;
-            if (found.Count < most)
-                found.Enqueue(place, place);
+            if (smallest.Count < maxCount)
+                smallest.Enqueue(address, address);
             else
-                found.EnqueueDequeue(place, place);
+                smallest.EnqueueDequeue(address, address);
         }
-        var keys = new Key[found.Count];
+        var keys = new Key[smallest.Count];
         for (var i = keys.Length - 1; i >= 0; i--)
-            keys[i] = KeyAt(found.Dequeue());
+            keys[i] = ReadKey(smallest.Dequeue());
         return keys;
     }
 
     /// <inheritdoc/>
-    public ulong LeafHash(int shard, int leaf) => _trees[shard][leaf];
+    public ulong GetLeafHash(int shard, int leaf) => _trees[shard][leaf];
 
     /// <inheritdoc/>
-    public IReadOnlyList<(int Shard, Key Key, EntryVersion Version)> Tombstones(int most) =>
-        [.. _tombstones.Take(most).Select(t => (t.Value, t.Key, Get(t.Value, t.Key).Record.Version))];
+    public IReadOnlyList<(int Shard, Key Key, EntryVersion Version)> GetTombstones(int maxCount) =>
+        [.. _tombstones.Take(maxCount).Select(t => (t.Value, t.Key, Get(t.Value, t.Key).Record.Version))];
 
     /// <inheritdoc/>
-    public IReadOnlyList<Key> Expired(long untilMs, int most) =>
-        [.. _expiring.TakeWhile(e => e.At <= untilMs).Take(most).Select(e => e.Key)];
+    public IReadOnlyList<Key> GetExpiredKeys(long untilMs, int maxCount) =>
+        [.. _expiring.TakeWhile(e => e.At <= untilMs).Take(maxCount).Select(e => e.Key)];
 
     /// <inheritdoc/>
     public bool IsSynced(int shard, Key key) => true;
@@ -141,10 +141,10 @@ internal sealed class MemoryRecordStore : IOpenStore
     public bool IsPromiseSynced(int shard) => true;
 
     /// <inheritdoc/>
-    public StoreRoom Poll() => StoreRoom.NoDisk;
+    public DiskSpaceStatus Poll() => DiskSpaceStatus.NoDisk;
 
     /// <inheritdoc/>
-    public void StartScrub(Action<Exception> failed) { }
+    public void StartScrub(Action<Exception> onFailure) { }
 
     /// <inheritdoc/>
     public void Abandon(string reason) { }
@@ -155,30 +155,30 @@ internal sealed class MemoryRecordStore : IOpenStore
     /// <inheritdoc/>
     public void Dispose() { }
 
-    private void Change(int shard, Key key, in RecordFacts before, in StoredRecord after)
+    private void ApplyChange(int shard, Key key, in RecordMetadata before, in StoredRecord after)
     {
         Invariant.That(key.Shard(_promised.Length) == shard);
         var leaf = At(shard, key.Leaf) ??= new LeafIndex(_heap);
         var slot = leaf.Find(key);
         Invariant.That(before.Version == (slot < 0 ? EntryVersion.None : _heap.VersionAt(leaf[slot])));
-        var now = RecordFacts.Of(key, after);
-        Count += (after.Record.Held ? 1 : 0) - (slot < 0 ? 0 : 1);
-        if (after.Record.Held && slot < 0)
+        var metadata = RecordMetadata.From(key, after);
+        Count += (after.Record.Exists ? 1 : 0) - (slot < 0 ? 0 : 1);
+        if (after.Record.Exists && slot < 0)
             leaf.Add(key, _heap.Put(key, after, 0));
-        else if (after.Record.Held)
+        else if (after.Record.Exists)
             leaf[slot] = _heap.Put(key, after, leaf[slot]);
         else if (slot >= 0)
             Remove(leaf, slot);
-        _trees[shard].Replace(key.Leaf, before.Digest, now.Digest);
-        if (now.IsTombstone)
+        _trees[shard].Replace(key.Leaf, before.Digest, metadata.Digest);
+        if (metadata.IsTombstone)
             _tombstones[key] = shard;
         else if (before.IsTombstone)
             _tombstones.Remove(key);
         if (before.Expires != 0)
             _expiring.Remove((before.Expires, key));
-        if (now.Expires != 0)
-            _expiring.Add((now.Expires, key));
-        Tidy();
+        if (metadata.Expires != 0)
+            _expiring.Add((metadata.Expires, key));
+        CompactOneSegment();
     }
 
     private void Remove(LeafIndex leaf, int slot)
@@ -188,26 +188,26 @@ internal sealed class MemoryRecordStore : IOpenStore
     }
 
     // Compacts at most one heap segment per call, so that no write is delayed for long.
-    private void Tidy()
+    private void CompactOneSegment()
     {
-        if (_heap.FindSparse() is not (var segment and > 0))
+        if (_heap.FindSparseSegment() is not (var segment and > 0))
             return;
-        foreach (var place in _heap.PlacesIn(segment))
+        foreach (var address in _heap.GetAddresses(segment))
         {
-            var key = KeyAt(place);
+            var key = ReadKey(address);
             var leaf = At(key.Shard(_promised.Length), key.Leaf);
-            if (leaf?.Find(key) is { } slot and >= 0 && leaf[slot] == place)
-                leaf[slot] = _heap.Move(place);
+            if (leaf?.Find(key) is { } slot and >= 0 && leaf[slot] == address)
+                leaf[slot] = _heap.Move(address);
         }
         _heap.Clear(segment);
     }
 
-    private long PlaceOf(int shard, Key key) =>
+    private long FindAddress(int shard, Key key) =>
         At(shard, key.Leaf) is { } leaf && leaf.Find(key) is var slot and >= 0 ? leaf[slot] : 0;
 
-    private Key KeyAt(long place) => new(_heap.KeyAt(place).ToArray());
+    private Key ReadKey(long address) => new(_heap.KeyAt(address).ToArray());
 
-    private IEnumerable<Key> KeysOf(int shard, int leaf) => At(shard, leaf)?.Places.Select(KeyAt) ?? [];
+    private IEnumerable<Key> EnumerateKeys(int shard, int leaf) => At(shard, leaf)?.Addresses.Select(ReadKey) ?? [];
 
     private static int Compare((long At, Key Key) left, (long At, Key Key) right)
     {
@@ -215,5 +215,5 @@ internal sealed class MemoryRecordStore : IOpenStore
         return order != 0 ? order : left.Key.Span.SequenceCompareTo(right.Key.Span);
     }
 
-    private ref LeafIndex? At(int shard, int leaf) => ref _records[shard * HashTree.Leaves + leaf];
+    private ref LeafIndex? At(int shard, int leaf) => ref _records[shard * MerkleTree.LeafCount + leaf];
 }

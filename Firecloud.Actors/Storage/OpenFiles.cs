@@ -12,23 +12,23 @@ internal static class OpenFiles
     /// Gets the maximum number of table files that a store keeps open, which is a quarter of the process limit, clamped to the
     /// range 20 to 512.
     /// </summary>
-    public static int OfStore { get; } = (int)Math.Clamp(Limit() / 4, 20, 512);
+    public static int StoreLimit { get; } = (int)Math.Clamp(GetLimit() / 4, 20, 512);
 
     /// <summary>
     /// Returns the soft limit on open files (<c>ulimit -n</c>), or <see cref="int.MaxValue"/> if the limit is unknown, as on
     /// systems other than Linux.
     /// </summary>
-    public static long Limit()
+    public static long GetLimit()
     {
         // The line has the format "Max open files  1024  524288  files", with the soft limit first.
         const string name = "Max open files";
-        var line = Lines("/proc/self/limits").FirstOrDefault(l => l.StartsWith(name, StringComparison.Ordinal));
+        var line = ReadLinesOrEmpty("/proc/self/limits").FirstOrDefault(l => l.StartsWith(name, StringComparison.Ordinal));
         var soft = line?[name.Length..].Split(' ', StringSplitOptions.RemoveEmptyEntries)[0];
         return long.TryParse(soft, CultureInfo.InvariantCulture, out var limit) ? limit : int.MaxValue;
     }
 
     /// <summary>Returns the number of open file descriptors, or 0 if the number is unknown.</summary>
-    public static int InUse()
+    public static int CountOpen()
     {
         try
         {
@@ -40,7 +40,7 @@ internal static class OpenFiles
         }
     }
 
-    private static string[] Lines(string file)
+    private static string[] ReadLinesOrEmpty(string file)
     {
         try
         {

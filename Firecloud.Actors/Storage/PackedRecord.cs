@@ -9,53 +9,53 @@ namespace Firecloud.Actors.Storage;
 /// <summary>Encodes and decodes a record and its unaccepted flag in the compact in-memory format.</summary>
 internal static class PackedRecord
 {
-    private const byte OfBlindPut = 0x80; // RecordCodec does not use this bit.
+    private const byte BlindPutFlag = 0x80; // RecordCodec does not use this bit.
 
     /// <param name="writer">The writer that receives the encoded record.</param>
     /// <param name="stored">The record to encode, which must exist and include its value.</param>
     public static void Write(ByteWriter writer, in StoredRecord stored)
     {
         var record = stored.Record;
-        if (!record.IsOfBlindPut(out var request))
+        if (!record.IsBlindPut(out var request))
         {
             RecordCodec.Write(writer, stored);
             return;
         }
-        writer.Byte((byte)(OfBlindPut | (stored.Heard ? RecordCodec.HeardFlag : 0)));
-        writer.Version(record.Version);
-        writer.Id(request);
-        writer.Bytes(record.Value);
+        writer.WriteByte((byte)(BlindPutFlag | (stored.IsUnaccepted ? RecordCodec.UnacceptedFlag : 0)));
+        writer.WriteVersion(record.Version);
+        writer.WriteRequestId(request);
+        writer.WriteBytes(record.Value);
     }
 
     /// <summary>Decodes a record that <see cref="Write"/> encoded.</summary>
     public static StoredRecord Read(ref ByteReader reader)
     {
-        if (reader.Next < OfBlindPut)
+        if (reader.NextByte < BlindPutFlag)
             return RecordCodec.Read(ref reader);
-        var isHeard = IsHeard(reader.Byte());
-        return new StoredRecord(Record.OfBlindPut(reader.Version(), reader.Id(), reader.Bytes()), isHeard);
+        var isUnaccepted = IsUnaccepted(reader.ReadByte());
+        return new StoredRecord(Record.ForBlindPut(reader.ReadVersion(), reader.ReadRequestId(), reader.ReadBytes()), isUnaccepted);
     }
 
     /// <summary>Decodes only the version of a record. Both encodings start with a flags byte followed by the version.</summary>
     public static EntryVersion ReadVersion(ref ByteReader reader)
     {
-        reader.Byte();
-        return reader.Version();
+        reader.ReadByte();
+        return reader.ReadVersion();
     }
 
     /// <summary>Decodes only the metadata of a record, which every write needs.</summary>
-    public static RecordFacts ReadFacts(ref ByteReader reader, Key key)
+    public static RecordMetadata ReadMetadata(ref ByteReader reader, Key key)
     {
-        if (reader.Next < OfBlindPut)
-            return RecordCodec.ReadFacts(ref reader, key);
-        var (isHeard, version, _) = (IsHeard(reader.Byte()), reader.Version(), reader.Id());
-        var value = reader.Span();
-        return new RecordFacts(version, HashTree.DigestOf(key, version, value, isTombstone: false, expiresAt: 0))
+        if (reader.NextByte < BlindPutFlag)
+            return RecordCodec.ReadMetadata(ref reader, key);
+        var (isUnaccepted, version, _) = (IsUnaccepted(reader.ReadByte()), reader.ReadVersion(), reader.ReadRequestId());
+        var value = reader.ReadSpan();
+        return new RecordMetadata(version, MerkleTree.ComputeDigest(key, version, value, isTombstone: false, expiresAt: 0))
         {
-            Heard = isHeard,
+            IsUnaccepted = isUnaccepted,
             ValueBytes = value.Length,
         };
     }
 
-    private static bool IsHeard(byte flags) => (flags & RecordCodec.HeardFlag) != 0;
+    private static bool IsUnaccepted(byte flags) => (flags & RecordCodec.UnacceptedFlag) != 0;
 }

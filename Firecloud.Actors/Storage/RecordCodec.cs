@@ -13,10 +13,10 @@ internal static class RecordCodec
     /// The bit in the leading flags byte that marks a record as unaccepted, which means that recovery or repair copied the
     /// record.
     /// </summary>
-    public const byte HeardFlag = (byte)Parts.Heard;
+    public const byte UnacceptedFlag = (byte)RecordFlags.Unaccepted;
 
     [Flags]
-    private enum Parts : byte
+    private enum RecordFlags : byte
     {
         None = 0,
         Value = 1,
@@ -24,8 +24,8 @@ internal static class RecordCodec
         Expires = 4,
         KeepsPrevious = 8,
         Previous = 16,
-        Held = 32,
-        Heard = 64,
+        Exists = 32,
+        Unaccepted = 64,
         All = 127,
     }
 
@@ -34,77 +34,77 @@ internal static class RecordCodec
     public static void Write(ByteWriter writer, in StoredRecord stored)
     {
         var record = stored.Record;
-        Invariant.That(record.Held && !stored.Withheld);
-        writer.Byte((byte)PartsOf(stored));
-        writer.Version(record.Version);
+        Invariant.That(record.Exists && !stored.IsValueOmitted);
+        writer.WriteByte((byte)GetFlags(stored));
+        writer.WriteVersion(record.Version);
         if (record.Modified != record.Version)
-            writer.Version(record.Modified);
+            writer.WriteVersion(record.Modified);
         if (record.Value is not null)
-            writer.Bytes(record.Value);
+            writer.WriteBytes(record.Value);
         if (record.ExpiresAt != 0)
-            writer.Expiry(record.ExpiresAt, record.LeaseMs);
+            writer.WriteExpiry(record.ExpiresAt, record.LeaseMs);
         if (record.Previous is not null)
-            writer.Bytes(record.Previous);
-        record.PackedWriters.WriteTo(writer);
+            writer.WriteBytes(record.Previous);
+        record.PackedDedupList.WriteTo(writer);
     }
 
     /// <exception cref="MalformedBytesException">The bytes are not a valid record.</exception>
     public static StoredRecord Read(ref ByteReader reader)
     {
-        var parts = (Parts)reader.Flags((byte)Parts.All);
-        if (!Has(Parts.Held))
+        var flags = (RecordFlags)reader.ReadFlags((byte)RecordFlags.All);
+        if (!Has(RecordFlags.Exists))
             throw new MalformedBytesException("The stored record does not have its Exists flag set.");
-        var version = reader.Version();
+        var version = reader.ReadVersion();
         if (version.IsNone)
             throw new MalformedBytesException("The stored record has no version.");
         var leaseMs = 0L;
         var record = new Record
         {
             Version = version,
-            Modified = Has(Parts.ModifiedDiffers) ? reader.Version() : version,
-            Value = Has(Parts.Value) ? reader.Bytes() : null,
-            ExpiresAt = Has(Parts.Expires) ? reader.Expiry(out leaseMs) : 0,
+            Modified = Has(RecordFlags.ModifiedDiffers) ? reader.ReadVersion() : version,
+            Value = Has(RecordFlags.Value) ? reader.ReadBytes() : null,
+            ExpiresAt = Has(RecordFlags.Expires) ? reader.ReadExpiry(out leaseMs) : 0,
             LeaseMs = leaseMs,
-            KeepsPrevious = Has(Parts.KeepsPrevious),
-            Previous = Has(Parts.Previous) ? reader.Bytes() : null,
-            PackedWriters = PackedWriters.Read(ref reader),
+            KeepsPrevious = Has(RecordFlags.KeepsPrevious),
+            Previous = Has(RecordFlags.Previous) ? reader.ReadBytes() : null,
+            PackedDedupList = PackedDedupList.Read(ref reader),
         };
-        return new StoredRecord(record, Has(Parts.Heard));
+        return new StoredRecord(record, Has(RecordFlags.Unaccepted));
 
-        bool Has(Parts part) => (parts & part) != 0;
+        bool Has(RecordFlags flag) => (flags & flag) != 0;
     }
 
     /// <summary>Decodes only the metadata of a record, without allocating the record.</summary>
-    public static RecordFacts ReadFacts(ref ByteReader reader, Key key)
+    public static RecordMetadata ReadMetadata(ref ByteReader reader, Key key)
     {
-        var parts = (Parts)reader.Byte();
-        var version = reader.Version();
-        if ((parts & Parts.ModifiedDiffers) != 0)
-            reader.Version();
-        var isTombstone = (parts & Parts.Value) == 0;
-        var value = isTombstone ? default : reader.Span();
-        var expiresAt = (parts & Parts.Expires) != 0 ? reader.Expiry(out _) : 0;
-        var previous = (parts & Parts.Previous) != 0 ? reader.Span() : default;
-        return new RecordFacts(version, HashTree.DigestOf(key, version, value, isTombstone, expiresAt))
+        var flags = (RecordFlags)reader.ReadByte();
+        var version = reader.ReadVersion();
+        if ((flags & RecordFlags.ModifiedDiffers) != 0)
+            reader.ReadVersion();
+        var isTombstone = (flags & RecordFlags.Value) == 0;
+        var value = isTombstone ? default : reader.ReadSpan();
+        var expiresAt = (flags & RecordFlags.Expires) != 0 ? reader.ReadExpiry(out _) : 0;
+        var previous = (flags & RecordFlags.Previous) != 0 ? reader.ReadSpan() : default;
+        return new RecordMetadata(version, MerkleTree.ComputeDigest(key, version, value, isTombstone, expiresAt))
         {
-            Heard = (parts & Parts.Heard) != 0,
+            IsUnaccepted = (flags & RecordFlags.Unaccepted) != 0,
             IsTombstone = isTombstone,
             Expires = isTombstone ? 0 : expiresAt,
             ValueBytes = value.Length + previous.Length,
         };
     }
 
-    private static Parts PartsOf(in StoredRecord stored)
+    private static RecordFlags GetFlags(in StoredRecord stored)
     {
         var record = stored.Record;
-        return Parts.Held
-            | If(stored.Heard, Parts.Heard)
-            | If(record.Value is not null, Parts.Value)
-            | If(record.Modified != record.Version, Parts.ModifiedDiffers)
-            | If(record.ExpiresAt != 0, Parts.Expires)
-            | If(record.KeepsPrevious, Parts.KeepsPrevious)
-            | If(record.Previous is not null, Parts.Previous);
+        return RecordFlags.Exists
+            | FlagIf(stored.IsUnaccepted, RecordFlags.Unaccepted)
+            | FlagIf(record.Value is not null, RecordFlags.Value)
+            | FlagIf(record.Modified != record.Version, RecordFlags.ModifiedDiffers)
+            | FlagIf(record.ExpiresAt != 0, RecordFlags.Expires)
+            | FlagIf(record.KeepsPrevious, RecordFlags.KeepsPrevious)
+            | FlagIf(record.Previous is not null, RecordFlags.Previous);
 
-        static Parts If(bool has, Parts part) => has ? part : Parts.None;
+        static RecordFlags FlagIf(bool condition, RecordFlags flag) => condition ? flag : RecordFlags.None;
     }
 }

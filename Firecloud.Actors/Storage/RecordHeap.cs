@@ -19,13 +19,13 @@ internal sealed class RecordHeap
     /// The maximum combined size of key and values, in bytes, for a record to be serialized into a block. Larger records are kept
     /// as objects, because copying them would cost more than it saves.
     /// </summary>
-    internal const int MostPacked = 4096;
+    internal const int MaxPackedBytes = 4096;
 
     private const int UnitBytes = 8;
     // The low bits of an address are the offset within a segment, which holds 32,768 units (256 KiB).
     private const int SegmentBits = 15;
-    private const int LeastSegmentBytes = 2 * MostPacked; // This size fits the largest block, including its metadata.
-    private const int HeadBytes = 2; // The header holds the length of the block in units.
+    private const int MinSegmentBytes = 2 * MaxPackedBytes; // This size fits the largest block, including its metadata.
+    private const int HeaderBytes = 2; // The header holds the length of the block in units.
     private const long ObjectBit = 1L << 39;
 
     // Segment 0 is never used, so that no valid address is 0.
@@ -34,10 +34,10 @@ internal sealed class RecordHeap
     private readonly List<(Key Key, StoredRecord Stored)> _objects = [];
     private readonly Stack<int> _freeObjects = new();
     private readonly ByteWriter _writer = new(Votes.MaxMembers, 0);
-    private byte[]? _spare; // The array of the most recently cleared segment is kept for reuse.
-    private int _current;
-    private long _used;
-    private long _unused;
+    private byte[]? _spareArray; // The array of the most recently cleared segment is kept for reuse.
+    private int _currentSegment;
+    private long _allocatedUnits;
+    private long _garbageUnits;
 
     /// <summary>Gets the total size of all segments, in bytes.</summary>
     public long Bytes => _segments.Sum(s => (long)s.Bytes.Length);
@@ -45,159 +45,159 @@ internal sealed class RecordHeap
     /// <summary>Stores a record, replacing the previous record of the key if there is one.</summary>
     /// <param name="key">The key of the record.</param>
     /// <param name="stored">The record to store, which must exist and include its value.</param>
-    /// <param name="before">The address of the record to replace, or 0 if there is none.</param>
+    /// <param name="address">The address of the record to replace, or 0 if there is none.</param>
     /// <returns>The address of the stored record.</returns>
-    public long Put(Key key, in StoredRecord stored, long before)
+    public long Put(Key key, in StoredRecord stored, long address)
     {
         var record = stored.Record;
-        if (key.Length + (record.Value?.Length ?? 0) + (record.Previous?.Length ?? 0) > MostPacked)
+        if (key.Length + (record.Value?.Length ?? 0) + (record.Previous?.Length ?? 0) > MaxPackedBytes)
         {
-            Remove(before);
-            return Keep(key, stored);
+            Remove(address);
+            return StoreAsObject(key, stored);
         }
         _writer.Reset();
-        _writer.Byte(0);
-        _writer.Byte(0);
-        _writer.Key(key);
+        _writer.WriteByte(0);
+        _writer.WriteByte(0);
+        _writer.WriteKey(key);
         PackedRecord.Write(_writer, stored);
-        var block = _writer.Written;
+        var block = _writer.WrittenSpan;
         var units = (block.Length + UnitBytes - 1) / UnitBytes;
         // Reuse the existing block if the record fits without wasting much space.
-        var held = before == 0 || IsObject(before) ? 0 : UnitsAt(before);
-        if (units > held || units < held - 1 - held / 8)
+        var blockUnits = address == 0 || IsObject(address) ? 0 : UnitsAt(address);
+        if (units > blockUnits || units < blockUnits - 1 - blockUnits / 8)
         {
-            Remove(before);
-            before = Take(units);
-            held = units;
+            Remove(address);
+            address = Allocate(units);
+            blockUnits = units;
         }
-        var room = At(before);
-        block.CopyTo(room);
-        BinaryPrimitives.WriteUInt16LittleEndian(room, (ushort)held);
-        return before;
+        var buffer = GetSpan(address);
+        block.CopyTo(buffer);
+        BinaryPrimitives.WriteUInt16LittleEndian(buffer, (ushort)blockUnits);
+        return address;
     }
 
     /// <summary>Removes a record and marks its space as unused.</summary>
-    /// <param name="place">The address of the record. The method does nothing if the address is 0.</param>
-    public void Remove(long place)
+    /// <param name="address">The address of the record. The method does nothing if the address is 0.</param>
+    public void Remove(long address)
     {
-        if (IsObject(place))
+        if (IsObject(address))
         {
-            var index = (int)(place - ObjectBit);
+            var index = (int)(address - ObjectBit);
             _objects[index] = default;
             _freeObjects.Push(index);
         }
-        else if (place != 0)
+        else if (address != 0)
         {
-            var units = UnitsAt(place);
-            _segments[SegmentOf(place)].InUse -= units;
-            _unused += units;
+            var units = UnitsAt(address);
+            _segments[SegmentOf(address)].LiveUnits -= units;
+            _garbageUnits += units;
         }
     }
 
     /// <summary>
     /// Returns the key of the record at an address. The span is valid until the next call to <see cref="Put"/>.
     /// </summary>
-    public ReadOnlySpan<byte> KeyAt(long place) => IsObject(place) ? ObjectAt(place).Key.Span : ReaderAt(place).Span();
+    public ReadOnlySpan<byte> KeyAt(long address) => IsObject(address) ? ObjectAt(address).Key.Span : ReaderAt(address).ReadSpan();
 
     /// <summary>Decodes the record at an address.</summary>
-    public StoredRecord Read(long place)
+    public StoredRecord Read(long address)
     {
-        if (IsObject(place))
-            return ObjectAt(place).Stored;
-        var reader = ReaderBehindKey(place);
+        if (IsObject(address))
+            return ObjectAt(address).Stored;
+        var reader = ReaderAfterKey(address);
         return PackedRecord.Read(ref reader);
     }
 
     /// <summary>Returns the version of the record at an address.</summary>
-    public EntryVersion VersionAt(long place)
+    public EntryVersion VersionAt(long address)
     {
-        if (IsObject(place))
-            return ObjectAt(place).Stored.Record.Version;
-        var reader = ReaderBehindKey(place);
+        if (IsObject(address))
+            return ObjectAt(address).Stored.Record.Version;
+        var reader = ReaderAfterKey(address);
         return PackedRecord.ReadVersion(ref reader);
     }
 
     /// <summary>Returns the metadata of the record at an address.</summary>
-    /// <param name="place">The address of the record.</param>
+    /// <param name="address">The address of the record.</param>
     /// <param name="key">The key of the record.</param>
-    public RecordFacts FactsAt(long place, Key key)
+    public RecordMetadata MetadataAt(long address, Key key)
     {
-        if (IsObject(place))
-            return RecordFacts.Of(key, ObjectAt(place).Stored);
-        var reader = ReaderBehindKey(place);
-        return PackedRecord.ReadFacts(ref reader, key);
+        if (IsObject(address))
+            return RecordMetadata.From(key, ObjectAt(address).Stored);
+        var reader = ReaderAfterKey(address);
+        return PackedRecord.ReadMetadata(ref reader, key);
     }
 
     /// <summary>Returns the segment with the most unused space, or 0 if no more than a quarter of the heap is unused.</summary>
-    public int FindSparse()
+    public int FindSparseSegment()
     {
-        if (_unused <= _used / 4 || _unused < 1 << SegmentBits)
+        if (_garbageUnits <= _allocatedUnits / 4 || _garbageUnits < 1 << SegmentBits)
             return 0;
-        var (sparse, most) = (0, 0);
+        var (sparse, maxUnused) = (0, 0);
         for (var i = 1; i < _segments.Count; i++)
         {
-            var unused = _segments[i].Used - _segments[i].InUse;
-            if (i != _current && unused > most)
-                (sparse, most) = (i, unused);
+            var unused = _segments[i].AllocatedUnits - _segments[i].LiveUnits;
+            if (i != _currentSegment && unused > maxUnused)
+                (sparse, maxUnused) = (i, unused);
         }
         return sparse;
     }
 
     /// <summary>Enumerates the addresses of all blocks in a segment, including removed blocks.</summary>
-    public IEnumerable<long> PlacesIn(int segment)
+    public IEnumerable<long> GetAddresses(int segment)
     {
         var units = 0;
-        for (var at = 0; at < _segments[segment].Used; at += units)
+        for (var offset = 0; offset < _segments[segment].AllocatedUnits; offset += units)
         {
-            var place = (long)segment << SegmentBits | (uint)at;
-            units = UnitsAt(place);
-            yield return place;
+            var address = (long)segment << SegmentBits | (uint)offset;
+            units = UnitsAt(address);
+            yield return address;
         }
     }
 
     /// <summary>Copies a block unchanged to the current segment and frees the original block.</summary>
     /// <returns>The new address of the block.</returns>
-    public long Move(long place)
+    public long Move(long address)
     {
-        var units = UnitsAt(place);
-        var moved = Take(units);
-        At(place)[..(units * UnitBytes)].CopyTo(At(moved));
-        Remove(place);
+        var units = UnitsAt(address);
+        var moved = Allocate(units);
+        GetSpan(address)[..(units * UnitBytes)].CopyTo(GetSpan(moved));
+        Remove(address);
         return moved;
     }
 
     /// <summary>Releases a segment that no longer contains any live blocks.</summary>
     public void Clear(int segment)
     {
-        Invariant.That(_segments[segment].InUse == 0 && segment != _current);
-        _used -= _segments[segment].Used;
-        _unused -= _segments[segment].Used;
-        _spare = _segments[segment].Bytes;
+        Invariant.That(_segments[segment].LiveUnits == 0 && segment != _currentSegment);
+        _allocatedUnits -= _segments[segment].AllocatedUnits;
+        _garbageUnits -= _segments[segment].AllocatedUnits;
+        _spareArray = _segments[segment].Bytes;
         _segments[segment] = new Segment([]);
         _freeSegments.Push(segment);
     }
 
-    private static bool IsObject(long place) => (place & ObjectBit) != 0;
+    private static bool IsObject(long address) => (address & ObjectBit) != 0;
 
-    private static int SegmentOf(long place) => (int)(place >> SegmentBits);
+    private static int SegmentOf(long address) => (int)(address >> SegmentBits);
 
-    private (Key Key, StoredRecord Stored) ObjectAt(long place) => _objects[(int)(place - ObjectBit)];
+    private (Key Key, StoredRecord Stored) ObjectAt(long address) => _objects[(int)(address - ObjectBit)];
 
-    private Span<byte> At(long place) =>
-        _segments[SegmentOf(place)].Bytes.AsSpan((int)(place & ((1 << SegmentBits) - 1)) * UnitBytes);
+    private Span<byte> GetSpan(long address) =>
+        _segments[SegmentOf(address)].Bytes.AsSpan((int)(address & ((1 << SegmentBits) - 1)) * UnitBytes);
 
-    private int UnitsAt(long place) => BinaryPrimitives.ReadUInt16LittleEndian(At(place));
+    private int UnitsAt(long address) => BinaryPrimitives.ReadUInt16LittleEndian(GetSpan(address));
 
-    private ByteReader ReaderAt(long place) => new(At(place)[HeadBytes..], Votes.MaxMembers, 0);
+    private ByteReader ReaderAt(long address) => new(GetSpan(address)[HeaderBytes..], Votes.MaxMembers, 0);
 
-    private ByteReader ReaderBehindKey(long place)
+    private ByteReader ReaderAfterKey(long address)
     {
-        var reader = ReaderAt(place);
-        reader.Span();
+        var reader = ReaderAt(address);
+        reader.ReadSpan();
         return reader;
     }
 
-    private long Keep(Key key, in StoredRecord stored)
+    private long StoreAsObject(Key key, in StoredRecord stored)
     {
         if (!_freeObjects.TryPop(out var index))
         {
@@ -208,32 +208,32 @@ internal sealed class RecordHeap
         return ObjectBit | (uint)index;
     }
 
-    private long Take(int units)
+    private long Allocate(int units)
     {
-        if (_segments[_current].Used + units > _segments[_current].Bytes.Length / UnitBytes)
-            Begin();
-        var segment = _segments[_current];
-        var place = (long)_current << SegmentBits | (uint)segment.Used;
-        segment.Used += units;
-        segment.InUse += units;
-        _used += units;
-        return place;
+        if (_segments[_currentSegment].AllocatedUnits + units > _segments[_currentSegment].Bytes.Length / UnitBytes)
+            StartSegment();
+        var segment = _segments[_currentSegment];
+        var address = (long)_currentSegment << SegmentBits | (uint)segment.AllocatedUnits;
+        segment.AllocatedUnits += units;
+        segment.LiveUnits += units;
+        _allocatedUnits += units;
+        return address;
     }
 
     // Starts a new segment. The first segments are small, because most stores in tests hold little data.
-    private void Begin()
+    private void StartSegment()
     {
-        var bytes = (int)Math.Clamp(_used * UnitBytes, LeastSegmentBytes, UnitBytes << SegmentBits);
-        if (!_freeSegments.TryPop(out _current))
+        var bytes = (int)Math.Clamp(_allocatedUnits * UnitBytes, MinSegmentBytes, UnitBytes << SegmentBits);
+        if (!_freeSegments.TryPop(out _currentSegment))
         {
-            _current = _segments.Count;
+            _currentSegment = _segments.Count;
             _segments.Add(null!);
         }
         // Full-size segments are allocated on the pinned object heap, so that the garbage collector neither moves them nor
         // increases its allocation budget because of them.
-        var isWhole = bytes == UnitBytes << SegmentBits;
-        var room = _spare?.Length == bytes ? _spare : GC.AllocateUninitializedArray<byte>(bytes, pinned: isWhole);
-        (_segments[_current], _spare) = (new Segment(room), null);
+        var isFullSize = bytes == UnitBytes << SegmentBits;
+        var buffer = _spareArray?.Length == bytes ? _spareArray : GC.AllocateUninitializedArray<byte>(bytes, pinned: isFullSize);
+        (_segments[_currentSegment], _spareArray) = (new Segment(buffer), null);
     }
 
     private sealed class Segment(byte[] bytes)
@@ -241,9 +241,9 @@ internal sealed class RecordHeap
         public byte[] Bytes { get; } = bytes;
 
         /// <summary>Gets or sets the number of units that have been allocated from the start of the segment.</summary>
-        public int Used { get; set; }
+        public int AllocatedUnits { get; set; }
 
         /// <summary>Gets or sets the number of allocated units that belong to live records.</summary>
-        public int InUse { get; set; }
+        public int LiveUnits { get; set; }
     }
 }

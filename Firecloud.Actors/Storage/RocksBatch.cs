@@ -9,7 +9,7 @@ namespace Firecloud.Actors.Storage;
 /// </summary>
 internal sealed class RocksBatch(int members, int shards) : IDisposable
 {
-    private const int MostKept = 1 << 20;
+    private const int MaxRetainedBufferBytes = 1 << 20;
 
     private ByteWriter _value = new(members, shards);
     private byte[] _key = new byte[256];
@@ -33,34 +33,34 @@ internal sealed class RocksBatch(int members, int shards) : IDisposable
     public void Clear()
     {
         Batch.Clear();
-        if (_value.Length > MostKept)
+        if (_value.Length > MaxRetainedBufferBytes)
             _value = new ByteWriter(members, shards);
     }
 
-    /// <summary>Starts an entry. The caller writes the payload to the returned writer and then calls <see cref="End"/>.</summary>
-    public ByteWriter Begin(RocksTable table, int shard, int leaf, ReadOnlySpan<byte> key)
+    /// <summary>Starts an entry. The caller writes the payload to the returned writer and then calls <see cref="EndEntry"/>.</summary>
+    public ByteWriter BeginEntry(RocksTable table, int shard, int leaf, ReadOnlySpan<byte> key)
     {
         _keyLength = RocksLayout.PrefixLength + key.Length;
         if (_key.Length < _keyLength)
             _key = new byte[2 * _keyLength];
         RocksLayout.WriteKey(_key, table, shard, leaf, key);
         _value.Reset();
-        _value.Fixed64(0); // Reserve space for the checksum.
+        _value.WriteFixed64(0); // Reserve space for the checksum.
         return _value;
     }
 
     /// <summary>Computes the checksum of the current entry and adds the entry to the batch.</summary>
-    public void End()
+    public void EndEntry()
     {
         var key = _key.AsSpan(0, _keyLength);
-        _value.SetFirst64(RocksLayout.SumOf(key, _value.Written[RocksLayout.SumLength..]));
-        Batch.Put(key, _value.Written);
+        _value.OverwriteFirst64(RocksLayout.ComputeChecksum(key, _value.WrittenSpan[RocksLayout.ChecksumLength..]));
+        Batch.Put(key, _value.WrittenSpan);
     }
 
     /// <summary>
     /// Adds an entry with a checksum. This method allocates memory, so it is intended for rarely written entries.
     /// </summary>
-    public void Put(byte[] key, ByteWriter rest) => Batch.Put(key, RocksLayout.Seal(key, rest));
+    public void Put(byte[] key, ByteWriter payload) => Batch.Put(key, RocksLayout.AddChecksum(key, payload));
 
     public void Delete(byte[] key) => Batch.Delete(key);
 

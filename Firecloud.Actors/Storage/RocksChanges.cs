@@ -9,7 +9,7 @@ namespace Firecloud.Actors.Storage;
 internal sealed class RocksChanges
 {
     // A dictionary with capacity for more records than this is discarded instead of reused.
-    private const int MostReused = 1024;
+    private const int MaxReusedCapacity = 1024;
 
     /// <summary>A pending change to the record of a key.</summary>
     /// <param name="Shard">The shard that contains the key.</param>
@@ -17,11 +17,11 @@ internal sealed class RocksChanges
     /// <param name="WasTombstone">
     /// True if an earlier record of the key was a tombstone, so that its row in the Tombstone table may need to be deleted.
     /// </param>
-    /// <param name="ExpiredBefore">
+    /// <param name="PreviousExpiry">
     /// The expiration time of the value before these changes, or 0 if that value did not expire. The time identifies the row to
     /// delete from the Expiry table.
     /// </param>
-    public readonly record struct Entry(int Shard, StoredRecord Stored, bool WasTombstone, long ExpiredBefore);
+    public readonly record struct Entry(int Shard, StoredRecord Stored, bool WasTombstone, long PreviousExpiry);
 
     public Dictionary<Key, Entry> Records { get; private init; } = [];
 
@@ -30,27 +30,27 @@ internal sealed class RocksChanges
 
     public Dictionary<int, Ballot> Promised { get; } = [];
 
-    public Dictionary<int, EntryVersion> Dropped { get; } = [];
+    public Dictionary<int, EntryVersion> PurgeWatermarks { get; } = [];
 
-    public Lives? Lives { get; set; }
+    public CrashVector? CrashVector { get; set; }
 
     public ConfigurationRecord? Configuration { get; set; }
 
     public RocksHeader? Header { get; set; }
 
     /// <summary>Gets or sets the approximate size of the records that were replaced or removed, in bytes.</summary>
-    public long Garbage { get; set; }
+    public long GarbageBytes { get; set; }
 
     /// <summary>Estimates the number of bytes of garbage that a replaced or removed record leaves on disk.</summary>
-    public static long GarbageOf(Key key, in RecordFacts before) => 100 + key.Length + before.ValueBytes;
+    public static long EstimateGarbageBytes(Key key, in RecordMetadata before) => 100 + key.Length + before.ValueBytes;
 
     /// <summary>
     /// Returns an empty change set for use after this one has been synced. The dictionaries are reused unless they have grown
     /// large.
     /// </summary>
-    public RocksChanges Emptied()
+    public RocksChanges Recycle()
     {
-        if (Records.Capacity > MostReused)
+        if (Records.Capacity > MaxReusedCapacity)
             return new RocksChanges();
         Records.Clear();
         Leaves.Clear();
@@ -60,48 +60,48 @@ internal sealed class RocksChanges
     public bool IsEmpty =>
         Records.Count == 0
         && Promised.Count == 0
-        && Dropped.Count == 0
-        && Lives is null
+        && PurgeWatermarks.Count == 0
+        && CrashVector is null
         && Configuration is null
         && Header is null;
 
     /// <summary>Returns true if none of these changes affects the result of reading the key.</summary>
-    public bool IsSynced(int shard, Key key) => Lives is null && !Dropped.ContainsKey(shard) && !Records.ContainsKey(key);
+    public bool IsSynced(int shard, Key key) => CrashVector is null && !PurgeWatermarks.ContainsKey(shard) && !Records.ContainsKey(key);
 
     /// <summary>Returns true if none of these changes affects the promise of the shard.</summary>
-    public bool IsPromiseSynced(int shard) => Lives is null && !Promised.ContainsKey(shard);
+    public bool IsPromiseSynced(int shard) => CrashVector is null && !Promised.ContainsKey(shard);
 
     /// <summary>Adds all changes except the Merkle tree leaves to a write batch.</summary>
-    public void FillInto(RocksBatch batch)
+    public void WriteTo(RocksBatch batch)
     {
         if (Header is { } header)
             batch.Put(RocksLayout.KeyOf(RocksTable.Header), RocksLayout.Header(header));
-        if (Lives is not null)
-            batch.Put(RocksLayout.KeyOf(RocksTable.Lives), RocksLayout.Lives(Lives));
+        if (CrashVector is not null)
+            batch.Put(RocksLayout.KeyOf(RocksTable.CrashVector), RocksLayout.CrashVector(CrashVector));
         if (Configuration is not null)
             batch.Put(RocksLayout.KeyOf(RocksTable.Configuration), RocksLayout.Configuration(Configuration));
         foreach (var (shard, ballot) in Promised)
             batch.Put(RocksLayout.KeyOf(RocksTable.Promised, shard), RocksLayout.Ballot(batch.Members, ballot));
-        foreach (var (shard, version) in Dropped)
-            batch.Put(RocksLayout.KeyOf(RocksTable.Dropped, shard), RocksLayout.Version(batch.Members, version));
+        foreach (var (shard, version) in PurgeWatermarks)
+            batch.Put(RocksLayout.KeyOf(RocksTable.PurgeWatermark, shard), RocksLayout.Version(batch.Members, version));
         foreach (var (key, entry) in Records)
-            Fill(batch, key, entry);
+            WriteRecord(batch, key, entry);
     }
 
-    private static void Fill(RocksBatch batch, Key key, in Entry entry)
+    private static void WriteRecord(RocksBatch batch, Key key, in Entry entry)
     {
         var record = entry.Stored.Record;
-        if (record.Held)
+        if (record.Exists)
         {
-            RecordCodec.Write(batch.Begin(RocksTable.Record, entry.Shard, key.Leaf, key.Span), entry.Stored);
-            batch.End();
+            RecordCodec.Write(batch.BeginEntry(RocksTable.Record, entry.Shard, key.Leaf, key.Span), entry.Stored);
+            batch.EndEntry();
         }
         else
         {
             batch.Delete(RocksLayout.KeyOf(RocksTable.Record, entry.Shard, key.Leaf, key.Span));
         }
-        if (entry.ExpiredBefore != record.Expires)
-            FillExpiry(batch, key, entry);
+        if (entry.PreviousExpiry != record.EffectiveExpiresAt)
+            WriteExpiry(batch, key, entry);
         if (!record.IsTombstone && !entry.WasTombstone)
             return;
         var tombstone = RocksLayout.KeyOf(RocksTable.Tombstone, entry.Shard, key.Leaf, key.Span);
@@ -111,12 +111,12 @@ internal sealed class RocksChanges
             batch.Delete(tombstone);
     }
 
-    private static void FillExpiry(RocksBatch batch, Key key, in Entry entry)
+    private static void WriteExpiry(RocksBatch batch, Key key, in Entry entry)
     {
-        var time = entry.Stored.Record.Expires;
-        if (entry.ExpiredBefore != 0)
-            batch.Delete(RocksLayout.ExpiryKey(entry.ExpiredBefore, entry.Shard, key.Leaf, key.Span));
+        var time = entry.Stored.Record.EffectiveExpiresAt;
+        if (entry.PreviousExpiry != 0)
+            batch.Delete(RocksLayout.ExpiryKey(entry.PreviousExpiry, entry.Shard, key.Leaf, key.Span));
         if (time != 0)
-            batch.Put(RocksLayout.ExpiryKey(time, entry.Shard, key.Leaf, key.Span), RocksLayout.Nothing());
+            batch.Put(RocksLayout.ExpiryKey(time, entry.Shard, key.Leaf, key.Span), RocksLayout.EmptyPayload());
     }
 }

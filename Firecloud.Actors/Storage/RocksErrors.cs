@@ -10,9 +10,9 @@ internal static class RocksErrors
     /// Returns true if the error means that data is corrupt or files are missing, in which case the store is considered lost.
     /// </summary>
     /// <param name="message">The RocksDB error message, which starts with the kind of error.</param>
-    public static bool IsDamage(string message)
+    public static bool IsCorruption(string message)
     {
-        if (message.Contains("Permission denied", StringComparison.Ordinal) || IsNewer(message))
+        if (message.Contains("Permission denied", StringComparison.Ordinal) || IsNewerFormat(message))
             return false;
         return message.StartsWith("Corruption", StringComparison.Ordinal)
             || (
@@ -25,32 +25,32 @@ internal static class RocksErrors
     /// Creates the exception for data that has a valid checksum but an unknown format. Such data is not reported as corrupt,
     /// because the member would then discard an intact store.
     /// </summary>
-    /// <param name="place">A description of the location of the data.</param>
-    /// <param name="what">A description of the part that could not be decoded.</param>
-    public static StoreRefusedException OfUnknown(string place, string what) =>
+    /// <param name="location">A description of the location of the data.</param>
+    /// <param name="detail">A description of the part that could not be decoded.</param>
+    public static StoreRefusedException UnknownFormat(string location, string detail) =>
         new(
-            $"{place} has a valid checksum but cannot be decoded: {what} A newer version of Firecloud wrote this data. Run that version. Nothing was changed."
+            $"{location} has a valid checksum but cannot be decoded: {detail} A newer version of Firecloud wrote this data. Run that version. Nothing was changed."
         );
 
     // RocksDB reports a table file in a newer format as corruption.
-    private static bool IsNewer(string message) => message.Contains("newer version of RocksDB", StringComparison.Ordinal);
+    private static bool IsNewerFormat(string message) => message.Contains("newer version of RocksDB", StringComparison.Ordinal);
 
-    public static Exception OfOpening(string folder, Exception e)
+    public static Exception FromOpenError(string directory, Exception e)
     {
         if (
             e.Message.Contains("lock hold by", StringComparison.Ordinal)
             || e.Message.Contains("While lock file", StringComparison.Ordinal)
         )
         {
-            return new StoreRefusedException($"The data directory {folder} is in use by this process or another one. Stop the node that uses it first.", e);
+            return new StoreRefusedException($"The data directory {directory} is in use by this process or another one. Stop the node that uses it first.", e);
         }
-        return IsDamage(e.Message)
-            ? new DamagedStoreException($"The store in {folder} is corrupt: {e.Message}", e)
-            : new StoreRefusedException($"The store in {folder} cannot be opened: {e.Message}", e);
+        return IsCorruption(e.Message)
+            ? new StoreCorruptedException($"The store in {directory} is corrupt: {e.Message}", e)
+            : new StoreRefusedException($"The store in {directory} cannot be opened: {e.Message}", e);
     }
 
-    public static Exception OfReading(string place, Exception e) =>
-        IsNewer(e.Message) ? OfUnknown(place, e.Message)
-        : IsDamage(e.Message) ? new DamagedStoreException($"{place} cannot be read: {e.Message}", e)
-        : new StoreFailedException($"{place} cannot be read: {e.Message}", e);
+    public static Exception FromReadError(string location, Exception e) =>
+        IsNewerFormat(e.Message) ? UnknownFormat(location, e.Message)
+        : IsCorruption(e.Message) ? new StoreCorruptedException($"{location} cannot be read: {e.Message}", e)
+        : new StoreFailedException($"{location} cannot be read: {e.Message}", e);
 }

@@ -18,10 +18,10 @@ internal enum RocksTable : byte
 {
     Header = (byte)'H', // Holds the format, member index, shard count, votes and store identity.
     Batch = (byte)'N', // Holds the number of the last batch, starting at 1.
-    Lives = (byte)'L', // Holds the crash vector, with one incarnation number per member.
+    CrashVector = (byte)'L', // Holds the crash vector, with one incarnation number per member.
     Configuration = (byte)'C', // Holds the most recently installed cluster configuration.
     Promised = (byte)'P', // Maps a shard to its promised ballot.
-    Dropped = (byte)'D', // Maps a shard to its tombstone purge watermark.
+    PurgeWatermark = (byte)'D', // Maps a shard to its tombstone purge watermark.
     Leaf = (byte)'F', // Maps a shard and leaf to the leaf's hash, its key count and the batch that wrote the row.
     // Holds the ring of LeafJournal rows, each with a batch number and the leaves that the batch changed.
     Leaves = (byte)'J',
@@ -40,12 +40,12 @@ internal static class RocksLayout
 
     public const int PrefixLength = 6;
     public const int ExpiryPrefixLength = 14;
-    public const int SumLength = 8;
+    public const int ChecksumLength = 8;
 
     private const byte IsRecovering = 1;
     private const byte ReplacesLost = 2;
     // The member joined after the first epoch, and the header ends with the epoch in which it joined.
-    private const byte CameLater = 4;
+    private const byte JoinedLater = 4;
 
     public static byte[] KeyOf(RocksTable table) => [(byte)table];
 
@@ -59,29 +59,29 @@ internal static class RocksLayout
 
     public static byte[] KeyOf(RocksTable table, int shard, int leaf, ReadOnlySpan<byte> key = default)
     {
-        var all = new byte[PrefixLength + key.Length];
-        WriteKey(all, table, shard, leaf, key);
-        return all;
+        var rowKey = new byte[PrefixLength + key.Length];
+        WriteKey(rowKey, table, shard, leaf, key);
+        return rowKey;
     }
 
-    public static void WriteKey(Span<byte> to, RocksTable table, int shard, int leaf, ReadOnlySpan<byte> key)
+    public static void WriteKey(Span<byte> destination, RocksTable table, int shard, int leaf, ReadOnlySpan<byte> key)
     {
-        to[0] = (byte)table;
-        BinaryPrimitives.WriteInt32BigEndian(to[1..], shard);
-        to[5] = (byte)leaf;
-        key.CopyTo(to[PrefixLength..]);
+        destination[0] = (byte)table;
+        BinaryPrimitives.WriteInt32BigEndian(destination[1..], shard);
+        destination[5] = (byte)leaf;
+        key.CopyTo(destination[PrefixLength..]);
     }
 
     /// <summary>Builds a key for the Expiry table. The keys sort by time, including times before 1970.</summary>
     public static byte[] ExpiryKey(long time, int shard = 0, int leaf = 0, ReadOnlySpan<byte> key = default)
     {
-        var all = new byte[ExpiryPrefixLength + key.Length];
-        all[0] = (byte)RocksTable.Expiry;
-        BinaryPrimitives.WriteUInt64BigEndian(all.AsSpan(1), (ulong)time ^ 1UL << 63);
-        BinaryPrimitives.WriteInt32BigEndian(all.AsSpan(9), shard);
-        all[13] = (byte)leaf;
-        key.CopyTo(all.AsSpan(ExpiryPrefixLength));
-        return all;
+        var rowKey = new byte[ExpiryPrefixLength + key.Length];
+        rowKey[0] = (byte)RocksTable.Expiry;
+        BinaryPrimitives.WriteUInt64BigEndian(rowKey.AsSpan(1), (ulong)time ^ 1UL << 63);
+        BinaryPrimitives.WriteInt32BigEndian(rowKey.AsSpan(9), shard);
+        rowKey[13] = (byte)leaf;
+        key.CopyTo(rowKey.AsSpan(ExpiryPrefixLength));
+        return rowKey;
     }
 
     public static long ExpiryTimeOf(ReadOnlySpan<byte> key) => (long)(BinaryPrimitives.ReadUInt64BigEndian(key[1..]) ^ 1UL << 63);
@@ -95,15 +95,15 @@ internal static class RocksLayout
         var shard = ShardOf(key);
         return shard >= 0 && shard < shards
             ? shard
-            : throw RocksErrors.OfUnknown($"A row of shard {shard}", $"the store has only {shards} shards.");
+            : throw RocksErrors.UnknownFormat($"A row of shard {shard}", $"the store has only {shards} shards.");
     }
 
-    public static byte[] Seal(ReadOnlySpan<byte> key, ByteWriter rest)
+    public static byte[] AddChecksum(ReadOnlySpan<byte> key, ByteWriter payload)
     {
-        var content = rest.ToArray();
-        var value = new byte[SumLength + content.Length];
-        content.CopyTo(value, SumLength);
-        BinaryPrimitives.WriteUInt64LittleEndian(value, SumOf(key, content));
+        var content = payload.ToArray();
+        var value = new byte[ChecksumLength + content.Length];
+        content.CopyTo(value, ChecksumLength);
+        BinaryPrimitives.WriteUInt64LittleEndian(value, ComputeChecksum(key, content));
         return value;
     }
 
@@ -111,90 +111,90 @@ internal static class RocksLayout
     /// <exception cref="MalformedBytesException">
     /// The value is too short, or its checksum does not match the key and payload.
     /// </exception>
-    public static ReadOnlySpan<byte> Open(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value)
+    public static ReadOnlySpan<byte> VerifyChecksum(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value)
     {
-        if (value.Length < SumLength)
-            throw new MalformedBytesException($"The value has {value.Length} bytes, but the checksum alone requires {SumLength}.");
-        var found = BinaryPrimitives.ReadUInt64LittleEndian(value);
-        var content = value[SumLength..];
-        var sum = SumOf(key, content);
-        return sum == found ? content : throw new MalformedBytesException($"The computed checksum is {sum:x16}, but the stored checksum is {found:x16}.");
+        if (value.Length < ChecksumLength)
+            throw new MalformedBytesException($"The value has {value.Length} bytes, but the checksum alone requires {ChecksumLength}.");
+        var storedChecksum = BinaryPrimitives.ReadUInt64LittleEndian(value);
+        var content = value[ChecksumLength..];
+        var computedChecksum = ComputeChecksum(key, content);
+        return computedChecksum == storedChecksum ? content : throw new MalformedBytesException($"The computed checksum is {computedChecksum:x16}, but the stored checksum is {storedChecksum:x16}.");
     }
 
     public static ByteWriter Header(RocksHeader header)
     {
         var writer = new ByteWriter(0, 0, 96);
-        var cameLater = header.Identity.Since > Protocol.Configuration.FirstEpoch;
-        writer.Varint(header.Format);
-        writer.Varint((ulong)header.Member);
-        writer.Varint((ulong)header.Shards);
-        writer.Varint((ulong)header.Votes.Count);
+        var joinedLater = header.Identity.JoinedInEpoch > Protocol.Configuration.FirstEpoch;
+        writer.WriteVarint(header.Format);
+        writer.WriteVarint((ulong)header.Member);
+        writer.WriteVarint((ulong)header.Shards);
+        writer.WriteVarint((ulong)header.Votes.Count);
         foreach (var votes in header.Votes)
-            writer.Varint((ulong)votes);
-        writer.Fixed64(header.Identity.Id);
-        writer.Fixed64(header.Identity.ClusterId);
-        writer.Byte(
+            writer.WriteVarint((ulong)votes);
+        writer.WriteFixed64(header.Identity.Id);
+        writer.WriteFixed64(header.Identity.ClusterId);
+        writer.WriteByte(
             (byte)(
                 (header.Identity.IsRecovering ? IsRecovering : 0)
-                | (header.Identity.ReplacesLost ? ReplacesLost : 0)
-                | (cameLater ? CameLater : 0)
+                | (header.Identity.ReplacesLostStore ? ReplacesLost : 0)
+                | (joinedLater ? JoinedLater : 0)
             )
         );
-        writer.Varint((ulong)header.Identity.Founders.Count);
-        foreach (var founder in header.Identity.Founders)
-            writer.Fixed64(founder);
-        if (cameLater)
-            writer.Varint(header.Identity.Since);
+        writer.WriteVarint((ulong)header.Identity.InitialStoreIds.Count);
+        foreach (var storeId in header.Identity.InitialStoreIds)
+            writer.WriteFixed64(storeId);
+        if (joinedLater)
+            writer.WriteVarint(header.Identity.JoinedInEpoch);
         return writer;
     }
 
     /// <summary>Reads a header. If the format is unsupported, only the format number is read.</summary>
-    public static RocksHeader ReadHeader(ReadOnlySpan<byte> rest)
+    public static RocksHeader ReadHeader(ReadOnlySpan<byte> payload)
     {
-        var reader = new ByteReader(rest, 0, 0);
-        var format = reader.Varint();
+        var reader = new ByteReader(payload, 0, 0);
+        var format = reader.ReadVarint();
         if (format != Format)
             return new RocksHeader(format, 0, 0, [], new StoreIdentity(0));
-        var (member, shards) = (reader.Number(), reader.Number());
-        var votes = new int[reader.Count(1)];
+        var (member, shards) = (reader.ReadInt32(), reader.ReadInt32());
+        var votes = new int[reader.ReadCount(1)];
         for (var i = 0; i < votes.Length; i++)
-            votes[i] = reader.Number();
-        var (memory, cluster, marks) = (
-            reader.Fixed64(),
-            reader.Fixed64(),
-            reader.Flags(IsRecovering | ReplacesLost | CameLater)
+            votes[i] = reader.ReadInt32();
+        var (storeId, clusterId, flags) = (
+            reader.ReadFixed64(),
+            reader.ReadFixed64(),
+            reader.ReadFlags(IsRecovering | ReplacesLost | JoinedLater)
         );
-        var identity = new StoreIdentity(memory)
+        var identity = new StoreIdentity(storeId)
         {
-            ClusterId = cluster,
-            IsRecovering = (marks & IsRecovering) != 0,
-            ReplacesLost = (marks & ReplacesLost) != 0,
+            ClusterId = clusterId,
+            IsRecovering = (flags & IsRecovering) != 0,
+            ReplacesLostStore = (flags & ReplacesLost) != 0,
         };
-        var founders = new ulong[reader.Count(8)];
-        for (var i = 0; i < founders.Length; i++)
-            founders[i] = reader.Fixed64();
-        if ((marks & CameLater) != 0)
-            identity = identity with { Since = reader.Epoch() };
+        var initialStoreIds = new ulong[reader.ReadCount(8)];
+        for (var i = 0; i < initialStoreIds.Length; i++)
+            initialStoreIds[i] = reader.ReadFixed64();
+        if ((flags & JoinedLater) != 0)
+            identity = identity with { JoinedInEpoch = reader.ReadEpoch() };
         return reader.AtEnd
-            ? new RocksHeader(format, member, shards, votes, identity with { Founders = founders })
+            ? new RocksHeader(format, member, shards, votes, identity with { InitialStoreIds = initialStoreIds })
             : throw new MalformedBytesException("The header has unexpected trailing bytes.");
     }
 
-    public static ByteWriter Lives(Lives lives)
+    public static ByteWriter CrashVector(CrashVector crashVector)
     {
-        var writer = new ByteWriter(lives.Members, 0, 16);
-        for (var i = 0; i < lives.Members; i++)
-            writer.Life(lives[i]);
+        var writer = new ByteWriter(crashVector.Count, 0, 16);
+        for (var i = 0; i < crashVector.Count; i++)
+            writer.WriteIncarnation(crashVector[i]);
         return writer;
     }
 
-    public static Lives ReadLives(ref ByteReader reader)
+    public static CrashVector ReadCrashVector(ref ByteReader reader)
     {
-        Span<long> lives = stackalloc long[reader.Members];
+        Span<long> crashVector = stackalloc long[reader.MemberCount];
         var count = 0;
-        while (!reader.AtEnd && count < lives.Length)
-            lives[count++] = reader.Life();
-        return new Lives(lives[..count]);
+        while (!reader.AtEnd && count < crashVector.Length)
+            crashVector[count++] = reader.ReadIncarnation();
+        return new CrashVector(crashVector[..count]);
     }
 
     public static ByteWriter Configuration(ConfigurationRecord record)
@@ -207,26 +207,26 @@ internal static class RocksLayout
     public static ByteWriter Batch(ulong number)
     {
         var writer = new ByteWriter(0, 0, 8);
-        writer.Fixed64(number);
+        writer.WriteFixed64(number);
         return writer;
     }
 
     public static ByteWriter Ballot(int members, Ballot ballot)
     {
         var writer = new ByteWriter(members, 0, 32);
-        writer.Ballot(ballot);
+        writer.WriteBallot(ballot);
         return writer;
     }
 
     public static ByteWriter Version(int members, EntryVersion version)
     {
         var writer = new ByteWriter(members, 0, 48);
-        writer.Version(version);
+        writer.WriteVersion(version);
         return writer;
     }
 
-    public static ByteWriter Nothing() => new(0, 0, 1);
+    public static ByteWriter EmptyPayload() => new(0, 0, 1);
 
-    public static ulong SumOf(ReadOnlySpan<byte> key, ReadOnlySpan<byte> rest) =>
-        XxHash3.HashToUInt64(rest, unchecked((long)XxHash3.HashToUInt64(key)));
+    public static ulong ComputeChecksum(ReadOnlySpan<byte> key, ReadOnlySpan<byte> payload) =>
+        XxHash3.HashToUInt64(payload, unchecked((long)XxHash3.HashToUInt64(key)));
 }

@@ -18,30 +18,30 @@ namespace Firecloud.Actors.Storage;
 /// </summary>
 internal sealed class RocksRecordStore : IOpenStore
 {
-    private readonly RocksFolder _folder;
-    private readonly string _name;
+    private readonly RocksDirectory _directory;
+    private readonly string _directoryPath;
     private readonly int _members;
     private readonly int _shards;
-    private readonly HashTree[] _trees;
-    private readonly int[] _counts; // Holds the number of keys in each Merkle tree leaf of each shard.
+    private readonly MerkleTree[] _trees;
+    private readonly int[] _keyCountByLeaf; // Holds the number of keys in each Merkle tree leaf of each shard.
     private readonly Ballot[] _promised;
-    private readonly EntryVersion[] _dropped;
-    private readonly TombstoneList _tombstones;
+    private readonly EntryVersion[] _purgeWatermarks;
+    private readonly TombstoneCache _tombstones;
     // No stored record expires before this time, so that scans can skip the deleted index rows before it.
-    private long _expiresFrom = long.MinValue;
+    private long _earliestExpiryMs = long.MinValue;
     private readonly long _scrubBytesPerSecond;
     private RocksHeader _header;
-    private Lives _lives;
+    private CrashVector _crashVector;
     private ConfigurationRecord? _configuration;
     private long _count;
     private RocksChanges _pending = new();
     // Holds the changes of the most recent sync, which may still be in progress.
-    private RocksChanges _written = new();
+    private RocksChanges _syncing = new();
     private readonly RecordCache _cache;
-    private readonly SyncThread _thread;
-    private Task _sync = Task.CompletedTask;
+    private readonly SyncThread _syncThread;
+    private Task _syncTask = Task.CompletedTask;
     private volatile Exception? _failure;
-    private volatile bool _exhausted;
+    private volatile bool _isExhausted;
     private RocksScrub? _scrub;
     private bool _disposed;
 
@@ -50,35 +50,35 @@ internal sealed class RocksRecordStore : IOpenStore
     /// <exception cref="StoreRefusedException">
     /// The data directory is in use, belongs to another member, or is on a failing disk.
     /// </exception>
-    /// <exception cref="DamagedStoreException">Data that is needed to open the store is corrupt or missing.</exception>
+    /// <exception cref="StoreCorruptedException">Data that is needed to open the store is corrupt or missing.</exception>
     public RocksRecordStore(RocksStoreOptions options)
     {
         ArgumentNullException.ThrowIfNull(options);
-        (_name, _members, _shards) = (options.Folder, Votes.MaxMembers, options.Shards);
-        _trees = [.. Enumerable.Range(0, _shards).Select(_ => new HashTree())];
-        _counts = new int[_shards * HashTree.Leaves];
+        (_directoryPath, _members, _shards) = (options.DataDirectory, Votes.MaxMembers, options.Shards);
+        _trees = [.. Enumerable.Range(0, _shards).Select(_ => new MerkleTree())];
+        _keyCountByLeaf = new int[_shards * MerkleTree.LeafCount];
         _promised = new Ballot[_shards];
-        _dropped = new EntryVersion[_shards];
+        _purgeWatermarks = new EntryVersion[_shards];
         _scrubBytesPerSecond = options.ScrubBytesPerSecond;
-        _tombstones = new TombstoneList(options.TombstonesHeld);
+        _tombstones = new TombstoneCache(options.MaxCachedTombstones);
         _cache = new RecordCache(options.RecordCacheBytes);
-        options.Check();
-        _folder = RocksFolder.OpenWhole(options);
+        options.Validate();
+        _directory = RocksDirectory.OpenDiscardingIncomplete(options);
         try
         {
-            _header = _folder.Header;
-            WhyEmpty = options.WhyEmpty
+            _header = _directory.Header;
+            EmptyReason = options.EmptyReason
                 ?? (
-                    _header.Identity.ReplacesLost
-                        ? $"started with a new store in {_name} after its previous store was lost"
-                        : $"started with the empty data directory {_name}"
+                    _header.Identity.ReplacesLostStore
+                        ? $"started with a new store in {_directoryPath} after its previous store was lost"
+                        : $"started with the empty data directory {_directoryPath}"
                 );
-            _lives = Load();
-            _thread = new SyncThread();
+            _crashVector = Load();
+            _syncThread = new SyncThread();
         }
         catch
         {
-            _folder.Dispose();
+            _directory.Dispose();
             throw;
         }
     }
@@ -86,52 +86,52 @@ internal sealed class RocksRecordStore : IOpenStore
     /// <inheritdoc/>
     public StoreIdentity Identity
     {
-        get => Usable(_header).Identity;
-        set => _header = Usable(_pending).Header = _header with { Identity = value };
+        get => EnsureUsable(_header).Identity;
+        set => _header = EnsureUsable(_pending).Header = _header with { Identity = value };
     }
 
     /// <inheritdoc/>
-    public string WhyEmpty { get; }
+    public string EmptyReason { get; }
 
     /// <inheritdoc/>
-    public ulong SyncedBatch => _folder.Batches;
+    public ulong SyncedBatch => _directory.LastSyncedBatch;
 
     /// <inheritdoc/>
-    public Lives Lives
+    public CrashVector CrashVector
     {
-        get => _lives;
-        set => _lives = Usable(_pending).Lives = value;
+        get => _crashVector;
+        set => _crashVector = EnsureUsable(_pending).CrashVector = value;
     }
 
     /// <inheritdoc/>
     public ConfigurationRecord? Configuration
     {
         get => _configuration;
-        set => _configuration = Usable(_pending).Configuration = value;
+        set => _configuration = EnsureUsable(_pending).Configuration = value;
     }
 
     /// <inheritdoc/>
-    public long Count => Usable(_count);
+    public long Count => EnsureUsable(_count);
 
     /// <inheritdoc/>
-    public bool IsDirty => !Usable(_pending).IsEmpty;
+    public bool IsDirty => !EnsureUsable(_pending).IsEmpty;
 
     /// <summary>
     /// Gets a value indicating whether the disk is too full to accept new values. The store itself still performs all writes.
     /// This property can be read from any thread.
     /// </summary>
-    public bool IsFull => _folder.Space.IsFull;
+    public bool IsFull => _directory.Space.IsFull;
 
     /// <summary>
     /// Gets a value indicating whether a sync could fail for lack of disk space, in which case the caller must not write. This
     /// property can be read from any thread.
     /// </summary>
-    public bool IsExhausted => _exhausted || _folder.Space.IsExhausted;
+    public bool IsExhausted => _isExhausted || _directory.Space.IsExhausted;
 
     /// <summary>
     /// Gets the number of free bytes on the disk at the most recent check. This property can be read from any thread.
     /// </summary>
-    public long FreeBytes => _folder.Space.FreeBytes;
+    public long FreeBytes => _directory.Space.FreeBytes;
 
     /// <summary>Gets the number of times that the disk was scanned for tombstones.</summary>
     internal int TombstoneScans => _tombstones.Scans;
@@ -143,15 +143,15 @@ internal sealed class RocksRecordStore : IOpenStore
     internal Action? BeforeWrite { get; set; }
 
     /// <inheritdoc/>
-    /// <exception cref="DamagedStoreException">The stored record is corrupt.</exception>
+    /// <exception cref="StoreCorruptedException">The stored record is corrupt.</exception>
     public StoredRecord Get(int shard, Key key)
     {
-        if (Usable(_cache).TryGet(key, out var stored))
+        if (EnsureUsable(_cache).TryGet(key, out var stored))
             return stored;
-        if (_pending.Records.TryGetValue(key, out var entry) || _written.Records.TryGetValue(key, out entry))
+        if (_pending.Records.TryGetValue(key, out var entry) || _syncing.Records.TryGetValue(key, out entry))
             return entry.Stored;
-        var at = RocksLayout.KeyOf(RocksTable.Record, shard, key.Leaf, key.Span);
-        stored = _folder.Read(at, _members, _shards, RecordCodec.Read);
+        var rowKey = RocksLayout.KeyOf(RocksTable.Record, shard, key.Leaf, key.Span);
+        stored = _directory.Read(rowKey, _members, _shards, RecordCodec.Read);
         if (stored.Record is null)
             stored = StoredRecord.None;
         RecordsRead++;
@@ -160,119 +160,119 @@ internal sealed class RocksRecordStore : IOpenStore
     }
 
     /// <inheritdoc/>
-    /// <exception cref="DamagedStoreException">The stored record is corrupt.</exception>
-    public RecordFacts GetFacts(int shard, Key key) =>
-        Usable(_cache).TryGetFacts(key, out var facts) ? facts : RecordFacts.Of(key, Get(shard, key));
+    /// <exception cref="StoreCorruptedException">The stored record is corrupt.</exception>
+    public RecordMetadata GetMetadata(int shard, Key key) =>
+        EnsureUsable(_cache).TryGetMetadata(key, out var metadata) ? metadata : RecordMetadata.From(key, Get(shard, key));
 
     /// <inheritdoc/>
-    public void Replace(int shard, Key key, in RecordFacts before, in StoredRecord after)
+    public void Replace(int shard, Key key, in RecordMetadata before, in StoredRecord after)
     {
-        Invariant.That(after.Record.Held || before.IsTombstone);
-        Invariant.That(after.Record.Version.Ballot <= Usable(_promised)[shard]);
-        Change(shard, key, before, after);
+        Invariant.That(after.Record.Exists || before.IsTombstone);
+        Invariant.That(after.Record.Version.Ballot <= EnsureUsable(_promised)[shard]);
+        ApplyChange(shard, key, before, after);
     }
 
     /// <inheritdoc/>
-    /// <exception cref="DamagedStoreException">The stored record is corrupt.</exception>
-    public void Forget(int shard, Key key)
+    /// <exception cref="StoreCorruptedException">The stored record is corrupt.</exception>
+    public void DiscardRecord(int shard, Key key)
     {
-        var before = GetFacts(shard, key);
-        if (before.Held)
-            Change(shard, key, before, StoredRecord.None);
+        var before = GetMetadata(shard, key);
+        if (before.Exists)
+            ApplyChange(shard, key, before, StoredRecord.None);
     }
 
     /// <inheritdoc/>
-    public Ballot GetPromised(int shard) => Usable(_promised)[shard];
+    public Ballot GetPromised(int shard) => EnsureUsable(_promised)[shard];
 
     /// <inheritdoc/>
     public void SetPromised(int shard, Ballot ballot)
     {
-        Invariant.That(ballot >= Usable(_promised)[shard]);
+        Invariant.That(ballot >= EnsureUsable(_promised)[shard]);
         _pending.Promised[shard] = _promised[shard] = ballot;
     }
 
     /// <inheritdoc/>
-    public EntryVersion GetDropped(int shard) => Usable(_dropped)[shard];
+    public EntryVersion GetPurgeWatermark(int shard) => EnsureUsable(_purgeWatermarks)[shard];
 
     /// <inheritdoc/>
-    public void RaiseDropped(int shard, EntryVersion version)
+    public void RaisePurgeWatermark(int shard, EntryVersion version)
     {
-        if (version > Usable(_dropped)[shard])
-            _pending.Dropped[shard] = _dropped[shard] = version;
+        if (version > EnsureUsable(_purgeWatermarks)[shard])
+            _pending.PurgeWatermarks[shard] = _purgeWatermarks[shard] = version;
     }
 
     /// <inheritdoc/>
-    public IReadOnlyList<Key> Keys(int shard) => [.. Enumerable.Range(0, HashTree.Leaves).SelectMany(leaf => Keys(shard, leaf))];
+    public IReadOnlyList<Key> GetKeys(int shard) => [.. Enumerable.Range(0, MerkleTree.LeafCount).SelectMany(leaf => GetKeys(shard, leaf))];
 
     /// <inheritdoc/>
-    public IReadOnlyList<Key> Keys(int shard, int leaf) => Keys(shard, leaf, null, int.MaxValue);
+    public IReadOnlyList<Key> GetKeys(int shard, int leaf) => GetKeys(shard, leaf, null, int.MaxValue);
 
     /// <inheritdoc/>
-    public IReadOnlyList<Key> Keys(int shard, int leaf, Key? after, int most)
+    public IReadOnlyList<Key> GetKeys(int shard, int leaf, Key? after, int maxCount)
     {
-        if (Usable(_counts)[At(shard, leaf)] == 0)
+        if (EnsureUsable(_keyCountByLeaf)[GetLeafIndex(shard, leaf)] == 0)
             return [];
-        var changed = _written
+        var changed = _syncing
             .Records.Concat(_pending.Records)
             .Where(c => c.Value.Shard == shard && c.Key.Leaf == leaf)
-            .GroupBy(c => c.Key, c => c.Value.Stored.Record.Held)
+            .GroupBy(c => c.Key, c => c.Value.Stored.Record.Exists)
             .ToDictionary(c => c.Key, c => c.Last());
-        var from = RocksLayout.KeyOf(RocksTable.Record, shard, leaf, after is { } place ? place.Span : default);
-        var onDisk = _folder
+        var from = RocksLayout.KeyOf(RocksTable.Record, shard, leaf, after is { } afterKey ? afterKey.Span : default);
+        var onDisk = _directory
             .ScanKeys(RocksLayout.KeyOf(RocksTable.Record, shard, leaf), from)
-            .Select(found => new Key(found[RocksLayout.PrefixLength..]))
+            .Select(rowKey => new Key(rowKey[RocksLayout.PrefixLength..]))
             .Where(key => key != after && !changed.ContainsKey(key))
-            .Take(most);
+            .Take(maxCount);
         var unsynced = changed
             .Where(c => c.Value && (after is null || Key.ByBytes.Compare(c.Key, after.Value) > 0))
             .Select(c => c.Key);
-        return [.. onDisk.Concat(unsynced).Order(Key.ByBytes).Take(most)];
+        return [.. onDisk.Concat(unsynced).Order(Key.ByBytes).Take(maxCount)];
     }
 
     /// <inheritdoc/>
-    public ulong LeafHash(int shard, int leaf) => Usable(_trees)[shard][leaf];
+    public ulong GetLeafHash(int shard, int leaf) => EnsureUsable(_trees)[shard][leaf];
 
     /// <inheritdoc/>
-    public IReadOnlyList<(int Shard, Key Key, EntryVersion Version)> Tombstones(int most)
+    public IReadOnlyList<(int Shard, Key Key, EntryVersion Version)> GetTombstones(int maxCount)
     {
-        var unsynced = Usable(_pending)
-            .Records.Concat(_written.Records.Where(w => !_pending.Records.ContainsKey(w.Key)))
+        var unsynced = EnsureUsable(_pending)
+            .Records.Concat(_syncing.Records.Where(w => !_pending.Records.ContainsKey(w.Key)))
             .Where(u => u.Value.Stored.Record.IsTombstone)
             .Select(u => (u.Value.Shard, u.Key, u.Value.Stored.Record.Version));
-        return _tombstones.Take(most, unsynced, ScanTombstones, key =>
-            _pending.Records.ContainsKey(key) || _written.Records.ContainsKey(key)
+        return _tombstones.Take(maxCount, unsynced, ScanTombstones, key =>
+            _pending.Records.ContainsKey(key) || _syncing.Records.ContainsKey(key)
         );
     }
 
     /// <inheritdoc/>
-    public IReadOnlyList<Key> Expired(long untilMs, int most)
+    public IReadOnlyList<Key> GetExpiredKeys(long untilMs, int maxCount)
     {
-        var (keys, first) = (new List<Key>(), untilMs == long.MaxValue ? untilMs : untilMs + 1);
+        var (keys, earliestExpiry) = (new List<Key>(), untilMs == long.MaxValue ? untilMs : untilMs + 1);
         foreach (
-            var (key, entry) in Usable(_pending).Records.Concat(_written.Records.Where(w => !_pending.Records.ContainsKey(w.Key)))
+            var (key, entry) in EnsureUsable(_pending).Records.Concat(_syncing.Records.Where(w => !_pending.Records.ContainsKey(w.Key)))
         )
         {
-            var time = entry.Stored.Record.Expires;
+            var time = entry.Stored.Record.EffectiveExpiresAt;
             if (time == 0 || time > untilMs)
                 continue;
-            first = Math.Min(first, time);
-            if (keys.Count < most)
+            earliestExpiry = Math.Min(earliestExpiry, time);
+            if (keys.Count < maxCount)
                 keys.Add(key);
         }
-        foreach (var (at, value) in _folder.Scan(RocksLayout.KeyOf(RocksTable.Expiry), RocksLayout.ExpiryKey(_expiresFrom)))
+        foreach (var (rowKey, value) in _directory.Scan(RocksLayout.KeyOf(RocksTable.Expiry), RocksLayout.ExpiryKey(_earliestExpiryMs)))
         {
-            var time = RocksLayout.ExpiryTimeOf(at);
+            var time = RocksLayout.ExpiryTimeOf(rowKey);
             if (time > untilMs)
                 break;
-            first = Math.Min(first, time);
-            if (keys.Count >= most)
+            earliestExpiry = Math.Min(earliestExpiry, time);
+            if (keys.Count >= maxCount)
                 break;
-            _folder.Check(at, value);
-            var key = new Key(at[RocksLayout.ExpiryPrefixLength..]);
-            if (!_pending.Records.ContainsKey(key) && !_written.Records.ContainsKey(key))
+            _directory.VerifyChecksum(rowKey, value);
+            var key = new Key(rowKey[RocksLayout.ExpiryPrefixLength..]);
+            if (!_pending.Records.ContainsKey(key) && !_syncing.Records.ContainsKey(key))
                 keys.Add(key);
         }
-        _expiresFrom = first;
+        _earliestExpiryMs = earliestExpiry;
         return keys;
     }
 
@@ -280,70 +280,70 @@ internal sealed class RocksRecordStore : IOpenStore
     /// <remarks>
     /// This method also flushes buffered deletes, so that the disk space of the deleted values can be reclaimed.
     /// </remarks>
-    public StoreRoom Poll()
+    public DiskSpaceStatus Poll()
     {
-        Usable(_folder).Space.Look(0);
+        EnsureUsable(_directory).Space.Refresh(0);
         // After a flush fails for lack of space, RocksDB blocks all writes until it has retried the flush. The store therefore
         // stays exhausted until no flush is pending.
-        _exhausted = _folder.Space.IsExhausted || (_exhausted && _folder.FlushIsDue);
-        if (_sync.IsCompleted && !_exhausted)
-            _folder.FlushLeftovers();
-        return new StoreRoom(IsFull, IsExhausted, FreeBytes);
+        _isExhausted = _directory.Space.IsExhausted || (_isExhausted && _directory.IsFlushPending);
+        if (_syncTask.IsCompleted && !_isExhausted)
+            _directory.FlushIdleGarbage();
+        return new DiskSpaceStatus(IsFull, IsExhausted, FreeBytes);
     }
 
     /// <inheritdoc/>
-    public (long SizeBytes, long ToMergeBytes) Size() => Usable(_folder).Size();
+    public (long SizeBytes, long PendingCompactionBytes) GetSize() => EnsureUsable(_directory).GetSize();
 
     /// <inheritdoc/>
     public bool IsSynced(int shard, Key key) =>
-        Usable(_pending).IsSynced(shard, key) && (_sync.IsCompleted || _written.IsSynced(shard, key));
+        EnsureUsable(_pending).IsSynced(shard, key) && (_syncTask.IsCompleted || _syncing.IsSynced(shard, key));
 
     /// <inheritdoc/>
     public bool IsPromiseSynced(int shard) =>
-        Usable(_pending).IsPromiseSynced(shard) && (_sync.IsCompleted || _written.IsPromiseSynced(shard));
+        EnsureUsable(_pending).IsPromiseSynced(shard) && (_syncTask.IsCompleted || _syncing.IsPromiseSynced(shard));
 
     /// <inheritdoc/>
-    public void Abandon(string reason) => StoreFolder.MarkDamaged(_name, reason);
+    public void Abandon(string reason) => StoreDirectory.MarkCorrupt(_directoryPath, reason);
 
     /// <inheritdoc/>
     /// <exception cref="StoreFailedException">
     /// The batch could not be written. All further operations on the store fail.
     /// </exception>
-    /// <exception cref="DamagedStoreException">RocksDB detected corruption. All further operations on the store fail.</exception>
+    /// <exception cref="StoreCorruptedException">RocksDB detected corruption. All further operations on the store fail.</exception>
     public ValueTask SyncAsync()
     {
-        if (Usable(_pending).IsEmpty)
-            return new ValueTask(_sync);
-        Invariant.That(_sync.IsCompleted); // Only one sync may be in progress at a time.
-        (_written, _pending) = (_pending, _written.Emptied());
-        var changes = _written;
-        _sync = _thread.Begin(() => Write(changes));
-        return new ValueTask(_sync);
+        if (EnsureUsable(_pending).IsEmpty)
+            return new ValueTask(_syncTask);
+        Invariant.That(_syncTask.IsCompleted); // Only one sync may be in progress at a time.
+        (_syncing, _pending) = (_pending, _syncing.Recycle());
+        var changes = _syncing;
+        _syncTask = _syncThread.RunAsync(() => Write(changes));
+        return new ValueTask(_syncTask);
     }
 
     /// <inheritdoc/>
     /// <remarks>
-    /// The scrub runs at the configured rate and is disabled if that rate is 0. The <paramref name="failed"/> callback receives
-    /// the first <see cref="DamagedStoreException"/> or <see cref="StoreFailedException"/> and must not dispose of the store.
+    /// The scrub runs at the configured rate and is disabled if that rate is 0. The <paramref name="onFailure"/> callback receives
+    /// the first <see cref="StoreCorruptedException"/> or <see cref="StoreFailedException"/> and must not dispose of the store.
     /// </remarks>
-    public void StartScrub(Action<Exception> failed) => StartScrub(failed, roundPause: null);
+    public void StartScrub(Action<Exception> onFailure) => StartScrub(onFailure, passInterval: null);
 
     /// <summary>
     /// Starts the scrub with a custom pause between passes, so that tests do not have to wait for the default of one hour.
     /// </summary>
-    internal RocksScrub? StartScrub(Action<Exception> failed, TimeSpan? roundPause)
+    internal RocksScrub? StartScrub(Action<Exception> onFailure, TimeSpan? passInterval)
     {
         Invariant.That(_scrub is null);
         if (_scrubBytesPerSecond == 0)
             return null;
-        return _scrub = new RocksScrub(Usable(_folder), _scrubBytesPerSecond, failed, roundPause);
+        return _scrub = new RocksScrub(EnsureUsable(_directory), _scrubBytesPerSecond, onFailure, passInterval);
     }
 
     /// <summary>Returns the value of a RocksDB property. Tests and benchmarks use this method.</summary>
-    internal string? Property(string name) => _folder.Property(name);
+    internal string? GetProperty(string name) => _directory.GetProperty(name);
 
     /// <summary>Starts flushing the RocksDB write buffer. Only tests use this method.</summary>
-    internal void Flush() => _folder.Flush();
+    internal void Flush() => _directory.Flush();
 
     /// <summary>
     /// Waits for any sync in progress and closes the store. Changes that were not synced are lost, as in a crash.
@@ -354,8 +354,8 @@ internal sealed class RocksRecordStore : IOpenStore
             return;
         _disposed = true;
         _scrub?.Dispose();
-        _thread.Dispose();
-        _folder.Dispose();
+        _syncThread.Dispose();
+        _directory.Dispose();
     }
 
     /// <summary>
@@ -366,53 +366,53 @@ internal sealed class RocksRecordStore : IOpenStore
     /// <exception cref="StoreRefusedException">
     /// The data directory cannot be used, or it is corrupt and cannot be moved aside.
     /// </exception>
-    public static RocksRecordStore OpenOrBeginAnew(RocksStoreOptions options)
+    public static RocksRecordStore OpenOrRecreate(RocksStoreOptions options)
     {
         try
         {
             return new RocksRecordStore(options);
         }
-        catch (DamagedStoreException e)
+        catch (StoreCorruptedException e)
         {
-            var aside = StoreFolder.SetAside(options.Folder, e.Message);
+            var movedTo = StoreDirectory.MoveAside(options.DataDirectory, e.Message);
             return new RocksRecordStore(
                 options with
                 {
-                    WhyEmpty = $"found its store corrupt and moved it aside to {aside}: {e.Message}",
+                    EmptyReason = $"found its store corrupt and moved it aside to {movedTo}: {e.Message}",
                 }
             );
         }
     }
 
-    private static EntryVersion ReadVersion(ref ByteReader reader) => reader.Version();
+    private static EntryVersion ReadVersion(ref ByteReader reader) => reader.ReadVersion();
 
-    private static int At(int shard, int leaf) => shard * HashTree.Leaves + leaf;
+    private static int GetLeafIndex(int shard, int leaf) => shard * MerkleTree.LeafCount + leaf;
 
-    private IEnumerable<(byte[] At, int Shard, Key Key, EntryVersion Version)> ScanTombstones(byte[] from)
+    private IEnumerable<(byte[] RowKey, int Shard, Key Key, EntryVersion Version)> ScanTombstones(byte[] from)
     {
-        foreach (var (at, value) in _folder.Scan(RocksLayout.KeyOf(RocksTable.Tombstone), from))
+        foreach (var (rowKey, value) in _directory.Scan(RocksLayout.KeyOf(RocksTable.Tombstone), from))
         {
-            var version = _folder.Parse(at, value, _members, _shards, ReadVersion);
-            yield return (at, RocksLayout.ShardOf(at), new Key(at[RocksLayout.PrefixLength..]), version);
+            var version = _directory.Parse(rowKey, value, _members, _shards, ReadVersion);
+            yield return (rowKey, RocksLayout.ShardOf(rowKey), new Key(rowKey[RocksLayout.PrefixLength..]), version);
         }
     }
 
-    private void Change(int shard, Key key, in RecordFacts before, in StoredRecord after)
+    private void ApplyChange(int shard, Key key, in RecordMetadata before, in StoredRecord after)
     {
         Invariant.That(key.Shard(_shards) == shard);
-        var at = At(shard, key.Leaf);
-        var change = (after.Record.Held ? 1 : 0) - (before.Held ? 1 : 0);
-        _counts[at] += change;
-        _count += change;
-        _trees[shard].Replace(key.Leaf, before.Digest, RecordFacts.Of(key, after).Digest);
-        ref var entry = ref CollectionsMarshal.GetValueRefOrAddDefault(_pending.Records, key, out var again);
-        var wasTombstone = before.IsTombstone || (again && entry.WasTombstone);
-        entry = new RocksChanges.Entry(shard, after, wasTombstone, again ? entry.ExpiredBefore : before.Expires);
-        if (after.Record.Expires != 0)
-            _expiresFrom = Math.Min(_expiresFrom, after.Record.Expires);
-        _pending.Leaves[at] = new LeafState(_trees[shard][key.Leaf], _counts[at]);
-        if (before.Held)
-            _pending.Garbage += RocksChanges.GarbageOf(key, before);
+        var leafIndex = GetLeafIndex(shard, key.Leaf);
+        var countDelta = (after.Record.Exists ? 1 : 0) - (before.Exists ? 1 : 0);
+        _keyCountByLeaf[leafIndex] += countDelta;
+        _count += countDelta;
+        _trees[shard].Replace(key.Leaf, before.Digest, RecordMetadata.From(key, after).Digest);
+        ref var entry = ref CollectionsMarshal.GetValueRefOrAddDefault(_pending.Records, key, out var hasPendingEntry);
+        var wasTombstone = before.IsTombstone || (hasPendingEntry && entry.WasTombstone);
+        entry = new RocksChanges.Entry(shard, after, wasTombstone, hasPendingEntry ? entry.PreviousExpiry : before.Expires);
+        if (after.Record.EffectiveExpiresAt != 0)
+            _earliestExpiryMs = Math.Min(_earliestExpiryMs, after.Record.EffectiveExpiresAt);
+        _pending.Leaves[leafIndex] = new LeafState(_trees[shard][key.Leaf], _keyCountByLeaf[leafIndex]);
+        if (before.Exists)
+            _pending.GarbageBytes += RocksChanges.EstimateGarbageBytes(key, before);
         if (after.Record.IsTombstone)
             _tombstones.Put(shard, key, after.Record.Version);
         else if (wasTombstone)
@@ -425,50 +425,50 @@ internal sealed class RocksRecordStore : IOpenStore
         try
         {
             BeforeWrite?.Invoke();
-            _folder.Write(changes);
+            _directory.Write(changes);
         }
         catch (Exception e)
         {
             _failure = e;
-            throw Failed(e);
+            throw CreateSyncException(e);
         }
     }
 
-    private Lives Load()
+    private CrashVector Load()
     {
-        foreach (var (key, value) in _folder.Scan(RocksLayout.KeyOf(RocksTable.Promised)))
+        foreach (var (key, value) in _directory.Scan(RocksLayout.KeyOf(RocksTable.Promised)))
         {
-            var ballot = _folder.Parse(key, value, _members, _shards, (ref r) => r.Ballot());
+            var ballot = _directory.Parse(key, value, _members, _shards, (ref r) => r.ReadBallot());
             _promised[RocksLayout.ShardOf(key, _shards)] = ballot;
         }
-        foreach (var (key, value) in _folder.Scan(RocksLayout.KeyOf(RocksTable.Dropped)))
+        foreach (var (key, value) in _directory.Scan(RocksLayout.KeyOf(RocksTable.PurgeWatermark)))
         {
-            var version = _folder.Parse(key, value, _members, _shards, ReadVersion);
-            _dropped[RocksLayout.ShardOf(key, _shards)] = version;
+            var version = _directory.Parse(key, value, _members, _shards, ReadVersion);
+            _purgeWatermarks[RocksLayout.ShardOf(key, _shards)] = version;
         }
-        _folder.Leaves.Load(_folder, _members, _shards);
-        for (var at = 0; at < _counts.Length; at++)
+        _directory.Leaves.Load(_directory, _members, _shards);
+        for (var leafIndex = 0; leafIndex < _keyCountByLeaf.Length; leafIndex++)
         {
-            var leaf = _folder.Leaves.Leaves[at];
-            _trees[at / HashTree.Leaves].Restore(at % HashTree.Leaves, leaf.Hash);
-            _counts[at] = leaf.Count;
+            var leaf = _directory.Leaves.Leaves[leafIndex];
+            _trees[leafIndex / MerkleTree.LeafCount].Restore(leafIndex % MerkleTree.LeafCount, leaf.Hash);
+            _keyCountByLeaf[leafIndex] = leaf.Count;
             _count += leaf.Count;
         }
-        _configuration = _folder.Read(RocksLayout.KeyOf(RocksTable.Configuration), _members, _shards, ConfigurationCodec.Read);
-        return _folder.Read(RocksLayout.KeyOf(RocksTable.Lives), _members, _shards, RocksLayout.ReadLives) ?? new Lives(_members);
+        _configuration = _directory.Read(RocksLayout.KeyOf(RocksTable.Configuration), _members, _shards, ConfigurationCodec.Read);
+        return _directory.Read(RocksLayout.KeyOf(RocksTable.CrashVector), _members, _shards, RocksLayout.ReadCrashVector) ?? new CrashVector(_members);
     }
 
-    private T Usable<T>(T state)
+    private T EnsureUsable<T>(T state)
     {
         ObjectDisposedException.ThrowIf(_disposed, this);
-        return _failure is null ? state : throw Failed(_failure);
+        return _failure is null ? state : throw CreateSyncException(_failure);
     }
 
-    private Exception Failed(Exception cause)
+    private Exception CreateSyncException(Exception cause)
     {
-        var sentence = $"The store in {_name} could not be synced and can no longer be used: {cause.Message}";
-        return RocksErrors.IsDamage(cause.Message)
-            ? new DamagedStoreException(sentence, cause)
-            : new StoreFailedException(sentence, cause);
+        var message = $"The store in {_directoryPath} could not be synced and can no longer be used: {cause.Message}";
+        return RocksErrors.IsCorruption(cause.Message)
+            ? new StoreCorruptedException(message, cause)
+            : new StoreFailedException(message, cause);
     }
 }

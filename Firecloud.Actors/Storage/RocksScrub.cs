@@ -12,22 +12,22 @@ namespace Firecloud.Actors.Storage;
 internal sealed class RocksScrub : IDisposable
 {
     private const int StepBytes = 256 << 10;
-    private static readonly TimeSpan RoundPause = TimeSpan.FromHours(1);
+    private static readonly TimeSpan DefaultPassInterval = TimeSpan.FromHours(1);
 
-    private readonly RocksFolder _folder;
+    private readonly RocksDirectory _directory;
     private readonly long _bytesPerSecond;
-    private readonly TimeSpan _roundPause;
-    private readonly Action<Exception> _failed;
+    private readonly TimeSpan _passInterval;
+    private readonly Action<Exception> _onFailure;
     private readonly ManualResetEventSlim _stop = new();
     private readonly Thread _thread;
-    private byte[] _next = [];
+    private byte[] _nextKey = [];
     private long _bytesRead;
-    private long _rounds;
+    private long _completedPasses;
 
     /// <summary>Starts the scrub immediately on a low-priority thread.</summary>
-    internal RocksScrub(RocksFolder folder, long bytesPerSecond, Action<Exception> failed, TimeSpan? roundPause = null)
+    internal RocksScrub(RocksDirectory directory, long bytesPerSecond, Action<Exception> onFailure, TimeSpan? passInterval = null)
     {
-        (_folder, _bytesPerSecond, _failed, _roundPause) = (folder, bytesPerSecond, failed, roundPause ?? RoundPause);
+        (_directory, _bytesPerSecond, _onFailure, _passInterval) = (directory, bytesPerSecond, onFailure, passInterval ?? DefaultPassInterval);
         _thread = new Thread(Run)
         {
             IsBackground = true,
@@ -41,7 +41,7 @@ internal sealed class RocksScrub : IDisposable
     public long BytesRead => Interlocked.Read(ref _bytesRead);
 
     /// <summary>Gets the number of completed passes over the store. This property can be read from any thread.</summary>
-    public long Rounds => Interlocked.Read(ref _rounds);
+    public long CompletedPasses => Interlocked.Read(ref _completedPasses);
 
     /// <summary>
     /// Stops the scrub and waits for the current step to finish. This method must not be called from the failure callback.
@@ -59,9 +59,9 @@ internal sealed class RocksScrub : IDisposable
         {
             for (var pause = TimeSpan.Zero; !_stop.Wait(pause); pause = Step()) { }
         }
-        catch (Exception e) when (e is DamagedStoreException or StoreFailedException)
+        catch (Exception e) when (e is StoreCorruptedException or StoreFailedException)
         {
-            _failed(e);
+            _onFailure(e);
         }
     }
 
@@ -69,22 +69,22 @@ internal sealed class RocksScrub : IDisposable
     private TimeSpan Step()
     {
         var bytes = 0L;
-        byte[]? end = null;
-        foreach (var (key, value) in _folder.ScanAll(_next))
+        byte[]? resumeKey = null;
+        foreach (var (key, value) in _directory.ScanAll(_nextKey))
         {
             if (bytes >= StepBytes)
             {
-                end = key;
+                resumeKey = key;
                 break;
             }
-            _folder.Check(key, value);
+            _directory.VerifyChecksum(key, value);
             bytes += key.Length + value.Length;
         }
         Interlocked.Add(ref _bytesRead, bytes);
-        _next = end ?? [];
-        if (end is null)
-            Interlocked.Increment(ref _rounds);
-        var pace = TimeSpan.FromSeconds((double)bytes / _bytesPerSecond);
-        return end is not null || pace > _roundPause ? pace : _roundPause;
+        _nextKey = resumeKey ?? [];
+        if (resumeKey is null)
+            Interlocked.Increment(ref _completedPasses);
+        var delay = TimeSpan.FromSeconds((double)bytes / _bytesPerSecond);
+        return resumeKey is not null || delay > _passInterval ? delay : _passInterval;
     }
 }

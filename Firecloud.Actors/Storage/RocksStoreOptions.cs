@@ -6,7 +6,7 @@ namespace Firecloud.Actors.Storage;
 internal sealed record RocksStoreOptions
 {
     /// <summary>Gets the path of the data directory, which is created if it does not exist.</summary>
-    public required string Folder { get; init; }
+    public required string DataDirectory { get; init; }
 
     /// <summary>Gets the index of the member that owns the store.</summary>
     public required int Member { get; init; }
@@ -21,10 +21,10 @@ internal sealed record RocksStoreOptions
     public required int Shards { get; init; }
 
     /// <summary>
-    /// Gets the text that a new store reports as <see cref="IOpenStore.WhyEmpty"/>, or null to report that the data directory was
+    /// Gets the text that a new store reports as <see cref="IOpenStore.EmptyReason"/>, or null to report that the data directory was
     /// empty.
     /// </summary>
-    internal string? WhyEmpty { get; init; }
+    internal string? EmptyReason { get; init; }
 
     /// <summary>
     /// Gets the size of the block cache in bytes, including index and filter blocks. The minimum is 1 MiB. A larger cache reduces
@@ -53,7 +53,7 @@ internal sealed record RocksStoreOptions
     /// index. All members receive the same writes, so equal buffers would make them flush and compact simultaneously and slow
     /// down every quorum.
     /// </summary>
-    internal long OwnWriteBufferBytes => WriteBufferBytes - WriteBufferBytes / 8 * (Member % 4);
+    internal long EffectiveWriteBufferBytes => WriteBufferBytes - WriteBufferBytes / 8 * (Member % 4);
 
     /// <summary>
     /// Gets the size in bytes of the file that reserves disk space for essential writes when the disk fills up. A larger reserve
@@ -93,7 +93,7 @@ internal sealed record RocksStoreOptions
     internal int RecordCacheBytes => (int)Math.Min(BlockCacheBytes / 8, 128 << 20);
 
     /// <summary>Gets the maximum number of tombstones that are cached in memory.</summary>
-    internal int TombstonesHeld { get; init; } = 10_000;
+    internal int MaxCachedTombstones { get; init; } = 10_000;
 
     /// <summary>
     /// Gets the number of rows in the ring of the <see cref="LeafJournal"/>. The number is part of the storage format and must
@@ -107,11 +107,11 @@ internal sealed record RocksStoreOptions
     /// <summary>
     /// Gets the time since the last flush after which buffered deletes are flushed, even if the write buffer is not full.
     /// </summary>
-    internal TimeSpan FlushLeftoversAfter { get; init; } = TimeSpan.FromMinutes(1);
+    internal TimeSpan IdleFlushDelay { get; init; } = TimeSpan.FromMinutes(1);
 
     /// <summary>Validates the constraints that involve more than one option.</summary>
     /// <exception cref="ArgumentOutOfRangeException">The reserve is too small for the write buffers.</exception>
-    internal void Check()
+    internal void Validate()
     {
         if (ReserveBytes >= 3 * WriteBufferBytes)
             return;

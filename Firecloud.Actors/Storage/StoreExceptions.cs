@@ -24,19 +24,19 @@ public sealed class StoreRefusedException : Exception
 
 /// <summary>
 /// The exception that is thrown when a store is corrupt, for example because bytes have changed, files are missing or the log is
-/// truncated. Corrupt data is never served. The store is moved aside by <see cref="StoreFolder.SetAside"/>, and the replica
+/// truncated. Corrupt data is never served. The store is moved aside by <see cref="StoreDirectory.MoveAside"/>, and the replica
 /// recovers from the other members.
 /// </summary>
-internal sealed class DamagedStoreException : Exception
+internal sealed class StoreCorruptedException : Exception
 {
     /// <summary>Initializes a new instance with a default message.</summary>
-    public DamagedStoreException() { }
+    public StoreCorruptedException() { }
 
     /// <summary>Initializes a new instance with the specified message.</summary>
     /// <param name="message">
     /// A message that names the data directory and the location of the corruption, including the key if a record is affected.
     /// </param>
-    public DamagedStoreException(string message)
+    public StoreCorruptedException(string message)
         : base(message) { }
 
     /// <summary>Initializes a new instance with the specified message and inner exception.</summary>
@@ -44,7 +44,7 @@ internal sealed class DamagedStoreException : Exception
     /// A message that names the data directory and the location of the corruption, including the key if a record is affected.
     /// </param>
     /// <param name="innerException">The exception that caused this exception.</param>
-    public DamagedStoreException(string message, Exception innerException)
+    public StoreCorruptedException(string message, Exception innerException)
         : base(message, innerException) { }
 }
 
@@ -72,14 +72,14 @@ internal sealed class StoreFailedException : Exception
     /// Converts an exception to a store failure if it means that the store is unusable, for example because its directory or disk
     /// was removed. Returns null for any other exception.
     /// </summary>
-    internal static StoreFailedException? Of(Exception thrown, string folder) =>
-        thrown switch
+    internal static StoreFailedException? FromException(Exception exception, string directory) =>
+        exception switch
         {
             StoreFailedException failed => failed,
             StoreRefusedException refused => new StoreFailedException(refused.Message, refused),
             IOException or UnauthorizedAccessException => new StoreFailedException(
-                $"The data directory {folder} can no longer be used: {thrown.Message}",
-                thrown
+                $"The data directory {directory} can no longer be used: {exception.Message}",
+                exception
             ),
             _ => null,
         };

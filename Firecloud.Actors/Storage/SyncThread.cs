@@ -10,8 +10,8 @@ internal sealed class SyncThread : IDisposable
 {
     private readonly object _gate = new();
     private readonly Thread _thread;
-    private (Action Work, TaskCompletionSource Done)? _next;
-    private bool _ends;
+    private (Action Work, TaskCompletionSource Completion)? _pendingWork;
+    private bool _isStopping;
 
     public SyncThread()
     {
@@ -23,16 +23,16 @@ internal sealed class SyncThread : IDisposable
     /// <returns>
     /// A task that completes on the sync thread. Synchronous continuations run on that thread and must be short.
     /// </returns>
-    public Task Begin(Action work)
+    public Task RunAsync(Action work)
     {
-        var done = new TaskCompletionSource();
+        var completion = new TaskCompletionSource();
         lock (_gate)
         {
-            Invariant.That(_next is null && !_ends);
-            _next = (work, done);
+            Invariant.That(_pendingWork is null && !_isStopping);
+            _pendingWork = (work, completion);
             Monitor.Pulse(_gate);
         }
-        return done.Task;
+        return completion.Task;
     }
 
     /// <summary>
@@ -41,22 +41,22 @@ internal sealed class SyncThread : IDisposable
     /// </summary>
     public void Dispose()
     {
-        (Action Work, TaskCompletionSource Done)? dropped = null;
+        (Action Work, TaskCompletionSource Completion)? dropped = null;
         lock (_gate)
         {
-            _ends = true;
+            _isStopping = true;
             if (Thread.CurrentThread == _thread)
-                (dropped, _next) = (_next, null);
+                (dropped, _pendingWork) = (_pendingWork, null);
             Monitor.Pulse(_gate);
         }
         if (Thread.CurrentThread != _thread)
             _thread.Join();
-        dropped?.Done.SetException(new ObjectDisposedException(nameof(SyncThread)));
+        dropped?.Completion.SetException(new ObjectDisposedException(nameof(SyncThread)));
     }
 
     private void Run()
     {
-        while (Next() is var (work, done))
+        while (WaitForWork() is var (work, completion))
         {
             try
             {
@@ -64,21 +64,21 @@ internal sealed class SyncThread : IDisposable
             }
             catch (Exception e)
             {
-                done.SetException(e);
+                completion.SetException(e);
                 continue;
             }
-            done.SetResult();
+            completion.SetResult();
         }
     }
 
-    private (Action Work, TaskCompletionSource Done)? Next()
+    private (Action Work, TaskCompletionSource Completion)? WaitForWork()
     {
         lock (_gate)
         {
-            while (_next is null && !_ends)
+            while (_pendingWork is null && !_isStopping)
                 Monitor.Wait(_gate);
-            var next = _next;
-            _next = null;
+            var next = _pendingWork;
+            _pendingWork = null;
             return next;
         }
     }

@@ -12,7 +12,7 @@ namespace Firecloud.Actors.Watch;
 /// </summary>
 internal sealed class WatchActor(NodeContext node) : UntypedActor, IWithTimers
 {
-    private const long Bytes = 64 << 20;
+    private const long MemoryLimitBytes = 64 << 20;
     private const int BusyTickMs = 5;
     private const int IdleTickMs = 1000;
     private const int GetTimeoutMs = 3000;
@@ -20,12 +20,12 @@ internal sealed class WatchActor(NodeContext node) : UntypedActor, IWithTimers
     private readonly WatchHub _hub = new(
         node.Configuration,
         node.Self,
-        new WatchLimits(Bytes) { Prefix = node.Settings.Limits.Key },
+        new WatchLimits(MemoryLimitBytes) { MaxPrefixBytes = node.Settings.Limits.MaxKeyBytes },
         Random.Shared
     );
     private NodeContext _node = node;
-    private Pace? _pace; // The ticker is null while there are no watchers.
-    private bool _flushing;
+    private AdaptiveTicker? _ticker; // The ticker is null while there are no watchers.
+    private bool _isFlushScheduled;
 
     public ITimerScheduler Timers { get; set; } = null!;
 
@@ -36,89 +36,89 @@ internal sealed class WatchActor(NodeContext node) : UntypedActor, IWithTimers
         var now = NowMs;
         switch (message)
         {
-            case ChangesAnswer own:
-                _hub.OnChanges(own, now);
+            case ChangesResponse localResponse:
+                _hub.OnChangesResponse(localResponse, now);
                 break;
             case Frame frame:
                 OnFrame(frame, now);
                 break;
-            case Got got:
-                _hub.OnGot(got.Key, got.Result, now);
+            case GetCompleted completed:
+                _hub.OnReadCompleted(completed.Key, completed.Result, now);
                 break;
-            case LinksChanged links when links.Epoch == _node.Configuration.Epoch:
-                _hub.SetReachable(links.Usable);
+            case MembershipViewChanged view when view.Epoch == _node.Configuration.Epoch:
+                _hub.SetReachable(view.Usable);
                 break;
-            case LinksChanged:
+            case MembershipViewChanged:
                 break;
-            case RecordAdopted adopted:
-                _node = _node.Next(adopted.Record);
-                _hub.Adopt(_node.Configuration, now);
+            case ConfigurationInstalled installed:
+                _node = _node.WithConfiguration(installed.Record);
+                _hub.SetConfiguration(_node.Configuration, now);
                 break;
             case Tick:
                 _hub.OnTick(now);
                 break;
             case Flush:
-                _flushing = false;
+                _isFlushScheduled = false;
                 Send(now);
                 return;
             default:
                 Unhandled(message);
                 return;
         }
-        if (_flushing)
+        if (_isFlushScheduled)
             return;
         // Defer the flush behind the queued messages, so that their responses are batched.
-        _flushing = true;
+        _isFlushScheduled = true;
         Self.Tell(Flush.Instance, ActorRefs.NoSender);
     }
 
     // Frames come from other members, and from clients through the client router, which forwards only watch requests.
     private void OnFrame(Frame frame, long now)
     {
-        if (!_node.TryDecode(frame, out var message) || message is not (WatchQuestion or ChangesAnswer))
+        if (!_node.TryDecode(frame, out var message) || message is not (WatchRequest or ChangesResponse))
             _node.Counters.CountBadFrame();
-        else if (message is WatchQuestion && Sender.Equals(Context.System.DeadLetters))
+        else if (message is WatchRequest && Sender.Equals(Context.System.DeadLetters))
             // A remote request without a sender is rejected, because it would be mistaken for a request from a local client.
             _node.Counters.CountBadFrame();
-        else if (message is WatchQuestion question)
-            _hub.OnQuestion(
-                question,
+        else if (message is WatchRequest request)
+            _hub.OnRequest(
+                request,
                 Sender,
                 now,
                 new Requester(Sender.Path.Address, Sender.Path.Address.Host, IsTrusted: false)
             );
         else
-            _hub.OnChanges((ChangesAnswer)message, now);
+            _hub.OnChangesResponse((ChangesResponse)message, now);
     }
 
     private void Send(long now)
     {
         _hub.Flush(now);
-        var (last, bytes) = (default(object), default(Frame));
-        foreach (var (asker, answer) in _hub.Answers)
+        var (lastResponse, frame) = (default(object), default(Frame));
+        foreach (var (requester, response) in _hub.Responses)
         {
             // Encode a response only once if consecutive watchers receive the same instance.
-            if (!ReferenceEquals(answer, last))
-                (last, bytes) = (answer, _node.Encode(answer));
-            ((IActorRef)asker).Tell(bytes!, Self);
+            if (!ReferenceEquals(response, lastResponse))
+                (lastResponse, frame) = (response, _node.Encode(response));
+            ((IActorRef)requester).Tell(frame!, Self);
         }
-        _hub.Answers.Clear();
+        _hub.Responses.Clear();
         if (_hub.IsIdle)
         {
             Timers.CancelAll();
-            _pace = null;
+            _ticker = null;
             return;
         }
-        _pace ??= new Pace(Timers, BusyTickMs, IdleTickMs);
-        _pace.IsBusy = _hub.IsBusy;
-        foreach (var (member, question) in _hub.Questions)
-            _node.Peers[member].Replica.Tell(member == _node.Self ? question : _node.Encode(question), Self);
-        _hub.Questions.Clear();
-        if (_hub.Gets.Count > 0)
+        _ticker ??= new AdaptiveTicker(Timers, BusyTickMs, IdleTickMs);
+        _ticker.IsBusy = _hub.IsBusy;
+        foreach (var (member, request) in _hub.PollRequests)
+            _node.Peers[member].Replica.Tell(member == _node.Self ? request : _node.Encode(request), Self);
+        _hub.PollRequests.Clear();
+        if (_hub.KeysToRead.Count > 0)
         {
             var self = Self;
-            PendingRequest[] gets = [.. _hub.Gets.Select(key => new WatchedGet(key, self))];
-            _hub.Gets.Clear();
+            PendingRequest[] gets = [.. _hub.KeysToRead.Select(key => new WatchedGet(key, self))];
+            _hub.KeysToRead.Clear();
             _node.Peers[_node.Self].Coordinator.Tell((IReadOnlyList<PendingRequest>)gets, Self);
         }
     }
@@ -126,8 +126,8 @@ internal sealed class WatchActor(NodeContext node) : UntypedActor, IWithTimers
     private sealed class WatchedGet(Key key, IActorRef hub)
         : PendingRequest(key, Operation.Get with { ReturnsExpiry = true }, GetTimeoutMs)
     {
-        public override void Complete(in OperationResult result) => hub.Tell(new Got(Key, result), ActorRefs.NoSender);
+        public override void Complete(in OperationResult result) => hub.Tell(new GetCompleted(Key, result), ActorRefs.NoSender);
     }
 
-    private sealed record Got(Key Key, OperationResult Result);
+    private sealed record GetCompleted(Key Key, OperationResult Result);
 }

@@ -27,7 +27,7 @@ internal static class BackupFormat
     /// <summary>
     /// The length in bytes of a block header, which consists of the block kind, the content length and the checksum.
     /// </summary>
-    public const int BlockHeadLength = 13;
+    public const int BlockHeaderLength = 13;
 
     /// <summary>The target size of a records block, in bytes. A block is written as soon as it reaches this size.</summary>
     public const int BlockSize = 256 * 1024;
@@ -35,11 +35,11 @@ internal static class BackupFormat
     /// <summary>
     /// The maximum size of a block, in bytes. The limit is large enough for the largest key and value that a cluster can store.
     /// </summary>
-    public const int MaxBlock = 16 << 20;
+    public const int MaxBlockSize = 16 << 20;
 
     public static ReadOnlySpan<byte> Magic => "FIRECLBK"u8;
 
-    public static byte[] Preamble()
+    public static byte[] CreatePreamble()
     {
         var bytes = new byte[PreambleLength];
         Magic.CopyTo(bytes);
@@ -47,12 +47,12 @@ internal static class BackupFormat
         return bytes;
     }
 
-    public static byte[] BlockHead(BlockKind kind, long number, ReadOnlySpan<byte> content)
+    public static byte[] CreateBlockHeader(BlockKind kind, long blockNumber, ReadOnlySpan<byte> content)
     {
-        var bytes = new byte[BlockHeadLength];
+        var bytes = new byte[BlockHeaderLength];
         bytes[0] = (byte)kind;
         BinaryPrimitives.WriteInt32LittleEndian(bytes.AsSpan(1), content.Length);
-        BinaryPrimitives.WriteUInt64LittleEndian(bytes.AsSpan(5), Sum(kind, number, content));
+        BinaryPrimitives.WriteUInt64LittleEndian(bytes.AsSpan(5), ComputeChecksum(kind, blockNumber, content));
         return bytes;
     }
 
@@ -60,86 +60,86 @@ internal static class BackupFormat
     /// Computes the checksum of a block. The hash is seeded with the block number and kind, so that a missing, repeated or
     /// reordered block is detected.
     /// </summary>
-    public static ulong Sum(BlockKind kind, long number, ReadOnlySpan<byte> content) =>
-        XxHash3.HashToUInt64(content, number << 8 | (byte)kind);
+    public static ulong ComputeChecksum(BlockKind kind, long blockNumber, ReadOnlySpan<byte> content) =>
+        XxHash3.HashToUInt64(content, blockNumber << 8 | (byte)kind);
 
     public static ByteWriter Write(BackupHeader header)
     {
         var writer = new ByteWriter(Votes.MaxMembers, 0);
-        writer.Fixed64(header.ClusterId);
-        writer.Signed(header.Begun.ToUnixTimeMilliseconds());
-        writer.Varint(header.Epoch);
-        writer.Varint((ulong)header.Shards);
-        writer.Varint((ulong)header.Members.Count);
+        writer.WriteFixed64(header.ClusterId);
+        writer.WriteSigned(header.Begun.ToUnixTimeMilliseconds());
+        writer.WriteVarint(header.Epoch);
+        writer.WriteVarint((ulong)header.Shards);
+        writer.WriteVarint((ulong)header.Members.Count);
         foreach (var (address, votes) in header.Members)
         {
-            writer.Text(address);
-            writer.Varint((ulong)votes);
+            writer.WriteString(address);
+            writer.WriteVarint((ulong)votes);
         }
         return writer;
     }
 
     public static BackupHeader ReadHeader(ref ByteReader reader)
     {
-        var (id, begun, epoch, shards) = (reader.Fixed64(), Time(ref reader), reader.Epoch(), reader.Number());
-        var members = new (string, int)[reader.Count(2)];
+        var (id, startedAt, epoch, shards) = (reader.ReadFixed64(), ReadTimestamp(ref reader), reader.ReadEpoch(), reader.ReadInt32());
+        var members = new (string, int)[reader.ReadCount(2)];
         for (var i = 0; i < members.Length; i++)
-            members[i] = (reader.Text(), reader.Number());
-        return new BackupHeader(id, begun, epoch, shards, members);
+            members[i] = (reader.ReadString(), reader.ReadInt32());
+        return new BackupHeader(id, startedAt, epoch, shards, members);
     }
 
     public static void Write(ByteWriter writer, BackupRecord record)
     {
-        writer.Bytes(record.Key);
-        writer.Bytes(record.Value);
-        writer.Version(record.Version);
-        writer.Expiry(record.ExpiresAt, record.LeaseMs);
+        writer.WriteBytes(record.Key);
+        writer.WriteBytes(record.Value);
+        writer.WriteVersion(record.Version);
+        writer.WriteExpiry(record.ExpiresAt, record.LeaseMs);
     }
 
     public static BackupRecord ReadRecord(ref ByteReader reader)
     {
-        var record = new BackupRecord(reader.Key().Bytes, reader.Bytes(), reader.Version(), reader.Expiry(out var leaseMs));
-        return leaseMs <= Operation.MostLeaseMs
+        var record = new BackupRecord(reader.ReadKey().Bytes, reader.ReadBytes(), reader.ReadVersion(), reader.ReadExpiry(out var leaseMs));
+        return leaseMs <= Operation.MaxLeaseMs
             ? record with
             {
                 LeaseMs = leaseMs,
             }
             : throw new MalformedBytesException(
-                $"The lease duration of {leaseMs} ms exceeds the maximum of {Operation.MostLeaseMs} ms."
+                $"The lease duration of {leaseMs} ms exceeds the maximum of {Operation.MaxLeaseMs} ms."
             );
     }
 
     public static ByteWriter Write(BackupSummary summary)
     {
         var writer = new ByteWriter(Votes.MaxMembers, 0);
-        writer.Signed(summary.Ended.ToUnixTimeMilliseconds());
-        writer.Varint((ulong)summary.Records);
-        writer.Varint((ulong)summary.Bytes);
-        writer.Varint((ulong)summary.LongestKey);
-        writer.Varint((ulong)summary.LongestValue);
-        writer.Varint(summary.HighestEpoch);
-        writer.Varint(summary.HighestRound);
+        writer.WriteSigned(summary.Ended.ToUnixTimeMilliseconds());
+        writer.WriteVarint((ulong)summary.Records);
+        writer.WriteVarint((ulong)summary.Bytes);
+        writer.WriteVarint((ulong)summary.LongestKey);
+        writer.WriteVarint((ulong)summary.LongestValue);
+        writer.WriteVarint(summary.HighestEpoch);
+        writer.WriteVarint(summary.HighestRound);
         return writer;
     }
 
-    public static BackupSummary ReadEnd(ref ByteReader reader, string file, BackupHeader header) =>
+    public static BackupSummary ReadSummary(ref ByteReader reader, string file, BackupHeader header) =>
         new(
             file,
             header,
-            Time(ref reader),
-            (long)reader.Varint(),
-            (long)reader.Varint(),
-            reader.Number(),
-            reader.Number(),
-            reader.Epoch(),
-            reader.BallotRound()
+            ReadTimestamp(ref reader),
+            (long)reader.ReadVarint(),
+            (long)reader.ReadVarint(),
+            reader.ReadInt32(),
+            reader.ReadInt32(),
+            reader.ReadEpoch(),
+            reader.ReadBallotRound()
         );
 
-    public static ByteReader Reader(ReadOnlySpan<byte> content) => new(content, Votes.MaxMembers, 65536);
+    public static ByteReader CreateReader(ReadOnlySpan<byte> content) => new(content, Votes.MaxMembers, 65536);
 
-    private static DateTimeOffset Time(ref ByteReader reader)
+    private static DateTimeOffset ReadTimestamp(ref ByteReader reader)
     {
-        var milliseconds = reader.Signed();
+        var milliseconds = reader.ReadSigned();
         return milliseconds is >= 0 and < 253_402_300_800_000 // The upper bound is the start of the year 10000.
             ? DateTimeOffset.FromUnixTimeMilliseconds(milliseconds)
             : throw new MalformedBytesException($"The timestamp {milliseconds} is out of range.");

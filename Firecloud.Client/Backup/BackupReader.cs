@@ -8,7 +8,7 @@ internal sealed class BackupReader : IDisposable
 {
     private readonly string _file;
     private readonly FileStream _stream;
-    private long _blocks;
+    private long _blockCount;
 
     /// <summary>Opens a backup file and reads its header.</summary>
     /// <exception cref="BackupFileException">
@@ -34,9 +34,9 @@ internal sealed class BackupReader : IDisposable
                 );
             }
             ReadPreamble();
-            var (kind, content) = NextBlock();
+            var (kind, content) = ReadNextBlock();
             if (kind != BlockKind.Header)
-                throw Damaged("The first block is not a header block.");
+                throw CorruptionError("The first block is not a header block.");
             Header = Parse(content, (ref ByteReader r) => BackupFormat.ReadHeader(ref r));
         }
         catch
@@ -46,7 +46,7 @@ internal sealed class BackupReader : IDisposable
         }
     }
 
-    private delegate T Reading<out T>(ref ByteReader reader);
+    private delegate T BlockParser<out T>(ref ByteReader reader);
 
     public BackupHeader Header { get; }
 
@@ -60,19 +60,19 @@ internal sealed class BackupReader : IDisposable
     /// Enumerates all records, and then verifies their count and size against the summary. Call this method only once.
     /// </summary>
     /// <exception cref="BackupFileException">The file is corrupt or truncated.</exception>
-    public IEnumerable<BackupRecord> Records()
+    public IEnumerable<BackupRecord> ReadRecords()
     {
         var (records, bytes) = (0L, 0L);
         while (true)
         {
-            var (kind, content) = NextBlock();
+            var (kind, content) = ReadNextBlock();
             if (kind == BlockKind.End)
             {
-                Summary = Parse(content, (ref ByteReader r) => BackupFormat.ReadEnd(ref r, _file, Header));
+                Summary = Parse(content, (ref ByteReader r) => BackupFormat.ReadSummary(ref r, _file, Header));
                 break;
             }
             if (kind != BlockKind.Records)
-                throw Damaged($"Expected a records block, but found a block of kind {(byte)kind}.");
+                throw CorruptionError($"Expected a records block, but found a block of kind {(byte)kind}.");
             foreach (var record in Parse(content, ReadAll))
             {
                 records++;
@@ -82,10 +82,10 @@ internal sealed class BackupReader : IDisposable
         }
         if (Summary.Records != records || Summary.Bytes != bytes)
         {
-            throw Damaged($"The file contains {records} keys ({bytes} bytes), but its summary lists {Summary.Records} keys ({Summary.Bytes} bytes).");
+            throw CorruptionError($"The file contains {records} keys ({bytes} bytes), but its summary lists {Summary.Records} keys ({Summary.Bytes} bytes).");
         }
         if (_stream.Position != _stream.Length)
-            throw Damaged($"There are {_stream.Length - _stream.Position} unexpected bytes after the end block.");
+            throw CorruptionError($"There are {_stream.Length - _stream.Position} unexpected bytes after the end block.");
     }
 
     public void Dispose() => _stream.Dispose();
@@ -115,19 +115,19 @@ internal sealed class BackupReader : IDisposable
         );
     }
 
-    private (BlockKind Kind, byte[] Content) NextBlock()
+    private (BlockKind Kind, byte[] Content) ReadNextBlock()
     {
-        var at = _stream.Position;
-        var head = Read(BackupFormat.BlockHeadLength);
-        var (kind, length) = ((BlockKind)head[0], BinaryPrimitives.ReadInt32LittleEndian(head.AsSpan(1)));
-        if (length is < 0 or > BackupFormat.MaxBlock)
-            throw Damaged($"The block at byte {at} has a length of {length} bytes, but the maximum is {BackupFormat.MaxBlock}.");
+        var offset = _stream.Position;
+        var blockHeader = Read(BackupFormat.BlockHeaderLength);
+        var (kind, length) = ((BlockKind)blockHeader[0], BinaryPrimitives.ReadInt32LittleEndian(blockHeader.AsSpan(1)));
+        if (length is < 0 or > BackupFormat.MaxBlockSize)
+            throw CorruptionError($"The block at byte {offset} has a length of {length} bytes, but the maximum is {BackupFormat.MaxBlockSize}.");
         if (length > _stream.Length - _stream.Position)
-            throw EndsEarly();
+            throw TruncatedError();
         var content = Read(length);
-        if (BinaryPrimitives.ReadUInt64LittleEndian(head.AsSpan(5)) != BackupFormat.Sum(kind, _blocks++, content))
+        if (BinaryPrimitives.ReadUInt64LittleEndian(blockHeader.AsSpan(5)) != BackupFormat.ComputeChecksum(kind, _blockCount++, content))
         {
-            throw Damaged($"The checksum of the block at byte {at} does not match its content.");
+            throw CorruptionError($"The checksum of the block at byte {offset} does not match its content.");
         }
         return (kind, content);
     }
@@ -137,7 +137,7 @@ internal sealed class BackupReader : IDisposable
         var bytes = new byte[count];
         try
         {
-            return _stream.ReadAtLeast(bytes, count, throwOnEndOfStream: false) == count ? bytes : throw EndsEarly();
+            return _stream.ReadAtLeast(bytes, count, throwOnEndOfStream: false) == count ? bytes : throw TruncatedError();
         }
         catch (IOException e)
         {
@@ -145,26 +145,26 @@ internal sealed class BackupReader : IDisposable
         }
     }
 
-    private T Parse<T>(byte[] content, Reading<T> read)
+    private T Parse<T>(byte[] content, BlockParser<T> read)
     {
         try
         {
-            var reader = BackupFormat.Reader(content);
+            var reader = BackupFormat.CreateReader(content);
             var result = read(ref reader);
             return reader.AtEnd ? result : throw new MalformedBytesException("A block has unexpected trailing bytes.");
         }
         catch (MalformedBytesException e)
         {
-            throw Damaged(e.Message, e);
+            throw CorruptionError(e.Message, e);
         }
     }
 
-    private BackupFileException EndsEarly() =>
-        Damaged($"The file is truncated: it ends after {_stream.Length} bytes without a complete end block.");
+    private BackupFileException TruncatedError() =>
+        CorruptionError($"The file is truncated: it ends after {_stream.Length} bytes without a complete end block.");
 
-    private BackupFileException Damaged(string what, Exception? cause = null)
+    private BackupFileException CorruptionError(string detail, Exception? cause = null)
     {
-        var message = $"{_file} is corrupt and cannot be used. {what}";
+        var message = $"{_file} is corrupt and cannot be used. {detail}";
         return cause is null ? new BackupFileException(message) : new BackupFileException(message, cause);
     }
 }

@@ -16,11 +16,11 @@ public sealed record BackupRecord(byte[] Key, byte[] Value, EntryVersion Version
     public long LeaseMs { get; init; }
 
     /// <summary>Creates the record from the result of a scan.</summary>
-    internal static BackupRecord Of(in ScannedKey key) =>
+    internal static BackupRecord From(in ScannedKey key) =>
         new(key.Key.Bytes, key.Value ?? [], key.Version, key.ExpiresAt) { LeaseMs = key.LeaseMs };
 
     /// <summary>Creates the record from a get that returned a value and its expiration.</summary>
-    internal static BackupRecord Of(Key key, in OperationResult result) =>
+    internal static BackupRecord From(Key key, in OperationResult result) =>
         new(key.Bytes, result.Value!, result.Version, result.ExpiresAt) { LeaseMs = result.LeaseMs };
 
     /// <summary>Returns the put that recreates the record.</summary>

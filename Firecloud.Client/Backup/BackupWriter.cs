@@ -11,10 +11,10 @@ internal sealed class BackupWriter : IDisposable
 {
     private readonly string _target;
     private readonly PartialFile _file;
-    private readonly bool _isFolder;
+    private readonly bool _isDirectory;
     private ByteWriter _records = new(Votes.MaxMembers, 0, BackupFormat.BlockSize);
     private BackupHeader? _header;
-    private long _blocks;
+    private long _blockCount;
     private (int Key, int Value) _longest;
 
     /// <summary>Creates the temporary file and writes the preamble.</summary>
@@ -25,11 +25,11 @@ internal sealed class BackupWriter : IDisposable
     public BackupWriter(string target)
     {
         _target = Path.GetFullPath(target);
-        _isFolder = Directory.Exists(_target);
+        _isDirectory = Directory.Exists(_target);
         if (File.Exists(_target))
-            throw PartialFile.Exists(_target);
-        _file = new PartialFile(_isFolder ? _target : Path.GetDirectoryName(_target)!);
-        Write(BackupFormat.Preamble());
+            throw PartialFile.AlreadyExistsError(_target);
+        _file = new PartialFile(_isDirectory ? _target : Path.GetDirectoryName(_target)!);
+        Write(BackupFormat.CreatePreamble());
     }
 
     public long Records { get; private set; }
@@ -37,7 +37,7 @@ internal sealed class BackupWriter : IDisposable
     public long Bytes { get; private set; }
 
     /// <summary>Writes the header block. Call this method before adding the first record.</summary>
-    public void Begin(BackupHeader header)
+    public void WriteHeader(BackupHeader header)
     {
         _header = header;
         WriteBlock(BlockKind.Header, BackupFormat.Write(header));
@@ -57,19 +57,19 @@ internal sealed class BackupWriter : IDisposable
     /// <exception cref="BackupFileException">
     /// The disk is full, or a file with the final name was created in the meantime.
     /// </exception>
-    public BackupSummary Complete(DateTimeOffset ended, Firecloud.Protocol.Ballot highest)
+    public BackupSummary Complete(DateTimeOffset completedAt, Firecloud.Protocol.Ballot highestBallot)
     {
-        var path = _isFolder ? Path.Combine(_target, NameOf(_header!)) : _target;
+        var path = _isDirectory ? Path.Combine(_target, GetFileName(_header!)) : _target;
         var summary = new BackupSummary(
             path,
             _header!,
-            ended,
+            completedAt,
             Records,
             Bytes,
             _longest.Key,
             _longest.Value,
-            highest.Epoch,
-            highest.Round
+            highestBallot.Epoch,
+            highestBallot.Round
         );
         if (_records.Length > 0)
             WriteRecords();
@@ -81,7 +81,7 @@ internal sealed class BackupWriter : IDisposable
     /// <summary>Closes the file, and deletes it if the backup was not completed.</summary>
     public void Dispose() => _file.Dispose();
 
-    private static string NameOf(BackupHeader header) =>
+    private static string GetFileName(BackupHeader header) =>
         string.Create(
             CultureInfo.InvariantCulture,
             $"firecloud-{header.ClusterId:x16}-{header.Begun.UtcDateTime:yyyyMMdd'T'HHmmss'Z'}.backup"
@@ -96,7 +96,7 @@ internal sealed class BackupWriter : IDisposable
     private void WriteBlock(BlockKind kind, ByteWriter content)
     {
         var bytes = content.ToArray();
-        Write(BackupFormat.BlockHead(kind, _blocks++, bytes));
+        Write(BackupFormat.CreateBlockHeader(kind, _blockCount++, bytes));
         Write(bytes);
     }
 

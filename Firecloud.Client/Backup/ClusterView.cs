@@ -9,14 +9,14 @@ namespace Firecloud.Client.Backup;
 /// <param name="Limits">The maximum key and value sizes.</param>
 internal sealed record ClusterView(Configuration Configuration, SizeLimits Limits)
 {
-    private static readonly TimeSpan Patience = TimeSpan.FromSeconds(5);
+    private static readonly TimeSpan RequestTimeout = TimeSpan.FromSeconds(5);
 
     // How long to keep waiting for the other nodes after the first node has responded.
-    private static readonly TimeSpan Grace = TimeSpan.FromMilliseconds(200);
+    private static readonly TimeSpan GracePeriod = TimeSpan.FromMilliseconds(200);
 
     /// <summary>Queries all known nodes and returns the newest view, because a partitioned member may hold a stale one.</summary>
     /// <exception cref="FirecloudException">No node responded.</exception>
-    public static async Task<ClusterView> AskAsync(FirecloudClient client, CancellationToken cancellationToken)
+    public static async Task<ClusterView> FetchAsync(FirecloudClient client, CancellationToken cancellationToken)
     {
         using var stop = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken);
         var responses = await Task.WhenAll(client.Nodes.Contacts.Select(QueryAsync)).ConfigureAwait(false);
@@ -29,11 +29,11 @@ internal sealed record ClusterView(Configuration Configuration, SizeLimits Limit
             try
             {
                 var response = await client
-                    .Nodes.AskAsync(node, ActorNames.Clients, new ConfigurationRequest(), Patience, stop.Token)
+                    .Nodes.RequestAsync(node, ActorNames.Clients, new ConfigurationRequest(), RequestTimeout, stop.Token)
                     .ConfigureAwait(false);
-                if (response is not ConfigurationReply reply || Read(reply) is not { } view)
+                if (response is not ConfigurationReply reply || FromReply(reply) is not { } view)
                     return (null, $"{node} returned an invalid configuration; check its version.");
-                stop.CancelAfter(Grace);
+                stop.CancelAfter(GracePeriod);
                 return (view, null);
             }
             catch (Exception e) when (e is FirecloudException or OperationCanceledException)
@@ -43,27 +43,27 @@ internal sealed record ClusterView(Configuration Configuration, SizeLimits Limit
         }
     }
 
-    private static ClusterView? Read(ConfigurationReply reply) =>
-        ConfigurationOf(reply) is { } configuration
-            ? new ClusterView(configuration, new SizeLimits(reply.MaxKey, reply.MaxValue))
+    private static ClusterView? FromReply(ConfigurationReply reply) =>
+        ParseConfiguration(reply) is { } configuration
+            ? new ClusterView(configuration, new SizeLimits(reply.MaxKeyBytes, reply.MaxValueBytes))
             : null;
 
     /// <summary>Converts a node's configuration response to a <see cref="Configuration"/>.</summary>
     /// <returns>
     /// The configuration, or null if the response contains an invalid member address or an invalid configuration.
     /// </returns>
-    public static Configuration? ConfigurationOf(ConfigurationReply reply)
+    public static Configuration? ParseConfiguration(ConfigurationReply reply)
     {
         var members = new List<Member>();
         foreach (var text in reply.Members)
         {
-            if (HostPort.WhyNone(text, out var host, out var port) is not null)
+            if (HostPort.ParseOrGetError(text, out var host, out var port) is not null)
                 return null;
-            members.Add(ConfigurationReply.IsFree(host) ? Member.Nobody : new Member(host, port));
+            members.Add(ConfigurationReply.IsVacant(host) ? Member.Vacant : new Member(host, port));
         }
         try
         {
-            return Configuration.Of(members, reply.Votes, reply.Shards, reply.Epoch);
+            return Configuration.Create(members, reply.Votes, reply.Shards, reply.Epoch);
         }
         catch (ArgumentException)
         {

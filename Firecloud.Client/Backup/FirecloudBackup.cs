@@ -33,31 +33,31 @@ public static class FirecloudBackup
     )
     {
         using var writer = new BackupWriter(target);
-        var cluster = await ClusterView.AskAsync(client, cancellationToken).ConfigureAwait(false);
-        var begun = Now(client);
+        var cluster = await ClusterView.FetchAsync(client, cancellationToken).ConfigureAwait(false);
+        var startedAt = Now(client);
         var scan = new ScanReader(client, cluster, withValues: true);
-        var report = new Pace(progress);
-        var hasBegun = false;
+        var reporter = new ProgressThrottle(progress);
+        var isHeaderWritten = false;
         await foreach (var record in scan.ReadAsync(cancellationToken).ConfigureAwait(false))
         {
-            if (!hasBegun)
-                Begin();
+            if (!isHeaderWritten)
+                WriteHeader();
             writer.Add(record);
-            report.Say("backup", scan.Fraction, writer.Records, writer.Bytes);
+            reporter.Report("backup", scan.Fraction, writer.Records, writer.Bytes);
         }
-        if (!hasBegun)
-            Begin();
-        var summary = writer.Complete(Now(client), scan.Highest);
-        report.End("backup", writer.Records, writer.Bytes);
+        if (!isHeaderWritten)
+            WriteHeader();
+        var summary = writer.Complete(Now(client), scan.HighestBallot);
+        reporter.ReportCompleted("backup", writer.Records, writer.Bytes);
         return summary;
 
         // The header is written lazily, because the cluster ID is known only after a member has returned the first page.
-        void Begin()
+        void WriteHeader()
         {
-            hasBegun = true;
+            isHeaderWritten = true;
             var configuration = cluster.Configuration;
             var members = configuration.Members.Select((m, i) => (m.ToString(), configuration.Votes[i]));
-            writer.Begin(new BackupHeader(scan.ClusterId, begun, configuration.Epoch, configuration.Shards, [.. members]));
+            writer.WriteHeader(new BackupHeader(scan.ClusterId, startedAt, configuration.Epoch, configuration.Shards, [.. members]));
         }
     }
 
@@ -74,16 +74,16 @@ public static class FirecloudBackup
     )
     {
         using var reader = new BackupReader(file);
-        var report = new Pace(progress);
+        var reporter = new ProgressThrottle(progress);
         var (records, bytes) = (0L, 0L);
-        foreach (var record in reader.Records())
+        foreach (var record in reader.ReadRecords())
         {
             cancellationToken.ThrowIfCancellationRequested();
             records++;
             bytes += record.Key.Length + record.Value.Length;
-            report.Say("check", reader.Fraction, records, bytes);
+            reporter.Report("check", reader.Fraction, records, bytes);
         }
-        report.End("check", records, bytes);
+        reporter.ReportCompleted("check", records, bytes);
         return reader.Summary!;
     }
 
@@ -108,7 +108,7 @@ public static class FirecloudBackup
     /// <exception cref="BackupFileException">The backup file failed verification. Nothing was written.</exception>
     /// <exception cref="FirecloudException">
     /// The cluster is not empty, its size limits are too low for the backup, or no quorum of members responded.
-    /// <see cref="FirecloudException.MayHaveHappened"/> indicates whether some keys may have been written.
+    /// <see cref="FirecloudException.IsOutcomeUnknown"/> indicates whether some keys may have been written.
     /// </exception>
     /// <exception cref="OperationCanceledException">The restore was cancelled.</exception>
     public static async Task<BackupSummary> RestoreAsync(
@@ -121,9 +121,9 @@ public static class FirecloudBackup
     )
     {
         var summary = Verify(file, progress, cancellationToken);
-        var cluster = await ClusterView.AskAsync(client, cancellationToken).ConfigureAwait(false);
-        Check(summary, cluster);
-        if (!force && await CountAsync(client, cluster, most: 1, cancellationToken).ConfigureAwait(false) > 0)
+        var cluster = await ClusterView.FetchAsync(client, cancellationToken).ConfigureAwait(false);
+        CheckSizeLimits(summary, cluster);
+        if (!force && await CountKeysAsync(client, cluster, limit: 1, cancellationToken).ConfigureAwait(false) > 0)
         {
             throw new FirecloudException(
                 "The cluster already contains keys, so nothing was written. Restore into an empty cluster, or use --force to overwrite existing keys."
@@ -137,11 +137,11 @@ public static class FirecloudBackup
         }
         try
         {
-            return await ApplyAsync(client, file, summary, new Pace(progress), cancellationToken).ConfigureAwait(false);
+            return await ApplyAsync(client, file, summary, new ProgressThrottle(progress), cancellationToken).ConfigureAwait(false);
         }
-        catch (Exception e) when (e is FirecloudException { MayHaveHappened: false } or BackupFileException or IOException)
+        catch (Exception e) when (e is FirecloudException { IsOutcomeUnknown: false } or BackupFileException or IOException)
         {
-            throw new FirecloudException(e.Message, mayHaveHappened: true);
+            throw new FirecloudException(e.Message, isOutcomeUnknown: true);
         }
     }
 
@@ -151,55 +151,55 @@ public static class FirecloudBackup
         FirecloudClient client,
         string file,
         BackupSummary summary,
-        Pace report,
+        ProgressThrottle reporter,
         CancellationToken cancellationToken
     )
     {
-        var cluster = await ClusterView.AskAsync(client, cancellationToken).ConfigureAwait(false);
+        var cluster = await ClusterView.FetchAsync(client, cancellationToken).ConfigureAwait(false);
         // Only keys without an expiration are counted, because the other keys may expire before the final check.
-        var lasting = 0L;
+        var nonExpiringCount = 0L;
         using (var reader = new BackupReader(file))
         {
             var puts = new PutPipeline(client, summary.LongestValue, cancellationToken);
             await using var _ = puts.ConfigureAwait(false);
-            foreach (var record in reader.Records())
+            foreach (var record in reader.ReadRecords())
             {
                 await puts.AddAsync(record).ConfigureAwait(false);
-                lasting += record.ExpiresAt == 0 ? 1 : 0;
-                report.Say("restore", (double)puts.Done / Math.Max(1, summary.Records), puts.Done, puts.Bytes);
+                nonExpiringCount += record.ExpiresAt == 0 ? 1 : 0;
+                reporter.Report("restore", (double)puts.CompletedCount / Math.Max(1, summary.Records), puts.CompletedCount, puts.Bytes);
             }
             await puts.CompleteAsync().ConfigureAwait(false);
-            report.End("restore", puts.Done, puts.Bytes);
+            reporter.ReportCompleted("restore", puts.CompletedCount, puts.Bytes);
         }
-        var held = await CountAsync(client, cluster, long.MaxValue, cancellationToken).ConfigureAwait(false);
-        return held >= lasting
+        var keyCount = await CountKeysAsync(client, cluster, long.MaxValue, cancellationToken).ConfigureAwait(false);
+        return keyCount >= nonExpiringCount
             ? summary
             : throw new FirecloudException(
-                $"The restore wrote {lasting} keys without an expiration, but the cluster contains only {held} keys. "
+                $"The restore wrote {nonExpiringCount} keys without an expiration, but the cluster contains only {keyCount} keys. "
                     + "If no other client deleted keys during the restore, please report this as a bug.",
-                mayHaveHappened: true
+                isOutcomeUnknown: true
             );
     }
 
     // Returns the current time truncated to milliseconds, which is the precision of the backup format.
     private static DateTimeOffset Now(FirecloudClient client) => DateTimeOffset.FromUnixTimeMilliseconds(client.Time.UnixMs());
 
-    private static void Check(BackupSummary summary, ClusterView cluster)
+    private static void CheckSizeLimits(BackupSummary summary, ClusterView cluster)
     {
         var limits = cluster.Limits;
-        if (summary.LongestKey > limits.Key || summary.LongestValue > limits.Value)
+        if (summary.LongestKey > limits.MaxKeyBytes || summary.LongestValue > limits.MaxValueBytes)
         {
             throw new FirecloudException(
                 $"The backup contains keys of up to {summary.LongestKey} bytes and values of up to {summary.LongestValue} bytes, but the cluster's limits are "
-                    + $"{limits.Key} and {limits.Value} bytes. Nothing was written. Raise firecloud.limits on every node."
+                    + $"{limits.MaxKeyBytes} and {limits.MaxValueBytes} bytes. Nothing was written. Raise firecloud.limits on every node."
             );
         }
     }
 
-    private static async Task<long> CountAsync(
+    private static async Task<long> CountKeysAsync(
         FirecloudClient client,
         ClusterView cluster,
-        long most,
+        long limit,
         CancellationToken cancellationToken
     )
     {
@@ -208,7 +208,7 @@ public static class FirecloudBackup
             var _ in new ScanReader(client, cluster, withValues: false).ReadAsync(cancellationToken).ConfigureAwait(false)
         )
         {
-            if (++count >= most)
+            if (++count >= limit)
                 break;
         }
         return count;

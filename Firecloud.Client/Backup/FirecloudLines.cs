@@ -13,7 +13,7 @@ public static class FirecloudLines
     private const string ExpiryName = "expiresAtMs";
     private const string LeaseName = "leaseMs";
 
-    private static readonly JsonWriterOptions Readable = new() { Encoder = JavaScriptEncoder.UnsafeRelaxedJsonEscaping };
+    private static readonly JsonWriterOptions WriterOptions = new() { Encoder = JavaScriptEncoder.UnsafeRelaxedJsonEscaping };
 
     /// <summary>
     /// Exports all keys in no particular order, one line per key: {"key":…,"value":…,"version":…}. Each line contains the value
@@ -38,9 +38,9 @@ public static class FirecloudLines
         CancellationToken cancellationToken = default
     )
     {
-        var cluster = await ClusterView.AskAsync(client, cancellationToken).ConfigureAwait(false);
+        var cluster = await ClusterView.FetchAsync(client, cancellationToken).ConfigureAwait(false);
         var scan = new ScanReader(client, cluster, withValues: true);
-        var report = new Pace(progress);
+        var reporter = new ProgressThrottle(progress);
         var (records, bytes) = (0L, 0L);
         using var line = new MemoryStream();
         await foreach (var record in scan.ReadAsync(cancellationToken).ConfigureAwait(false))
@@ -50,10 +50,10 @@ public static class FirecloudLines
             await output.WriteAsync(line.GetBuffer().AsMemory(0, (int)line.Length), cancellationToken).ConfigureAwait(false);
             records++;
             bytes += record.Key.Length + record.Value.Length;
-            report.Say("export", scan.Fraction, records, bytes);
+            reporter.Report("export", scan.Fraction, records, bytes);
         }
         await output.FlushAsync(cancellationToken).ConfigureAwait(false);
-        report.End("export", records, bytes);
+        reporter.ReportCompleted("export", records, bytes);
         return records;
     }
 
@@ -86,33 +86,33 @@ public static class FirecloudLines
         CancellationToken cancellationToken = default
     )
     {
-        var cluster = await ClusterView.AskAsync(client, cancellationToken).ConfigureAwait(false);
+        var cluster = await ClusterView.FetchAsync(client, cancellationToken).ConfigureAwait(false);
         var epoch = new RestoreEpoch(client, cluster.Limits, savedAt: null);
         var savedEpoch = 0u; // The highest epoch in the lines that have been read.
         if (input.CanSeek)
         {
             var start = input.Position;
-            await foreach (var record in RecordsAsync(input, cluster, cancellationToken).ConfigureAwait(false))
+            await foreach (var record in ReadRecordsAsync(input, cluster, cancellationToken).ConfigureAwait(false))
                 savedEpoch = Math.Max(savedEpoch, record.Version.Ballot.Epoch);
             input.Position = start;
         }
-        var report = new Pace(progress);
-        var puts = new PutPipeline(client, cluster.Limits.Value, cancellationToken);
+        var reporter = new ProgressThrottle(progress);
+        var puts = new PutPipeline(client, cluster.Limits.MaxValueBytes, cancellationToken);
         await using var _ = puts.ConfigureAwait(false);
         var hasWritten = false;
         try
         {
-            await foreach (var record in RecordsAsync(input, cluster, cancellationToken).ConfigureAwait(false))
+            await foreach (var record in ReadRecordsAsync(input, cluster, cancellationToken).ConfigureAwait(false))
             {
                 savedEpoch = Math.Max(savedEpoch, record.Version.Ballot.Epoch);
                 if (savedEpoch > 0 && !ignoreVersions)
                     await epoch.RaiseAboveAsync(savedEpoch, cancellationToken).ConfigureAwait(false);
                 hasWritten = true;
                 await puts.AddAsync(record).ConfigureAwait(false);
-                report.Say(
+                reporter.Report(
                     "import",
                     input.CanSeek ? (double)input.Position / Math.Max(1, input.Length) : 0,
-                    puts.Done,
+                    puts.CompletedCount,
                     puts.Bytes
                 );
             }
@@ -123,22 +123,22 @@ public static class FirecloudLines
             await puts.CompleteAsync().ConfigureAwait(false);
             throw;
         }
-        catch (FirecloudException e) when (hasWritten && !e.MayHaveHappened)
+        catch (FirecloudException e) when (hasWritten && !e.IsOutcomeUnknown)
         {
-            throw new FirecloudException(e.Message, mayHaveHappened: true);
+            throw new FirecloudException(e.Message, isOutcomeUnknown: true);
         }
         catch (IOException e)
         {
-            throw new FirecloudException($"Reading the input failed: {e.Message}", mayHaveHappened: true);
+            throw new FirecloudException($"Reading the input failed: {e.Message}", isOutcomeUnknown: true);
         }
         await puts.CompleteAsync().ConfigureAwait(false);
-        report.End("import", puts.Done, puts.Bytes);
-        return puts.Done;
+        reporter.ReportCompleted("import", puts.CompletedCount, puts.Bytes);
+        return puts.CompletedCount;
     }
 
     internal static void Write(Stream line, BackupRecord record)
     {
-        using (var json = new Utf8JsonWriter(line, Readable))
+        using (var json = new Utf8JsonWriter(line, WriterOptions))
         {
             json.WriteStartObject();
             WriteBytes(json, "key", record.Key);
@@ -155,13 +155,13 @@ public static class FirecloudLines
 
     /// <summary>Parses one JSON line into a record.</summary>
     /// <exception cref="ImportLineException">The line is invalid.</exception>
-    internal static BackupRecord Read(ReadOnlyMemory<byte> line, long number)
+    internal static BackupRecord Read(ReadOnlyMemory<byte> line, long lineNumber)
     {
         try
         {
             using var json = JsonDocument.Parse(line);
             if (json.RootElement.ValueKind != JsonValueKind.Object)
-                throw new ImportLineException(number, "The line is not a JSON object.");
+                throw new ImportLineException(lineNumber, "The line is not a JSON object.");
             byte[]? key = null,
                 value = null;
             var (version, expiresAt, leaseMs) = (EntryVersion.None, 0L, 0L);
@@ -170,31 +170,31 @@ public static class FirecloudLines
                 switch (property.Name)
                 {
                     case "key" or "keyBase64":
-                        key = Once(key, property, number);
+                        key = ReadBytesField(key, property, lineNumber);
                         break;
                     case "value" or "valueBase64":
-                        value = Once(value, property, number);
+                        value = ReadBytesField(value, property, lineNumber);
                         break;
                     case "version":
-                        version = ReadVersion(property.Value, number);
+                        version = ReadVersion(property.Value, lineNumber);
                         break;
                     case LeaseName:
-                        leaseMs = ReadLease(property.Value, number);
+                        leaseMs = ReadLease(property.Value, lineNumber);
                         break;
                     case ExpiryName:
-                        expiresAt = Expiry(property.Value, number);
+                        expiresAt = ReadExpiry(property.Value, lineNumber);
                         break;
                     default:
                         throw new ImportLineException(
-                            number,
+                            lineNumber,
                             $"The field \"{property.Name}\" is not known. The valid fields are key, keyBase64, value, valueBase64, version, "
                                 + $"{ExpiryName} and {LeaseName}."
                         );
                 }
             }
             return new BackupRecord(
-                key ?? throw new ImportLineException(number, "The line has no key. Add a \"key\" or \"keyBase64\" field."),
-                value ?? throw new ImportLineException(number, "The line has no value. Add a \"value\" or \"valueBase64\" field."),
+                key ?? throw new ImportLineException(lineNumber, "The line has no key. Add a \"key\" or \"keyBase64\" field."),
+                value ?? throw new ImportLineException(lineNumber, "The line has no value. Add a \"value\" or \"valueBase64\" field."),
                 version,
                 expiresAt
             )
@@ -204,52 +204,52 @@ public static class FirecloudLines
         }
         catch (JsonException e)
         {
-            throw new ImportLineException(number, $"The line is not valid JSON: {e.Message}");
+            throw new ImportLineException(lineNumber, $"The line is not valid JSON: {e.Message}");
         }
     }
 
-    private static async IAsyncEnumerable<BackupRecord> RecordsAsync(
+    private static async IAsyncEnumerable<BackupRecord> ReadRecordsAsync(
         Stream input,
         ClusterView cluster,
         [System.Runtime.CompilerServices.EnumeratorCancellation] CancellationToken cancellationToken
     )
     {
         // JSON escaping expands one byte to at most six characters, which bounds the length of a valid line.
-        var lines = new LineReader(input, 6 * (cluster.Limits.Key + cluster.Limits.Value) + 4096);
-        while (await lines.NextAsync(cancellationToken).ConfigureAwait(false) is { } line)
+        var lines = new LineReader(input, 6 * (cluster.Limits.MaxKeyBytes + cluster.Limits.MaxValueBytes) + 4096);
+        while (await lines.ReadLineAsync(cancellationToken).ConfigureAwait(false) is { } line)
         {
             // Skip the UTF-8 byte order mark that some Windows editors write at the start of a file.
-            var text = lines.Number == 1 && line.Span.StartsWith("\uFEFF"u8) ? line["\uFEFF"u8.Length..] : line;
+            var text = lines.LineNumber == 1 && line.Span.StartsWith("\uFEFF"u8) ? line["\uFEFF"u8.Length..] : line;
             if (IsBlank(text.Span))
                 continue;
-            var record = Read(text, lines.Number);
-            if (Wrong(record, cluster) is { } wrong)
-                throw new ImportLineException(lines.Number, wrong);
+            var record = Read(text, lines.LineNumber);
+            if (GetValidationError(record, cluster) is { } error)
+                throw new ImportLineException(lines.LineNumber, error);
             yield return record;
         }
     }
 
-    private static long Expiry(JsonElement value, long number) =>
+    private static long ReadExpiry(JsonElement value, long lineNumber) =>
         value.ValueKind == JsonValueKind.Number && value.TryGetInt64(out var time) && time > 0
             ? time
-            : throw new ImportLineException(number, $"\"{ExpiryName}\" is not a valid time. Specify a positive number of milliseconds since the Unix epoch.");
+            : throw new ImportLineException(lineNumber, $"\"{ExpiryName}\" is not a valid time. Specify a positive number of milliseconds since the Unix epoch.");
 
-    private static long ReadLease(JsonElement value, long number) =>
-        value.ValueKind == JsonValueKind.Number && value.TryGetInt64(out var ms) && ms is > 0 and <= Operation.MostLeaseMs
+    private static long ReadLease(JsonElement value, long lineNumber) =>
+        value.ValueKind == JsonValueKind.Number && value.TryGetInt64(out var ms) && ms is > 0 and <= Operation.MaxLeaseMs
             ? ms
-            : throw new ImportLineException(number, $"\"{LeaseName}\" is not a duration between 1 and {Operation.MostLeaseMs} ms.");
+            : throw new ImportLineException(lineNumber, $"\"{LeaseName}\" is not a duration between 1 and {Operation.MaxLeaseMs} ms.");
 
     // Parse the raw JSON text instead of calling GetString, which throws on invalid Unicode. No unescaping is needed, because a
     // valid version contains no escape sequences.
-    private static EntryVersion ReadVersion(JsonElement value, long number) =>
+    private static EntryVersion ReadVersion(JsonElement value, long lineNumber) =>
         EntryVersion.TryParse(Encoding.UTF8.GetString(JsonMarshal.GetRawUtf8Value(value).Trim((byte)'"')), out var version)
             ? version
-            : throw new ImportLineException(number, "\"version\" is not a version such as 1.4.0.9f3c.17. Correct or remove the field.");
+            : throw new ImportLineException(lineNumber, "\"version\" is not a version such as 1.4.0.9f3c.17. Correct or remove the field.");
 
-    private static string? Wrong(BackupRecord record, ClusterView cluster) =>
+    private static string? GetValidationError(BackupRecord record, ClusterView cluster) =>
         record.Key.Length == 0
             ? "The key is empty. A key must have at least one byte."
-            : cluster.Limits.Violation(new Key(record.Key), record.Value.Length);
+            : cluster.Limits.Validate(new Key(record.Key), record.Value.Length);
 
     private static bool IsBlank(ReadOnlySpan<byte> line) => line.Trim(" \t\r"u8).IsEmpty;
 
@@ -261,17 +261,17 @@ public static class FirecloudLines
             json.WriteBase64String(name + "Base64", bytes);
     }
 
-    private static byte[] Once(byte[]? before, JsonProperty property, long number)
+    private static byte[] ReadBytesField(byte[]? existing, JsonProperty property, long lineNumber)
     {
-        if (before is not null)
-            throw new ImportLineException(number, $"The field \"{property.Name}\" is specified more than once.");
+        if (existing is not null)
+            throw new ImportLineException(lineNumber, $"The field \"{property.Name}\" is specified more than once.");
         if (property.Value.ValueKind != JsonValueKind.String)
-            throw new ImportLineException(number, $"The field \"{property.Name}\" is not a string.");
+            throw new ImportLineException(lineNumber, $"The field \"{property.Name}\" is not a string.");
         if (property.Name.EndsWith("Base64", StringComparison.Ordinal))
         {
             return property.Value.TryGetBytesFromBase64(out var bytes)
                 ? bytes
-                : throw new ImportLineException(number, $"The field \"{property.Name}\" is not valid Base64.");
+                : throw new ImportLineException(lineNumber, $"The field \"{property.Name}\" is not valid Base64.");
         }
         try
         {
@@ -279,15 +279,15 @@ public static class FirecloudLines
         }
         catch (InvalidOperationException)
         {
-            throw new ImportLineException(number, $"The field \"{property.Name}\" is not valid text, because it contains an unpaired surrogate or invalid UTF-8.");
+            throw new ImportLineException(lineNumber, $"The field \"{property.Name}\" is not valid text, because it contains an unpaired surrogate or invalid UTF-8.");
         }
     }
 }
 
 /// <summary>Thrown when a line of an import is invalid.</summary>
 /// <param name="line">The one-based number of the invalid line.</param>
-/// <param name="why">The reason why the line is invalid.</param>
-public sealed class ImportLineException(long line, string why) : Exception($"Line {line}: {why}")
+/// <param name="reason">The reason why the line is invalid.</param>
+public sealed class ImportLineException(long line, string reason) : Exception($"Line {line}: {reason}")
 {
     /// <summary>Gets the one-based number of the invalid line.</summary>
     public long Line { get; } = line;

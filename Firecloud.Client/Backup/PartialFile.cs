@@ -7,16 +7,16 @@ namespace Firecloud.Client.Backup;
 internal sealed class PartialFile : IDisposable
 {
     private const string Pattern = "firecloud-*.partial";
-    private static readonly TimeSpan Abandoned = TimeSpan.FromMinutes(10);
+    private static readonly TimeSpan AbandonedAfter = TimeSpan.FromMinutes(10);
 
     private readonly string _path;
 
     /// <summary>Creates the temporary file, and deletes temporary files that killed processes left in the directory.</summary>
-    /// <param name="folder">The existing directory in which to create the file.</param>
+    /// <param name="directory">The existing directory in which to create the file.</param>
     /// <exception cref="BackupFileException">The file cannot be created in the directory.</exception>
-    public PartialFile(string folder)
+    public PartialFile(string directory)
     {
-        _path = Path.Combine(folder, Pattern.Replace("*", Path.GetRandomFileName(), StringComparison.Ordinal));
+        _path = Path.Combine(directory, Pattern.Replace("*", Path.GetRandomFileName(), StringComparison.Ordinal));
         var options = new FileStreamOptions
         {
             Mode = FileMode.CreateNew,
@@ -29,13 +29,13 @@ internal sealed class PartialFile : IDisposable
             options.UnixCreateMode = UnixFileMode.UserRead | UnixFileMode.UserWrite;
         try
         {
-            DeleteAbandoned(folder);
+            DeleteAbandoned(directory);
             Stream = new FileStream(_path, options);
         }
         catch (Exception e) when (e is IOException or UnauthorizedAccessException)
         {
             throw new BackupFileException(
-                $"The directory {folder} cannot be written: {e.Message} Specify an existing directory for which you have write permission.",
+                $"The directory {directory} cannot be written: {e.Message} Specify an existing directory for which you have write permission.",
                 e
             );
         }
@@ -54,7 +54,7 @@ internal sealed class PartialFile : IDisposable
             Stream.Flush(flushToDisk: true);
             Stream.Dispose();
             if (File.Exists(path))
-                throw Exists(path);
+                throw AlreadyExistsError(path);
             File.Move(_path, path, overwrite: false);
         }
         catch (Exception e) when (e is IOException or UnauthorizedAccessException)
@@ -79,16 +79,16 @@ internal sealed class PartialFile : IDisposable
     }
 
     /// <summary>Creates the exception for a target file that already exists.</summary>
-    public static BackupFileException Exists(string path) => new($"{path} already exists. Specify a different file name.");
+    public static BackupFileException AlreadyExistsError(string path) => new($"{path} already exists. Specify a different file name.");
 
     // A temporary file is abandoned if it has not been modified for 10 minutes and no process holds its lock. An active writer
     // holds the lock and writes more often than that.
-    private static void DeleteAbandoned(string folder)
+    private static void DeleteAbandoned(string directory)
     {
-        foreach (var path in Directory.GetFiles(folder, Pattern))
+        foreach (var path in Directory.GetFiles(directory, Pattern))
         {
             // The file system takes modification times from the system clock.
-            if (TimeProvider.System.GetUtcNow().UtcDateTime - File.GetLastWriteTimeUtc(path) < Abandoned)
+            if (TimeProvider.System.GetUtcNow().UtcDateTime - File.GetLastWriteTimeUtc(path) < AbandonedAfter)
                 continue;
             try
             {

@@ -10,39 +10,39 @@ namespace Firecloud.Client.Backup;
 /// </summary>
 internal sealed class PutPipeline : IAsyncDisposable
 {
-    private const int MostLanes = 128;
-    private const int MostBytes = 32 << 20; // The maximum total size of the values in flight.
-    private static readonly TimeSpan OneTry = TimeSpan.FromSeconds(10);
-    private static readonly TimeSpan Pause = TimeSpan.FromMilliseconds(200);
+    private const int MaxWorkers = 128;
+    private const int MaxInFlightBytes = 32 << 20; // The maximum total size of the values in flight.
+    private static readonly TimeSpan AttemptTimeout = TimeSpan.FromSeconds(10);
+    private static readonly TimeSpan RetryDelay = TimeSpan.FromMilliseconds(200);
 
     private readonly FirecloudClient _client;
-    private readonly Channel<BackupRecord>[] _lanes;
+    private readonly Channel<BackupRecord>[] _queues;
     private readonly Task[] _workers;
     private readonly CancellationTokenSource _stop;
     private Exception? _failure;
-    private long _done;
+    private long _completedCount;
     private long _bytes;
 
     /// <summary>Creates the pipeline and starts its workers.</summary>
     /// <param name="client">A client that is connected to the target cluster.</param>
-    /// <param name="longest">
+    /// <param name="maxValueLength">
     /// The length in bytes of the longest value that will be added, which determines the number of workers.
     /// </param>
     /// <param name="cancellationToken">A token that stops the workers.</param>
-    public PutPipeline(FirecloudClient client, int longest, CancellationToken cancellationToken)
+    public PutPipeline(FirecloudClient client, int maxValueLength, CancellationToken cancellationToken)
     {
         _client = client;
         _stop = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken);
-        var lanes = Math.Clamp(MostBytes / Math.Max(1, longest), 4, MostLanes);
-        _lanes = [.. Enumerable.Range(0, lanes).Select(_ => Channel.CreateBounded<BackupRecord>(1))];
-        _workers = [.. _lanes.Select(WorkAsync)];
+        var workerCount = Math.Clamp(MaxInFlightBytes / Math.Max(1, maxValueLength), 4, MaxWorkers);
+        _queues = [.. Enumerable.Range(0, workerCount).Select(_ => Channel.CreateBounded<BackupRecord>(1))];
+        _workers = [.. _queues.Select(RunWorkerAsync)];
     }
 
     /// <summary>Gets the time for which a failing put is retried.</summary>
-    public TimeSpan Patience { get; init; } = TimeSpan.FromSeconds(60);
+    public TimeSpan RetryTimeout { get; init; } = TimeSpan.FromSeconds(60);
 
     /// <summary>Gets the number of completed puts.</summary>
-    public long Done => Interlocked.Read(ref _done);
+    public long CompletedCount => Interlocked.Read(ref _completedCount);
 
     /// <summary>Gets the total size of the keys and values of the completed puts, in bytes.</summary>
     public long Bytes => Interlocked.Read(ref _bytes);
@@ -50,10 +50,10 @@ internal sealed class PutPipeline : IAsyncDisposable
     /// <summary>Queues a put, and waits if the queue of the key's worker is full.</summary>
     public async ValueTask AddAsync(BackupRecord record)
     {
-        var lane = _lanes[(new Key(record.Key).GetHashCode() & int.MaxValue) % _lanes.Length];
+        var queue = _queues[(new Key(record.Key).GetHashCode() & int.MaxValue) % _queues.Length];
         try
         {
-            await lane.Writer.WriteAsync(record, _stop.Token).ConfigureAwait(false);
+            await queue.Writer.WriteAsync(record, _stop.Token).ConfigureAwait(false);
         }
         catch (OperationCanceledException) when (_failure is not null)
         {
@@ -64,8 +64,8 @@ internal sealed class PutPipeline : IAsyncDisposable
     /// <summary>Waits until all queued puts have completed, and throws if any put failed.</summary>
     public async Task CompleteAsync()
     {
-        foreach (var lane in _lanes)
-            lane.Writer.Complete();
+        foreach (var queue in _queues)
+            queue.Writer.Complete();
         await Task.WhenAll(_workers).ConfigureAwait(false);
         if (_failure is not null)
             throw _failure;
@@ -78,14 +78,14 @@ internal sealed class PutPipeline : IAsyncDisposable
         _stop.Dispose();
     }
 
-    private async Task WorkAsync(Channel<BackupRecord> lane)
+    private async Task RunWorkerAsync(Channel<BackupRecord> queue)
     {
         try
         {
-            await foreach (var record in lane.Reader.ReadAllAsync(_stop.Token).ConfigureAwait(false))
+            await foreach (var record in queue.Reader.ReadAllAsync(_stop.Token).ConfigureAwait(false))
             {
                 await PutAsync(record).ConfigureAwait(false);
-                Interlocked.Increment(ref _done);
+                Interlocked.Increment(ref _completedCount);
                 Interlocked.Add(ref _bytes, record.Key.Length + record.Value.Length);
             }
         }
@@ -104,21 +104,21 @@ internal sealed class PutPipeline : IAsyncDisposable
         var put = record.ToPut();
         while (true)
         {
-            var result = await _client.RunAsync(record.Key, put, OneTry, _stop.Token).ConfigureAwait(false);
+            var result = await _client.RunAsync(record.Key, put, AttemptTimeout, _stop.Token).ConfigureAwait(false);
             if (result.Kind == ResultKind.Done)
                 return;
             _stop.Token.ThrowIfCancellationRequested();
-            if (result.Reason == RefusalReason.BadRequest || clock.Elapsed > Patience)
+            if (result.Reason == RefusalReason.BadRequest || clock.Elapsed > RetryTimeout)
             {
                 throw new FirecloudException(
-                    $"The key {Text(record.Key)} could not be written: {result.Message}",
-                    mayHaveHappened: true
+                    $"The key {FormatKey(record.Key)} could not be written: {result.Message}",
+                    isOutcomeUnknown: true
                 );
             }
-            await Task.Delay(Pause, _stop.Token).ConfigureAwait(false);
+            await Task.Delay(RetryDelay, _stop.Token).ConfigureAwait(false);
         }
     }
 
-    private static string Text(byte[] key) =>
+    private static string FormatKey(byte[] key) =>
         System.Text.Unicode.Utf8.IsValid(key) ? $"\"{System.Text.Encoding.UTF8.GetString(key)}\"" : Convert.ToHexString(key);
 }

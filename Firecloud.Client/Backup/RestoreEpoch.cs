@@ -18,7 +18,7 @@ internal sealed class RestoreEpoch(FirecloudClient client, SizeLimits limits, Da
     private static readonly TimeSpan RetryDelay = TimeSpan.FromMilliseconds(50);
 
     private readonly DateTimeOffset _startedAt = client.Time.GetUtcNow();
-    private long _reached;
+    private long _raisedEpoch;
     private bool _mayHaveChanged;
 
     /// <summary>
@@ -32,11 +32,11 @@ internal sealed class RestoreEpoch(FirecloudClient client, SizeLimits limits, Da
     {
         var nowMs = _startedAt.ToUnixTimeMilliseconds();
         var target = Epochs.AfterRestore(savedEpoch, savedAt?.ToUnixTimeMilliseconds() ?? nowMs, nowMs);
-        if (target <= _reached)
+        if (target <= _raisedEpoch)
             return;
         if (target > Epochs.MaxRestored)
         {
-            throw Failure(
+            throw CreateError(
                 target,
                 $"The maximum epoch is {Epochs.MaxRestored}. The data has epoch {savedEpoch}, and the local clock shows {_startedAt:u}."
             );
@@ -48,17 +48,17 @@ internal sealed class RestoreEpoch(FirecloudClient client, SizeLimits limits, Da
         }
         catch (FirecloudException e) when (_mayHaveChanged)
         {
-            throw new FirecloudException(e.Message, mayHaveHappened: true);
+            throw new FirecloudException(e.Message, isOutcomeUnknown: true);
         }
 
         // The target epoch is derived from the start time in whole seconds. Wait until that second has passed, so that the next
         // restore of the same data starts in a later second and therefore computes a higher epoch.
         while (client.Time.GetUtcNow().ToUnixTimeSeconds() == _startedAt.ToUnixTimeSeconds())
             await Task.Delay(RetryDelay, client.Time, cancellationToken).ConfigureAwait(false);
-        _reached = target;
+        _raisedEpoch = target;
     }
 
-    private static FirecloudException Failure(long epoch, string? reason) =>
+    private static FirecloudException CreateError(long epoch, string? reason) =>
         new(
             $"The epoch could not be raised to {epoch}, which is required to keep fencing tokens increasing. {reason} "
                 + "If no client relies on tokens or versions of the old cluster, use --ignore-versions."
@@ -68,18 +68,18 @@ internal sealed class RestoreEpoch(FirecloudClient client, SizeLimits limits, Da
     // have been chosen, so the cluster's epoch is read again after a failure.
     private async Task ProposeAsync(uint epoch, CancellationToken cancellationToken)
     {
-        var request = new MemberRequest(MemberOrder.RaiseEpoch, "", "", (int)epoch);
-        var cluster = await ClusterView.AskAsync(client, cancellationToken).ConfigureAwait(false);
-        var nodes = new Queue<string>(client.Nodes.Contacts.Union(Membership.Of(cluster.Configuration.Members).Nodes));
+        var request = new MemberRequest(MembershipCommand.RaiseEpoch, "", "", (int)epoch);
+        var cluster = await ClusterView.FetchAsync(client, cancellationToken).ConfigureAwait(false);
+        var nodes = new Queue<string>(client.Nodes.Contacts.Union(Membership.From(cluster.Configuration.Members).Nodes));
         string? refusal = null;
-        string? timeout = null;
+        string? timeoutMessage = null;
         while (cluster.Configuration.Epoch < epoch)
         {
             if (!nodes.TryDequeue(out var node))
-                throw Failure(epoch, refusal ?? timeout);
+                throw CreateError(epoch, refusal ?? timeoutMessage);
             try
             {
-                var reply = await client.Nodes.OrderAsync(node, request, RequestTimeout, cancellationToken).ConfigureAwait(false);
+                var reply = await client.Nodes.ExecuteCommandAsync(node, request, RequestTimeout, cancellationToken).ConfigureAwait(false);
                 _mayHaveChanged |= reply.Done;
                 if (reply.Done)
                     return;
@@ -87,10 +87,10 @@ internal sealed class RestoreEpoch(FirecloudClient client, SizeLimits limits, Da
             }
             catch (FirecloudException e)
             {
-                timeout = e.Message;
-                _mayHaveChanged |= e.MayHaveHappened;
+                timeoutMessage = e.Message;
+                _mayHaveChanged |= e.IsOutcomeUnknown;
             }
-            cluster = await ClusterView.AskAsync(client, cancellationToken).ConfigureAwait(false);
+            cluster = await ClusterView.FetchAsync(client, cancellationToken).ConfigureAwait(false);
         }
     }
 
@@ -107,13 +107,13 @@ internal sealed class RestoreEpoch(FirecloudClient client, SizeLimits limits, Da
             // The probe key is random, but it may match an existing key if it is truncated to fit the key size limit. That is
             // harmless, because the write applies only if the key does not exist.
             var name = $"firecloud restore {Guid.NewGuid():n}";
-            var key = name[Math.Max(0, name.Length - limits.Key)..];
+            var key = name[Math.Max(0, name.Length - limits.MaxKeyBytes)..];
             var result = await client.RunAsync(key, deleteIfAbsent, RequestTimeout, cancellationToken).ConfigureAwait(false);
             if (result.Kind == ResultKind.Done && result.Chosen > floor)
                 return;
             cancellationToken.ThrowIfCancellationRequested();
             if (clock.Elapsed > AdoptionTimeout)
-                throw Failure(epoch, result.Message);
+                throw CreateError(epoch, result.Message);
             await Task.Delay(RetryDelay, cancellationToken).ConfigureAwait(false);
         }
     }

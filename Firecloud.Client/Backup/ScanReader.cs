@@ -22,68 +22,68 @@ namespace Firecloud.Client.Backup;
 /// <param name="withValues">True to read values; false if only keys and versions are needed.</param>
 internal sealed class ScanReader(FirecloudClient client, ClusterView cluster, bool withValues)
 {
-    private const int Batch = 256;
-    private const int MaxGets = 64;
-    private static readonly TimeSpan AnswerTime = TimeSpan.FromSeconds(2);
-    private static readonly TimeSpan Pause = TimeSpan.FromMilliseconds(200);
+    private const int BatchSize = 256;
+    private const int MaxConcurrentGets = 64;
+    private static readonly TimeSpan RequestTimeout = TimeSpan.FromSeconds(2);
+    private static readonly TimeSpan RetryDelay = TimeSpan.FromMilliseconds(200);
 
     private readonly Lock _gate = new();
-    private readonly Task<(ScanAnswer? Page, string? Why)>?[] _asked = new Task<(ScanAnswer?, string?)>?[Votes.MaxMembers];
-    private readonly string?[] _silent = new string?[Votes.MaxMembers];
+    private readonly Task<(ScanResponse? Page, string? Error)>?[] _pageRequests = new Task<(ScanResponse?, string?)>?[Votes.MaxMembers];
+    private readonly string?[] _memberErrors = new string?[Votes.MaxMembers];
     private Configuration _configuration = cluster.Configuration;
     private Scan _scan = new(cluster.Configuration);
     private readonly List<Task<BackupRecord?>> _gets = [];
     private ulong _nonce;
-    private int _valuesFrom = -1;
-    private Ballot _highestGot;
+    private int _valueSource = -1;
+    private Ballot _highestReadBallot;
 
     /// <summary>Gets the time for which the scan retries when no quorum is available.</summary>
-    public TimeSpan Patience { get; init; } = TimeSpan.FromSeconds(30);
+    public TimeSpan QuorumTimeout { get; init; } = TimeSpan.FromSeconds(30);
 
     /// <summary>Gets the cluster ID, or 0 until the first page has been received.</summary>
     public ulong ClusterId { get; private set; }
 
     /// <summary>Gets the completed fraction of the scan, from 0 to 1.</summary>
-    public double Fraction => _scan.Fraction;
+    public double Fraction => _scan.Progress;
 
     /// <summary>Gets the number of keys that required a separate get, because the pages did not determine their value.</summary>
-    public long Got { get; private set; }
+    public long SeparateGetCount { get; private set; }
 
     /// <summary>
     /// Gets the highest ballot that the scan has observed. After the scan, this ballot is an upper bound for every version that
     /// the scan returned and for every write that completed before the scan started.
     /// </summary>
-    public Ballot Highest => _scan.Promised >= _highestGot ? _scan.Promised : _highestGot;
+    public Ballot HighestBallot => _scan.Promised >= _highestReadBallot ? _scan.Promised : _highestReadBallot;
 
     /// <summary>Enumerates all existing keys in no particular order. Call this method only once.</summary>
     /// <exception cref="FirecloudException">No quorum of members responded in time.</exception>
     public async IAsyncEnumerable<BackupRecord> ReadAsync([EnumeratorCancellation] CancellationToken cancellationToken)
     {
         using var stop = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken);
-        var lastPage = Stopwatch.StartNew();
-        JoinAll();
+        var sinceLastPage = Stopwatch.StartNew();
+        AddAllMembers();
         try
         {
             while (!_scan.IsDone)
             {
                 cancellationToken.ThrowIfCancellationRequested();
-                var keys = _scan.Take(Batch);
-                foreach (var record in Sort(keys, stop.Token))
+                var keys = _scan.TakeKeys(BatchSize);
+                foreach (var record in ResolveKeys(keys, stop.Token))
                     yield return record;
-                while (_gets.Count >= MaxGets || (_gets.Count > 0 && _gets[0].IsCompleted))
+                while (_gets.Count >= MaxConcurrentGets || (_gets.Count > 0 && _gets[0].IsCompleted))
                 {
-                    if (await NextGetAsync().ConfigureAwait(false) is { } record)
+                    if (await WaitForNextGetAsync().ConfigureAwait(false) is { } record)
                         yield return record;
                 }
-                AskAll(stop.Token);
-                if (await TakePagesAsync(keys.Count < Batch, cancellationToken).ConfigureAwait(false))
-                    lastPage.Restart();
+                RequestPages(stop.Token);
+                if (await CollectPagesAsync(keys.Count < BatchSize, cancellationToken).ConfigureAwait(false))
+                    sinceLastPage.Restart();
                 if (!_scan.HasQuorum)
-                    await WaitForQuorumAsync(lastPage, cancellationToken).ConfigureAwait(false);
+                    await WaitForQuorumAsync(sinceLastPage, cancellationToken).ConfigureAwait(false);
             }
             while (_gets.Count > 0)
             {
-                if (await NextGetAsync().ConfigureAwait(false) is { } record)
+                if (await WaitForNextGetAsync().ConfigureAwait(false) is { } record)
                     yield return record;
             }
         }
@@ -93,21 +93,21 @@ internal sealed class ScanReader(FirecloudClient client, ClusterView cluster, bo
         }
     }
 
-    private void JoinAll()
+    private void AddAllMembers()
     {
         for (var member = 0; member < _configuration.Members.Count; member++)
         {
-            if ((_scan.Members >> member & 1) == 0 && _configuration.Members[member] != Member.Nobody)
-                _scan.Join(member);
+            if ((_scan.Members >> member & 1) == 0 && _configuration.Members[member] != Member.Vacant)
+                _scan.AddMember(member);
         }
     }
 
     // Returns the records that the pages fully determine, and starts a get for each remaining key. Only one member sends values,
     // and the other members send only versions.
-    private List<BackupRecord> Sort(IReadOnlyList<ScannedKey> keys, CancellationToken stop)
+    private List<BackupRecord> ResolveKeys(IReadOnlyList<ScannedKey> keys, CancellationToken stop)
     {
         var records = new List<BackupRecord>(keys.Count);
-        var without = 0;
+        var missingValueCount = 0;
         var nowMs = client.Time.UnixMs();
         foreach (var key in keys)
         {
@@ -120,30 +120,30 @@ internal sealed class ScanReader(FirecloudClient client, ClusterView cluster, bo
             var isFinal = key.IsDecided && (key.LeaseMs == 0 || key.ExpiresAt > nowMs);
             if (isFinal && (key.Value is not null || !withValues))
             {
-                records.Add(BackupRecord.Of(key));
+                records.Add(BackupRecord.From(key));
                 continue;
             }
-            without += isFinal ? 1 : 0;
-            Got++;
+            missingValueCount += isFinal ? 1 : 0;
+            SeparateGetCount++;
             _gets.Add(GetAsync(key, stop));
         }
         // Switch to another member for values if the current member lacks many of the latest values.
-        if (without > Batch / 2)
-            _valuesFrom = -1 - _valuesFrom;
+        if (missingValueCount > BatchSize / 2)
+            _valueSource = -1 - _valueSource;
         return records;
     }
 
-    private void AskAll(CancellationToken stop)
+    private void RequestPages(CancellationToken stop)
     {
-        if (withValues && (_valuesFrom < 0 || (_scan.Members >> _valuesFrom & 1) == 0))
-            _valuesFrom = NextWithValues();
+        if (withValues && (_valueSource < 0 || (_scan.Members >> _valueSource & 1) == 0))
+            _valueSource = SelectNextValueSource();
         for (var member = 0; member < _configuration.Members.Count; member++)
         {
-            if (_asked[member] is not null || !_scan.Wants(member))
+            if (_pageRequests[member] is not null || !_scan.NeedsPage(member))
                 continue;
-            _asked[member] = PageAsync(
+            _pageRequests[member] = RequestPageAsync(
                 member,
-                new ScanQuestion(_configuration.Epoch, ++_nonce, _scan.Next(member), withValues && member == _valuesFrom),
+                new ScanRequest(_configuration.Epoch, ++_nonce, _scan.GetNextPosition(member), withValues && member == _valueSource),
                 stop
             );
         }
@@ -151,9 +151,9 @@ internal sealed class ScanReader(FirecloudClient client, ClusterView cluster, bo
 
     // Selects the member that sends values, in round-robin order. The master is the last choice, because it already has the
     // highest load from voting.
-    private int NextWithValues()
+    private int SelectNextValueSource()
     {
-        var last = _valuesFrom < 0 ? -1 - _valuesFrom : _valuesFrom;
+        var last = _valueSource < 0 ? -1 - _valueSource : _valueSource;
         var count = _configuration.Members.Count;
         return Enumerable
             .Range(1, count)
@@ -164,55 +164,55 @@ internal sealed class ScanReader(FirecloudClient client, ClusterView cluster, bo
     }
 
     /// <returns>True if at least one page was added to the scan.</returns>
-    private async Task<bool> TakePagesAsync(bool wait, CancellationToken cancellationToken)
+    private async Task<bool> CollectPagesAsync(bool wait, CancellationToken cancellationToken)
     {
-        var underWay = _asked.OfType<Task>().ToArray();
-        if (wait && underWay.Length > 0)
-            await Task.WhenAny(underWay).WaitAsync(cancellationToken).ConfigureAwait(false);
+        var inFlight = _pageRequests.OfType<Task>().ToArray();
+        if (wait && inFlight.Length > 0)
+            await Task.WhenAny(inFlight).WaitAsync(cancellationToken).ConfigureAwait(false);
         var added = false;
-        for (var member = 0; member < _asked.Length; member++)
+        for (var member = 0; member < _pageRequests.Length; member++)
         {
-            if (_asked[member] is not { IsCompleted: true } task)
+            if (_pageRequests[member] is not { IsCompleted: true } task)
                 continue;
-            _asked[member] = null;
-            var (page, why) = await task.ConfigureAwait(false);
-            if (page is not null && page.From == member && _scan.Add(page))
+            _pageRequests[member] = null;
+            var (page, error) = await task.ConfigureAwait(false);
+            if (page is not null && page.From == member && _scan.AddPage(page))
             {
                 added = true;
                 continue;
             }
-            _silent[member] = why ?? $"{_configuration.Members[member]} sent an invalid page. Check that the node runs a compatible version.";
-            _scan.Leave(member);
+            _memberErrors[member] = error ?? $"{_configuration.Members[member]} sent an invalid page. Check that the node runs a compatible version.";
+            _scan.RemoveMember(member);
         }
         return added;
     }
 
-    private async Task WaitForQuorumAsync(Stopwatch lastPage, CancellationToken cancellationToken)
+    private async Task WaitForQuorumAsync(Stopwatch sinceLastPage, CancellationToken cancellationToken)
     {
         var votes = _configuration.Votes;
-        if (lastPage.Elapsed > Patience)
+        if (sinceLastPage.Elapsed > QuorumTimeout)
         {
-            var missing = Enumerable.Range(0, votes.Members).Where(m => (_scan.Members >> m & 1) == 0).Select(m => _silent[m]);
+            var missing = Enumerable.Range(0, votes.Members).Where(m => (_scan.Members >> m & 1) == 0).Select(m => _memberErrors[m]);
             throw new FirecloudException(
-                $"The scan has no quorum: the responding members have {votes.Of(_scan.Members)} of the {votes.Quorum} required votes. {string.Join(" ", missing)}"
+                $"The scan has no quorum: the responding members have {votes.CountVotes(_scan.Members)} of the {votes.Quorum} required votes. {string.Join(" ", missing)}"
             );
         }
-        await Task.Delay(Pause, cancellationToken).ConfigureAwait(false);
-        await FollowAsync(cancellationToken).ConfigureAwait(false);
-        JoinAll();
+        await Task.Delay(RetryDelay, cancellationToken).ConfigureAwait(false);
+        await RefreshConfigurationAsync(cancellationToken).ConfigureAwait(false);
+        AddAllMembers();
     }
 
-    private async Task FollowAsync(CancellationToken cancellationToken)
+    private async Task RefreshConfigurationAsync(CancellationToken cancellationToken)
     {
         try
         {
-            var now = (await ClusterView.AskAsync(client, cancellationToken).ConfigureAwait(false)).Configuration;
-            if (now.Epoch <= _configuration.Epoch)
+            var latest = (await ClusterView.FetchAsync(client, cancellationToken).ConfigureAwait(false)).Configuration;
+            if (latest.Epoch <= _configuration.Epoch)
                 return;
-            (_highestGot, _configuration) = (Highest, now);
-            _scan = new Scan(now, from: _scan.At);
+            (_highestReadBallot, _configuration) = (HighestBallot, latest);
+            _scan = new Scan(latest, from: _scan.Position);
             // Discard the pending requests, because their responses belong to the previous epoch.
-            Array.Clear(_asked);
+            Array.Clear(_pageRequests);
         }
         catch (FirecloudException)
         {
@@ -220,20 +220,20 @@ internal sealed class ScanReader(FirecloudClient client, ClusterView cluster, bo
         }
     }
 
-    private async Task<(ScanAnswer? Page, string? Why)> PageAsync(int member, ScanQuestion question, CancellationToken stop)
+    private async Task<(ScanResponse? Page, string? Error)> RequestPageAsync(int member, ScanRequest request, CancellationToken stop)
     {
         try
         {
             var configuration = _configuration;
             var node = configuration.Members[member].ToString();
             var frame = await client
-                .Nodes.AskFrameAsync(node, ActorNames.Scans, question, AnswerTime, stop)
+                .Nodes.RequestFrameAsync(node, ActorNames.Scans, request, RequestTimeout, stop)
                 .ConfigureAwait(false);
-            var answer = new Codec(configuration.Members.Count, configuration.Shards).Decode(frame.Bytes.Span);
-            if (answer is AdminReply { Done: false } no)
-                return (null, no.Message);
-            var why = IsOfCluster(node, Codec.ClusterOf(frame.Bytes.Span));
-            return (why is null && answer is ScanAnswer page && page.Nonce == question.Nonce ? page : null, why);
+            var response = new Codec(configuration.Members.Count, configuration.Shards).Decode(frame.Bytes.Span);
+            if (response is AdminReply { Done: false } refusal)
+                return (null, refusal.Message);
+            var error = ValidateClusterId(node, Codec.PeekClusterId(frame.Bytes.Span));
+            return (error is null && response is ScanResponse page && page.Nonce == request.Nonce ? page : null, error);
         }
         catch (Exception e) when (e is FirecloudException or MalformedBytesException or OperationCanceledException)
         {
@@ -241,7 +241,7 @@ internal sealed class ScanReader(FirecloudClient client, ClusterView cluster, bo
         }
     }
 
-    private string? IsOfCluster(string node, ulong cluster)
+    private string? ValidateClusterId(string node, ulong cluster)
     {
         lock (_gate)
         {
@@ -253,13 +253,13 @@ internal sealed class ScanReader(FirecloudClient client, ClusterView cluster, bo
         }
     }
 
-    private async Task<BackupRecord?> NextGetAsync()
+    private async Task<BackupRecord?> WaitForNextGetAsync()
     {
-        var done = await Task.WhenAny(_gets).ConfigureAwait(false);
-        _gets.Remove(done);
-        var record = await done.ConfigureAwait(false);
-        if (record is not null && record.Version.Ballot > _highestGot)
-            _highestGot = record.Version.Ballot;
+        var completed = await Task.WhenAny(_gets).ConfigureAwait(false);
+        _gets.Remove(completed);
+        var record = await completed.ConfigureAwait(false);
+        if (record is not null && record.Version.Ballot > _highestReadBallot)
+            _highestReadBallot = record.Version.Ballot;
         return record;
     }
 
@@ -268,17 +268,17 @@ internal sealed class ScanReader(FirecloudClient client, ClusterView cluster, bo
         var clock = Stopwatch.StartNew();
         while (true)
         {
-            var got = await client
-                .RunAsync(key.Key.Bytes, Operation.Get with { ReturnsExpiry = true }, AnswerTime, stop)
+            var result = await client
+                .RunAsync(key.Key.Bytes, Operation.Get with { ReturnsExpiry = true }, RequestTimeout, stop)
                 .ConfigureAwait(false);
-            if (got.Kind == ResultKind.Done)
+            if (result.Kind == ResultKind.Done)
             {
-                return got.Value is null ? null : BackupRecord.Of(key.Key, got);
+                return result.Value is null ? null : BackupRecord.From(key.Key, result);
             }
             stop.ThrowIfCancellationRequested();
-            if (clock.Elapsed > Patience)
-                throw new FirecloudException($"A key could not be read: {got.Message}");
-            await Task.Delay(Pause, stop).ConfigureAwait(false);
+            if (clock.Elapsed > QuorumTimeout)
+                throw new FirecloudException($"A key could not be read: {result.Message}");
+            await Task.Delay(RetryDelay, stop).ConfigureAwait(false);
         }
     }
 }

@@ -12,7 +12,7 @@ namespace Firecloud.Client.Native;
 internal sealed class Channel : IDisposable
 {
     private readonly Socket _socket = new(AddressFamily.InterNetwork, SocketType.Dgram, ProtocolType.Udp) { Blocking = false };
-    private readonly byte[] _received = new byte[Texts.MaxRequest];
+    private readonly byte[] _received = new byte[TextCodec.MaxRequestLength];
 
     /// <exception cref="SocketException">
     /// There is no route to any server, or the operating system cannot create another socket.
@@ -21,7 +21,7 @@ internal sealed class Channel : IDisposable
     {
         try
         {
-            _socket.Bind(new IPEndPoint(OwnAddress(servers), 0));
+            _socket.Bind(new IPEndPoint(GetLocalAddress(servers), 0));
         }
         catch
         {
@@ -31,48 +31,48 @@ internal sealed class Channel : IDisposable
     }
 
     /// <summary>Gets the buffer in which the request is built.</summary>
-    public byte[] Request { get; } = new byte[Texts.MaxRequest];
+    public byte[] Request { get; } = new byte[TextCodec.MaxRequestLength];
 
     /// <summary>Gets the source address of the last received datagram.</summary>
-    public SocketAddress From { get; } = new(AddressFamily.InterNetwork);
+    public SocketAddress RemoteAddress { get; } = new(AddressFamily.InterNetwork);
 
     /// <summary>Gets a value indicating whether a send has failed, which can mean that the local address has changed.</summary>
-    public bool Broken { get; private set; }
+    public bool IsBroken { get; private set; }
 
-    public void Send(int length, Server to)
+    public void Send(int length, Server server)
     {
         // Pad requests to remote servers with zeros, which servers ignore. A server's response to another machine is never larger
         // than the request.
-        if (!IPAddress.IsLoopback(to.EndPoint.Address) && length < Texts.MaxAnswer)
+        if (!IPAddress.IsLoopback(server.EndPoint.Address) && length < TextCodec.MaxResponseLength)
         {
-            Request.AsSpan(length, Texts.MaxAnswer - length).Clear();
-            length = Texts.MaxAnswer;
+            Request.AsSpan(length, TextCodec.MaxResponseLength - length).Clear();
+            length = TextCodec.MaxResponseLength;
         }
         try
         {
-            _socket.SendTo(Request.AsSpan(0, length), SocketFlags.None, to.Address);
+            _socket.SendTo(Request.AsSpan(0, length), SocketFlags.None, server.Address);
         }
         catch (SocketException)
         {
             // Treat the error like a lost datagram, so that the caller tries the next server after the usual delay.
-            Broken = true;
+            IsBroken = true;
         }
     }
 
     /// <summary>Waits for a datagram and receives it.</summary>
-    /// <param name="patience">
+    /// <param name="timeout">
     /// The maximum time to wait. The value must be positive and is rounded up to whole milliseconds.
     /// </param>
     /// <param name="datagram">The received datagram, or an empty span if the socket reported an error.</param>
     /// <returns>False if the timeout expired before anything was received.</returns>
-    public bool TryReceive(TimeSpan patience, out ReadOnlySpan<byte> datagram)
+    public bool TryReceive(TimeSpan timeout, out ReadOnlySpan<byte> datagram)
     {
         datagram = default;
-        if (!_socket.Poll(TimeSpan.FromMilliseconds(Math.Ceiling(patience.TotalMilliseconds)), SelectMode.SelectRead))
+        if (!_socket.Poll(TimeSpan.FromMilliseconds(Math.Ceiling(timeout.TotalMilliseconds)), SelectMode.SelectRead))
             return false;
         try
         {
-            datagram = _received.AsSpan(0, _socket.ReceiveFrom(_received, SocketFlags.None, From));
+            datagram = _received.AsSpan(0, _socket.ReceiveFrom(_received, SocketFlags.None, RemoteAddress));
         }
         catch (SocketException) { }
         return true;
@@ -82,7 +82,7 @@ internal sealed class Channel : IDisposable
 
     // Returns the local address that the operating system uses to reach the first routable server. Remote servers are tried
     // before loopback servers.
-    private static IPAddress OwnAddress(IEnumerable<Server> servers)
+    private static IPAddress GetLocalAddress(IEnumerable<Server> servers)
     {
         var error = new SocketException((int)SocketError.NetworkUnreachable);
         foreach (var server in servers.OrderBy(s => IPAddress.IsLoopback(s.EndPoint.Address)))

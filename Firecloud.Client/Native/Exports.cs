@@ -13,7 +13,7 @@ internal static unsafe class Exports
     {
         try
         {
-            if (servers == null || ReadList(servers) is not { } names || TextClient.TryCreate(names) is not { } client)
+            if (servers == null || ReadServerList(servers) is not { } names || TextClient.TryCreate(names) is not { } client)
                 return -1;
             Interlocked.Exchange(ref _client, client)?.Dispose();
             return 0;
@@ -25,10 +25,10 @@ internal static unsafe class Exports
     }
 
     [UnmanagedCallersOnly(EntryPoint = "kv739_fail")]
-    public static void Fail(byte* server) => Mark(server, failed: true);
+    public static void Fail(byte* server) => SetServerFailed(server, failed: true);
 
     [UnmanagedCallersOnly(EntryPoint = "kv739_recover")]
-    public static void Recover(byte* server) => Mark(server, failed: false);
+    public static void Recover(byte* server) => SetServerFailed(server, failed: false);
 
     [UnmanagedCallersOnly(EntryPoint = "kv739_get")]
     public static int Get(byte* key, byte* value)
@@ -37,7 +37,7 @@ internal static unsafe class Exports
         {
             if (Volatile.Read(ref _client) is not { } client || value == null)
                 return -1;
-            return TryRead(key, Texts.MaxKey, out var bytes) ? Finish(client.Get(bytes, Buffer(value)), value) : -1;
+            return TryReadString(key, TextCodec.MaxKeyLength, out var bytes) ? TerminateAndGetStatus(client.Get(bytes, AsValueBuffer(value)), value) : -1;
         }
         catch (Exception)
         {
@@ -52,9 +52,9 @@ internal static unsafe class Exports
         {
             if (Volatile.Read(ref _client) is not { } client || oldValue == null)
                 return -1;
-            if (!TryRead(key, Texts.MaxKey, out var name) || !TryRead(value, Texts.MaxValue, out var bytes))
+            if (!TryReadString(key, TextCodec.MaxKeyLength, out var name) || !TryReadString(value, TextCodec.MaxValueLength, out var bytes))
                 return -1;
-            return Finish(client.Put(name, bytes, Buffer(oldValue)), oldValue);
+            return TerminateAndGetStatus(client.Put(name, bytes, AsValueBuffer(oldValue)), oldValue);
         }
         catch (Exception)
         {
@@ -62,12 +62,12 @@ internal static unsafe class Exports
         }
     }
 
-    private static void Mark(byte* server, bool failed)
+    private static void SetServerFailed(byte* server, bool failed)
     {
         try
         {
-            if (TryRead(server, Server.MaxName, out var name))
-                Volatile.Read(ref _client)?.Mark(name, failed);
+            if (TryReadString(server, Server.MaxNameLength, out var name))
+                Volatile.Read(ref _client)?.SetServerFailed(name, failed);
         }
         catch (Exception)
         {
@@ -76,9 +76,9 @@ internal static unsafe class Exports
     }
 
     // The span excludes the last byte of the caller's buffer, which is reserved for the NUL terminator.
-    private static Span<byte> Buffer(byte* value) => new(value, Texts.MaxValue);
+    private static Span<byte> AsValueBuffer(byte* value) => new(value, TextCodec.MaxValueLength);
 
-    private static int Finish(int length, byte* value)
+    private static int TerminateAndGetStatus(int length, byte* value)
     {
         if (length < 0)
             return -1;
@@ -86,12 +86,12 @@ internal static unsafe class Exports
         return length > 0 ? 0 : 1;
     }
 
-    private static List<byte[]>? ReadList(byte** servers)
+    private static List<byte[]>? ReadServerList(byte** servers)
     {
         var names = new List<byte[]>();
         for (; *servers != null && **servers != 0; servers++)
         {
-            if (names.Count == TextClient.MaxServers || !TryRead(*servers, Server.MaxName, out var name))
+            if (names.Count == TextClient.MaxServers || !TryReadString(*servers, Server.MaxNameLength, out var name))
                 return null;
             names.Add(name.ToArray());
         }
@@ -100,7 +100,7 @@ internal static unsafe class Exports
 
     // Reads a NUL-terminated string, and fails if the string is too long. The method never reads past the terminator or the
     // length limit.
-    private static bool TryRead(byte* text, int most, out ReadOnlySpan<byte> bytes)
+    private static bool TryReadString(byte* text, int maxLength, out ReadOnlySpan<byte> bytes)
     {
         bytes = default;
         if (text == null)
@@ -108,7 +108,7 @@ internal static unsafe class Exports
         var length = 0;
         while (text[length] != 0)
         {
-            if (++length > most)
+            if (++length > maxLength)
                 return false;
         }
         bytes = new ReadOnlySpan<byte>(text, length);

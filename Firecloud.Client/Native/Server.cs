@@ -9,7 +9,7 @@ namespace Firecloud.Client.Native;
 internal sealed class Server
 {
     /// <summary>The maximum length of a server name in bytes: a host name of 255 bytes, a colon and a five-digit port.</summary>
-    public const int MaxName = 255 + 1 + 5;
+    public const int MaxNameLength = 255 + 1 + 5;
 
     private readonly byte[] _name;
     private volatile bool _failed;
@@ -38,11 +38,11 @@ internal sealed class Server
     public static Server? TryCreate(ReadOnlySpan<byte> name)
     {
         var colon = name.LastIndexOf((byte)':');
-        if (colon <= 0 || name.Length > MaxName)
+        if (colon <= 0 || name.Length > MaxNameLength)
             return null;
         var digits = name[(colon + 1)..];
-        var isPort = Utf8Parser.TryParse(digits, out ushort port, out var used) && used == digits.Length && port > 0;
-        if (!isPort || FindHost(Encoding.UTF8.GetString(name[..colon])) is not { } host)
+        var isPort = Utf8Parser.TryParse(digits, out ushort port, out var bytesConsumed) && bytesConsumed == digits.Length && port > 0;
+        if (!isPort || ResolveHost(Encoding.UTF8.GetString(name[..colon])) is not { } host)
             return null;
         return new Server(name.ToArray(), new IPEndPoint(host, port));
     }
@@ -50,13 +50,13 @@ internal sealed class Server
     public bool IsNamed(ReadOnlySpan<byte> name) => name.SequenceEqual(_name);
 
     // Returns the first IPv4 address of the host, because nodes do not support IPv6.
-    private static IPAddress? FindHost(string host)
+    private static IPAddress? ResolveHost(string host)
     {
         try
         {
             if (!IPAddress.TryParse(host, out var address))
                 address = Dns.GetHostAddresses(host, AddressFamily.InterNetwork).FirstOrDefault();
-            return address is { AddressFamily: AddressFamily.InterNetwork } && IsOneHost(address.GetAddressBytes()[0])
+            return address is { AddressFamily: AddressFamily.InterNetwork } && IsUnicast(address.GetAddressBytes()[0])
                 ? address
                 : null;
         }
@@ -67,5 +67,5 @@ internal sealed class Server
     }
 
     // Rejects 0.0.0.0/8 ("this host", RFC 1122) and the multicast and reserved addresses from 224.0.0.0 upwards (RFC 1112).
-    private static bool IsOneHost(byte first) => first is > 0 and < 224;
+    private static bool IsUnicast(byte firstOctet) => firstOctet is > 0 and < 224;
 }

@@ -15,14 +15,14 @@ internal sealed class TextClient : IDisposable
     public const int MaxServers = 64;
 
     // The maximum number of pooled sockets. Concurrent calls beyond this number each open and close their own socket.
-    private const int MaxIdle = 256;
+    private const int MaxIdleChannels = 256;
 
     // Request IDs are consecutive, so that they are unique within the process. The first ID is random, so that a later process
     // with the same port does not reuse IDs.
     private static ulong _lastId = RandomId();
 
     private readonly Server[] _servers;
-    private readonly ConcurrentStack<Channel> _idle = new();
+    private readonly ConcurrentStack<Channel> _idleChannels = new();
     private volatile bool _disposed;
     private volatile int _preferred;
 
@@ -32,7 +32,7 @@ internal sealed class TextClient : IDisposable
     /// Gets or sets the total time for which a call retries, in milliseconds. The default of 5 s is long enough to receive the FL
     /// (failure) response that a node sends after 3 s without a result.
     /// </summary>
-    public int PatienceMs { get; set; } = 5000;
+    public int TimeoutMs { get; set; } = 5000;
 
     /// <summary>Creates a client from a list of server names.</summary>
     /// <param name="names">Between 1 and 64 server names of the form host:port, without duplicate addresses.</param>
@@ -59,7 +59,7 @@ internal sealed class TextClient : IDisposable
     /// </summary>
     /// <param name="attempt">The zero-based number of the attempt.</param>
     /// <returns>The time in milliseconds to wait for a response before trying the next server.</returns>
-    public static int WaitMs(int attempt) =>
+    public static int GetRetryDelayMs(int attempt) =>
         attempt switch
         {
             0 => 8,
@@ -73,7 +73,7 @@ internal sealed class TextClient : IDisposable
     /// <summary>Marks a server as unreachable or as reachable again.</summary>
     /// <param name="name">The server name exactly as it appears in the server list. Unknown names are ignored.</param>
     /// <param name="failed">True to mark the server as unreachable; false to mark it as reachable.</param>
-    public void Mark(ReadOnlySpan<byte> name, bool failed)
+    public void SetServerFailed(ReadOnlySpan<byte> name, bool failed)
     {
         foreach (var server in _servers)
         {
@@ -83,44 +83,44 @@ internal sealed class TextClient : IDisposable
     }
 
     /// <summary>Reads the value of a key.</summary>
-    /// <param name="key">The key to read, which must satisfy <see cref="Texts.IsKey"/>.</param>
+    /// <param name="key">The key to read, which must satisfy <see cref="TextCodec.IsValidKey"/>.</param>
     /// <param name="value">
     /// A buffer of 2,048 bytes that receives the value. The buffer is unchanged if the key has no value.
     /// </param>
     /// <returns>The length of the value in bytes, 0 if the key has no value, or -1 if the call failed.</returns>
     public int Get(ReadOnlySpan<byte> key, Span<byte> value)
     {
-        if (!Texts.IsKey(key) || !AnyInReach())
+        if (!TextCodec.IsValidKey(key) || !IsAnyServerReachable())
             return -1;
-        var channel = Take();
+        var channel = RentChannel();
         var id = Interlocked.Increment(ref _lastId);
-        return RunAndReturn(channel, Texts.WriteGet(channel.Request, key, id), id, value);
+        return ExecuteAndReturnChannel(channel, TextCodec.WriteGet(channel.Request, key, id), id, value);
     }
 
     /// <summary>Sets the value of a key and returns the previous value.</summary>
-    /// <param name="key">The key to write, which must satisfy <see cref="Texts.IsKey"/>.</param>
-    /// <param name="value">The new value, which must satisfy <see cref="Texts.IsValue"/>.</param>
-    /// <param name="old">
+    /// <param name="key">The key to write, which must satisfy <see cref="TextCodec.IsValidKey"/>.</param>
+    /// <param name="value">The new value, which must satisfy <see cref="TextCodec.IsValidValue"/>.</param>
+    /// <param name="previousValue">
     /// A buffer of 2,048 bytes that receives the previous value, if there was one. The buffer may overlap the new value.
     /// </param>
     /// <returns>
     /// The length of the previous value in bytes, 0 if the key had no value, or -1 if the call failed. After a failure, the write
     /// may have been applied or may still be applied.
     /// </returns>
-    public int Put(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, Span<byte> old)
+    public int Put(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, Span<byte> previousValue)
     {
-        if (!Texts.IsKey(key) || !Texts.IsValue(value) || !AnyInReach())
+        if (!TextCodec.IsValidKey(key) || !TextCodec.IsValidValue(value) || !IsAnyServerReachable())
             return -1;
-        var channel = Take();
+        var channel = RentChannel();
         var id = Interlocked.Increment(ref _lastId);
-        return RunAndReturn(channel, Texts.WritePut(channel.Request, key, value, id), id, old);
+        return ExecuteAndReturnChannel(channel, TextCodec.WritePut(channel.Request, key, value, id), id, previousValue);
     }
 
     /// <summary>Closes the idle sockets. Calls in flight complete normally and then close their sockets.</summary>
     public void Dispose()
     {
         _disposed = true;
-        while (_idle.TryPop(out var channel))
+        while (_idleChannels.TryPop(out var channel))
             channel.Dispose();
     }
 
@@ -132,41 +132,41 @@ internal sealed class TextClient : IDisposable
         return BitConverter.ToUInt64(random) ^ BitConverter.ToUInt64(random[8..]);
     }
 
-    private bool AnyInReach() => Array.Exists(_servers, s => !s.Failed);
+    private bool IsAnyServerReachable() => Array.Exists(_servers, s => !s.Failed);
 
-    private Channel Take() => _idle.TryPop(out var channel) ? channel : new Channel(_servers);
+    private Channel RentChannel() => _idleChannels.TryPop(out var channel) ? channel : new Channel(_servers);
 
-    private int RunAndReturn(Channel channel, int length, ulong id, Span<byte> value)
+    private int ExecuteAndReturnChannel(Channel channel, int length, ulong id, Span<byte> value)
     {
         try
         {
-            return Run(channel, length, id, value);
+            return Execute(channel, length, id, value);
         }
         finally
         {
-            if (channel.Broken || _idle.Count >= MaxIdle)
+            if (channel.IsBroken || _idleChannels.Count >= MaxIdleChannels)
                 channel.Dispose();
             else
-                _idle.Push(channel);
+                _idleChannels.Push(channel);
             if (_disposed)
                 Dispose();
         }
     }
 
-    private int Run(Channel channel, int length, ulong id, Span<byte> value)
+    private int Execute(Channel channel, int length, ulong id, Span<byte> value)
     {
-        var begin = Stopwatch.GetTimestamp();
-        var saidNo = 0UL; // A bit mask of the servers that responded with FL (failure).
+        var startedAt = Stopwatch.GetTimestamp();
+        var failedMask = 0UL; // A bit mask of the servers that responded with FL (failure).
         var server = _preferred + _servers.Length - 1;
-        for (var attempt = 0; TryNext(ref server, saidNo); attempt++)
+        for (var attempt = 0; TrySelectNextServer(ref server, failedMask); attempt++)
         {
-            var left = PatienceMs - Stopwatch.GetElapsedTime(begin).TotalMilliseconds;
-            if (left <= 0)
+            var remainingMs = TimeoutMs - Stopwatch.GetElapsedTime(startedAt).TotalMilliseconds;
+            if (remainingMs <= 0)
                 return -1;
             channel.Send(length, _servers[server]);
-            var sent = Stopwatch.GetTimestamp();
-            var wait = TimeSpan.FromMilliseconds(Math.Min(left, WaitMs(attempt)));
-            if (Await(channel, id, sent, wait, ref saidNo, value) is { } bytes)
+            var sentAt = Stopwatch.GetTimestamp();
+            var wait = TimeSpan.FromMilliseconds(Math.Min(remainingMs, GetRetryDelayMs(attempt)));
+            if (WaitForResponse(channel, id, sentAt, wait, ref failedMask, value) is { } bytes)
                 return bytes;
         }
         return -1;
@@ -174,12 +174,12 @@ internal sealed class TextClient : IDisposable
 
     // Advances to the next server that is reachable and has not responded with FL (failure). One FL response does not fail the
     // call, because another server may be able to execute the request or may already be executing it.
-    private bool TryNext(ref int server, ulong saidNo)
+    private bool TrySelectNextServer(ref int server, ulong failedMask)
     {
         for (var i = 1; i <= _servers.Length; i++)
         {
             var next = (server + i) % _servers.Length;
-            if (_servers[next].Failed || (saidNo >> next & 1) != 0)
+            if (_servers[next].Failed || (failedMask >> next & 1) != 0)
                 continue;
             server = next;
             return true;
@@ -189,26 +189,26 @@ internal sealed class TextClient : IDisposable
 
     // Waits for a response and returns the result of the call. Returns null if the caller should try the next server, because the
     // wait timed out or a server responded with FL (failure).
-    private int? Await(Channel channel, ulong id, long sent, TimeSpan wait, ref ulong saidNo, Span<byte> value)
+    private int? WaitForResponse(Channel channel, ulong id, long sentAt, TimeSpan wait, ref ulong failedMask, Span<byte> value)
     {
-        while (wait - Stopwatch.GetElapsedTime(sent) is var rest && rest > TimeSpan.Zero)
+        while (wait - Stopwatch.GetElapsedTime(sentAt) is var remaining && remaining > TimeSpan.Zero)
         {
-            if (!channel.TryReceive(rest, out var datagram))
+            if (!channel.TryReceive(remaining, out var datagram))
                 return null;
-            var from = Array.FindIndex(_servers, s => s.Address.Equals(channel.From));
-            if (from < 0 || _servers[from].Failed)
+            var senderIndex = Array.FindIndex(_servers, s => s.Address.Equals(channel.RemoteAddress));
+            if (senderIndex < 0 || _servers[senderIndex].Failed)
                 continue;
-            switch (Texts.Read(datagram, id, out var found))
+            switch (TextCodec.ParseResponse(datagram, id, out var found))
             {
-                case AnswerKind.Done:
-                    _preferred = from;
+                case ResponseKind.Done:
+                    _preferred = senderIndex;
                     // Fail if the value contains a NUL byte, which other APIs can write but a C string cannot represent.
                     if (found.Contains((byte)0))
                         return -1;
                     found.CopyTo(value);
                     return found.Length;
-                case AnswerKind.Failed:
-                    saidNo |= 1UL << from;
+                case ResponseKind.Failed:
+                    failedMask |= 1UL << senderIndex;
                     return null;
                 default:
                     continue;

@@ -14,57 +14,57 @@ internal static class AdminCommands
     {
         Description = "The address (host:port) of the node that executes the command.",
         Required = true,
-        Validators = { result => ClientCommands.CheckNodes(result, [result.GetValueOrDefault<string>()]) },
+        Validators = { result => ClientCommands.ValidateNodes(result, [result.GetValueOrDefault<string>()]) },
     };
 
     private static readonly Option<bool> Json = new("--json") { Description = "Print the result as a JSON object." };
 
-    public static IEnumerable<Command> All()
+    public static IEnumerable<Command> CreateAll()
     {
         var force = new Option<bool>("--force") { Description = "Confirm that data stored only on unavailable members may be lost." };
         yield return Create(
             "recover",
             "Force a node that lost its state to complete its recovery without a quorum of intact members. Acknowledged writes may be lost, and keys may "
                 + "revert to older values. Use this command only if the unavailable members are permanently lost.",
-            AdminOrder.ForceRecovery,
+            AdminCommand.ForceRecovery,
             force,
-            ChangeTracker.Wait
+            ChangeTracker.WaitOption
         );
         yield return Create(
             "bootstrap",
             "Bootstrap a new cluster on a node even though some members are unavailable. Use this command only if the unavailable members hold no data from an existing cluster.",
-            AdminOrder.Bootstrap
+            AdminCommand.Bootstrap
         );
     }
 
-    private static Command Create(string name, string description, AdminOrder order, params Option[] options)
+    private static Command Create(string name, string description, AdminCommand adminCommand, params Option[] options)
     {
         var command = new Command(name, description);
         foreach (var option in (Option[])[Node, Json, .. options])
             command.Options.Add(option);
         SecretOptions.AddTo(command);
-        foreach (var word in options.OfType<Option<bool>>())
+        foreach (var confirmation in options.OfType<Option<bool>>())
         {
             command.Validators.Add(result =>
             {
-                if (!result.GetValue(word))
-                    result.AddError($"The {name} command requires {word.Name}. {word.Description}");
+                if (!result.GetValue(confirmation))
+                    result.AddError($"The {name} command requires {confirmation.Name}. {confirmation.Description}");
             });
         }
-        command.SetAction((parsed, stop) => ChangeTracker.RunAsync(parsed.GetValue(Json), () => RunAsync(parsed, order, stop)));
+        command.SetAction((parseResult, cancellationToken) => ChangeTracker.RunAsync(parseResult.GetValue(Json), () => RunAsync(parseResult, adminCommand, cancellationToken)));
         return command;
     }
 
-    private static async Task<int> RunAsync(ParseResult parsed, AdminOrder order, CancellationToken stop)
+    private static async Task<int> RunAsync(ParseResult parseResult, AdminCommand adminCommand, CancellationToken cancellationToken)
     {
-        var (node, json) = (parsed.GetValue(Node)!, parsed.GetValue(Json));
-        var options = SecretOptions.For(parsed, new FirecloudClientOptions());
-        await using var client = await FirecloudClient.ConnectAsync([node], options, stop);
-        var reply = await client.Nodes.OrderAsync(node, order, TimeSpan.FromSeconds(5), stop);
+        var (node, json) = (parseResult.GetValue(Node)!, parseResult.GetValue(Json));
+        var options = SecretOptions.ApplyTo(parseResult, new FirecloudClientOptions());
+        await using var client = await FirecloudClient.ConnectAsync([node], options, cancellationToken);
+        var reply = await client.Nodes.ExecuteCommandAsync(node, adminCommand, TimeSpan.FromSeconds(5), cancellationToken);
         if (!reply.Done)
-            return Printer.Failure("refused", reply.Message, json, ExitCodes.Refused);
-        if (order == AdminOrder.ForceRecovery)
-            await ChangeTracker.WaitAsync(client, [node], status => ChangeTracker.OfRecovery(node, status), parsed, json, stop);
-        return Printer.Answered(json, ExitCodes.Done, reply.Message, ("message", reply.Message));
+            return Printer.PrintFailure("refused", reply.Message, json, ExitCodes.Refused);
+        if (adminCommand == AdminCommand.ForceRecovery)
+            await ChangeTracker.WaitAsync(client, [node], status => ChangeTracker.GetRecoveryProgress(node, status), parseResult, json, cancellationToken);
+        return Printer.PrintResult(json, ExitCodes.Success, reply.Message, ("message", reply.Message));
     }
 }

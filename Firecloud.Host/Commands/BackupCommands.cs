@@ -11,39 +11,39 @@ namespace Firecloud.Host.Commands;
 /// </summary>
 internal static class BackupCommands
 {
-    private const string Standard = "-"; // This file name selects standard input or standard output.
+    private const string StandardStreamName = "-"; // This file name selects standard input or standard output.
 
-    public static IEnumerable<Command> All(Option<string[]> nodes, Option<bool> json) =>
-        [Backup(nodes, json), Restore(nodes, json), Export(nodes, json), Import(nodes, json)];
+    public static IEnumerable<Command> CreateAll(Option<string[]> nodes, Option<bool> json) =>
+        [CreateBackupCommand(nodes, json), CreateRestoreCommand(nodes, json), CreateExportCommand(nodes, json), CreateImportCommand(nodes, json)];
 
-    private static Command Backup(Option<string[]> nodes, Option<bool> json)
+    private static Command CreateBackupCommand(Option<string[]> nodes, Option<bool> json)
     {
         var target = new Argument<string>("DIR|FILE")
         {
             Description = "The backup file to create, or an existing directory. In a directory, the file is named after the cluster ID and the current time.",
         };
-        var command = Base("backup", "Back up all keys of a running cluster to a file.", nodes, json, target);
-        command.SetAction((parsed, stop) => RunAsync(parsed, nodes, json, isWriting: false, async (client, progress) =>
+        var command = CreateCommand("backup", "Back up all keys of a running cluster to a file.", nodes, json, target);
+        command.SetAction((parseResult, cancellationToken) => RunAsync(parseResult, nodes, json, modifiesCluster: false, async (client, progress) =>
                 {
-                    var summary = await FirecloudBackup.BackupAsync(client, parsed.GetValue(target)!, progress, stop);
+                    var summary = await FirecloudBackup.BackupAsync(client, parseResult.GetValue(target)!, progress, cancellationToken);
                     return () =>
-                        Answered(
-                            parsed.GetValue(json),
-                            $"Saved {Printer.Count(summary.Records, "key")} ({Printer.Count(summary.Bytes, "byte")}) to {summary.File}",
+                        PrintSummary(
+                            parseResult.GetValue(json),
+                            $"Saved {Printer.FormatCount(summary.Records, "key")} ({Printer.FormatCount(summary.Bytes, "byte")}) to {summary.File}",
                             summary
                         );
                 }));
         return command;
     }
 
-    private static Command Restore(Option<string[]> nodes, Option<bool> json)
+    private static Command CreateRestoreCommand(Option<string[]> nodes, Option<bool> json)
     {
         var file = new Argument<string>("FILE") { Description = "The backup file to restore." };
         var force = new Option<bool>("--force")
         {
             Description = "Restore even if the cluster is not empty. Keys that are in the backup are overwritten, and other keys are kept.",
         };
-        var command = Base(
+        var command = CreateCommand(
             "restore",
             "Restore a backup into an empty, running cluster. The file is verified before any key is written.",
             nodes,
@@ -52,43 +52,43 @@ internal static class BackupCommands
         );
         command.Options.Add(force);
         var ignoreVersions = AddIgnoreVersions(command);
-        command.SetAction((parsed, stop) => RunAsync(parsed, nodes, json, isWriting: true, async (client, progress) =>
+        command.SetAction((parseResult, cancellationToken) => RunAsync(parseResult, nodes, json, modifiesCluster: true, async (client, progress) =>
                 {
                     var summary = await FirecloudBackup.RestoreAsync(
                         client,
-                        parsed.GetValue(file)!,
-                        parsed.GetValue(force),
-                        parsed.GetValue(ignoreVersions),
+                        parseResult.GetValue(file)!,
+                        parseResult.GetValue(force),
+                        parseResult.GetValue(ignoreVersions),
                         progress,
-                        stop
+                        cancellationToken
                     );
                     return () =>
-                        Answered(
-                            parsed.GetValue(json),
-                            $"Restored {Printer.Count(summary.Records, "key")} ({Printer.Count(summary.Bytes, "byte")}) from {summary.File}",
+                        PrintSummary(
+                            parseResult.GetValue(json),
+                            $"Restored {Printer.FormatCount(summary.Records, "key")} ({Printer.FormatCount(summary.Bytes, "byte")}) from {summary.File}",
                             summary
                         );
                 }));
         return command;
     }
 
-    private static Command Export(Option<string[]> nodes, Option<bool> json)
+    private static Command CreateExportCommand(Option<string[]> nodes, Option<bool> json)
     {
         var file = new Argument<string>("FILE") { Description = "The file to create, or - for standard output." };
-        var command = Base("export", "Export all keys in the JSON Lines format.", nodes, json, file);
-        command.SetAction((parsed, stop) => RunAsync(parsed, nodes, json, isWriting: false, async (client, progress) =>
+        var command = CreateCommand("export", "Export all keys in the JSON Lines format.", nodes, json, file);
+        command.SetAction((parseResult, cancellationToken) => RunAsync(parseResult, nodes, json, modifiesCluster: false, async (client, progress) =>
                 {
-                    var name = parsed.GetValue(file)!;
-                    var keys = await ExportAsync(client, name, progress, stop);
+                    var name = parseResult.GetValue(file)!;
+                    var keys = await ExportAsync(client, name, progress, cancellationToken);
                     // Print no summary when exporting to standard output, because the summary would be mixed with the exported
                     // data.
                     return () =>
-                        name == Standard
-                            ? ExitCodes.Done
-                            : Printer.Answered(
-                                parsed.GetValue(json),
-                                ExitCodes.Done,
-                                $"Exported {Printer.Count(keys, "key")} to {name}",
+                        name == StandardStreamName
+                            ? ExitCodes.Success
+                            : Printer.PrintResult(
+                                parseResult.GetValue(json),
+                                ExitCodes.Success,
+                                $"Exported {Printer.FormatCount(keys, "key")} to {name}",
                                 ("keys", keys)
                             );
                 }));
@@ -99,34 +99,34 @@ internal static class BackupCommands
         FirecloudClient client,
         string name,
         IProgress<BackupProgress>? progress,
-        CancellationToken stop
+        CancellationToken cancellationToken
     )
     {
-        if (name == Standard)
+        if (name == StandardStreamName)
         {
             try
             {
-                return await FirecloudLines.ExportAsync(client, StandardOutput.Stream, progress, stop);
+                return await FirecloudLines.ExportAsync(client, StandardOutput.Stream, progress, cancellationToken);
             }
             catch (IOException e)
             {
-                throw new NotPrintedException(e.Message, e);
+                throw new OutputFailedException(e.Message, e);
             }
         }
         var path = Path.GetFullPath(name);
         if (Path.Exists(path))
-            throw PartialFile.Exists(path);
+            throw PartialFile.AlreadyExistsError(path);
         // Write to a temporary file first, because a truncated export cannot be distinguished from a complete export.
         using var file = new PartialFile(Path.GetDirectoryName(path)!);
-        var keys = await FirecloudLines.ExportAsync(client, file.Stream, progress, stop);
+        var keys = await FirecloudLines.ExportAsync(client, file.Stream, progress, cancellationToken);
         file.Complete(path);
         return keys;
     }
 
-    private static Command Import(Option<string[]> nodes, Option<bool> json)
+    private static Command CreateImportCommand(Option<string[]> nodes, Option<bool> json)
     {
         var file = new Argument<string>("FILE") { Description = "A JSON Lines file created by the export command, or - for standard input." };
-        var command = Base(
+        var command = CreateCommand(
             "import",
             "Import keys in the JSON Lines format. A file is validated before any key is written; standard input is not.",
             nodes,
@@ -134,26 +134,26 @@ internal static class BackupCommands
             file
         );
         var ignoreVersions = AddIgnoreVersions(command);
-        command.SetAction((parsed, stop) => RunAsync(parsed, nodes, json, isWriting: true, async (client, progress) =>
+        command.SetAction((parseResult, cancellationToken) => RunAsync(parseResult, nodes, json, modifiesCluster: true, async (client, progress) =>
                 {
-                    var name = parsed.GetValue(file)!;
-                    await using var input = name == Standard ? Console.OpenStandardInput() : Opened(name);
+                    var name = parseResult.GetValue(file)!;
+                    await using var input = name == StandardStreamName ? Console.OpenStandardInput() : OpenForReading(name);
                     try
                     {
                         // A read from standard input ignores the cancellation token, so WaitAsync is used to stop waiting on
                         // cancellation.
                         var keys = await FirecloudLines
-                            .ImportAsync(client, input, parsed.GetValue(ignoreVersions), progress, stop)
-                            .WaitAsync(stop);
+                            .ImportAsync(client, input, parseResult.GetValue(ignoreVersions), progress, cancellationToken)
+                            .WaitAsync(cancellationToken);
                         return () =>
-                            Printer.Answered(parsed.GetValue(json), ExitCodes.Done, $"Imported {Printer.Count(keys, "line")}", ("lines", keys));
+                            Printer.PrintResult(parseResult.GetValue(json), ExitCodes.Success, $"Imported {Printer.FormatCount(keys, "line")}", ("lines", keys));
                     }
                     catch (ImportLineException e)
                     {
-                        var (status, before, code) = input.CanSeek
+                        var (status, consequence, code) = input.CanSeek
                             ? ("refused", "No keys were written.", ExitCodes.BadInput)
                             : ("unknown", "All preceding lines were imported.", ExitCodes.Unknown);
-                        return () => Printer.Failure(status, $"{name}: {e.Message} {before}", parsed.GetValue(json), code);
+                        return () => Printer.PrintFailure(status, $"{name}: {e.Message} {consequence}", parseResult.GetValue(json), code);
                     }
                 }));
         return command;
@@ -169,7 +169,7 @@ internal static class BackupCommands
         return option;
     }
 
-    private static Command Base(string name, string description, Option<string[]> nodes, Option<bool> json, Argument argument)
+    private static Command CreateCommand(string name, string description, Option<string[]> nodes, Option<bool> json, Argument argument)
     {
         var command = new Command(name, description);
         command.Arguments.Add(argument);
@@ -180,50 +180,50 @@ internal static class BackupCommands
     }
 
     private static async Task<int> RunAsync(
-        ParseResult parsed,
+        ParseResult parseResult,
         Option<string[]> nodes,
         Option<bool> json,
-        bool isWriting,
+        bool modifiesCluster,
         Func<FirecloudClient, IProgress<BackupProgress>?, Task<Func<int>>> run
     )
     {
-        int Failure(string status, string message, int code) => Printer.Failure(status, message, parsed.GetValue(json), code);
+        int PrintFailure(string status, string message, int code) => Printer.PrintFailure(status, message, parseResult.GetValue(json), code);
         Func<int> print;
         var isConnected = false;
         try
         {
             await using var client = await FirecloudClient.ConnectAsync(
-                parsed.GetValue(nodes)!,
-                SecretOptions.For(parsed, new FirecloudClientOptions()),
-                Interruption.Token
+                parseResult.GetValue(nodes)!,
+                SecretOptions.ApplyTo(parseResult, new FirecloudClientOptions()),
+                CommandCancellation.Token
             );
             isConnected = true;
-            print = await ProgressBar.WithAsync(parsed.GetValue(json), progress => run(client, progress));
+            print = await ProgressBar.RunAsync(parseResult.GetValue(json), progress => run(client, progress));
         }
         catch (BackupFileException e)
         {
-            return Failure("refused", e.Message, ExitCodes.BadInput);
+            return PrintFailure("refused", e.Message, ExitCodes.BadInput);
         }
-        catch (IOException e) when (e is not NotPrintedException)
+        catch (IOException e) when (e is not OutputFailedException)
         {
-            return Failure("refused", $"Failed to read or write the file: {e.Message}", ExitCodes.BadInput);
+            return PrintFailure("refused", $"Failed to read or write the file: {e.Message}", ExitCodes.BadInput);
         }
         catch (FirecloudException e)
         {
-            return e.MayHaveHappened
-                ? Failure("unknown", $"{e.Message} Some keys may have been written.", ExitCodes.Unknown)
-                : Failure("refused", e.Message, ExitCodes.Refused);
+            return e.IsOutcomeUnknown
+                ? PrintFailure("unknown", $"{e.Message} Some keys may have been written.", ExitCodes.Unknown)
+                : PrintFailure("refused", e.Message, ExitCodes.Refused);
         }
         catch (OperationCanceledException)
         {
-            return isWriting && isConnected
-                ? Failure("unknown", "The command was canceled. Some keys may have been written.", ExitCodes.Unknown)
-                : Failure("refused", "The command was canceled.", ExitCodes.Refused);
+            return modifiesCluster && isConnected
+                ? PrintFailure("unknown", "The command was canceled. Some keys may have been written.", ExitCodes.Unknown)
+                : PrintFailure("refused", "The command was canceled.", ExitCodes.Refused);
         }
         return print();
     }
 
-    private static FileStream Opened(string file)
+    private static FileStream OpenForReading(string file)
     {
         try
         {
@@ -235,19 +235,19 @@ internal static class BackupCommands
         }
     }
 
-    private static int Answered(bool json, string text, BackupSummary summary) =>
-        Printer.Answered(
+    private static int PrintSummary(bool json, string text, BackupSummary summary) =>
+        Printer.PrintResult(
             json,
-            ExitCodes.Done,
+            ExitCodes.Success,
             text,
             ("file", summary.File),
             ("cluster", summary.Header.ClusterId.ToString("x16", CultureInfo.InvariantCulture)),
-            ("begun", Time(summary.Header.Begun)),
-            ("ended", Time(summary.Ended)),
+            ("begun", FormatTime(summary.Header.Begun)),
+            ("ended", FormatTime(summary.Ended)),
             ("keys", summary.Records),
             ("bytes", summary.Bytes)
         );
 
-    private static string Time(DateTimeOffset time) =>
+    private static string FormatTime(DateTimeOffset time) =>
         time.UtcDateTime.ToString("yyyy-MM-dd'T'HH:mm:ss.fff'Z'", CultureInfo.InvariantCulture);
 }

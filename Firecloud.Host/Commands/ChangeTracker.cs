@@ -15,7 +15,7 @@ internal enum ChangeState
     Pending,
 
     /// <summary>The change completed successfully.</summary>
-    Reached,
+    Completed,
 
     /// <summary>The change was aborted, was superseded or failed before it completed.</summary>
     Abandoned,
@@ -35,24 +35,24 @@ internal readonly record struct ChangeProgress(ChangeState State, string? Detail
 internal static class ChangeTracker
 {
     private static readonly TimeSpan PollInterval = TimeSpan.FromMilliseconds(250);
-    private static readonly TimeSpan MaxSilence = TimeSpan.FromSeconds(30);
+    private static readonly TimeSpan NoReportTimeout = TimeSpan.FromSeconds(30);
 
-    public static Option<int> Wait { get; } =
-        NumberOption.Create("--wait", "The time to wait for the change to complete before exiting with code 4, in seconds", 1, 604_800, normal: 86_400);
+    public static Option<int> WaitOption { get; } =
+        NumberOption.Create("--wait", "The time to wait for the change to complete before exiting with code 4, in seconds", 1, 604_800, defaultValue: 86_400);
 
     /// <summary>Determines the progress of a membership change by comparing a node's status with the target membership.</summary>
     /// <param name="request">The membership command that started the change.</param>
     /// <param name="committed">The membership record that the command committed.</param>
     /// <param name="status">The status of any member.</param>
-    public static ChangeProgress OfMembership(MemberRequest request, ConfigurationRecord committed, NodeStatus status)
+    public static ChangeProgress GetMembershipProgress(MemberRequest request, ConfigurationRecord committed, NodeStatus status)
     {
         if (committed.IsNewerThan(status.Epoch, status.Revision))
             return new ChangeProgress(ChangeState.Pending);
-        var goal = MemberChange.Members(committed.Goal ?? committed.Configuration);
+        var goal = MemberChange.FormatMembers(committed.Goal ?? committed.Configuration);
         var actual = string.Join(", ", status.Members.Select(m => $"{m.Address}={m.Votes}"));
         // Skip the goal comparisons for an abort. An abort has no target membership of its own, so any goal in a later status
         // belongs to a change that another operator started.
-        var isAbort = request.Order == MemberOrder.Abort;
+        var isAbort = request.Command == MembershipCommand.Abort;
         if (!isAbort && status.Goal == goal)
             return new ChangeProgress(ChangeState.Pending, status.Change);
         if (!isAbort && actual != goal)
@@ -66,18 +66,18 @@ internal static class ChangeTracker
             return new ChangeProgress(ChangeState.Pending, status.Change);
         var joining = status.Members.FirstOrDefault(m => m.Address.Equals(request.Address, StringComparison.OrdinalIgnoreCase));
         return joining is null or { Reachable: true, Voting: true }
-            ? new ChangeProgress(ChangeState.Reached)
+            ? new ChangeProgress(ChangeState.Completed)
             : new ChangeProgress(ChangeState.Pending, $"waiting for {joining.Address} to start and catch up");
     }
 
     /// <summary>Checks whether the forced recovery of a node is complete.</summary>
     /// <param name="node">The address of the recovering node.</param>
     /// <param name="status">The status of any member.</param>
-    public static ChangeProgress OfRecovery(string node, NodeStatus status) =>
+    public static ChangeProgress GetRecoveryProgress(string node, NodeStatus status) =>
         !status.Address.Equals(node, StringComparison.OrdinalIgnoreCase) ? new ChangeProgress(ChangeState.Pending)
-        : status.State == "voting" ? new ChangeProgress(ChangeState.Reached)
-        : status.State == "failed" ? new ChangeProgress(ChangeState.Abandoned, $"The recovery failed. {status.Why}")
-        : new ChangeProgress(ChangeState.Pending, status.Why);
+        : status.State == "voting" ? new ChangeProgress(ChangeState.Completed)
+        : status.State == "failed" ? new ChangeProgress(ChangeState.Abandoned, $"The recovery failed. {status.NotVotingReason}")
+        : new ChangeProgress(ChangeState.Pending, status.NotVotingReason);
 
     /// <summary>Polls all members until the status of one member shows that the change is complete.</summary>
     /// <returns>The first status that shows the completed change.</returns>
@@ -88,9 +88,9 @@ internal static class ChangeTracker
         FirecloudClient client,
         IReadOnlyList<string> nodes,
         Func<NodeStatus, ChangeProgress> evaluate,
-        ParseResult parsed,
+        ParseResult parseResult,
         bool json,
-        CancellationToken stop
+        CancellationToken cancellationToken
     )
     {
         if (json || Console.IsErrorRedirected || Console.IsOutputRedirected)
@@ -98,35 +98,35 @@ internal static class ChangeTracker
         var console = AnsiConsole.Create(new AnsiConsoleSettings { Out = new AnsiConsoleOutput(Console.Error) });
         return await console.Status().StartAsync("…", context => PollAsync(text => context.Status(Markup.Escape(text))));
 
-        async Task<NodeStatus> PollAsync(Action<string> show)
+        async Task<NodeStatus> PollAsync(Action<string> showProgress)
         {
-            using var deadline = CancellationTokenSource.CreateLinkedTokenSource(stop);
-            deadline.CancelAfter(TimeSpan.FromSeconds(parsed.GetValue(Wait)));
-            var (silence, last) = (Stopwatch.StartNew(), "accepted");
+            using var deadline = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken);
+            deadline.CancelAfter(TimeSpan.FromSeconds(parseResult.GetValue(WaitOption)));
+            var (sinceLastReport, lastState) = (Stopwatch.StartNew(), "accepted");
             try
             {
-                while (silence.Elapsed < MaxSilence)
+                while (sinceLastReport.Elapsed < NoReportTimeout)
                 {
-                    var survey = await ClusterSurvey.RunAsync(client, nodes, ClusterSurvey.Timeout, IsFinal, deadline.Token);
+                    var survey = await ClusterSurvey.RunAsync(client, nodes, ClusterSurvey.DefaultTimeout, IsFinal, deadline.Token);
                     foreach (var status in survey.Statuses)
                     {
                         var (state, detail) = evaluate(status);
-                        if (state == ChangeState.Reached)
+                        if (state == ChangeState.Completed)
                             return status;
                         if (state == ChangeState.Abandoned)
-                            throw new FirecloudException(detail!, mayHaveHappened: true);
+                            throw new FirecloudException(detail!, isOutcomeUnknown: true);
                     }
                     await Task.Delay(PollInterval, deadline.Token);
                 }
             }
             catch (OperationCanceledException)
             {
-                throw Unfinished(
-                    stop.IsCancellationRequested ? "The command was interrupted" : "The --wait timeout expired",
-                    last
+                throw CreateIncompleteException(
+                    cancellationToken.IsCancellationRequested ? "The command was interrupted" : "The --wait timeout expired",
+                    lastState
                 );
             }
-            throw Unfinished($"No member reported the state of the change for {MaxSilence.TotalSeconds:0} s", last);
+            throw CreateIncompleteException($"No member reported the state of the change for {NoReportTimeout.TotalSeconds:0} s", lastState);
 
             // Record progress as each status arrives rather than after all members have been polled, because an unresponsive
             // member delays the end of the polling round.
@@ -135,8 +135,8 @@ internal static class ChangeTracker
                 var (state, detail) = evaluate(status);
                 if (detail is not null)
                 {
-                    silence.Restart();
-                    show(last = detail);
+                    sinceLastReport.Restart();
+                    showProgress(lastState = detail);
                 }
                 return state != ChangeState.Pending;
             }
@@ -152,19 +152,19 @@ internal static class ChangeTracker
         }
         catch (FirecloudException e)
         {
-            return Printer.Failure(e, json);
+            return Printer.PrintFailure(e, json);
         }
         catch (OperationCanceledException)
         {
             // It is safe to report a refusal, because nothing has been sent yet. Once a change has been sent, cancellation throws
             // FirecloudException instead of OperationCanceledException.
-            return Printer.Failure("refused", "The command was interrupted. Nothing was changed.", json, ExitCodes.Refused);
+            return Printer.PrintFailure("refused", "The command was interrupted. Nothing was changed.", json, ExitCodes.Refused);
         }
     }
 
-    private static FirecloudException Unfinished(string reason, string last) =>
+    private static FirecloudException CreateIncompleteException(string reason, string lastState) =>
         new(
-            $"{reason} (last state: {last}). The change was accepted and may still complete. Run 'firecloud status' to check.",
-            mayHaveHappened: true
+            $"{reason} (last state: {lastState}). The change was accepted and may still complete. Run 'firecloud status' to check.",
+            isOutcomeUnknown: true
         );
 }

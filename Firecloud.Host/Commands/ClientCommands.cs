@@ -15,106 +15,106 @@ internal static class ClientCommands
 {
     private static readonly string[] DefaultNodes = ["127.0.0.1:8808", "127.0.0.1:8809", "127.0.0.1:8810", "127.0.0.1:8811"];
 
-    private static readonly Option<string[]> Nodes = new("--node")
+    private static readonly Option<string[]> NodesOption = new("--node")
     {
         Description =
             "The address (host:port) of a node, as listed in firecloud.members. Can be repeated. Defaults to FIRECLOUD_NODES, or to 127.0.0.1:8808 through 8811 if that variable is not set.",
-        DefaultValueFactory = _ => NodesOfEnvironment(),
-        Validators = { result => CheckNodes(result, result.GetValueOrDefault<string[]>()) },
+        DefaultValueFactory = _ => GetDefaultNodes(),
+        Validators = { result => ValidateNodes(result, result.GetValueOrDefault<string[]>()) },
     };
 
-    private static readonly Option<bool> Json = new("--json") { Description = "Print JSON instead of text." };
+    private static readonly Option<bool> JsonOption = new("--json") { Description = "Print JSON instead of text." };
 
-    private static readonly Option<int> Timeout = new("--timeout")
+    private static readonly Option<int> TimeoutOption = new("--timeout")
     {
         Description = "The operation timeout in milliseconds (10 to 600000).",
         DefaultValueFactory = _ => 5000,
-        Validators = { CheckTimeout },
+        Validators = { ValidateTimeout },
     };
 
-    public static IEnumerable<Command> All() =>
+    public static IEnumerable<Command> CreateAll() =>
         [
-            Get(),
-            Put(),
-            Delete(),
-            CompareAndSet(),
-            Increment(),
-            TimeToLive(),
-            ScanCommand.Create(Json),
-            WatchCommand.Create(Json),
+            CreateGetCommand(),
+            CreatePutCommand(),
+            CreateDeleteCommand(),
+            CreateCompareAndSetCommand(),
+            CreateIncrementCommand(),
+            CreateTimeToLiveCommand(),
+            ScanCommand.Create(JsonOption),
+            WatchCommand.Create(JsonOption),
             LockCommand.Create(),
             LoadCommand.Create(),
-            StatusCommand.Create(Nodes, Json, Timeout),
-            DoctorCommand.Create(Nodes, Json),
-            .. BackupCommands.All(Nodes, Json),
-            .. MemberCommands.All(Nodes, Json),
+            StatusCommand.Create(NodesOption, JsonOption, TimeoutOption),
+            DoctorCommand.Create(NodesOption, JsonOption),
+            .. BackupCommands.CreateAll(NodesOption, JsonOption),
+            .. MemberCommands.CreateAll(NodesOption, JsonOption),
         ];
 
-    private static Command Get()
+    private static Command CreateGetCommand()
     {
-        var key = KeyAndValue.Key();
+        var key = KeyValueArguments.CreateKeyArgument();
         var raw = new Option<bool>("--raw") { Description = "Print only the raw bytes of the value, without a trailing newline." };
-        var command = Base("get", "Get the value of a key. Exits with code 1 if the key does not exist.", key);
+        var command = CreateKeyCommand("get", "Get the value of a key. Exits with code 1 if the key does not exist.", key);
         command.Options.Add(raw);
         command.SetAction(
-            (parsed, stop) =>
-                RunAsync(parsed, async (client, time) =>
-                    Printer.Entry(
-                        await client.GetAsync(KeyAndValue.Of(parsed, key), time, stop),
-                        parsed.GetValue(Json),
-                        parsed.GetValue(raw)
+            (parseResult, cancellationToken) =>
+                RunAsync(parseResult, async (client, timeout) =>
+                    Printer.PrintEntry(
+                        await client.GetAsync(KeyValueArguments.GetKey(parseResult, key), timeout, cancellationToken),
+                        parseResult.GetValue(JsonOption),
+                        parseResult.GetValue(raw)
                     )
                 )
         );
         return command;
     }
 
-    private static Command Put()
+    private static Command CreatePutCommand()
     {
-        var (key, value) = (KeyAndValue.Key(), KeyAndValue.Value());
-        var old = new Option<bool>("--old") { Description = "Print the previous value." };
-        var command = Base("put", "Set the value of a key.", key, value);
-        KeyAndValue.AddValueTo(command, value);
-        command.Options.Add(old);
-        command.SetAction((parsed, stop) => RunAsync(parsed, async (client, time) =>
+        var (key, value) = (KeyValueArguments.CreateKeyArgument(), KeyValueArguments.CreateValueArgument());
+        var printPrevious = new Option<bool>("--old") { Description = "Print the previous value." };
+        var command = CreateKeyCommand("put", "Set the value of a key.", key, value);
+        KeyValueArguments.AddValueOptions(command, value);
+        command.Options.Add(printPrevious);
+        command.SetAction((parseResult, cancellationToken) => RunAsync(parseResult, async (client, timeout) =>
                 {
-                    var (name, next) = (KeyAndValue.Of(parsed, key), (await KeyAndValue.ReadAsync(parsed, value, stop))!.Value);
-                    return parsed.GetValue(old)
-                        ? Printer.Replaced(
-                            await client.PutReturningOldAsync(name, next, timeout: time, cancellationToken: stop),
-                            parsed.GetValue(Json)
+                    var (name, newValue) = (KeyValueArguments.GetKey(parseResult, key), (await KeyValueArguments.ReadValueAsync(parseResult, value, cancellationToken))!.Value);
+                    return parseResult.GetValue(printPrevious)
+                        ? Printer.PrintPutResult(
+                            await client.GetAndPutAsync(name, newValue, timeout: timeout, cancellationToken: cancellationToken),
+                            parseResult.GetValue(JsonOption)
                         )
-                        : Printer.Written(
-                            await client.PutAsync(name, next, timeout: time, cancellationToken: stop),
-                            parsed.GetValue(Json)
+                        : Printer.PrintVersion(
+                            await client.PutAsync(name, newValue, timeout: timeout, cancellationToken: cancellationToken),
+                            parseResult.GetValue(JsonOption)
                         );
                 }));
         return command;
     }
 
-    private static Command Delete()
+    private static Command CreateDeleteCommand()
     {
-        var key = KeyAndValue.Key();
-        var old = new Option<bool>("--old") { Description = "Print the previous value. Exits with code 1 if the key did not exist." };
-        var command = Base("delete", "Delete a key.", key);
-        command.Options.Add(old);
+        var key = KeyValueArguments.CreateKeyArgument();
+        var printPrevious = new Option<bool>("--old") { Description = "Print the previous value. Exits with code 1 if the key did not exist." };
+        var command = CreateKeyCommand("delete", "Delete a key.", key);
+        command.Options.Add(printPrevious);
         command.SetAction(
-            (parsed, stop) =>
-                RunAsync(parsed, async (client, time) =>
-                    parsed.GetValue(old)
-                        ? Printer.Removed(
-                            await client.DeleteReturningOldAsync(KeyAndValue.Of(parsed, key), time, stop),
-                            parsed.GetValue(Json)
+            (parseResult, cancellationToken) =>
+                RunAsync(parseResult, async (client, timeout) =>
+                    parseResult.GetValue(printPrevious)
+                        ? Printer.PrintDeleteResult(
+                            await client.GetAndDeleteAsync(KeyValueArguments.GetKey(parseResult, key), timeout, cancellationToken),
+                            parseResult.GetValue(JsonOption)
                         )
-                        : Printer.Done(await client.DeleteAsync(KeyAndValue.Of(parsed, key), time, stop), parsed.GetValue(Json))
+                        : Printer.PrintDone(await client.DeleteAsync(KeyValueArguments.GetKey(parseResult, key), timeout, cancellationToken), parseResult.GetValue(JsonOption))
                 )
         );
         return command;
     }
 
-    private static Command CompareAndSet()
+    private static Command CreateCompareAndSetCommand()
     {
-        var (key, value) = (KeyAndValue.Key(), KeyAndValue.Value());
+        var (key, value) = (KeyValueArguments.CreateKeyArgument(), KeyValueArguments.CreateValueArgument());
         var expected = new Option<string?>("--expected") { Description = "Require the key to have this value." };
         var version = new Option<string?>("--version-is")
         {
@@ -122,7 +122,7 @@ internal static class ClientCommands
         };
         var absent = new Option<bool>("--absent") { Description = "Require that the key does not exist." };
         var delete = new Option<bool>("--delete") { Description = "Delete the key instead of setting a value." };
-        var command = Base(
+        var command = CreateKeyCommand(
             "cas",
             "Set a key only if it has the expected value or version (compare-and-set). Exits with code 1 if the comparison fails.",
             key,
@@ -130,7 +130,7 @@ internal static class ClientCommands
         );
         foreach (var option in new Option[] { expected, version, absent, delete })
             command.Options.Add(option);
-        KeyAndValue.AddValueTo(command, value, delete);
+        KeyValueArguments.AddValueOptions(command, value, delete);
         command.Validators.Add(result =>
         {
             var conditions = new[]
@@ -144,45 +144,45 @@ internal static class ClientCommands
             if (result.GetValue(version) is { } text && !EntryVersion.TryParse(text, out _))
                 result.AddError($"'{text}' is not a valid version. Use the version that 'firecloud get --json' prints.");
         });
-        command.SetAction((parsed, stop) => RunAsync(parsed, async (client, time) =>
+        command.SetAction((parseResult, cancellationToken) => RunAsync(parseResult, async (client, timeout) =>
                 {
-                    var (name, next) = (KeyAndValue.Of(parsed, key), await KeyAndValue.ReadAsync(parsed, value, stop));
-                    var before = parsed.GetValue(expected) is { } text ? StoreValue.FromString(text) : default(StoreValue?);
-                    var answer = EntryVersion.TryParse(parsed.GetValue(version), out var number)
-                        ? await client.CompareAndSetAsync(name, number, next, timeout: time, cancellationToken: stop)
-                        : await client.CompareAndSetAsync(name, before, next, timeout: time, cancellationToken: stop);
-                    return Printer.Swap(answer, parsed.GetValue(Json));
+                    var (name, newValue) = (KeyValueArguments.GetKey(parseResult, key), await KeyValueArguments.ReadValueAsync(parseResult, value, cancellationToken));
+                    var expectedValue = parseResult.GetValue(expected) is { } text ? StoreValue.FromString(text) : default(StoreValue?);
+                    var swapResult = EntryVersion.TryParse(parseResult.GetValue(version), out var expectedVersion)
+                        ? await client.CompareAndSetAsync(name, expectedVersion, newValue, timeout: timeout, cancellationToken: cancellationToken)
+                        : await client.CompareAndSetAsync(name, expectedValue, newValue, timeout: timeout, cancellationToken: cancellationToken);
+                    return Printer.PrintCompareAndSetResult(swapResult, parseResult.GetValue(JsonOption));
                 }));
         return command;
     }
 
-    private static Command Increment()
+    private static Command CreateIncrementCommand()
     {
-        var key = KeyAndValue.Key();
+        var key = KeyValueArguments.CreateKeyArgument();
         var delta = new Argument<long>("DELTA") { Description = "The amount to add. Can be negative.", DefaultValueFactory = _ => 1 };
-        var command = Base("incr", "Increment the integer value of a key. A key that does not exist is treated as 0.", key, delta);
+        var command = CreateKeyCommand("incr", "Increment the integer value of a key. A key that does not exist is treated as 0.", key, delta);
         command.SetAction(
-            (parsed, stop) =>
-                RunAsync(parsed, async (client, time) =>
-                    Printer.Number(
-                        await client.IncrementAsync(KeyAndValue.Of(parsed, key), parsed.GetValue(delta), time, stop),
-                        parsed.GetValue(Json)
+            (parseResult, cancellationToken) =>
+                RunAsync(parseResult, async (client, timeout) =>
+                    Printer.PrintNumber(
+                        await client.IncrementAsync(KeyValueArguments.GetKey(parseResult, key), parseResult.GetValue(delta), timeout, cancellationToken),
+                        parseResult.GetValue(JsonOption)
                     )
                 )
         );
         return command;
     }
 
-    private static Command TimeToLive()
+    private static Command CreateTimeToLiveCommand()
     {
-        var key = KeyAndValue.Key();
-        var command = Base("ttl", "Print the remaining time to live of a key in seconds, or 'never' if the key does not expire. Exits with code 1 if the key does not exist.", key);
+        var key = KeyValueArguments.CreateKeyArgument();
+        var command = CreateKeyCommand("ttl", "Print the remaining time to live of a key in seconds, or 'never' if the key does not expire. Exits with code 1 if the key does not exist.", key);
         command.SetAction(
-            (parsed, stop) =>
-                RunAsync(parsed, async (client, time) =>
-                    Printer.TimeLeft(
-                        await client.GetAsync(KeyAndValue.Of(parsed, key), time, stop),
-                        parsed.GetValue(Json),
+            (parseResult, cancellationToken) =>
+                RunAsync(parseResult, async (client, timeout) =>
+                    Printer.PrintTimeToLive(
+                        await client.GetAsync(KeyValueArguments.GetKey(parseResult, key), timeout, cancellationToken),
+                        parseResult.GetValue(JsonOption),
                         client.Time
                     )
                 )
@@ -190,76 +190,76 @@ internal static class ClientCommands
         return command;
     }
 
-    private static Command Base(string name, string description, Argument<string> key, params Argument[] arguments)
+    private static Command CreateKeyCommand(string name, string description, Argument<string> key, params Argument[] arguments)
     {
-        var command = AddOptionsTo(new Command(name, description));
+        var command = AddConnectionOptions(new Command(name, description));
         foreach (var argument in (Argument[])[key, .. arguments])
             command.Arguments.Add(argument);
-        KeyAndValue.AddKeyTo(command, key);
-        command.Options.Add(Json);
+        KeyValueArguments.AddKeyOptions(command, key);
+        command.Options.Add(JsonOption);
         return command;
     }
 
     /// <summary>Adds the connection options (node addresses, timeout and secret) to a command.</summary>
-    public static Command AddOptionsTo(Command command)
+    public static Command AddConnectionOptions(Command command)
     {
-        command.Options.Add(Nodes);
-        command.Options.Add(Timeout);
+        command.Options.Add(NodesOption);
+        command.Options.Add(TimeoutOption);
         SecretOptions.AddTo(command);
         return command;
     }
 
     /// <summary>Connects to the cluster with the connection options from the command line, and runs a command.</summary>
     /// <returns>The exit code of the command, or the exit code for the error that occurred.</returns>
-    public static async Task<int> RunAsync(ParseResult parsed, Func<FirecloudClient, TimeSpan, Task<int>> run)
+    public static async Task<int> RunAsync(ParseResult parseResult, Func<FirecloudClient, TimeSpan, Task<int>> run)
     {
         try
         {
-            var time = TimeSpan.FromMilliseconds(parsed.GetValue(Timeout));
-            var options = SecretOptions.For(
-                parsed,
-                new FirecloudClientOptions { OperationTimeout = time, ConnectTimeout = time }
+            var timeout = TimeSpan.FromMilliseconds(parseResult.GetValue(TimeoutOption));
+            var options = SecretOptions.ApplyTo(
+                parseResult,
+                new FirecloudClientOptions { OperationTimeout = timeout, ConnectTimeout = timeout }
             );
-            await using var client = await FirecloudClient.ConnectAsync(parsed.GetValue(Nodes)!, options, Interruption.Token);
-            return await run(client, time);
+            await using var client = await FirecloudClient.ConnectAsync(parseResult.GetValue(NodesOption)!, options, CommandCancellation.Token);
+            return await run(client, timeout);
         }
         catch (BadInputException e)
         {
-            return Printer.Failure("refused", e.Message, parsed.GetValue(Json), ExitCodes.BadInput);
+            return Printer.PrintFailure("refused", e.Message, parseResult.GetValue(JsonOption), ExitCodes.BadInput);
         }
-        catch (FirecloudException e) when (e.MayHaveHappened)
+        catch (FirecloudException e) when (e.IsOutcomeUnknown)
         {
-            return Printer.Failure("unknown", e.Message, parsed.GetValue(Json), ExitCodes.Unknown);
+            return Printer.PrintFailure("unknown", e.Message, parseResult.GetValue(JsonOption), ExitCodes.Unknown);
         }
         catch (FirecloudException e)
         {
-            return Printer.Failure(e, parsed.GetValue(Json));
+            return Printer.PrintFailure(e, parseResult.GetValue(JsonOption));
         }
     }
 
     /// <summary>
     /// Adds a parse error if the list of nodes is empty, and for each entry that is not a valid host:port address.
     /// </summary>
-    public static void CheckNodes(OptionResult result, string[] nodes)
+    public static void ValidateNodes(OptionResult result, string[] nodes)
     {
         if (nodes.Length == 0)
             result.AddError("No node address was specified. Use --node host:port or set FIRECLOUD_NODES.");
         foreach (var node in nodes)
         {
-            if (HostPort.WhyNone(node, out _, out _) is { } wrong)
-                result.AddError(wrong);
+            if (HostPort.ParseOrGetError(node, out _, out _) is { } error)
+                result.AddError(error);
         }
     }
 
-    private static void CheckTimeout(OptionResult result)
+    private static void ValidateTimeout(OptionResult result)
     {
         // Skip values that are not integers, because the parser already reports them.
-        if (result.Tokens.Count == 0 || !int.TryParse(result.Tokens[0].Value, out var time) || time is >= 10 and <= 600_000)
+        if (result.Tokens.Count == 0 || !int.TryParse(result.Tokens[0].Value, out var timeoutMs) || timeoutMs is >= 10 and <= 600_000)
             return;
-        result.AddError($"--timeout {time} is out of range. Specify 10 to 600000 milliseconds.");
+        result.AddError($"--timeout {timeoutMs} is out of range. Specify 10 to 600000 milliseconds.");
     }
 
-    private static string[] NodesOfEnvironment() =>
+    private static string[] GetDefaultNodes() =>
         (
             Environment.GetEnvironmentVariable($"{Launcher.ScriptPrefix}NODES")
             ?? Environment.GetEnvironmentVariable("FIRECLOUD_NODES")

@@ -11,11 +11,11 @@ namespace Firecloud.Host.Commands;
 internal static class CommandLine
 {
     private const string EndOfOptions = "--";
-    private const string Remedy = "To pass it as a key or value, put it after --, for example: firecloud put -- KEY -VALUE.";
+    private const string EndOfOptionsHint = "To pass it as a key or value, put it after --, for example: firecloud put -- KEY -VALUE.";
 
     // These arguments and options accept the empty string as data. For all others, an empty string is rejected as a missing name
     // or path.
-    private static readonly string[] MayBeEmpty = ["KEY", "VALUE", "PREFIX", "COMMAND", "--expected"];
+    private static readonly string[] NamesThatAllowEmpty = ["KEY", "VALUE", "PREFIX", "COMMAND", "--expected"];
 
     /// <summary>Parses the arguments of the process.</summary>
     /// <exception cref="BadInputException">The arguments are invalid.</exception>
@@ -23,10 +23,10 @@ internal static class CommandLine
     {
         // The runtime replaces argument bytes that are not valid UTF-8 with U+FFFD. Reject any argument that contains this
         // character, because its original bytes may have been lost.
-        if (args.FirstOrDefault(a => a.Contains('\uFFFD', StringComparison.Ordinal)) is { } lost)
+        if (args.FirstOrDefault(a => a.Contains('\uFFFD', StringComparison.Ordinal)) is { } invalidArgument)
         {
             throw new BadInputException(
-                $"'{lost}' is not valid UTF-8. Use --stdin for a binary value and --key-base64 for a binary key. "
+                $"'{invalidArgument}' is not valid UTF-8. Use --stdin for a binary value and --key-base64 for a binary key. "
                     + "To pass binary data to a program that the lock command runs, use an environment variable."
             );
         }
@@ -34,8 +34,8 @@ internal static class CommandLine
         var configuration = new ParserConfiguration { ResponseFileTokenReplacer = null, EnablePosixBundling = false };
         try
         {
-            var parsed = root.Parse(isCompletion ? args : Normalize(root, args), configuration);
-            return parsed.Errors.Count == 0 ? parsed : throw new BadInputException(string.Join('\n', parsed.Errors));
+            var parseResult = root.Parse(isCompletion ? args : Normalize(root, args), configuration);
+            return parseResult.Errors.Count == 0 ? parseResult : throw new BadInputException(string.Join('\n', parseResult.Errors));
         }
         catch (InvalidOperationException e)
         {
@@ -55,22 +55,22 @@ internal static class CommandLine
         var i = 0;
         for (; i < args.Length && args[i] != EndOfOptions; i++)
         {
-            var word = args[i];
-            if (operands.Count == 0 && command.Subcommands.FirstOrDefault(c => c.Name == word) is { } subcommand)
+            var argument = args[i];
+            if (operands.Count == 0 && command.Subcommands.FirstOrDefault(c => c.Name == argument) is { } subcommand)
             {
                 if (options.Count > 0)
-                    throw new BadInputException($"Options must follow the command. Move them after '{word}'.");
+                    throw new BadInputException($"Options must follow the command. Move them after '{argument}'.");
                 command = subcommand;
-                path.Add(word);
+                path.Add(argument);
             }
-            else if (word is not ['-', not (>= '0' and <= '9'), ..])
+            else if (argument is not ['-', not (>= '0' and <= '9'), ..])
             {
                 // A lone "-" and negative numbers also count as operands.
-                operands.Add(word);
+                operands.Add(argument);
             }
-            else if (HasName(help, word))
+            else if (HasName(help, argument))
             {
-                helpName = word;
+                helpName = argument;
             }
             else
             {
@@ -81,7 +81,7 @@ internal static class CommandLine
         {
             return args.Length == path.Count + 1
                 ? [.. path, help.Name]
-                : throw new BadInputException($"'{helpName}' prints help and cannot be combined with other arguments. {Remedy}");
+                : throw new BadInputException($"'{helpName}' prints help and cannot be combined with other arguments. {EndOfOptionsHint}");
         }
         if (command.Name == LockCommand.Name && (i == args.Length || operands.Count > 1))
             throw new BadInputException(
@@ -101,9 +101,9 @@ internal static class CommandLine
     {
         var parts = args[index].Split('=', 2);
         var option = command.Options.FirstOrDefault(o => HasName(o, parts[0]))
-            ?? throw new BadInputException($"Unknown option '{args[index]}'. {Remedy}");
+            ?? throw new BadInputException($"Unknown option '{args[index]}'. {EndOfOptionsHint}");
         if (option.ValueType == typeof(bool) || option.Arity.MaximumNumberOfValues == 0)
-            return parts.Length == 1 ? [option.Name] : throw new BadInputException($"{option.Name} does not take a value. {Remedy}");
+            return parts.Length == 1 ? [option.Name] : throw new BadInputException($"{option.Name} does not take a value. {EndOfOptionsHint}");
         if (parts.Length == 1 && ++index == args.Length)
             throw new BadInputException($"{option.Name} requires a value.");
         var value = parts.Length == 1 ? args[index] : parts[1];
@@ -115,7 +115,7 @@ internal static class CommandLine
 
     private static void CheckNotEmpty(string name, string value)
     {
-        if (value.Length == 0 && !MayBeEmpty.Contains(name))
+        if (value.Length == 0 && !NamesThatAllowEmpty.Contains(name))
             throw new BadInputException($"{name} must not be empty.");
     }
 }

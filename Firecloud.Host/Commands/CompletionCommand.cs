@@ -56,10 +56,10 @@ internal static class CompletionCommand
             "Print a shell completion script. The first line of the script shows how to load it."
         );
         command.Arguments.Add(shell);
-        command.SetAction(parsed =>
+        command.SetAction(parseResult =>
         {
             Console.WriteLine(
-                parsed.GetValue(shell) switch
+                parseResult.GetValue(shell) switch
                 {
                     "bash" => Bash,
                     "zsh" => Zsh,
@@ -67,7 +67,7 @@ internal static class CompletionCommand
                     _ => PowerShell,
                 }
             );
-            return ExitCodes.Done;
+            return ExitCodes.Success;
         });
         return command;
     }

@@ -14,13 +14,13 @@ namespace Firecloud.Host.Commands;
 /// </summary>
 internal static partial class ConfigCommand
 {
-    private const string Hidden = "***";
-    private const string Default = "default";
+    private const string Redacted = "***";
+    private const string DefaultSource = "default";
 
     // The settings whose values are secrets and must be redacted. A "file:" reference is not a secret and is printed.
-    private static readonly string[] Secret = ["akka.remote.firecloud-udp.secrets", "akka.remote.firecloud-udp.client-secrets"];
+    private static readonly string[] SecretSettings = ["akka.remote.firecloud-udp.secrets", "akka.remote.firecloud-udp.client-secrets"];
 
-    private static readonly string[] Derived =
+    private static readonly string[] DerivedSettings =
     [
         "akka.remote.firecloud-udp.hostname",
         "akka.remote.firecloud-udp.port",
@@ -34,59 +34,59 @@ internal static partial class ConfigCommand
             "Print the effective node configuration as HOCON, with the source of each setting. Secrets are redacted."
         );
         NodeOptions.AddTo(command);
-        command.SetAction(parsed =>
+        command.SetAction(parseResult =>
         {
-            if (!NodeOptions.TryRead(parsed, out var layers))
+            if (!NodeOptions.TryRead(parseResult, out var layers))
                 return ExitCodes.BadInput;
-            foreach (var line in Lines(layers))
+            foreach (var line in FormatSettings(layers))
                 Console.WriteLine(line);
-            return ExitCodes.Done;
+            return ExitCodes.Success;
         });
         return command;
     }
 
     /// <summary>Formats each effective setting as one line of HOCON, followed by a comment that names its source.</summary>
     /// <param name="layers">The configuration sources, highest precedence first.</param>
-    public static IEnumerable<string> Lines(IReadOnlyList<SettingsLayer> layers)
+    public static IEnumerable<string> FormatSettings(IReadOnlyList<SettingsLayer> layers)
     {
-        var given = layers.Select(l => (l.Source, Paths: Leaves(l.Values).Select(s => s.Path).ToHashSet())).ToList();
-        var all = SettingsLayer.Join(layers).WithFallback(KnownSettings.Defaults);
-        foreach (var (path, value) in Leaves(all).OrderBy(s => s.Path, StringComparer.Ordinal))
+        var pathsBySource = layers.Select(l => (l.Source, Paths: GetLeafSettings(l.Values).Select(s => s.Path).ToHashSet())).ToList();
+        var effective = SettingsLayer.Merge(layers).WithFallback(KnownSettings.Defaults);
+        foreach (var (path, value) in GetLeafSettings(effective).OrderBy(s => s.Path, StringComparer.Ordinal))
         {
-            var source = given.Find(l => l.Paths.Contains(path)).Source ?? Default;
+            var source = pathsBySource.Find(l => l.Paths.Contains(path)).Source ?? DefaultSource;
             // Omit the defaults of the transport settings that the node derives from firecloud.members, because those defaults
             // are never used.
-            if (source == Default && Derived.Contains(path))
+            if (source == DefaultSource && DerivedSettings.Contains(path))
                 continue;
-            yield return $"{$"{path} = {Text(path, value)}", -70} # {source}";
+            yield return $"{$"{path} = {FormatValue(path, value)}", -70} # {source}";
         }
     }
 
-    private static IEnumerable<(string Path, HoconValue Value)> Leaves(Config config) =>
-        UnknownKeys.Leaves(config, "firecloud").Concat(UnknownKeys.Leaves(config, "akka"));
+    private static IEnumerable<(string Path, HoconValue Value)> GetLeafSettings(Config config) =>
+        UnknownKeys.GetLeaves(config, "firecloud").Concat(UnknownKeys.GetLeaves(config, "akka"));
 
-    private static string Text(string path, HoconValue value)
+    private static string FormatValue(string path, HoconValue value)
     {
         if (value.IsObject())
-            return Hidden; // An object here is a named client secret.
+            return Redacted; // An object here is a named client secret.
         if (value.IsString())
-            return Shown(path, value.GetString());
-        return $"[{string.Join(", ", SettingTypes.Items(value).Select(item => Text(path, item)))}]";
+            return FormatString(path, value.GetString());
+        return $"[{string.Join(", ", SettingTypes.GetItems(value).Select(item => FormatValue(path, item)))}]";
     }
 
-    private static string Shown(string path, string text)
+    private static string FormatString(string path, string text)
     {
-        if (Secret.Contains(path) && !text.StartsWith("file:", StringComparison.Ordinal))
-            return Hidden;
+        if (SecretSettings.Contains(path) && !text.StartsWith("file:", StringComparison.Ordinal))
+            return Redacted;
         // A user entry has the form NAME HASH RIGHTS [PREFIX ...]. Redact the password hash.
         if (
             path == "firecloud.resp.users"
             && text.Split(' ', StringSplitOptions.RemoveEmptyEntries) is [var name, _, .. var rights]
         )
-            text = $"{name} {Hidden} {string.Join(' ', rights)}";
-        return Plain().IsMatch(text) ? text : ClientSystem.Quoted(text);
+            text = $"{name} {Redacted} {string.Join(' ', rights)}";
+        return UnquotedStringPattern().IsMatch(text) ? text : ClientSystem.Quote(text);
     }
 
     [GeneratedRegex("^[A-Za-z0-9][A-Za-z0-9. -]*$")]
-    private static partial Regex Plain();
+    private static partial Regex UnquotedStringPattern();
 }

@@ -18,35 +18,35 @@ internal static class DoctorCommand
             Description = "Check whether a node with this configuration file can start on this machine. The check makes no changes.",
             HelpName = "FILE",
         };
-        var command = ClientCommands.AddOptionsTo(
+        var command = ClientCommands.AddConnectionOptions(
             new Command("doctor", "Diagnose cluster problems and suggest remedies. Exits with code 1 if a problem is found.")
         );
         command.Options.Add(json);
         command.Options.Add(config);
         StorageOptions.AddTo(command);
         command.SetAction(
-            (parsed, stop) =>
-                parsed.GetValue(config) is { } file
-                    ? MachineAsync(parsed, file, parsed.GetValue(json))
-                    : ClientCommands.RunAsync(parsed, async (client, time) =>
+            (parseResult, cancellationToken) =>
+                parseResult.GetValue(config) is { } file
+                    ? CheckMachineAsync(parseResult, file, parseResult.GetValue(json))
+                    : ClientCommands.RunAsync(parseResult, async (client, timeout) =>
                     {
-                        var survey = await StatusCommand.SurveyAsync(client, parsed.GetValue(nodes)!, time, stop);
-                        return Print(ClusterChecks.Find(survey.Nodes), parsed.GetValue(json));
+                        var survey = await StatusCommand.SurveyAsync(client, parseResult.GetValue(nodes)!, timeout, cancellationToken);
+                        return Print(ClusterChecks.FindProblems(survey.Nodes), parseResult.GetValue(json));
                     })
         );
         return command;
     }
 
-    private static async Task<int> MachineAsync(ParseResult parsed, string file, bool json)
+    private static async Task<int> CheckMachineAsync(ParseResult parseResult, string file, bool json)
     {
         Config config;
         try
         {
-            config = RunCommand.BuildConfig(NodeOptions.Read(parsed, file, []));
+            config = RunCommand.BuildConfig(NodeOptions.Read(parseResult, file, []));
         }
         catch (Exception e) when (e is ConfigurationException or IOException or UnauthorizedAccessException)
         {
-            return Printer.Failure("refused", e.Message, json, ExitCodes.BadInput);
+            return Printer.PrintFailure("refused", e.Message, json, ExitCodes.BadInput);
         }
         return Print(await MachineChecks.FindAsync(config), json);
     }
@@ -59,8 +59,8 @@ internal static class DoctorCommand
                 (JsonNode)
                     new JsonObject
                     {
-                        ["where"] = f.Where,
-                        ["what"] = f.What,
+                        ["where"] = f.Address,
+                        ["what"] = f.Problem,
                         ["remedy"] = f.Remedy,
                     }
             );
@@ -69,10 +69,10 @@ internal static class DoctorCommand
         else
         {
             foreach (var finding in findings)
-                Console.WriteLine($"{finding.Where}  {finding.What}\n  {finding.Remedy}");
+                Console.WriteLine($"{finding.Address}  {finding.Problem}\n  {finding.Remedy}");
             if (findings.Count == 0)
                 Console.WriteLine("No problems found.");
         }
-        return findings.Count == 0 ? ExitCodes.Done : ExitCodes.No;
+        return findings.Count == 0 ? ExitCodes.Success : ExitCodes.NegativeResult;
     }
 }

@@ -15,26 +15,26 @@ internal static class InitCommand
 {
     private const int DefaultPort = 8808;
 
-    private static readonly Argument<string> Folder = new("DIR")
+    private static readonly Argument<string> OutputDirectoryArgument = new("DIR")
     {
         Description = "The output directory. It must be empty or not exist.",
     };
 
-    private static readonly Argument<string[]> Machines = new("MACHINE …")
+    private static readonly Argument<string[]> MachinesArgument = new("MACHINE …")
     {
         Description =
             $"The address (host or host:port) of each machine, as reachable from the other machines. The default port is {DefaultPort}. The first machine is the master, which breaks ties if the number of machines is even.",
         Arity = ArgumentArity.OneOrMore,
     };
 
-    private static readonly Option<string> Data = new("--data")
+    private static readonly Option<string> DataDirectoryOption = new("--data")
     {
         Description = "The data directory on each machine.",
         HelpName = "DIR",
         DefaultValueFactory = _ => "/var/lib/firecloud/node-{node}",
     };
 
-    private static readonly Option<string?> SecretFile = new("--secret-file")
+    private static readonly Option<string?> SecretFileOption = new("--secret-file")
     {
         Description = "The file that contains the cluster secret shared by all members. By default, a new secret is generated.",
         HelpName = "FILE",
@@ -46,29 +46,29 @@ internal static class InitCommand
             "init",
             "Generate the configuration for a new cluster. For each machine, this creates a directory with the files firecloud.conf, secret and admin-password. Copy the files to /etc/firecloud on that machine."
         );
-        command.Arguments.Add(Folder);
-        command.Arguments.Add(Machines);
-        command.Options.Add(Data);
-        command.Options.Add(SecretFile);
-        command.SetAction(parsed =>
+        command.Arguments.Add(OutputDirectoryArgument);
+        command.Arguments.Add(MachinesArgument);
+        command.Options.Add(DataDirectoryOption);
+        command.Options.Add(SecretFileOption);
+        command.SetAction(parseResult =>
         {
             List<string> directories = [];
             try
             {
-                var folder = parsed.GetValue(Folder)!;
-                var machines = parsed.GetValue(Machines)!;
-                var (members, secret) = (Members(machines), SecretOf(parsed.GetValue(SecretFile)));
-                Write(folder, machines, members, parsed.GetValue(Data)!, secret, directories);
+                var outputDirectory = parseResult.GetValue(OutputDirectoryArgument)!;
+                var machines = parseResult.GetValue(MachinesArgument)!;
+                var (members, secret) = (ParseMembers(machines), LoadOrGenerateSecret(parseResult.GetValue(SecretFileOption)));
+                WriteFiles(outputDirectory, machines, members, parseResult.GetValue(DataDirectoryOption)!, secret, directories);
             }
             catch (Exception e) when (e is ConfigurationException or IOException or UnauthorizedAccessException)
             {
-                Printer.Error(e.Message);
+                Printer.PrintError(e.Message);
                 return TryDelete(directories) ? ExitCodes.BadInput : ExitCodes.Unknown;
             }
             // Print only after all files have been written. A failure to print results in exit code 6, which tells the caller
             // that the command completed and only its output was lost.
             directories.ForEach(Console.WriteLine);
-            return ExitCodes.Done;
+            return ExitCodes.Success;
         });
         return command;
     }
@@ -83,12 +83,12 @@ internal static class InitCommand
         }
         catch (Exception e) when (e is IOException or UnauthorizedAccessException)
         {
-            Printer.Error($"Failed to delete the incomplete output: {e.Message}");
+            Printer.PrintError($"Failed to delete the incomplete output: {e.Message}");
             return false;
         }
     }
 
-    private static List<Member> Members(string[] machines)
+    private static List<Member> ParseMembers(string[] machines)
     {
         if (machines.Length > Votes.MaxMembers)
             throw new ConfigurationException($"Too many machines ({machines.Length}). A cluster can have 1 to {Votes.MaxMembers} members.");
@@ -96,8 +96,8 @@ internal static class InitCommand
         foreach (var machine in machines)
         {
             var address = machine.Contains(':', StringComparison.Ordinal) ? machine : $"{machine}:{DefaultPort}";
-            if (HostPort.WhyNone(address, out var host, out var port) is { } wrong)
-                throw new ConfigurationException(wrong);
+            if (HostPort.ParseOrGetError(address, out var host, out var port) is { } error)
+                throw new ConfigurationException(error);
             if (!HostPort.IsHost(host))
                 throw new ConfigurationException($"'{host}' is not a valid host name or IP address.");
             var member = new Member(host, port);
@@ -108,45 +108,45 @@ internal static class InitCommand
         return members;
     }
 
-    private static string SecretOf(string? file)
+    private static string LoadOrGenerateSecret(string? file)
     {
         if (file is null)
-            return Secrets.New() + "\n";
+            return Secrets.Generate() + "\n";
         // This call validates the secret and throws if the secret is too weak.
-        _ = Secrets.ForClients($"file:{file}");
+        _ = Secrets.DeriveClientSecret($"file:{file}");
         return File.ReadAllText(file);
     }
 
-    private static void Write(
-        string folder,
+    private static void WriteFiles(
+        string outputDirectory,
         string[] machines,
         List<Member> members,
-        string data,
+        string dataDirectory,
         string secret,
         List<string> directories
     )
     {
-        if (Directory.Exists(folder) && Directory.EnumerateFileSystemEntries(folder).Any())
-            throw new ConfigurationException($"The directory {folder} is not empty. Specify a different directory or delete its contents.");
+        if (Directory.Exists(outputDirectory) && Directory.EnumerateFileSystemEntries(outputDirectory).Any())
+            throw new ConfigurationException($"The directory {outputDirectory} is not empty. Specify a different directory or delete its contents.");
         // Give the first member a second vote to break ties, but only if the number of members is even, because an odd number
         // cannot tie.
         var votes = members.Select((_, i) => i == 0 && members.Count % 2 == 0 ? 2 : 1);
-        var areHostsEnough = members.Select(m => m.Host).Distinct().Count() == members.Count;
+        var areHostsUnique = members.Select(m => m.Host).Distinct().Count() == members.Count;
         var password = RandomNumberGenerator.GetHexString(32, lowercase: true);
         var hash = PasswordHash.Create(password);
         for (var i = 0; i < members.Count; i++)
         {
             // Name the directory after the host exactly as the user typed it, so that scripts can predict the name.
-            var machine = Path.Combine(
-                folder,
-                areHostsEnough ? machines[i].Split(':')[0] : $"{members[i].Host}-{members[i].Port}"
+            var machineDirectory = Path.Combine(
+                outputDirectory,
+                areHostsUnique ? machines[i].Split(':')[0] : $"{members[i].Host}-{members[i].Port}"
             );
-            Directory.CreateDirectory(machine);
-            directories.Add(machine);
-            File.WriteAllText(Path.Combine(machine, "secret"), secret);
-            File.WriteAllText(Path.Combine(machine, "admin-password"), password + "\n");
+            Directory.CreateDirectory(machineDirectory);
+            directories.Add(machineDirectory);
+            File.WriteAllText(Path.Combine(machineDirectory, "secret"), secret);
+            File.WriteAllText(Path.Combine(machineDirectory, "admin-password"), password + "\n");
             File.WriteAllText(
-                Path.Combine(machine, "firecloud.conf"),
+                Path.Combine(machineDirectory, "firecloud.conf"),
                 $$"""
                 # To print all settings, including defaults, run: firecloud config --config firecloud.conf
                 akka.remote.firecloud-udp.secrets = ["file:/etc/firecloud/secret"]
@@ -157,7 +157,7 @@ internal static class InitCommand
                   node = {{i}}
                   members = [{{string.Join(", ", members.Select(m => $"\"{m}\""))}}]
                   votes = [{{string.Join(", ", votes)}}]
-                  storage.data-dir = {{ClientSystem.Quoted(data)}}
+                  storage.data-dir = {{ClientSystem.Quote(dataDirectory)}}
                   # The users for HTTP and the Redis protocol. The password of admin is in the file admin-password, which the node does not read.
                   resp.users = ["admin {{hash}} admin"]
                   # The listen address for the web UI, metrics and health probes. To allow remote access, use *:9808 and configure resp.tls.

@@ -10,16 +10,16 @@ namespace Firecloud.Host.Commands;
 /// <summary>Defines the <c>load</c> command, which measures the throughput and latency of a cluster.</summary>
 internal static class LoadCommand
 {
-    private const int Keys = 1000;
-    private const long MostMicros = 600_000_000;
-    private static readonly TimeSpan Kept = TimeSpan.FromMinutes(1);
+    private const int KeyCount = 1000;
+    private const long MaxLatencyMicros = 600_000_000;
+    private static readonly TimeSpan KeyRetention = TimeSpan.FromMinutes(1);
 
     public static Command Create()
     {
-        var seconds = NumberOption.Create("--seconds", "The duration of the test in seconds", 1, 3600, normal: 10);
-        var callers = NumberOption.Create("--callers", "The number of concurrent requests", 1, 4096, normal: 64);
-        var bytes = NumberOption.Create("--bytes", "The value size in bytes", 0, 1 << 20, normal: 100);
-        var command = ClientCommands.AddOptionsTo(
+        var seconds = NumberOption.Create("--seconds", "The duration of the test in seconds", 1, 3600, defaultValue: 10);
+        var callers = NumberOption.Create("--callers", "The number of concurrent requests", 1, 4096, defaultValue: 64);
+        var bytes = NumberOption.Create("--bytes", "The value size in bytes", 0, 1 << 20, defaultValue: 100);
+        var command = ClientCommands.AddConnectionOptions(
             new Command(
                 "load",
                 "Run a put and get load test and print the throughput and latency. The test keys have the prefix 'load ' and expire about a minute after the test."
@@ -27,67 +27,67 @@ internal static class LoadCommand
         );
         foreach (var option in (Option[])[seconds, callers, bytes])
             command.Options.Add(option);
-        command.SetAction((parsed, stop) => ClientCommands.RunAsync(parsed, async (client, _) =>
+        command.SetAction((parseResult, cancellationToken) => ClientCommands.RunAsync(parseResult, async (client, _) =>
                 {
-                    var value = new byte[parsed.GetValue(bytes)];
-                    var time = TimeSpan.FromSeconds(parsed.GetValue(seconds) / 2.0);
-                    var expires = Expiry.After(time + Kept);
+                    var value = new byte[parseResult.GetValue(bytes)];
+                    var duration = TimeSpan.FromSeconds(parseResult.GetValue(seconds) / 2.0);
+                    var expiry = Expiry.After(duration + KeyRetention);
                     var mayHaveWritten = false;
-                    var isWell = await MeasureAsync("put", PutAsync);
-                    isWell &= await MeasureAsync("get", key => client.GetAsync(key, cancellationToken: stop));
-                    return isWell && !stop.IsCancellationRequested ? ExitCodes.Done
+                    var allSucceeded = await MeasureAsync("put", PutAsync);
+                    allSucceeded &= await MeasureAsync("get", key => client.GetAsync(key, cancellationToken: cancellationToken));
+                    return allSucceeded && !cancellationToken.IsCancellationRequested ? ExitCodes.Success
                         : mayHaveWritten ? ExitCodes.Unknown
                         : ExitCodes.Refused;
 
-                    async ValueTask<Answer<EntryVersion>> PutAsync(StoreKey key)
+                    async ValueTask<FirecloudResult<EntryVersion>> PutAsync(StoreKey key)
                     {
-                        var result = await client.PutAsync(key, value, expires, cancellationToken: stop);
+                        var result = await client.PutAsync(key, value, expiry, cancellationToken: cancellationToken);
                         if (result is not Refused<EntryVersion>)
                             mayHaveWritten = true;
                         return result;
                     }
 
-                    Task<bool> MeasureAsync<T>(string name, Func<StoreKey, ValueTask<Answer<T>>> run) =>
-                        RunAsync(name, run, parsed.GetValue(callers), time, stop);
+                    Task<bool> MeasureAsync<T>(string name, Func<StoreKey, ValueTask<FirecloudResult<T>>> run) =>
+                        RunAsync(name, run, parseResult.GetValue(callers), duration, cancellationToken);
                 }));
         return command;
     }
 
     private static async Task<bool> RunAsync<T>(
         string name,
-        Func<StoreKey, ValueTask<Answer<T>>> run,
+        Func<StoreKey, ValueTask<FirecloudResult<T>>> run,
         int callers,
-        TimeSpan time,
-        CancellationToken stop
+        TimeSpan duration,
+        CancellationToken cancellationToken
     )
     {
-        var (clock, times, others) = (Stopwatch.StartNew(), new LongConcurrentHistogram(1, MostMicros, 3), 0);
+        var (stopwatch, latencies, failureCount) = (Stopwatch.StartNew(), new LongConcurrentHistogram(1, MaxLatencyMicros, 3), 0);
         await Task.WhenAll(
-            Enumerable.Range(0, callers).Select(caller => Task.Run(() => CallAsync(caller), CancellationToken.None))
+            Enumerable.Range(0, callers).Select(caller => Task.Run(() => RunCallerAsync(caller), CancellationToken.None))
         );
-        var took = clock.Elapsed.TotalSeconds;
+        var elapsedSeconds = stopwatch.Elapsed.TotalSeconds;
         Console.WriteLine(
             string.Create(
                 CultureInfo.InvariantCulture,
-                $"{name}  {times.TotalCount / took:N0} requests/s  p50 {At(50):0.00} ms, p99 {At(99):0.00} ms, max {At(100):0.00} ms"
-                    + $"{(others > 0 ? $"  {others} refused or unknown" : "")}"
+                $"{name}  {latencies.TotalCount / elapsedSeconds:N0} requests/s  p50 {GetPercentileMs(50):0.00} ms, p99 {GetPercentileMs(99):0.00} ms, max {GetPercentileMs(100):0.00} ms"
+                    + $"{(failureCount > 0 ? $"  {failureCount} refused or unknown" : "")}"
             )
         );
-        return others == 0;
+        return failureCount == 0;
 
-        async Task CallAsync(int caller)
+        async Task RunCallerAsync(int caller)
         {
-            for (var i = caller; clock.Elapsed < time && !stop.IsCancellationRequested; i += callers)
+            for (var i = caller; stopwatch.Elapsed < duration && !cancellationToken.IsCancellationRequested; i += callers)
             {
-                var begin = Stopwatch.GetTimestamp();
-                var answer = await run($"load {i % Keys}");
-                if (answer.IsDone)
-                    times.RecordValue(Math.Clamp((long)Stopwatch.GetElapsedTime(begin).TotalMicroseconds, 1, MostMicros));
+                var startTimestamp = Stopwatch.GetTimestamp();
+                var result = await run($"load {i % KeyCount}");
+                if (result.IsDone)
+                    latencies.RecordValue(Math.Clamp((long)Stopwatch.GetElapsedTime(startTimestamp).TotalMicroseconds, 1, MaxLatencyMicros));
                 else
-                    Interlocked.Increment(ref others);
+                    Interlocked.Increment(ref failureCount);
             }
         }
 
-        double At(double percentile) => times.TotalCount == 0 ? 0 : times.GetValueAtPercentile(percentile) / 1000.0;
+        double GetPercentileMs(double percentile) => latencies.TotalCount == 0 ? 0 : latencies.GetValueAtPercentile(percentile) / 1000.0;
     }
 }

@@ -15,15 +15,15 @@ internal static class LockCommand
     public static Command Create()
     {
         var name = new Argument<string>("NAME") { Description = "The key that stores the lock. Do not use this key for other data." };
-        var run = new Argument<string[]>("COMMAND")
+        var commandArgument = new Argument<string[]>("COMMAND")
         {
             Description = $"The command to run, specified after --. The command receives the fencing token in the environment variable {TokenVariable}.",
             Arity = ArgumentArity.OneOrMore,
         };
-        var wait = NumberOption.Create("--wait", "The time to wait for the lock, in seconds", 0, 86_400, normal: 86_400);
-        var lease = NumberOption.Create("--lease", "The time after which the lock expires if this process stops renewing it, in seconds", 1, 3600, normal: 15);
-        var grace = NumberOption.Create("--grace", "The time between a termination signal and SIGKILL, in seconds", 0, 86_400, normal: 10);
-        var command = ClientCommands.AddOptionsTo(
+        var wait = NumberOption.Create("--wait", "The time to wait for the lock, in seconds", 0, 86_400, defaultValue: 86_400);
+        var lease = NumberOption.Create("--lease", "The time after which the lock expires if this process stops renewing it, in seconds", 1, 3600, defaultValue: 15);
+        var grace = NumberOption.Create("--grace", "The time between a termination signal and SIGKILL, in seconds", 0, 86_400, defaultValue: 10);
+        var command = ClientCommands.AddConnectionOptions(
             new Command(
                 Name,
                 "Run a command while holding a lock, for example: firecloud lock nightly -- ./report.sh. The lock is released after all processes of the "
@@ -32,53 +32,53 @@ internal static class LockCommand
             )
         );
         command.Arguments.Add(name);
-        command.Arguments.Add(run);
+        command.Arguments.Add(commandArgument);
         command.Options.Add(wait);
         command.Options.Add(lease);
         command.Options.Add(grace);
         command.SetAction(
-            async (parsed, stop) =>
+            async (parseResult, cancellationToken) =>
             {
-                var words = parsed.GetValue(run)!;
+                var commandLine = parseResult.GetValue(commandArgument)!;
                 if (!OperatingSystem.IsLinux())
                     return Fail(
                         "refused",
                         "The lock command requires Linux. Use the client library instead.",
                         ExitCodes.BadInput
                     );
-                if (Launcher.Find(words[0]) is not { } path)
+                if (Launcher.Find(commandLine[0]) is not { } path)
                 {
-                    var message = $"'{words[0]}' was not found in PATH. To run a file in the working directory, specify ./{words[0]}.";
+                    var message = $"'{commandLine[0]}' was not found in PATH. To run a file in the working directory, specify ./{commandLine[0]}.";
                     return Fail("refused", message, ExitCodes.CommandNotFound);
                 }
                 var options = new LockOptions
                 {
-                    Wait = TimeSpan.FromSeconds(parsed.GetValue(wait)),
-                    Lease = TimeSpan.FromSeconds(parsed.GetValue(lease)),
+                    Wait = TimeSpan.FromSeconds(parseResult.GetValue(wait)),
+                    Lease = TimeSpan.FromSeconds(parseResult.GetValue(lease)),
                 };
-                return await ClientCommands.RunAsync(parsed, async (client, _) =>
+                return await ClientCommands.RunAsync(parseResult, async (client, _) =>
                 {
-                    var result = await client.LockUnlessCancelledAsync(parsed.GetValue(name)!, options, stop);
-                    await using var held = result.Result;
-                    return held is null
-                        ? Fail("held", "The lock is held by another client.", ExitCodes.No)
-                        : await RunAsync(path, words, held, TimeSpan.FromSeconds(parsed.GetValue(grace)));
+                    var result = await client.LockUnlessCancelledAsync(parseResult.GetValue(name)!, options, cancellationToken);
+                    await using var heldLock = result.Result;
+                    return heldLock is null
+                        ? Fail("held", "The lock is held by another client.", ExitCodes.NegativeResult)
+                        : await RunAsync(path, commandLine, heldLock, TimeSpan.FromSeconds(parseResult.GetValue(grace)));
                 });
             }
         );
         return command;
     }
 
-    private static async Task<int> RunAsync(string path, string[] words, FirecloudLock held, TimeSpan grace)
+    private static async Task<int> RunAsync(string path, string[] commandLine, FirecloudLock heldLock, TimeSpan grace)
     {
         // Write warnings on another thread, so that a full standard error pipe cannot block the thread that supervises the job.
-        var job = new Job(grace, () => held.IsHeld, warning => _ = Task.Run(() => Printer.Error(warning)));
-        Interruption.ForwardTo(job.Terminate);
+        var job = new Job(grace, () => heldLock.IsHeld, warning => _ = Task.Run(() => Printer.PrintError(warning)));
+        CommandCancellation.ForwardTo(job.Terminate);
         JobResult result;
         try
         {
             result = await Task.Factory.StartNew(
-                () => job.Run(path, words, (TokenVariable, held.Token)),
+                () => job.Run(path, commandLine, (TokenVariable, heldLock.FencingToken)),
                 CancellationToken.None,
                 TaskCreationOptions.LongRunning,
                 TaskScheduler.Default
@@ -90,19 +90,19 @@ internal static class LockCommand
             return Fail("refused", $"'{path}' cannot be executed: {e.Message}. Check its path, permissions and #! line.", code);
         }
         if (result.WasRevoked)
-            return Fail("lost", $"The lock was lost, and {words[0]} was killed.", ExitCodes.Unknown);
-        if (result.LeftProcesses)
-            Printer.Error(
-                $"{words[0]} exited while its child processes were still running, so they were terminated. End the script with 'wait' to let them finish."
+            return Fail("lost", $"The lock was lost, and {commandLine[0]} was killed.", ExitCodes.Unknown);
+        if (result.HadLeftoverProcesses)
+            Printer.PrintError(
+                $"{commandLine[0]} exited while its child processes were still running, so they were terminated. End the script with 'wait' to let them finish."
             );
         if (result.ExceededGrace)
-            Printer.Error(
+            Printer.PrintError(
                 $"Processes were still running after {grace.TotalSeconds} s and were killed. Use --grace to allow more time."
             );
-        if (result.TookCtrlC)
-            Interruption.ReturnCtrlCToCaller();
+        if (result.InterceptedCtrlC)
+            CommandCancellation.PropagateCtrlCToCaller();
         return result.ExitCode;
     }
 
-    private static int Fail(string status, string message, int code) => Printer.Failure(status, message, json: false, code);
+    private static int Fail(string status, string message, int code) => Printer.PrintFailure(status, message, json: false, code);
 }

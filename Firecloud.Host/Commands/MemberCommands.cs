@@ -32,14 +32,14 @@ internal static class MemberCommands
 
     /// <param name="nodes">The option that specifies the nodes to contact. One responding node is sufficient.</param>
     /// <param name="json">The option that selects JSON output.</param>
-    public static IEnumerable<Command> All(Option<string[]> nodes, Option<bool> json)
+    public static IEnumerable<Command> CreateAll(Option<string[]> nodes, Option<bool> json)
     {
-        var old = Address("old", "The current address of the member");
-        var comes = Address(
+        var oldAddress = CreateAddressArgument("old", "The current address of the member");
+        var newMemberAddress = CreateAddressArgument(
             "new",
             "The address of the new member, which must be started with an empty data directory before or after this command"
         );
-        var now = Address("new", "The new address of the member, which must be started there with its existing data directory before or after this command");
+        var newAddress = CreateAddressArgument("new", "The new address of the member, which must be started there with its existing data directory before or after this command");
         var votes = new Option<int>("--votes") { Description = "The number of votes of the new member (0 to 100).", DefaultValueFactory = _ => 1 };
         votes.Validators.Add(r =>
         {
@@ -51,73 +51,73 @@ internal static class MemberCommands
             Create("list", "List the members, their votes and any membership change in progress.", [], [], nodes, json, _ => null)
         );
         member.Subcommands.Add(
-            Order("replace", "Replace a member with a new machine, which takes over the member's slot and votes.", [old, comes], [], r => new MemberRequest(
-                MemberOrder.Replace,
-                r.GetValue(old)!,
-                r.GetValue(comes)!
+            CreateChangeCommand("replace", "Replace a member with a new machine, which takes over the member's slot and votes.", [oldAddress, newMemberAddress], [], r => new MemberRequest(
+                MembershipCommand.Replace,
+                r.GetValue(oldAddress)!,
+                r.GetValue(newMemberAddress)!
             ))
         );
         member.Subcommands.Add(
-            Order("address", "Update the address of a member.", [old, now], [], r => new MemberRequest(
-                MemberOrder.Move,
-                r.GetValue(old)!,
-                r.GetValue(now)!
+            CreateChangeCommand("address", "Update the address of a member.", [oldAddress, newAddress], [], r => new MemberRequest(
+                MembershipCommand.Move,
+                r.GetValue(oldAddress)!,
+                r.GetValue(newAddress)!
             ))
         );
         member.Subcommands.Add(
-            Order("add", "Add a member to the cluster.", [comes], [votes], r => new MemberRequest(
-                MemberOrder.Add,
+            CreateChangeCommand("add", "Add a member to the cluster.", [newMemberAddress], [votes], r => new MemberRequest(
+                MembershipCommand.Add,
                 "",
-                r.GetValue(comes)!,
+                r.GetValue(newMemberAddress)!,
                 r.GetValue(votes)
             ))
         );
         member.Subcommands.Add(
-            Order("remove", "Remove a member from the cluster. The removed node shuts down.", [old], [], r => new MemberRequest(
-                MemberOrder.Remove,
-                r.GetValue(old)!,
+            CreateChangeCommand("remove", "Remove a member from the cluster. The removed node shuts down.", [oldAddress], [], r => new MemberRequest(
+                MembershipCommand.Remove,
+                r.GetValue(oldAddress)!,
                 ""
             ))
         );
         member.Subcommands.Add(
-            Order("abort", "Abort the membership change in progress. Completed steps are not rolled back.", [], [], _ => new MemberRequest(MemberOrder.Abort, "", ""))
+            CreateChangeCommand("abort", "Abort the membership change in progress. Completed steps are not rolled back.", [], [], _ => new MemberRequest(MembershipCommand.Abort, "", ""))
         );
         yield return member;
-        var to = Address("to", "The address of the member that becomes the master");
+        var newMaster = CreateAddressArgument("to", "The address of the member that becomes the master");
         var master = new Command("master", "Manage the master, the member whose extra vote breaks ties.");
         master.Subcommands.Add(
-            Order("move", "Make another member the master by swapping its votes with those of the current master.", [to], [], r => new MemberRequest(
-                MemberOrder.MoveMaster,
-                r.GetValue(to)!,
+            CreateChangeCommand("move", "Make another member the master by swapping its votes with those of the current master.", [newMaster], [], r => new MemberRequest(
+                MembershipCommand.MoveMaster,
+                r.GetValue(newMaster)!,
                 ""
             ))
         );
         yield return master;
 
-        Command Order(
+        Command CreateChangeCommand(
             string name,
-            string what,
+            string description,
             Argument[] arguments,
             Option[] options,
             Func<ParseResult, MemberRequest> request
-        ) => Create(name, what, arguments, [.. options, DryRun, Force, NoWait, ChangeTracker.Wait], nodes, json, request);
+        ) => Create(name, description, arguments, [.. options, DryRun, Force, NoWait, ChangeTracker.WaitOption], nodes, json, request);
     }
 
-    private static Argument<string> Address(string name, string what)
+    private static Argument<string> CreateAddressArgument(string name, string description)
     {
-        var argument = new Argument<string>(name) { Description = $"{what} (host:port)." };
+        var argument = new Argument<string>(name) { Description = $"{description} (host:port)." };
         argument.Validators.Add(result =>
         {
             var text = result.GetValueOrDefault<string>();
-            if (Transport.HostPort.WhyNone(text, out _, out _) is { } wrong)
-                result.AddError($"'{text}': {wrong}");
+            if (Transport.HostPort.ParseOrGetError(text, out _, out _) is { } error)
+                result.AddError($"'{text}': {error}");
         });
         return argument;
     }
 
     private static Command Create(
         string name,
-        string what,
+        string description,
         Argument[] arguments,
         Option[] options,
         Option<string[]> nodes,
@@ -125,65 +125,65 @@ internal static class MemberCommands
         Func<ParseResult, MemberRequest?> request
     )
     {
-        var command = new Command(name, what);
+        var command = new Command(name, description);
         foreach (var argument in arguments)
             command.Arguments.Add(argument);
         foreach (var option in (Option[])[nodes, json, .. options])
             command.Options.Add(option);
         SecretOptions.AddTo(command);
         command.SetAction(
-            (parsed, stop) =>
-                ChangeTracker.RunAsync(parsed.GetValue(json), () =>
-                    RunAsync(parsed, parsed.GetValue(nodes)!, request(parsed), parsed.GetValue(json), stop)
+            (parseResult, cancellationToken) =>
+                ChangeTracker.RunAsync(parseResult.GetValue(json), () =>
+                    RunAsync(parseResult, parseResult.GetValue(nodes)!, request(parseResult), parseResult.GetValue(json), cancellationToken)
                 )
         );
         return command;
     }
 
     private static async Task<int> RunAsync(
-        ParseResult parsed,
+        ParseResult parseResult,
         string[] nodes,
         MemberRequest? request,
         bool json,
-        CancellationToken stop
+        CancellationToken cancellationToken
     )
     {
-        var options = SecretOptions.For(parsed, new FirecloudClientOptions());
-        await using var client = await FirecloudClient.ConnectAsync(nodes, options, stop);
-        var status = await FindServingAsync(client, nodes, stop);
+        var options = SecretOptions.ApplyTo(parseResult, new FirecloudClientOptions());
+        await using var client = await FirecloudClient.ConnectAsync(nodes, options, cancellationToken);
+        var status = await FindServingNodeAsync(client, nodes, cancellationToken);
         if (request is null)
-            return List(status, json);
-        request = request with { IsDryRun = parsed.GetValue(DryRun), IsForced = parsed.GetValue(Force) };
-        var reply = await client.Nodes.OrderAsync(status.Address, request, CommandTimeout, stop);
+            return PrintMembers(status, json);
+        request = request with { IsDryRun = parseResult.GetValue(DryRun), IsForced = parseResult.GetValue(Force) };
+        var reply = await client.Nodes.ExecuteCommandAsync(status.Address, request, CommandTimeout, cancellationToken);
         // Retry if the node refused the command because it had no quorum. This can happen briefly after a previous membership
         // change, while the members adopt the new epoch.
-        for (var clock = Stopwatch.StartNew(); reply.IsRetryable && clock.Elapsed < CommandTimeout; )
+        for (var stopwatch = Stopwatch.StartNew(); reply.IsRetryable && stopwatch.Elapsed < CommandTimeout; )
         {
-            await Task.Delay(RetryInterval, stop);
-            status = await FindServingAsync(client, nodes, stop);
-            reply = await client.Nodes.OrderAsync(status.Address, request, CommandTimeout, stop);
+            await Task.Delay(RetryInterval, cancellationToken);
+            status = await FindServingNodeAsync(client, nodes, cancellationToken);
+            reply = await client.Nodes.ExecuteCommandAsync(status.Address, request, CommandTimeout, cancellationToken);
         }
         if (!reply.Done)
-            return Printer.Failure("refused", reply.Message, json, ExitCodes.Refused);
+            return Printer.PrintFailure("refused", reply.Message, json, ExitCodes.Refused);
         // A dry run commits no record, so there is nothing to wait for.
-        if (reply.Committed is not { } committed || parsed.GetValue(NoWait))
+        if (reply.Committed is not { } committed || parseResult.GetValue(NoWait))
         {
             var steps = new JsonArray([.. reply.Message.Split('\n').Select(s => (JsonNode)s)]);
-            return Printer.Answered(json, ExitCodes.Done, reply.Message, ("steps", steps));
+            return Printer.PrintResult(json, ExitCodes.Success, reply.Message, ("steps", steps));
         }
         if (!json)
             PrintSteps(reply.Message);
         // The change may remove the nodes that the user specified, so the members of the new configuration are polled too.
-        var members = (committed.Goal ?? committed.Configuration).Members.Where(m => m != Member.Nobody).Select(m => $"{m}");
-        var final = await ChangeTracker.WaitAsync(
+        var members = (committed.Goal ?? committed.Configuration).Members.Where(m => m != Member.Vacant).Select(m => $"{m}");
+        var finalStatus = await ChangeTracker.WaitAsync(
             client,
             [.. members, status.Address],
-            seen => seen.Cluster == status.Cluster ? ChangeTracker.OfMembership(request, committed, seen) : default,
-            parsed,
+            polledStatus => polledStatus.Cluster == status.Cluster ? ChangeTracker.GetMembershipProgress(request, committed, polledStatus) : default,
+            parseResult,
             json,
-            stop
+            cancellationToken
         );
-        return List(final, json);
+        return PrintMembers(finalStatus, json);
     }
 
     private static void PrintSteps(string steps)
@@ -201,25 +201,25 @@ internal static class MemberCommands
 
     // Finds a node that is serving requests. The search is retried until the timeout, because nodes briefly stop serving at every
     // epoch change.
-    private static async Task<NodeStatus> FindServingAsync(FirecloudClient client, string[] nodes, CancellationToken stop)
+    private static async Task<NodeStatus> FindServingNodeAsync(FirecloudClient client, string[] nodes, CancellationToken cancellationToken)
     {
-        for (var clock = Stopwatch.StartNew(); ; await Task.Delay(RetryInterval, stop))
+        for (var stopwatch = Stopwatch.StartNew(); ; await Task.Delay(RetryInterval, cancellationToken))
         {
-            var survey = await ClusterSurvey.RunAsync(client, nodes, ClusterSurvey.Timeout, status => status.Serving, stop);
+            var survey = await ClusterSurvey.RunAsync(client, nodes, ClusterSurvey.DefaultTimeout, status => status.Serving, cancellationToken);
             if (survey.Statuses.FirstOrDefault(s => s.Serving) is { } serving)
                 return serving;
-            if (clock.Elapsed < ServingTimeout)
+            if (stopwatch.Elapsed < ServingTimeout)
                 continue;
             var states = survey.Nodes.Select(n =>
                 n.Status is { } status
-                    ? $"{n.Node} is not serving requests. {status.Why}".TrimEnd()
+                    ? $"{n.Node} is not serving requests. {status.NotVotingReason}".TrimEnd()
                     : $"{n.Node} is not responding."
             );
             throw new FirecloudException($"No member is serving requests. Run 'firecloud doctor' for a diagnosis. {string.Join(' ', states)}");
         }
     }
 
-    private static int List(NodeStatus status, bool json)
+    private static int PrintMembers(NodeStatus status, bool json)
     {
         if (json)
         {
@@ -232,9 +232,9 @@ internal static class MemberCommands
                 ["reachable"] = m.Reachable,
                 ["voting"] = m.Voting,
             });
-            return Printer.Answered(
+            return Printer.PrintResult(
                 json,
-                ExitCodes.Done,
+                ExitCodes.Success,
                 "",
                 ("epoch", status.Epoch),
                 ("members", new JsonArray([.. members])),
@@ -244,7 +244,7 @@ internal static class MemberCommands
         Console.WriteLine($"epoch {status.Epoch}; reachable votes: {status.VotesReachable}, quorum: {status.VotesNeeded}");
         foreach (var member in status.Members)
         {
-            var votes = Printer.Count(member.Votes, "vote");
+            var votes = Printer.FormatCount(member.Votes, "vote");
             var state =
                 !member.Reachable ? $", unreachable from {status.Address}"
                 : !member.Voting ? ", not voting"
@@ -253,6 +253,6 @@ internal static class MemberCommands
         }
         if (status.Change is { } change)
             Console.WriteLine($"Membership change in progress: {change}");
-        return ExitCodes.Done;
+        return ExitCodes.Success;
     }
 }

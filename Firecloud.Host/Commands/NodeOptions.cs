@@ -18,7 +18,7 @@ internal static class NodeOptions
         HelpName = "FILE",
     };
 
-    private static readonly Argument<string[]> Original = new("INDEX host:port …")
+    private static readonly Argument<string[]> LegacyArgumentList = new("INDEX host:port …")
     {
         Description =
             "An alternative to --config: the zero-based index of this node, followed by the addresses of all members. "
@@ -29,26 +29,26 @@ internal static class NodeOptions
     public static void AddTo(Command command)
     {
         command.Options.Add(ConfigFile);
-        SecretOptions.AddTo(command, isOfNode: true);
+        SecretOptions.AddTo(command, isNodeCommand: true);
         StorageOptions.AddTo(command);
-        command.Arguments.Add(Original);
+        command.Arguments.Add(LegacyArgumentList);
     }
 
     /// <summary>
     /// Reads all configuration sources. If a source cannot be read, prints the error to standard error and returns false.
     /// </summary>
-    /// <param name="parsed">The parsed command line.</param>
+    /// <param name="parseResult">The parsed command line.</param>
     /// <param name="layers">Receives the configuration sources, highest precedence first.</param>
-    public static bool TryRead(ParseResult parsed, [NotNullWhen(true)] out IReadOnlyList<SettingsLayer>? layers)
+    public static bool TryRead(ParseResult parseResult, [NotNullWhen(true)] out IReadOnlyList<SettingsLayer>? layers)
     {
         try
         {
-            layers = Read(parsed, parsed.GetValue(ConfigFile), parsed.GetValue(Original) ?? []);
+            layers = Read(parseResult, parseResult.GetValue(ConfigFile), parseResult.GetValue(LegacyArgumentList) ?? []);
             return true;
         }
         catch (Exception e) when (e is ConfigurationException or IOException or UnauthorizedAccessException)
         {
-            Printer.Error(e.Message);
+            Printer.PrintError(e.Message);
             layers = null;
             return false;
         }
@@ -56,10 +56,10 @@ internal static class NodeOptions
 
     /// <summary>Reads the settings from the command line, the environment and a file, highest precedence first.</summary>
     /// <exception cref="ConfigurationException">A configuration source cannot be read or is invalid.</exception>
-    public static IReadOnlyList<SettingsLayer> Read(ParseResult parsed, string? file, string[] original)
+    public static IReadOnlyList<SettingsLayer> Read(ParseResult parseResult, string? file, string[] legacyArguments)
     {
-        var variables = OfEnvironment();
-        if (file is null == (original.Length == 0) && (file is not null || variables.Count == 0))
+        var variables = ReadEnvironment();
+        if (file is null == (legacyArguments.Length == 0) && (file is not null || variables.Count == 0))
         {
             throw new ConfigurationException(
                 "Specify the node configuration with either --config FILE or INDEX followed by the addresses of all members, or use environment variables "
@@ -68,15 +68,15 @@ internal static class NodeOptions
         }
         List<SettingsLayer> layers =
         [
-            .. StorageOptions.Read(parsed),
-            .. original.Length > 0 ? [new SettingsLayer("command-line arguments", OriginalForm.Read(original))] : (SettingsLayer[])[],
+            .. StorageOptions.Read(parseResult),
+            .. legacyArguments.Length > 0 ? [new SettingsLayer("command-line arguments", LegacyArguments.Read(legacyArguments))] : (SettingsLayer[])[],
             .. variables,
             .. file is not null ? [new SettingsLayer(file, ConfigFiles.Read(file))] : (SettingsLayer[])[],
         ];
-        return [.. SecretOptions.Read(parsed, SettingsLayer.Join(layers)), .. layers];
+        return [.. SecretOptions.Read(parseResult, SettingsLayer.Merge(layers)), .. layers];
     }
 
-    private static IReadOnlyList<SettingsLayer> OfEnvironment() =>
+    private static IReadOnlyList<SettingsLayer> ReadEnvironment() =>
         EnvironmentSettings.Read(
             Environment
                 .GetEnvironmentVariables()

@@ -19,7 +19,7 @@ internal sealed class NodeService(Config config, NodeSettings settings, IHostApp
 {
     // The listeners are closed in reverse order, so that client connections close before the HTTP server flushes telemetry to a
     // possibly slow collector.
-    private readonly Stack<IAsyncDisposable> _doors = [];
+    private readonly Stack<IAsyncDisposable> _listeners = [];
     private readonly ILogger _log = loggers.CreateLogger("node");
     private ActorSystem? _system;
 
@@ -28,16 +28,16 @@ internal sealed class NodeService(Config config, NodeSettings settings, IHostApp
 
     public async Task StartAsync(CancellationToken cancellationToken)
     {
-        await HostNames.UntilKnownAsync(settings.Address.Host, _log, cancellationToken);
+        await HostNameResolution.WaitUntilResolvableAsync(settings.Address.Host, _log, cancellationToken);
         cancellationToken.ThrowIfCancellationRequested();
         _system = AkkaOverUdp.CreateSystem("firecloud", config);
         Node = FirecloudNode.Start(_system);
         _ = _system.WhenTerminated.ContinueWith(_ => host.StopApplication(), TaskScheduler.Default);
-        var (web, resp) = await OpenAsync(_system, Node, new RespUsers(settings.Resp.Users, _system.Time()));
+        var (web, resp) = await StartListenersAsync(_system, Node, new RespUsers(settings.Resp.Users, _system.Time()));
         if (_system.WhenTerminated.IsCompleted)
             return;
-        SayHello(resp, web);
-        _ = FirstRequests.RunAsync(Node);
+        LogStartup(resp, web);
+        _ = WarmUp.RunAsync(Node);
     }
 
     public async Task StopAsync(CancellationToken cancellationToken)
@@ -51,29 +51,29 @@ internal sealed class NodeService(Config config, NodeSettings settings, IHostApp
     /// <summary>Stops all components that were started, even if the startup failed or was canceled.</summary>
     public async ValueTask DisposeAsync()
     {
-        while (_doors.TryPop(out var door))
-            await door.DisposeAsync();
+        while (_listeners.TryPop(out var listener))
+            await listener.DisposeAsync();
         if (_system is not null)
             await _system.Terminate();
     }
 
-    private async Task<(WebServer? Web, RespServer? Resp)> OpenAsync(ActorSystem system, FirecloudNode node, RespUsers users)
+    private async Task<(WebServer? Web, RespServer? Resp)> StartListenersAsync(ActorSystem system, FirecloudNode node, RespUsers users)
     {
-        var web = settings.Http is not null ? Opened(await WebServer.StartAsync(system, node, users)) : null;
-        var resp = settings.Resp.Listen is not null ? Opened(await RespServer.StartAsync(system, node, users)) : null;
+        var web = settings.Http is not null ? TrackListener(await WebServer.StartAsync(system, node, users)) : null;
+        var resp = settings.Resp.Listen is not null ? TrackListener(await RespServer.StartAsync(system, node, users)) : null;
         if (settings.Access.TextClient is not null)
-            Opened(await Kv739Server.StartAsync(system, node));
+            TrackListener(await Kv739Server.StartAsync(system, node));
         return (web, resp);
     }
 
-    private T Opened<T>(T door)
+    private T TrackListener<T>(T listener)
         where T : IAsyncDisposable
     {
-        _doors.Push(door);
-        return door;
+        _listeners.Push(listener);
+        return listener;
     }
 
-    private void SayHello(RespServer? resp, WebServer? web)
+    private void LogStartup(RespServer? resp, WebServer? web)
     {
         _log.LogInformation(
             321,
@@ -81,12 +81,12 @@ internal sealed class NodeService(Config config, NodeSettings settings, IHostApp
             settings.Self,
             settings.Address,
             settings.Configuration.Members.Count,
-            settings.Storage.IsOnDisk ? $"{settings.Storage.Folder}" : "memory only"
+            settings.Storage.IsOnDisk ? $"{settings.Storage.DataDirectory}" : "memory only"
         );
         if (resp is not null)
         {
-            var whom = resp.TakesStrangers ? "" : " (local clients only)";
-            _log.LogInformation(322, "Listening for Redis clients on {Address}{Restriction}.", resp.Address, whom);
+            var restriction = resp.AcceptsRemoteClients ? "" : " (local clients only)";
+            _log.LogInformation(322, "Listening for Redis clients on {Address}{Restriction}.", resp.Address, restriction);
         }
         if (web is not null)
         {

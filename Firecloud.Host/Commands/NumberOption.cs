@@ -6,18 +6,18 @@ namespace Firecloud.Host.Commands;
 internal static class NumberOption
 {
     /// <param name="name">The option name, including the leading dashes.</param>
-    /// <param name="what">The help text, without a final period. The allowed range is appended.</param>
-    /// <param name="least">The minimum allowed value, inclusive.</param>
-    /// <param name="most">The maximum allowed value, inclusive.</param>
-    /// <param name="normal">The value to use if the option is not specified.</param>
-    public static Option<int> Create(string name, string what, int least, int most, int normal)
+    /// <param name="description">The help text, without a final period. The allowed range is appended.</param>
+    /// <param name="min">The minimum allowed value, inclusive.</param>
+    /// <param name="max">The maximum allowed value, inclusive.</param>
+    /// <param name="defaultValue">The value to use if the option is not specified.</param>
+    public static Option<int> Create(string name, string description, int min, int max, int defaultValue)
     {
-        var option = new Option<int>(name) { Description = $"{what} ({least} to {most}).", DefaultValueFactory = _ => normal };
+        var option = new Option<int>(name) { Description = $"{description} ({min} to {max}).", DefaultValueFactory = _ => defaultValue };
         option.Validators.Add(result =>
         {
             // Skip values that are not integers, because the parser already reports them.
-            if (result.Tokens is [{ Value: var text }] && int.TryParse(text, out var number) && (number < least || number > most))
-                result.AddError($"{name} {number} is out of range. Specify {least} to {most}.");
+            if (result.Tokens is [{ Value: var text }] && int.TryParse(text, out var number) && (number < min || number > max))
+                result.AddError($"{name} {number} is out of range. Specify {min} to {max}.");
         });
         return option;
     }

@@ -14,7 +14,7 @@ internal static class ProgressBar
     /// Runs an operation and shows its progress. No progress bar is shown if JSON output is selected or an output stream is
     /// redirected.
     /// </summary>
-    public static async Task<T> WithAsync<T>(bool json, Func<IProgress<BackupProgress>?, Task<T>> run)
+    public static async Task<T> RunAsync<T>(bool json, Func<IProgress<BackupProgress>?, Task<T>> run)
     {
         if (json || Console.IsErrorRedirected || Console.IsOutputRedirected)
             return await run(null);
@@ -23,22 +23,22 @@ internal static class ProgressBar
             .Progress()
             .AutoClear(true)
             .Columns(new TaskDescriptionColumn(), new ProgressBarColumn(), new PercentageColumn(), new RemainingTimeColumn())
-            .StartAsync(context => run(new Bar(context)));
+            .StartAsync(context => run(new ProgressReporter(context)));
     }
 
-    private sealed class Bar(ProgressContext context) : IProgress<BackupProgress>
+    private sealed class ProgressReporter(ProgressContext context) : IProgress<BackupProgress>
     {
-        private (string Step, ProgressTask Task)? _now;
+        private (string Step, ProgressTask Task)? _currentStep;
 
         public void Report(BackupProgress value)
         {
-            if (_now is not { } now || now.Step != value.Step)
+            if (_currentStep is not { } current || current.Step != value.Step)
             {
-                _now?.Task.StopTask();
-                _now = now = (value.Step, context.AddTask(value.Step, maxValue: 1));
+                _currentStep?.Task.StopTask();
+                _currentStep = current = (value.Step, context.AddTask(value.Step, maxValue: 1));
             }
-            now.Task.Value = value.Fraction;
-            now.Task.Description = string.Create(
+            current.Task.Value = value.Fraction;
+            current.Task.Description = string.Create(
                 CultureInfo.InvariantCulture,
                 $"{value.Step}: {value.Records:N0} keys, {value.Bytes / 1e6:N1} MB"
             );

@@ -9,9 +9,9 @@ namespace Firecloud.Host.Commands;
 /// </summary>
 internal static class RespTools
 {
-    private const int ShortestPassword = 8;
+    private const int MinPasswordLength = 8;
 
-    public static IEnumerable<Command> All()
+    public static IEnumerable<Command> CreateAll()
     {
         var hash = new Command(
             "hash-password",
@@ -23,7 +23,7 @@ internal static class RespTools
         commands.SetAction(_ =>
         {
             Console.Write(CommandsMarkdown.Print());
-            return ExitCodes.Done;
+            return ExitCodes.Success;
         });
         yield return commands;
     }
@@ -31,12 +31,12 @@ internal static class RespTools
     private static int HashPassword()
     {
         var password = Console.ReadLine() ?? "";
-        if (password.Length < ShortestPassword)
+        if (password.Length < MinPasswordLength)
         {
-            Printer.Error($"The password is too short ({Printer.Count(password.Length, "character")}). Use at least {ShortestPassword} characters.");
+            Printer.PrintError($"The password is too short ({Printer.FormatCount(password.Length, "character")}). Use at least {MinPasswordLength} characters.");
             return ExitCodes.BadInput;
         }
         Console.WriteLine(PasswordHash.Create(password));
-        return ExitCodes.Done;
+        return ExitCodes.Success;
     }
 }

@@ -19,8 +19,8 @@ internal static class RunCommand
     {
         NodeOptions.AddTo(root);
         root.SetAction(
-            (parsed, stop) =>
-                NodeOptions.TryRead(parsed, out var layers) && SystemConfig(layers) is { } config
+            (parseResult, cancellationToken) =>
+                NodeOptions.TryRead(parseResult, out var layers) && TryBuildConfig(layers) is { } config
                     ? RunAsync(config, NodeSettings.From(config))
                     : Task.FromResult(ExitCodes.BadInput)
         );
@@ -29,13 +29,13 @@ internal static class RunCommand
     /// <summary>Builds and validates the configuration that a node starts with.</summary>
     /// <exception cref="ConfigurationException">A setting is invalid.</exception>
     public static Config BuildConfig(IReadOnlyList<SettingsLayer> layers) =>
-        FirecloudNode.SystemConfig(SettingsLayer.Join(layers).WithFallback(NodeLog.Config));
+        FirecloudNode.SystemConfig(SettingsLayer.Merge(layers).WithFallback(NodeLog.Config));
 
     /// <summary>Returns the exception whose message best explains a startup failure to an operator.</summary>
-    public static Exception CauseOf(Exception e) =>
+    public static Exception GetRootCause(Exception e) =>
         e is StoreRefusedException or RespStartException or ConfigurationException ? e : e.GetBaseException();
 
-    private static Config? SystemConfig(IReadOnlyList<SettingsLayer> layers)
+    private static Config? TryBuildConfig(IReadOnlyList<SettingsLayer> layers)
     {
         try
         {
@@ -43,25 +43,25 @@ internal static class RunCommand
         }
         catch (ConfigurationException e)
         {
-            Printer.Error(e.Message);
+            Printer.PrintError(e.Message);
             return null;
         }
     }
 
     private static async Task<int> RunAsync(Config config, NodeSettings settings)
     {
-        if (LeastMemory.Fault(GC.GetGCMemoryInfo().TotalAvailableMemoryBytes) is { } fault)
+        if (MinimumMemoryCheck.Validate(GC.GetGCMemoryInfo().TotalAvailableMemoryBytes) is { } error)
         {
-            Printer.Error($"Node {settings.Self} failed to start: {fault}");
+            Printer.PrintError($"Node {settings.Self} failed to start: {error}");
             return ExitCodes.CannotStart;
         }
         var builder = new HostApplicationBuilder(new HostApplicationBuilderSettings { DisableDefaults = true });
-        LineLoggers.AddTo(builder.Logging, settings.LogFormat);
+        LineLoggerProvider.AddTo(builder.Logging, settings.LogFormat);
         builder.Services.AddSingleton<IHostLifetime, SignalLifetime>().AddSingleton(config).AddSingleton(settings);
         builder.Services.AddSingleton<NodeService>().AddHostedService(services => services.GetRequiredService<NodeService>());
-        builder.Services.AddHostedService<ServiceNotices>();
+        builder.Services.AddHostedService<SystemdNotificationService>();
         var host = builder.Build();
-        NodeLog.Loggers = host.Services.GetRequiredService<ILoggerFactory>();
+        NodeLog.Factory = host.Services.GetRequiredService<ILoggerFactory>();
         try
         {
             await host.RunAsync(); // RunAsync also disposes the host.
@@ -69,11 +69,11 @@ internal static class RunCommand
         }
         catch (OperationCanceledException)
         {
-            return ExitCodes.Done; // A termination signal arrived during startup.
+            return ExitCodes.Success; // A termination signal arrived during startup.
         }
         catch (Exception e)
         {
-            Printer.Error($"Node {settings.Self} failed to start: {CauseOf(e).Message}");
+            Printer.PrintError($"Node {settings.Self} failed to start: {GetRootCause(e).Message}");
             return ExitCodes.CannotStart;
         }
     }

@@ -10,7 +10,7 @@ internal static class ScanCommand
     {
         var prefix = new Argument<string>("PREFIX") { Description = "List only the keys that have this prefix.", DefaultValueFactory = _ => "" };
         var values = new Option<bool>("--values") { Description = "Also print the value of each key, separated from the key by a tab." };
-        var command = ClientCommands.AddOptionsTo(
+        var command = ClientCommands.AddConnectionOptions(
             new Command(
                 "scan",
                 "List keys, one per line, in no particular order. Special characters are printed as backslash escapes."
@@ -19,16 +19,16 @@ internal static class ScanCommand
         command.Arguments.Add(prefix);
         command.Options.Add(values);
         command.Options.Add(json);
-        command.SetAction((parsed, stop) => ClientCommands.RunAsync(parsed, async (client, _) =>
+        command.SetAction((parseResult, cancellationToken) => ClientCommands.RunAsync(parseResult, async (client, _) =>
                 {
-                    var begin = parsed.GetValue(prefix)!;
-                    if (parsed.GetValue(values))
-                        await foreach (var (key, entry) in client.EntriesAsync(begin, stop))
-                            Printer.Row(parsed.GetValue(json), null, key.Bytes, entry);
+                    var keyPrefix = parseResult.GetValue(prefix)!;
+                    if (parseResult.GetValue(values))
+                        await foreach (var (key, entry) in client.EntriesAsync(keyPrefix, cancellationToken))
+                            Printer.PrintRow(parseResult.GetValue(json), null, key.Bytes, entry);
                     else
-                        await foreach (var key in client.KeysAsync(begin, stop))
-                            Printer.Row(parsed.GetValue(json), null, key.Bytes, null);
-                    return ExitCodes.Done;
+                        await foreach (var key in client.KeysAsync(keyPrefix, cancellationToken))
+                            Printer.PrintRow(parseResult.GetValue(json), null, key.Bytes, null);
+                    return ExitCodes.Success;
                 }));
         return command;
     }

@@ -12,10 +12,10 @@ namespace Firecloud.Host.Commands;
 /// </summary>
 internal static class SecretOptions
 {
-    private const string Section = "akka.remote.firecloud-udp";
-    private const string Variable = "FIRECLOUD_SECRET_FILE";
+    private const string TransportSection = "akka.remote.firecloud-udp";
+    private const string SecretFileVariable = "FIRECLOUD_SECRET_FILE";
 
-    private static readonly Option<string?> File = new("--secret-file")
+    private static readonly Option<string?> SecretFileOption = new("--secret-file")
     {
         Description = "The file that contains the secrets, one per line, newest first. Defaults to FIRECLOUD_SECRET_FILE. If neither is set, no secret is used.",
         HelpName = "FILE",
@@ -27,22 +27,22 @@ internal static class SecretOptions
     };
 
     /// <param name="command">The command to add the options to.</param>
-    /// <param name="isOfNode">
+    /// <param name="isNodeCommand">
     /// True if the command runs a node. The secret file is then not validated here, because the node's settings may specify other
     /// secrets and are validated together.
     /// </param>
-    public static void AddTo(Command command, bool isOfNode = false)
+    public static void AddTo(Command command, bool isNodeCommand = false)
     {
-        command.Options.Add(File);
+        command.Options.Add(SecretFileOption);
         command.Options.Add(AllowInsecure);
-        if (isOfNode)
+        if (isNodeCommand)
             return;
         command.Validators.Add(result =>
         {
             try
             {
-                if (FileOr(result.GetValue(File)) is { } file)
-                    _ = Secrets.ForClients($"file:{file}");
+                if (GetFileOrDefault(result.GetValue(SecretFileOption)) is { } file)
+                    _ = Secrets.DeriveClientSecret($"file:{file}");
             }
             catch (ConfigurationException e)
             {
@@ -51,36 +51,36 @@ internal static class SecretOptions
         });
     }
 
-    public static FirecloudClientOptions For(ParseResult parsed, FirecloudClientOptions options) =>
+    public static FirecloudClientOptions ApplyTo(ParseResult parseResult, FirecloudClientOptions options) =>
         options with
         {
-            Secret = FileOf(parsed) is { } file ? $"file:{file}" : null,
-            AllowInsecure = parsed.GetValue(AllowInsecure),
+            Secret = GetSecretFile(parseResult) is { } file ? $"file:{file}" : null,
+            AllowInsecure = parseResult.GetValue(AllowInsecure),
         };
 
     /// <summary>
     /// Converts the secret options into node settings. The FIRECLOUD_SECRET_FILE variable applies only if no other source
     /// configures a secret.
     /// </summary>
-    /// <param name="parsed">The parsed command line.</param>
+    /// <param name="parseResult">The parsed command line.</param>
     /// <param name="settings">The settings from all other configuration sources.</param>
-    public static IEnumerable<SettingsLayer> Read(ParseResult parsed, Config settings)
+    public static IEnumerable<SettingsLayer> Read(ParseResult parseResult, Config settings)
     {
-        if (parsed.GetValue(AllowInsecure))
+        if (parseResult.GetValue(AllowInsecure))
         {
             yield return new SettingsLayer(
                 AllowInsecure.Name,
-                ConfigurationFactory.ParseString($"{Section}.allow-insecure = on")
+                ConfigurationFactory.ParseString($"{TransportSection}.allow-insecure = on")
             );
         }
-        var named = SettingTypes.Strings(settings, $"{Section}.secrets").Count > 0;
-        if (!named && parsed.GetValue(File) is null && Environment.GetEnvironmentVariable(Variable) is "")
-            throw new ConfigurationException($"{Variable} is empty. Set it to the path of the cluster secret file, or unset it.");
-        if ((named ? parsed.GetValue(File) : FileOf(parsed)) is { } file)
+        var hasConfiguredSecret = SettingTypes.GetStrings(settings, $"{TransportSection}.secrets").Count > 0;
+        if (!hasConfiguredSecret && parseResult.GetValue(SecretFileOption) is null && Environment.GetEnvironmentVariable(SecretFileVariable) is "")
+            throw new ConfigurationException($"{SecretFileVariable} is empty. Set it to the path of the cluster secret file, or unset it.");
+        if ((hasConfiguredSecret ? parseResult.GetValue(SecretFileOption) : GetSecretFile(parseResult)) is { } file)
         {
             yield return new SettingsLayer(
-                parsed.GetValue(File) is null ? Variable : File.Name,
-                ConfigurationFactory.ParseString($"{Section}.secrets = [{ClientSystem.Quoted($"file:{file}")}]")
+                parseResult.GetValue(SecretFileOption) is null ? SecretFileVariable : SecretFileOption.Name,
+                ConfigurationFactory.ParseString($"{TransportSection}.secrets = [{ClientSystem.Quote($"file:{file}")}]")
             );
         }
     }
@@ -88,24 +88,24 @@ internal static class SecretOptions
     /// <summary>
     /// Creates the <c>client-secret</c> command, which prints the client secret that is derived from the cluster secret.
     /// </summary>
-    public static Command ClientSecret()
+    public static Command CreateClientSecretCommand()
     {
         var command = new Command(
             "client-secret",
             "Print the client secret that is derived from the cluster secret. Nodes accept this secret only if derived-client-secret = on."
         );
-        command.Options.Add(File);
-        command.SetAction(parsed =>
+        command.Options.Add(SecretFileOption);
+        command.SetAction(parseResult =>
         {
             try
             {
-                var file = FileOf(parsed) ?? throw new ConfigurationException("Specify the cluster secret file with --secret-file FILE.");
-                Console.WriteLine(Secrets.ForClients($"file:{file}"));
-                return ExitCodes.Done;
+                var file = GetSecretFile(parseResult) ?? throw new ConfigurationException("Specify the cluster secret file with --secret-file FILE.");
+                Console.WriteLine(Secrets.DeriveClientSecret($"file:{file}"));
+                return ExitCodes.Success;
             }
             catch (ConfigurationException e)
             {
-                Printer.Error(e.Message);
+                Printer.PrintError(e.Message);
                 return ExitCodes.BadInput;
             }
         });
@@ -113,7 +113,7 @@ internal static class SecretOptions
     }
 
     /// <summary>Creates the <c>new-secret</c> command, which prints a new random secret.</summary>
-    public static Command NewSecret()
+    public static Command CreateNewSecretCommand()
     {
         var command = new Command(
             "new-secret",
@@ -121,14 +121,14 @@ internal static class SecretOptions
         );
         command.SetAction(_ =>
         {
-            Console.WriteLine(Secrets.New());
-            return ExitCodes.Done;
+            Console.WriteLine(Secrets.Generate());
+            return ExitCodes.Success;
         });
         return command;
     }
 
-    private static string? FileOf(ParseResult parsed) => FileOr(parsed.GetValue(File));
+    private static string? GetSecretFile(ParseResult parseResult) => GetFileOrDefault(parseResult.GetValue(SecretFileOption));
 
-    private static string? FileOr(string? named) =>
-        named ?? (Environment.GetEnvironmentVariable(Variable) is { Length: > 0 } file ? file : null);
+    private static string? GetFileOrDefault(string? specifiedFile) =>
+        specifiedFile ?? (Environment.GetEnvironmentVariable(SecretFileVariable) is { Length: > 0 } file ? file : null);
 }

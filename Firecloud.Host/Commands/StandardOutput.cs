@@ -13,14 +13,14 @@ internal static class StandardOutput
     public static Stream Stream => _stream ??= Open();
 
     /// <summary>Redirects <see cref="Console.Out"/> to <see cref="Stream"/>.</summary>
-    public static void Use() => Console.SetOut(new StreamWriter(Stream, new UTF8Encoding(false)) { AutoFlush = true });
+    public static void RedirectConsole() => Console.SetOut(new StreamWriter(Stream, new UTF8Encoding(false)) { AutoFlush = true });
 
     /// <summary>Writes raw bytes to standard output.</summary>
     /// <exception cref="IOException">The output device is full, or the reader has closed the pipe.</exception>
     public static void Write(ReadOnlySpan<byte> bytes) => Stream.Write(bytes);
 
     /// <summary>Calls an action when the reader closes the output, even if nothing is being written.</summary>
-    public static void WhenClosed(Action action)
+    public static void OnClosed(Action action)
     {
         if (!OperatingSystem.IsLinux())
             return;
@@ -57,4 +57,4 @@ internal static class StandardOutput
 }
 
 /// <summary>Thrown when the result of a command cannot be written to standard output.</summary>
-internal sealed class NotPrintedException(string message, Exception cause) : IOException(message, cause);
+internal sealed class OutputFailedException(string message, Exception cause) : IOException(message, cause);

@@ -20,16 +20,16 @@ internal static class StatusCommand
         command.Options.Add(Watch);
         SecretOptions.AddTo(command);
         command.SetAction(
-            (parsed, stop) =>
+            (parseResult, cancellationToken) =>
             {
-                var time = TimeSpan.FromMilliseconds(parsed.GetValue(timeout));
-                var options = SecretOptions.For(
-                    parsed,
-                    new FirecloudClientOptions { ConnectTimeout = time, OperationTimeout = time }
+                var requestTimeout = TimeSpan.FromMilliseconds(parseResult.GetValue(timeout));
+                var options = SecretOptions.ApplyTo(
+                    parseResult,
+                    new FirecloudClientOptions { ConnectTimeout = requestTimeout, OperationTimeout = requestTimeout }
                 );
-                return parsed.GetValue(Watch)
-                    ? WatchAsync(parsed.GetValue(nodes)!, parsed.GetValue(json), time, options, stop)
-                    : RunAsync(parsed.GetValue(nodes)!, parsed.GetValue(json), time, options, stop);
+                return parseResult.GetValue(Watch)
+                    ? WatchAsync(parseResult.GetValue(nodes)!, parseResult.GetValue(json), requestTimeout, options, cancellationToken)
+                    : RunAsync(parseResult.GetValue(nodes)!, parseResult.GetValue(json), requestTimeout, options, cancellationToken);
             }
         );
         return command;
@@ -38,34 +38,34 @@ internal static class StatusCommand
     private static async Task<int> RunAsync(
         string[] nodes,
         bool json,
-        TimeSpan time,
+        TimeSpan requestTimeout,
         FirecloudClientOptions options,
-        CancellationToken stop
+        CancellationToken cancellationToken
     )
     {
         try
         {
-            await using var client = await FirecloudClient.ConnectAsync(nodes, options, stop);
-            var survey = await SurveyAsync(client, nodes, time, stop);
+            await using var client = await FirecloudClient.ConnectAsync(nodes, options, cancellationToken);
+            var survey = await SurveyAsync(client, nodes, requestTimeout, cancellationToken);
             var faults = ClusterChecks.FindFaults(survey.Nodes);
             if (json)
                 Console.WriteLine(ToJson(survey, faults).ToJsonString(new() { WriteIndented = true }));
             else
                 StatusTable.Print(survey, faults);
-            return faults.Count == 0 ? ExitCodes.Done : ExitCodes.No;
+            return faults.Count == 0 ? ExitCodes.Success : ExitCodes.NegativeResult;
         }
         catch (FirecloudException e)
         {
-            return Printer.Failure("refused", e.Message, json, ExitCodes.Refused);
+            return Printer.PrintFailure("refused", e.Message, json, ExitCodes.Refused);
         }
     }
 
     private static async Task<int> WatchAsync(
         string[] nodes,
         bool json,
-        TimeSpan time,
+        TimeSpan requestTimeout,
         FirecloudClientOptions options,
-        CancellationToken stop
+        CancellationToken cancellationToken
     )
     {
         await using var client = FirecloudClient.Create(nodes, options);
@@ -74,7 +74,7 @@ internal static class StatusCommand
         {
             while (true)
             {
-                var survey = await SurveyAsync(client, seeds, time, stop);
+                var survey = await SurveyAsync(client, seeds, requestTimeout, cancellationToken);
                 // Add the discovered members to the seeds of the next poll, so that polling still works if the nodes that the
                 // user specified fail.
                 if (survey.Members.Count > 0)
@@ -90,12 +90,12 @@ internal static class StatusCommand
                     AnsiConsole.Clear();
                     StatusTable.Print(survey, faults);
                 }
-                await Task.Delay(1000, stop);
+                await Task.Delay(1000, cancellationToken);
             }
         }
-        catch (OperationCanceledException) when (stop.IsCancellationRequested)
+        catch (OperationCanceledException) when (cancellationToken.IsCancellationRequested)
         {
-            return ExitCodes.Done;
+            return ExitCodes.Success;
         }
     }
 
@@ -104,24 +104,24 @@ internal static class StatusCommand
     /// <param name="nodes">
     /// The addresses of the nodes to query first. The other members are discovered from their responses.
     /// </param>
-    /// <param name="time">The value of --timeout, which can shorten the wait for an unresponsive node.</param>
-    /// <param name="stop">A token that cancels the status requests.</param>
+    /// <param name="requestTimeout">The value of --timeout, which can shorten the wait for an unresponsive node.</param>
+    /// <param name="cancellationToken">A token that cancels the status requests.</param>
     public static Task<ClusterSurvey> SurveyAsync(
         FirecloudClient client,
         IReadOnlyList<string> nodes,
-        TimeSpan time,
-        CancellationToken stop
-    ) => ClusterSurvey.RunAsync(client, nodes, time < ClusterSurvey.Timeout ? time : ClusterSurvey.Timeout, null, stop);
+        TimeSpan requestTimeout,
+        CancellationToken cancellationToken
+    ) => ClusterSurvey.RunAsync(client, nodes, requestTimeout < ClusterSurvey.DefaultTimeout ? requestTimeout : ClusterSurvey.DefaultTimeout, null, cancellationToken);
 
     private static JsonArray ToJson(ClusterSurvey survey, IReadOnlyList<Finding> faults) =>
         new([.. survey.Nodes.Select(n => ToJson(n, faults))]);
 
-    private static JsonNode ToJson(Examined node, IReadOnlyList<Finding> faults)
+    private static JsonNode ToJson(NodeProbeResult node, IReadOnlyList<Finding> faults)
     {
         var json = node.Status is null
             ? new JsonObject { ["address"] = node.Node, ["state"] = "silent" }
             : JsonNode.Parse(node.Status.ToJson())!;
-        json["problems"] = new JsonArray([.. faults.Where(f => f.Where == node.Node).Select(f => (JsonNode)f.What)]);
+        json["problems"] = new JsonArray([.. faults.Where(f => f.Address == node.Node).Select(f => (JsonNode)f.Problem)]);
         return json;
     }
 }

@@ -8,14 +8,14 @@ namespace Firecloud.Host.Commands;
 internal static class StatusTable
 {
     // The console width to use for redirected output, which is large enough to prevent line wrapping.
-    private const int EndlessWidth = 1000;
+    private const int RedirectedOutputWidth = 1000;
 
     /// <param name="survey">The statuses of the members.</param>
     /// <param name="faults">The faults to list below the table.</param>
     public static void Print(ClusterSurvey survey, IReadOnlyList<Finding> faults)
     {
         if (Console.IsOutputRedirected)
-            AnsiConsole.Profile.Width = EndlessWidth;
+            AnsiConsole.Profile.Width = RedirectedOutputWidth;
         var members = survey.Members;
         var table = new Table().Border(TableBorder.None).AddColumns("node", "state", "reachable votes", "keys", "shards owned");
         foreach (var member in members)
@@ -23,22 +23,22 @@ internal static class StatusTable
         foreach (var column in table.Columns)
             column.PadRight(2).NoWrap();
         foreach (var (node, status, _, _) in survey.Nodes)
-            table.AddRow(status is null ? [node.EscapeMarkup(), "[red]not responding[/]"] : [.. Row(status, members)]);
+            table.AddRow(status is null ? [node.EscapeMarkup(), "[red]not responding[/]"] : [.. FormatRow(status, members)]);
         AnsiConsole.Write(table);
         foreach (var fault in faults)
-            AnsiConsole.MarkupLineInterpolated($"[yellow]{fault.Where}: {fault.What}[/]");
+            AnsiConsole.MarkupLineInterpolated($"[yellow]{fault.Address}: {fault.Problem}[/]");
         if (members.Count == 0)
             return;
         AnsiConsole.WriteLine();
         foreach (var member in members)
         {
             AnsiConsole.WriteLine(
-                $"n{member.Node} {member.Address}, {Printer.Count(member.Votes, "vote")}{(member.Master ? ", master" : "")}"
+                $"n{member.Node} {member.Address}, {Printer.FormatCount(member.Votes, "vote")}{(member.Master ? ", master" : "")}"
             );
         }
     }
 
-    private static IEnumerable<string> Row(NodeStatus status, IReadOnlyList<MemberStatus> members)
+    private static IEnumerable<string> FormatRow(NodeStatus status, IReadOnlyList<MemberStatus> members)
     {
         yield return status.Address.EscapeMarkup();
         yield return status.Serving
@@ -48,17 +48,17 @@ internal static class StatusTable
         yield return $"{status.Counters["keys"]}";
         yield return $"{status.Counters["shardsHeld"]} of {status.Shards}";
         foreach (var member in members)
-            yield return status.Members.FirstOrDefault(m => m.Node == member.Node) is { } seen ? Way(status, seen) : "";
+            yield return status.Members.FirstOrDefault(m => m.Node == member.Node) is { } memberStatus ? FormatRoute(status, memberStatus) : "";
     }
 
-    private static string Way(NodeStatus status, MemberStatus member)
+    private static string FormatRoute(NodeStatus status, MemberStatus member)
     {
-        var way =
+        var routeText =
             member.Node == status.Node ? "[dim]self[/]"
             : !member.Reachable ? "[red]unreachable[/]"
             : member.Route is { } route && route.StartsWith("via", StringComparison.Ordinal)
                 ? $"[yellow]{route.EscapeMarkup()}[/]"
             : "[green]direct[/]";
-        return member.Voting || !member.Reachable ? way : $"{way}[yellow], not voting[/]";
+        return member.Voting || !member.Reachable ? routeText : $"{routeText}[yellow], not voting[/]";
     }
 }

@@ -10,36 +10,36 @@ namespace Firecloud.Host.Commands;
 /// </summary>
 internal static class StorageOptions
 {
-    private static readonly Option<string?> Data = new("--data")
+    private static readonly Option<string?> DataDirectoryOption = new("--data")
     {
         Description = "The data directory of this node, which is created if it does not exist. Overrides firecloud.storage.data-dir.",
         HelpName = "DIR",
     };
 
-    private static readonly Option<bool> Memory = new("--memory")
+    private static readonly Option<bool> MemoryOption = new("--memory")
     {
         Description = "Store data in memory only. The node loses its data when it restarts. Equivalent to firecloud.storage.kind = memory.",
     };
 
     public static void AddTo(Command command)
     {
-        command.Options.Add(Data);
-        command.Options.Add(Memory);
+        command.Options.Add(DataDirectoryOption);
+        command.Options.Add(MemoryOption);
     }
 
     /// <summary>Converts the storage options on the command line into node settings.</summary>
     /// <exception cref="ConfigurationException">Both <c>--data</c> and <c>--memory</c> were specified.</exception>
-    public static IEnumerable<SettingsLayer> Read(ParseResult parsed) =>
-        (parsed.GetValue(Data), parsed.GetValue(Memory)) switch
+    public static IEnumerable<SettingsLayer> Read(ParseResult parseResult) =>
+        (parseResult.GetValue(DataDirectoryOption), parseResult.GetValue(MemoryOption)) switch
         {
             (not null, true) => throw new ConfigurationException("--data and --memory are mutually exclusive. Specify only one of them."),
-            (null, true) => [new(Memory.Name, ConfigurationFactory.ParseString("firecloud.storage.kind = memory"))],
-            ({ } folder, _) =>
+            (null, true) => [new(MemoryOption.Name, ConfigurationFactory.ParseString("firecloud.storage.kind = memory"))],
+            ({ } directory, _) =>
             [
                 new(
-                    Data.Name,
+                    DataDirectoryOption.Name,
                     ConfigurationFactory.ParseString(
-                        $"firecloud.storage {{\nkind = disk\ndata-dir = {ClientSystem.Quoted(folder)}\n}}"
+                        $"firecloud.storage {{\nkind = disk\ndata-dir = {ClientSystem.Quote(directory)}\n}}"
                     )
                 ),
             ],

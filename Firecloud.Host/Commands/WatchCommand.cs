@@ -10,7 +10,7 @@ internal static class WatchCommand
     {
         var prefix = new Argument<string>("PREFIX") { Description = "Watch only the keys that have this prefix.", DefaultValueFactory = _ => "" };
         var changes = new Option<bool>("--changes") { Description = "Print only new changes, without first listing the existing keys." };
-        var command = ClientCommands.AddOptionsTo(
+        var command = ClientCommands.AddConnectionOptions(
             new Command(
                 "watch",
                 "Watch keys for changes. Each line contains the event (set or deleted), the key and the value, separated by tabs and with backslash escapes. The "
@@ -20,14 +20,14 @@ internal static class WatchCommand
         command.Arguments.Add(prefix);
         command.Options.Add(changes);
         command.Options.Add(json);
-        command.SetAction((parsed, stop) => ClientCommands.RunAsync(parsed, async (client, _) =>
+        command.SetAction((parseResult, cancellationToken) => ClientCommands.RunAsync(parseResult, async (client, _) =>
                 {
-                    var options = new WatchOptions { OnlyChanges = parsed.GetValue(changes) };
+                    var options = new WatchOptions { OnlyChanges = parseResult.GetValue(changes) };
                     var closed = new TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously);
-                    StandardOutput.WhenClosed(() => closed.SetException(new IOException("Broken pipe")));
-                    var events = client.WatchAsync(parsed.GetValue(prefix)!, options, stop);
-                    await await Task.WhenAny(PrintAsync(events, parsed.GetValue(json)), closed.Task);
-                    return ExitCodes.Done;
+                    StandardOutput.OnClosed(() => closed.SetException(new IOException("Broken pipe")));
+                    var events = client.WatchAsync(parseResult.GetValue(prefix)!, options, cancellationToken);
+                    await await Task.WhenAny(PrintAsync(events, parseResult.GetValue(json)), closed.Task);
+                    return ExitCodes.Success;
                 }));
         return command;
     }
@@ -37,7 +37,7 @@ internal static class WatchCommand
         try
         {
             await foreach (var change in events)
-                Printer.Row(json, change.Kind.ToString().ToLowerInvariant(), change.Key.Bytes, change.Entry);
+                Printer.PrintRow(json, change.Kind.ToString().ToLowerInvariant(), change.Key.Bytes, change.Entry);
         }
         catch (ArgumentException e)
         {

@@ -4,41 +4,41 @@ using Firecloud.Protocol;
 namespace Firecloud.Host.Doctor;
 
 /// <summary>A current or imminent problem that <c>firecloud doctor</c> reports.</summary>
-/// <param name="Where">The address (host:port) of the affected node.</param>
-/// <param name="What">A description of the problem, including the measured value.</param>
+/// <param name="Address">The address (host:port) of the affected node.</param>
+/// <param name="Problem">A description of the problem, including the measured value.</param>
 /// <param name="Remedy">The recommended action for the operator.</param>
-internal sealed record Finding(string Where, string What, string Remedy);
+internal sealed record Finding(string Address, string Problem, string Remedy);
 
 /// <summary>The result of a status request to one node.</summary>
 /// <param name="Node">The address (host:port) of the node.</param>
 /// <param name="Status">The status of the node, or null if the node did not respond.</param>
-/// <param name="AskedMs">The time at which the request was sent, in Unix milliseconds on the local clock.</param>
-/// <param name="AnsweredMs">The time at which the response arrived, in Unix milliseconds on the local clock.</param>
-internal sealed record Examined(string Node, NodeStatus? Status, long AskedMs, long AnsweredMs);
+/// <param name="RequestSentMs">The time at which the request was sent, in Unix milliseconds on the local clock.</param>
+/// <param name="ResponseReceivedMs">The time at which the response arrived, in Unix milliseconds on the local clock.</param>
+internal sealed record NodeProbeResult(string Node, NodeStatus? Status, long RequestSentMs, long ResponseReceivedMs);
 
 /// <summary>Diagnoses cluster problems by comparing the statuses that the nodes report.</summary>
 internal static class ClusterChecks
 {
     private const long LowDiskBytes = 2L << 30;
-    private const double MuchLoss = 0.05;
-    private const long FewDatagrams = 1000;
-    private const long ClocksApartMs = 1000;
+    private const double PacketLossThreshold = 0.05;
+    private const long MinDatagramsForLossCheck = 1000;
+    private const long ClockSkewThresholdMs = 1000;
 
-    public static IReadOnlyList<Finding> Find(IReadOnlyList<Examined> nodes)
+    public static IReadOnlyList<Finding> FindProblems(IReadOnlyList<NodeProbeResult> nodes)
     {
-        var answering = nodes.Where(n => n.Status is not null).ToList();
+        var responding = nodes.Where(n => n.Status is not null).ToList();
         return
         [
             .. FindFaults(nodes),
-            .. Odd(
-                answering,
+            .. FindMismatches(
+                responding,
                 s => $"limits of {s.MaxKeyBytes} bytes per key and {s.MaxValueBytes} bytes per value",
                 "Set firecloud.limits to the same values as on the other nodes, and restart this node."
             ),
-            .. Odd(answering, s => $"version {s.Version}", "Complete the rolling upgrade. See docs/runbook.md."),
-            .. answering.SelectMany(Own),
-            .. answering.SelectMany(Links),
-            .. Clocks(answering),
+            .. FindMismatches(responding, s => $"version {s.Version}", "Complete the rolling upgrade. See docs/runbook.md."),
+            .. responding.SelectMany(FindResourceProblems),
+            .. responding.SelectMany(FindLinkProblems),
+            .. FindClockSkew(responding),
         ];
     }
 
@@ -46,20 +46,20 @@ internal static class ClusterChecks
     /// Finds the problems that currently reduce availability. These problems determine the exit code of the <c>status</c>
     /// command.
     /// </summary>
-    public static IReadOnlyList<Finding> FindFaults(IReadOnlyList<Examined> nodes)
+    public static IReadOnlyList<Finding> FindFaults(IReadOnlyList<NodeProbeResult> nodes)
     {
         var responding = nodes.Where(n => n.Status is not null).ToList();
         return
         [
-            .. nodes.Except(responding).Select(n => Unresponsive(n, responding)),
-            .. Clusters(responding),
-            .. responding.SelectMany(NodeFaults),
-            .. responding.GroupBy(n => n.Status!.Cluster).SelectMany(cluster => MembershipFaults([.. cluster], nodes)),
+            .. nodes.Except(responding).Select(n => DescribeUnresponsiveNode(n, responding)),
+            .. FindClusterIdMismatches(responding),
+            .. responding.SelectMany(FindNodeFaults),
+            .. responding.GroupBy(n => n.Status!.Cluster).SelectMany(cluster => FindMembershipFaults([.. cluster], nodes)),
         ];
     }
 
-    private static Finding Unresponsive(Examined node, List<Examined> responding) =>
-        Observers(node, responding, isReachable: true) is { Length: > 0 } peers
+    private static Finding DescribeUnresponsiveNode(NodeProbeResult node, List<NodeProbeResult> responding) =>
+        GetObservers(node, responding, isReachable: true) is { Length: > 0 } peers
             ? new Finding(
                 node.Node,
                 $"The node does not respond to this command, but is reachable from {peers}.",
@@ -68,27 +68,27 @@ internal static class ClusterChecks
             : new Finding(node.Node, "The node is not responding.", "Check the end of the node's log, and start the node if it is not running.");
 
     // Returns the addresses of the nodes that report the target as reachable, or of those that report it as unreachable.
-    private static string Observers(Examined target, List<Examined> nodes, bool isReachable) =>
+    private static string GetObservers(NodeProbeResult target, List<NodeProbeResult> nodes, bool isReachable) =>
         string.Join(
             ", ",
             nodes
                 .Where(n =>
-                    n.Status!.Members.Any(m => m.Node != n.Status.Node && IsAt(m, target.Node) && m.Reachable == isReachable)
+                    n.Status!.Members.Any(m => m.Node != n.Status.Node && HasAddress(m, target.Node) && m.Reachable == isReachable)
                 )
                 .Select(n => n.Node)
         );
 
-    private static bool IsAt(MemberStatus member, string address) =>
+    private static bool HasAddress(MemberStatus member, string address) =>
         member.Address.Equals(address, StringComparison.OrdinalIgnoreCase);
 
-    private static IEnumerable<Finding> NodeFaults(Examined node)
+    private static IEnumerable<Finding> FindNodeFaults(NodeProbeResult node)
     {
         var status = node.Status!;
         if (!status.Serving)
         {
             yield return new Finding(
                 node.Node,
-                $"The node is not serving requests (reachable votes: {status.VotesReachable}, quorum: {status.VotesNeeded}). {status.Why}".TrimEnd(),
+                $"The node is not serving requests (reachable votes: {status.VotesReachable}, quorum: {status.VotesNeeded}). {status.NotVotingReason}".TrimEnd(),
                 "Start any nodes that are down, and fix any link failures that are reported."
             );
         }
@@ -98,16 +98,16 @@ internal static class ClusterChecks
             // forwarding them to a quorum of the other members.
             yield return new Finding(
                 node.Node,
-                $"The node is not voting (state: {status.State}). {status.Why}".TrimEnd(),
+                $"The node is not voting (state: {status.State}). {status.NotVotingReason}".TrimEnd(),
                 status.State == "recovering"
                     ? "Wait for the recovery to complete before you stop another member."
                     : "Check the end of the node's log, and see docs/runbook.md."
             );
         }
-        if (status.Store is { Full: true } full)
+        if (status.Store is { Full: true } fullStore)
             yield return new Finding(
                 node.Node,
-                $"The disk that contains {full.Folder} is full, so the node cannot store new values.",
+                $"The disk that contains {fullStore.DataDirectory} is full, so the node cannot store new values.",
                 "Free up disk space or move the data directory to a larger disk."
             );
         if (status.Counters.GetValueOrDefault("divergent") is > 0 and var divergent)
@@ -118,10 +118,10 @@ internal static class ClusterChecks
             );
     }
 
-    private static IEnumerable<Finding> MembershipFaults(List<Examined> cluster, IReadOnlyList<Examined> all)
+    private static IEnumerable<Finding> FindMembershipFaults(List<NodeProbeResult> cluster, IReadOnlyList<NodeProbeResult> all)
     {
         var newest = cluster.MaxBy(n => (n.Status!.Epoch, n.Status.Revision, n.Status.Change is not null))!;
-        var members = cluster.FindAll(n => newest.Status!.Members.Any(m => IsAt(m, n.Status!.Address)));
+        var members = cluster.FindAll(n => newest.Status!.Members.Any(m => HasAddress(m, n.Status!.Address)));
         foreach (var node in cluster.Except(members))
         {
             yield return new Finding(
@@ -132,7 +132,7 @@ internal static class ClusterChecks
         }
         foreach (var node in all.Where(n => n.Status is not null))
         {
-            if (Observers(node, members, isReachable: false) is { Length: > 0 } peers)
+            if (GetObservers(node, members, isReachable: false) is { Length: > 0 } peers)
             {
                 yield return new Finding(
                     node.Node,
@@ -151,7 +151,7 @@ internal static class ClusterChecks
         }
     }
 
-    private static IEnumerable<Finding> Clusters(List<Examined> nodes)
+    private static IEnumerable<Finding> FindClusterIdMismatches(List<NodeProbeResult> nodes)
     {
         var clusters = nodes
             .Where(n => n.Status!.Cluster is not null)
@@ -169,9 +169,9 @@ internal static class ClusterChecks
 
     // Reports the nodes whose value of a property differs from the most common value. Used for properties that must be equal on
     // all nodes.
-    private static IEnumerable<Finding> Odd(IEnumerable<Examined> nodes, Func<NodeStatus, string> what, string remedy)
+    private static IEnumerable<Finding> FindMismatches(IEnumerable<NodeProbeResult> nodes, Func<NodeStatus, string> describe, string remedy)
     {
-        var groups = nodes.GroupBy(n => what(n.Status!)).OrderByDescending(g => g.Count()).ToList();
+        var groups = nodes.GroupBy(n => describe(n.Status!)).OrderByDescending(g => g.Count()).ToList();
         return groups
             .Skip(1)
             .SelectMany(group =>
@@ -179,7 +179,7 @@ internal static class ClusterChecks
             );
     }
 
-    private static IEnumerable<Finding> Own(Examined node)
+    private static IEnumerable<Finding> FindResourceProblems(NodeProbeResult node)
     {
         var status = node.Status!;
         if (status.Counters.GetValueOrDefault("datagramsDroppedByKernel") is > 0 and var dropped)
@@ -190,25 +190,25 @@ internal static class ClusterChecks
                 "Run 'sysctl -w net.core.rmem_max=8388608', persist the setting in /etc/sysctl.d, and restart the node."
             );
         }
-        if (status.Store is { Full: false, FreeBytes: >= 0 and < LowDiskBytes } low)
+        if (status.Store is { Full: false, FreeBytes: >= 0 and < LowDiskBytes } lowSpaceStore)
             yield return new Finding(
                 node.Node,
-                $"The disk that contains {low.Folder} has only {low.FreeBytes >> 20} MiB of free space.",
+                $"The disk that contains {lowSpaceStore.DataDirectory} has only {lowSpaceStore.FreeBytes >> 20} MiB of free space.",
                 "Free up disk space or move the data directory to a larger disk."
             );
-        if (status.Store?.SetAside is { Count: > 0 } aside)
+        if (status.Store?.MovedAsideDirectories is { Count: > 0 } movedAside)
             yield return new Finding(
                 node.Node,
-                $"Corrupt data was moved aside to {string.Join(", ", aside)}.",
+                $"Corrupt data was moved aside to {string.Join(", ", movedAside)}.",
                 "Check the health of the disk (for example with smartctl), and then delete the corrupt data."
             );
     }
 
-    private static IEnumerable<Finding> Links(Examined node)
+    private static IEnumerable<Finding> FindLinkProblems(NodeProbeResult node)
     {
         foreach (var member in node.Status!.Members.Where(m => m.Node != node.Status.Node && m.Reachable))
         {
-            if (!member.Heard)
+            if (!member.DirectLinkUp)
             {
                 yield return new Finding(
                     node.Node,
@@ -217,8 +217,8 @@ internal static class ClusterChecks
                 );
             }
             if (
-                member.Link is { DatagramsOut: > FewDatagrams } link
-                && (double)link.DatagramsLost / link.DatagramsOut is > MuchLoss and var loss
+                member.Link is { DatagramsOut: > MinDatagramsForLossCheck } link
+                && (double)link.DatagramsLost / link.DatagramsOut is > PacketLossThreshold and var loss
             )
             {
                 yield return new Finding(
@@ -235,19 +235,19 @@ internal static class ClusterChecks
 
     // Reports nodes whose clock differs from the local clock. A node reads its clock at some point between the request and the
     // response, so only a reading outside that interval counts as skew.
-    private static IEnumerable<Finding> Clocks(List<Examined> nodes)
+    private static IEnumerable<Finding> FindClockSkew(List<NodeProbeResult> nodes)
     {
         foreach (var node in nodes.Where(n => n.Status!.ClockMs > 0))
         {
-            var clock = node.Status!.ClockMs;
-            var apart = clock < node.AskedMs ? clock - node.AskedMs : Math.Max(0, clock - node.AnsweredMs);
-            if (Math.Abs(apart) < ClocksApartMs)
+            var clockMs = node.Status!.ClockMs;
+            var skewMs = clockMs < node.RequestSentMs ? clockMs - node.RequestSentMs : Math.Max(0, clockMs - node.ResponseReceivedMs);
+            if (Math.Abs(skewMs) < ClockSkewThresholdMs)
                 continue;
             yield return new Finding(
                 node.Node,
                 string.Create(
                     CultureInfo.InvariantCulture,
-                    $"The node's clock is {Math.Abs(apart) / 1000.0:0.#} s {(apart < 0 ? "behind" : "ahead of")} this machine's clock, so keys may expire at the wrong time."
+                    $"The node's clock is {Math.Abs(skewMs) / 1000.0:0.#} s {(skewMs < 0 ? "behind" : "ahead of")} this machine's clock, so keys may expire at the wrong time."
                 ),
                 "Run an NTP client, such as chrony or systemd-timesyncd, on both machines."
             );

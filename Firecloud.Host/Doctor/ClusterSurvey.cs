@@ -11,90 +11,90 @@ namespace Firecloud.Host.Doctor;
 /// The results for the members in slot order, followed by the results for specified nodes that are not members.
 /// </param>
 /// <param name="Members">The newest member list that any node reported. The list is empty if no node responded.</param>
-internal sealed record ClusterSurvey(IReadOnlyList<Examined> Nodes, IReadOnlyList<MemberStatus> Members)
+internal sealed record ClusterSurvey(IReadOnlyList<NodeProbeResult> Nodes, IReadOnlyList<MemberStatus> Members)
 {
     // Limits the number of nodes that a survey discovers. A limit is needed because stale nodes and nodes of other clusters can
     // keep adding addresses that are not current members.
-    private const int MaxLearnedNodes = 64;
+    private const int MaxDiscoveredNodes = 64;
 
-    private static readonly StringComparer Addresses = StringComparer.OrdinalIgnoreCase;
+    private static readonly StringComparer AddressComparer = StringComparer.OrdinalIgnoreCase;
 
     /// <summary>Gets the default timeout for the status request to one node.</summary>
-    public static TimeSpan Timeout { get; } = TimeSpan.FromSeconds(2);
+    public static TimeSpan DefaultTimeout { get; } = TimeSpan.FromSeconds(2);
 
     /// <summary>Gets the statuses of the nodes that responded.</summary>
     public IEnumerable<NodeStatus> Statuses => Nodes.Select(n => n.Status).OfType<NodeStatus>();
 
     /// <summary>Requests the status of the specified nodes and, concurrently, of every member listed in a response.</summary>
     /// <param name="client">The client that sends the status requests.</param>
-    /// <param name="named">The addresses of the nodes to query first.</param>
+    /// <param name="seeds">The addresses of the nodes to query first.</param>
     /// <param name="timeout">The timeout for the status request to one node.</param>
     /// <param name="isSufficient">
     /// An optional predicate. The survey ends at the first status that satisfies it, without the statuses of nodes that have
     /// not yet responded.
     /// </param>
-    /// <param name="stop">A token that cancels the status requests.</param>
+    /// <param name="cancellationToken">A token that cancels the status requests.</param>
     public static async Task<ClusterSurvey> RunAsync(
         FirecloudClient client,
-        IReadOnlyList<string> named,
+        IReadOnlyList<string> seeds,
         TimeSpan timeout,
         Func<NodeStatus, bool>? isSufficient,
-        CancellationToken stop
+        CancellationToken cancellationToken
     )
     {
-        var requested = new HashSet<string>(Addresses);
-        var pending = named.Where(requested.Add).Select(node => ExamineAsync(client, node, timeout)).ToList();
-        var results = new List<Examined>();
+        var requested = new HashSet<string>(AddressComparer);
+        var pending = seeds.Where(requested.Add).Select(node => ProbeAsync(client, node, timeout)).ToList();
+        var results = new List<NodeProbeResult>();
         while (pending.Count > 0)
         {
-            var next = await Task.WhenAny(pending).WaitAsync(stop);
+            var next = await Task.WhenAny(pending).WaitAsync(cancellationToken);
             pending.Remove(next);
             results.Add(await next);
             if (results[^1].Status is not { } status)
                 continue;
             if (isSufficient?.Invoke(status) == true)
                 return new ClusterSurvey(results, status.Members);
-            if (requested.Count >= named.Count + MaxLearnedNodes)
+            if (requested.Count >= seeds.Count + MaxDiscoveredNodes)
                 continue;
-            var learned = status.Members.Select(m => m.Address).Where(requested.Add);
-            pending.AddRange(learned.Select(node => ExamineAsync(client, node, timeout)));
+            var discovered = status.Members.Select(m => m.Address).Where(requested.Add);
+            pending.AddRange(discovered.Select(node => ProbeAsync(client, node, timeout)));
         }
-        return From(named, results);
+        return FromResults(seeds, results);
     }
 
     /// <summary>
     /// Creates a survey that contains the specified nodes and the current members, but omits former members that only stale nodes
     /// list.
     /// </summary>
-    /// <param name="named">The addresses of the nodes that were queried first.</param>
+    /// <param name="seeds">The addresses of the nodes that were queried first.</param>
     /// <param name="results">The results for all addresses that were contacted.</param>
-    public static ClusterSurvey From(IReadOnlyList<string> named, IReadOnlyList<Examined> results)
+    public static ClusterSurvey FromResults(IReadOnlyList<string> seeds, IReadOnlyList<NodeProbeResult> results)
     {
-        var byAddress = results.ToDictionary(r => r.Node, Addresses);
+        var byAddress = results.ToDictionary(r => r.Node, AddressComparer);
         var cluster = results
             .Where(r => r.Status is not null)
-            .OrderBy(r => r.Node, Addresses)
+            .OrderBy(r => r.Node, AddressComparer)
             .GroupBy(r => r.Status!.Cluster)
-            .MaxBy(g => (g.Key is not null, g.Count(r => named.Contains(r.Node, Addresses)), g.Count()));
+            .MaxBy(g => (g.Key is not null, g.Count(r => seeds.Contains(r.Node, AddressComparer)), g.Count()));
         var members = cluster?.Select(r => r.Status!).MaxBy(s => (s.Epoch, s.Revision))?.Members ?? [];
-        var addresses = members.Select(m => m.Address).Concat(named).Distinct(Addresses);
+        var addresses = members.Select(m => m.Address).Concat(seeds).Distinct(AddressComparer);
         return new ClusterSurvey(
-            [.. addresses.Select(a => byAddress.GetValueOrDefault(a) ?? new Examined(a, null, 0, 0))],
+            [.. addresses.Select(a => byAddress.GetValueOrDefault(a) ?? new NodeProbeResult(a, null, 0, 0))],
             members
         );
     }
 
-    private static async Task<Examined> ExamineAsync(FirecloudClient client, string node, TimeSpan timeout)
+    private static async Task<NodeProbeResult> ProbeAsync(FirecloudClient client, string node, TimeSpan timeout)
     {
         var sentMs = client.Time.UnixMs();
         try
         {
-            var status = HostPort.WhyNone(node, out _, out _) is null ? await client.StatusAsync(node, timeout) : null;
-            return new Examined(node, status, sentMs, client.Time.UnixMs());
+            var status = HostPort.ParseOrGetError(node, out _, out _) is null ? await client.StatusAsync(node, timeout) : null;
+            return new NodeProbeResult(node, status, sentMs, client.Time.UnixMs());
         }
         catch (Exception e) when (e is FirecloudException or JsonException)
         {
-            return new Examined(node, null, sentMs, client.Time.UnixMs());
+            return new NodeProbeResult(node, null, sentMs, client.Time.UnixMs());
         }
     }
 }

@@ -18,40 +18,40 @@ internal static class MachineChecks
     private const int LevelIp = 0; // IPPROTO_IP
     private const int IpMtu = 14; // The Linux socket option IP_MTU, which returns the path MTU of a connected socket.
     // The smallest datagram size that the transport requires, plus the IP and UDP headers.
-    private const int LeastMtu = 1200 + 28;
+    private const int MinMtu = 1200 + 28;
     private const long LowDiskBytes = 2L << 30;
-    private const int Syncs = 20;
+    private const int SyncCount = 20;
     private const double SlowSyncMs = 20;
 
     public static async Task<IReadOnlyList<Finding>> FindAsync(Config config)
     {
         var settings = NodeSettings.From(config);
-        var where = $"{settings.Address}";
+        var address = $"{settings.Address}";
         return
         [
-            .. await PortAsync(new UdpSettings(config.GetConfig(UdpSettings.Section)), where),
+            .. await CheckUdpPortAsync(new UdpSettings(config.GetConfig(UdpSettings.Section)), address),
             .. await StartupChecks.FindAsync(config, settings),
-            .. await WaysAsync(settings, where),
-            .. settings.Storage.IsOnDisk ? DataDirectory(settings, where) : [],
+            .. await CheckRoutesAsync(settings, address),
+            .. settings.Storage.IsOnDisk ? CheckDataDirectory(settings, address) : [],
         ];
     }
 
-    private static async Task<List<Finding>> PortAsync(UdpSettings transport, string where)
+    private static async Task<List<Finding>> CheckUdpPortAsync(UdpSettings transport, string address)
     {
-        var found = new List<Finding>();
+        var findings = new List<Finding>();
         try
         {
-            var host = await UdpTransport.Resolve(transport.Hostname);
-            transport.RequireSecretBeyond(host);
-            var (wanted, endpoint) = (transport.ReceiveBufferBytes, new IPEndPoint(host, transport.Port));
-            using var socket = new UdpSocket(endpoint, wanted, transport.SendBufferBytes);
-            if (socket.ReceiveBufferBytes < wanted)
+            var host = await UdpTransport.ResolveAsync(transport.Hostname);
+            transport.RequireSecretUnlessLoopback(host);
+            var (requestedBytes, endpoint) = (transport.ReceiveBufferBytes, new IPEndPoint(host, transport.Port));
+            using var socket = new UdpSocket(endpoint, requestedBytes, transport.SendBufferBytes);
+            if (socket.ReceiveBufferBytes < requestedBytes)
             {
-                found.Add(
+                findings.Add(
                     new Finding(
-                        where,
-                        $"The kernel limits the UDP receive buffer to {socket.ReceiveBufferBytes >> 10} KiB, but {wanted >> 10} KiB are configured.",
-                        $"Run 'sysctl -w net.core.rmem_max={wanted}', and persist the setting in /etc/sysctl.d."
+                        address,
+                        $"The kernel limits the UDP receive buffer to {socket.ReceiveBufferBytes >> 10} KiB, but {requestedBytes >> 10} KiB are configured.",
+                        $"Run 'sysctl -w net.core.rmem_max={requestedBytes}', and persist the setting in /etc/sysctl.d."
                     )
                 );
             }
@@ -64,20 +64,20 @@ internal static class MachineChecks
                 SocketError.AddressNotAvailable => "This address is not assigned to this machine. Check that firecloud.node selects the correct member.",
                 _ => "Check that firecloud.members contains a valid host name or IP address for this machine.",
             };
-            found.Add(new Finding(where, $"Cannot bind to UDP address {where}: {e.Message}.", remedy));
+            findings.Add(new Finding(address, $"Cannot bind to UDP address {address}: {e.Message}.", remedy));
         }
         catch (Exception e) when (e is ConfigurationException or ArgumentException)
         {
-            found.Add(new Finding(where, e.Message, "Fix this problem before you start the node."));
+            findings.Add(new Finding(address, e.Message, "Fix this problem before you start the node."));
         }
-        return found;
+        return findings;
     }
 
     // Checks the route and the path MTU to every other member. Datagrams are never fragmented, so the handshake fails on a path
     // whose MTU is below the minimum.
-    private static async Task<List<Finding>> WaysAsync(NodeSettings settings, string where)
+    private static async Task<List<Finding>> CheckRoutesAsync(NodeSettings settings, string address)
     {
-        var found = new List<Finding>();
+        var findings = new List<Finding>();
         foreach (var member in settings.Configuration.Members.Where(m => m != settings.Address))
         {
             try
@@ -88,12 +88,12 @@ internal static class MachineChecks
                 var mtu = new byte[4];
                 if (!OperatingSystem.IsLinux() || socket.GetRawSocketOption(LevelIp, IpMtu, mtu) != mtu.Length)
                     continue;
-                if (BitConverter.ToInt32(mtu) is < LeastMtu and var few)
+                if (BitConverter.ToInt32(mtu) is < MinMtu and var pathMtu)
                 {
-                    found.Add(
+                    findings.Add(
                         new Finding(
-                            where,
-                            $"The path MTU to {member} is {few} bytes, but at least {LeastMtu} bytes are required.",
+                            address,
+                            $"The path MTU to {member} is {pathMtu} bytes, but at least {MinMtu} bytes are required.",
                             $"Run 'ip route get {member.Host}' to find the network device, and then run 'ip link set DEVICE mtu 1500'."
                         )
                     );
@@ -101,23 +101,23 @@ internal static class MachineChecks
             }
             catch (SocketException e)
             {
-                found.Add(
+                findings.Add(
                     new Finding(
-                        where,
+                        address,
                         $"Cannot resolve or route to {member}: {e.Message}.",
                         "Check firecloud.members and the routing and DNS configuration of this machine."
                     )
                 );
             }
         }
-        return found;
+        return findings;
     }
 
     // Returns an error message for the first file that the current user cannot write, or null if there is no such file. Such
     // files remain after a node has run as another user, such as root.
-    private static string? Foreign(string folder)
+    private static string? FindUnwritableFile(string dataDirectory)
     {
-        foreach (var file in Directory.EnumerateFiles(folder, "*", SearchOption.AllDirectories))
+        foreach (var file in Directory.EnumerateFiles(dataDirectory, "*", SearchOption.AllDirectories))
         {
             try
             {
@@ -131,33 +131,33 @@ internal static class MachineChecks
         return null;
     }
 
-    private static List<Finding> DataDirectory(NodeSettings settings, string where)
+    private static List<Finding> CheckDataDirectory(NodeSettings settings, string address)
     {
-        var folder = settings.Storage.Folder;
-        return StoreFolder.IsLocked(folder)
-            ? [new Finding(where, $"The data directory {folder} is in use by another process.", "Stop that process before you start the node.")]
-            : [.. Folder(folder, where), .. StartupChecks.FindInStore(settings)];
+        var dataDirectory = settings.Storage.DataDirectory;
+        return StoreDirectory.IsLocked(dataDirectory)
+            ? [new Finding(address, $"The data directory {dataDirectory} is in use by another process.", "Stop that process before you start the node.")]
+            : [.. CheckDisk(dataDirectory, address), .. StartupChecks.CheckStore(settings)];
     }
 
-    private static List<Finding> Folder(string folder, string where)
+    private static List<Finding> CheckDisk(string dataDirectory, string address)
     {
-        var found = new List<Finding>();
+        var findings = new List<Finding>();
         // The data directory may not exist yet, because the node creates it at startup. In that case, test the nearest ancestor
         // directory that exists.
-        var existing = folder;
+        var existing = dataDirectory;
         while (!Path.Exists(existing) && Path.GetDirectoryName(existing) is { } parent)
             existing = parent;
         var file = Path.Combine(existing, $"doctor-{Environment.ProcessId}");
         try
         {
-            if (Directory.Exists(folder) && Foreign(folder) is { } foreign)
-                throw new UnauthorizedAccessException(foreign);
-            var free = new DriveInfo(existing).AvailableFreeSpace;
-            if (free < LowDiskBytes)
-                found.Add(
+            if (Directory.Exists(dataDirectory) && FindUnwritableFile(dataDirectory) is { } accessError)
+                throw new UnauthorizedAccessException(accessError);
+            var freeBytes = new DriveInfo(existing).AvailableFreeSpace;
+            if (freeBytes < LowDiskBytes)
+                findings.Add(
                     new Finding(
-                        where,
-                        $"The disk that contains {folder} has only {free >> 20} MiB of free space.",
+                        address,
+                        $"The disk that contains {dataDirectory} has only {freeBytes >> 20} MiB of free space.",
                         "Free up disk space or choose a different data directory."
                     )
                 );
@@ -166,20 +166,20 @@ internal static class MachineChecks
                 // Unlink the probe file immediately, because the node refuses to start if a leftover file is in its data
                 // directory.
                 File.Delete(file);
-                var clock = Stopwatch.StartNew();
-                for (var i = 0; i < Syncs; i++)
+                var stopwatch = Stopwatch.StartNew();
+                for (var i = 0; i < SyncCount; i++)
                 {
                     stream.Write(new byte[4096]);
                     stream.Flush(flushToDisk: true);
                 }
-                if (clock.Elapsed.TotalMilliseconds / Syncs is > SlowSyncMs and var each)
+                if (stopwatch.Elapsed.TotalMilliseconds / SyncCount is > SlowSyncMs and var averageSyncMs)
                 {
-                    found.Add(
+                    findings.Add(
                         new Finding(
-                            where,
+                            address,
                             string.Create(
                                 CultureInfo.InvariantCulture,
-                                $"The disk that contains {folder} takes {each:0} ms per fsync, which delays every write."
+                                $"The disk that contains {dataDirectory} takes {averageSyncMs:0} ms per fsync, which delays every write."
                             ),
                             "Use an SSD or a disk with a battery-backed write cache."
                         )
@@ -189,14 +189,14 @@ internal static class MachineChecks
         }
         catch (Exception e) when (e is IOException or UnauthorizedAccessException)
         {
-            found.Add(
+            findings.Add(
                 new Finding(
-                    where,
-                    $"Cannot write to the data directory {folder}: {e.Message}",
-                    $"Run 'chown -R {Environment.UserName} {folder}', or run the node as the owner of the directory."
+                    address,
+                    $"Cannot write to the data directory {dataDirectory}: {e.Message}",
+                    $"Run 'chown -R {Environment.UserName} {dataDirectory}', or run the node as the owner of the directory."
                 )
             );
         }
-        return found;
+        return findings;
     }
 }

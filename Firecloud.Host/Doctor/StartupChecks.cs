@@ -20,19 +20,19 @@ internal static class StartupChecks
 
     // The temporary ActorSystem that the checks create has no peers and uses an ephemeral port, so that it cannot disturb a
     // running node.
-    private static readonly Config Isolated = ConfigurationFactory.ParseString(
+    private static readonly Config IsolatedConfig = ConfigurationFactory.ParseString(
         $$"""{{UdpSettings.Section}} { hostname = "127.0.0.1", port = 0, members = [] }"""
     );
 
     /// <summary>Checks the memory limit, Akka's settings, the TLS files and the TCP listeners.</summary>
     public static async Task<List<Finding>> FindAsync(Config config, NodeSettings settings)
     {
-        var found = new List<Finding>();
+        var findings = new List<Finding>();
         var sockets = new List<Socket>();
-        if (LeastMemory.Fault(GC.GetGCMemoryInfo().TotalAvailableMemoryBytes) is { } fault)
-            found.Add(new Finding($"{settings.Address}", fault, Remedy));
+        if (MinimumMemoryCheck.Validate(GC.GetGCMemoryInfo().TotalAvailableMemoryBytes) is { } memoryError)
+            findings.Add(new Finding($"{settings.Address}", memoryError, Remedy));
         await CheckAsync("Failed to start the actor system: ", () =>
-            AkkaOverUdp.CreateSystem("firecloud", Isolated.WithFallback(config)).Terminate()
+            AkkaOverUdp.CreateSystem("firecloud", IsolatedConfig.WithFallback(config)).Terminate()
         );
         if (settings.Http is not null || settings.Resp.Listen is not null)
             await CheckAsync("", () => Task.FromResult(RespTls.Load(settings.Resp)));
@@ -41,10 +41,10 @@ internal static class StartupChecks
         if (settings.Resp.Listen is { } resp)
         {
             await CheckAsync($"Cannot listen on TCP address {resp} (firecloud.resp.listen): ", () => ListenAsync(resp));
-            await CheckAsync("", () => Task.FromResult(RespServer.ConnectionLimits(settings.Resp)));
+            await CheckAsync("", () => Task.FromResult(RespServer.ComputeConnectionLimits(settings.Resp)));
         }
         sockets.ForEach(socket => socket.Dispose());
-        return found;
+        return findings;
 
         // Keep each socket open until all checks have finished, so that two listeners that are configured with the same port
         // conflict here as they would at startup.
@@ -62,27 +62,27 @@ internal static class StartupChecks
             }
             catch (Exception e)
             {
-                found.Add(new Finding($"{settings.Address}", prefix + RunCommand.CauseOf(e).Message, Remedy));
+                findings.Add(new Finding($"{settings.Address}", prefix + RunCommand.GetRootCause(e).Message, Remedy));
             }
         }
     }
 
     /// <summary>Checks that the data directory is empty or contains a store that this member can open.</summary>
-    public static List<Finding> FindInStore(NodeSettings settings)
+    public static List<Finding> CheckStore(NodeSettings settings)
     {
         try
         {
             FirecloudNode.InspectStore(settings);
             return [];
         }
-        catch (DamagedStoreException e)
+        catch (StoreCorruptedException e)
         {
-            const string Consequence = "Check the health of the disk. At the next start, the node moves the corrupt data aside and recovers from the other members.";
-            return [new Finding($"{settings.Address}", e.Message, Consequence)];
+            const string CorruptStoreRemedy = "Check the health of the disk. At the next start, the node moves the corrupt data aside and recovers from the other members.";
+            return [new Finding($"{settings.Address}", e.Message, CorruptStoreRemedy)];
         }
         catch (Exception e)
         {
-            return [new Finding($"{settings.Address}", RunCommand.CauseOf(e).Message, Remedy)];
+            return [new Finding($"{settings.Address}", RunCommand.GetRootCause(e).Message, Remedy)];
         }
     }
 }

@@ -7,14 +7,14 @@ namespace Firecloud.Host.Jobs;
 /// <summary>Describes how a job, which is a supervised command and all of its descendant processes, ended.</summary>
 /// <param name="ExitCode">The exit code of the command, or 128 + n if signal n terminated the command.</param>
 /// <param name="WasRevoked">True if the job lost its permission to run (the lock) before all of its processes had ended.</param>
-/// <param name="LeftProcesses">
+/// <param name="HadLeftoverProcesses">
 /// True if the command exited while other processes of the job were still running. Those processes were terminated.
 /// </param>
 /// <param name="ExceededGrace">True if processes were killed because the grace period had ended.</param>
-/// <param name="TookCtrlC">
+/// <param name="InterceptedCtrlC">
 /// True if SIGINT from the terminal ended the command and did not reach the caller's process group.
 /// </param>
-internal sealed record JobResult(int ExitCode, bool WasRevoked, bool LeftProcesses, bool ExceededGrace, bool TookCtrlC);
+internal sealed record JobResult(int ExitCode, bool WasRevoked, bool HadLeftoverProcesses, bool ExceededGrace, bool InterceptedCtrlC);
 
 /// <summary>
 /// Runs a command and supervises it until the command and all of its descendants have ended. A process can run only one job.
@@ -23,18 +23,18 @@ internal sealed record JobResult(int ExitCode, bool WasRevoked, bool LeftProcess
 /// The command leads a new process group. This process becomes a subreaper, so descendants that leave the group (timeout, setsid,
 /// shells with job control) remain its descendants and are found in /proc.
 /// </remarks>
-/// <param name="grace">The time between the first termination signal and SIGKILL.</param>
+/// <param name="gracePeriod">The time between the first termination signal and SIGKILL.</param>
 /// <param name="mayRun">
 /// A callback that returns false when the job must be killed immediately, for example because the lock was lost.
 /// </param>
 /// <param name="warn">A callback that reports a warning while the job is running.</param>
-internal sealed class Job(TimeSpan grace, Func<bool> mayRun, Action<string> warn)
+internal sealed class Job(TimeSpan gracePeriod, Func<bool> mayRun, Action<string> warn)
 {
     private const int PollMs = 20;
 
     // The time for which remaining processes may keep running after the command exits, so that a filter such as tee can finish.
     private const int DrainMs = 500;
-    private const int UnkillableMs = 5000;
+    private const int KillWarningDelayMs = 5000;
     private const int SetChildSubreaper = 36; // PR_SET_CHILD_SUBREAPER
     private const int NoHangAndReportStops = 1 | 2; // WNOHANG | WUNTRACED
     private const long Never = long.MaxValue;
@@ -43,8 +43,8 @@ internal sealed class Job(TimeSpan grace, Func<bool> mayRun, Action<string> warn
 
     private readonly ConcurrentQueue<int> _signals = [];
     private readonly SemaphoreSlim _wake = new(0);
-    private HashSet<int> _unrelated = [];
-    private int _leader;
+    private HashSet<int> _unrelatedProcessIds = [];
+    private int _leaderId;
     private int? _exitCode;
     private bool _endedBySigint;
     private bool _wantsTerminal;
@@ -70,18 +70,18 @@ internal sealed class Job(TimeSpan grace, Func<bool> mayRun, Action<string> warn
         _ = Libc.prctl(SetChildSubreaper, 1, 0, 0, 0);
         // Ignore the job-control stop signals, because this process could neither renew the lock nor kill the job while it is
         // stopped.
-        int[] restore = [.. StopSignals.Where(s => Libc.signal(s, Libc.SigIgnore) != Libc.SigIgnore)];
+        int[] signalsToRestore = [.. StopSignals.Where(s => Libc.signal(s, Libc.SigIgnore) != Libc.SigIgnore)];
         using var watchdog = Watchdog.TryStart();
         // Record the descendants that already exist, so that they are not treated as part of the job. Examples are the watchdog
         // and the reader of a process substitution such as "> >(tee log)".
-        _unrelated = [.. ProcessTable.Descendants([]).Select(p => p.Id)];
+        _unrelatedProcessIds = [.. ProcessTable.GetDescendants([]).Select(p => p.Id)];
         // Make the command the terminal's foreground group from the start only if neither input nor output is redirected.
         // Otherwise, for example in a pipeline, the caller keeps the terminal until the command tries to use it.
         _wantsTerminal = !Console.IsInputRedirected && !Console.IsOutputRedirected;
         if (!mayRun())
             return new JobResult(0, WasRevoked: true, false, false, false);
-        _leader = Launcher.Start(path, arguments, variable, restore);
-        watchdog?.Arm(_leader);
+        _leaderId = Launcher.Start(path, arguments, variable, signalsToRestore);
+        watchdog?.Arm(_leaderId);
         var result = Supervise();
         watchdog?.Disarm();
         // Move this process's group back to the terminal's foreground, but only if the current foreground group no longer exists.
@@ -94,64 +94,64 @@ internal sealed class Job(TimeSpan grace, Func<bool> mayRun, Action<string> warn
     private JobResult Supervise()
     {
         var (terminateAt, killAt, warnAt) = (Never, Never, Never);
-        var (forwarded, sentTerm, revoked, left, killed) = (false, false, false, false, false);
+        var (forwarded, sentTerm, revoked, hadLeftovers, killed) = (false, false, false, false, false);
         for (; ; _wake.Wait(PollMs))
         {
             OfferTerminal();
             Reap();
             revoked |= !mayRun();
             if (revoked)
-                Send(Libc.SigKill);
+                SendSignal(Libc.SigKill);
             if (_exitCode is { } code && HasEnded())
-                return new JobResult(code, revoked, left, killed && !revoked, _endedBySigint && _hadTerminal && !forwarded);
+                return new JobResult(code, revoked, hadLeftovers, killed && !revoked, _endedBySigint && _hadTerminal && !forwarded);
 
             // Use the system clock, because child processes always run in real time.
             var now = TimeProvider.System.MonotonicMs();
             while (_signals.TryDequeue(out var signal))
             {
                 forwarded = true;
-                BeginGrace(signal, now);
+                StartGracePeriod(signal, now);
             }
             if (_exitCode is not null && terminateAt == Never)
                 terminateAt = now + DrainMs;
             if (now >= terminateAt && !sentTerm)
             {
-                left = !forwarded && !revoked;
-                BeginGrace(Libc.SigTerm, now);
+                hadLeftovers = !forwarded && !revoked;
+                StartGracePeriod(Libc.SigTerm, now);
             }
             if (now >= killAt)
             {
                 killed = true;
-                Send(Libc.SigKill);
+                SendSignal(Libc.SigKill);
             }
             if ((killed || revoked) && warnAt == Never)
-                warnAt = now + UnkillableMs;
+                warnAt = now + KillWarningDelayMs;
             if (now >= warnAt)
             {
                 warnAt = Never - 1;
-                var ids = string.Join(", ", ProcessTable.Descendants(_unrelated).Select(p => p.Id));
+                var ids = string.Join(", ", ProcessTable.GetDescendants(_unrelatedProcessIds).Select(p => p.Id));
                 warn($"These processes are still running after SIGKILL: {ids}. They may belong to another user. Terminate them manually.");
             }
         }
 
-        void BeginGrace(int signal, long now)
+        void StartGracePeriod(int signal, long now)
         {
             sentTerm |= signal == Libc.SigTerm;
-            killAt = Math.Min(killAt, now + (long)grace.TotalMilliseconds);
-            Send(signal);
+            killAt = Math.Min(killAt, now + (long)gracePeriod.TotalMilliseconds);
+            SendSignal(signal);
             // Resume the job too, because a stopped process does not handle the signal until it continues.
-            Send(Libc.SigCont);
+            SendSignal(Libc.SigCont);
         }
     }
 
     // Reading /proc is not atomic, but an empty result is reliable even while processes fork and exit. Every descendant is a
     // child of this process or descends from one, and a child stays in /proc until Reap collects it.
-    private bool HasEnded() => !Libc.GroupExists(_leader) && ProcessTable.Descendants(_unrelated).Count == 0;
+    private bool HasEnded() => !Libc.GroupExists(_leaderId) && ProcessTable.GetDescendants(_unrelatedProcessIds).Count == 0;
 
-    private void Send(int signal)
+    private void SendSignal(int signal)
     {
-        _ = Libc.kill(-_leader, signal);
-        foreach (var (id, _) in ProcessTable.Descendants(_unrelated).Where(p => p.Group != _leader))
+        _ = Libc.kill(-_leaderId, signal);
+        foreach (var (id, _) in ProcessTable.GetDescendants(_unrelatedProcessIds).Where(p => p.Group != _leaderId))
             _ = Libc.kill(id, signal);
     }
 
@@ -161,25 +161,25 @@ internal sealed class Job(TimeSpan grace, Func<bool> mayRun, Action<string> warn
         {
             var (signal, detail) = (status & 0x7f, (status >> 8) & 0xff);
             var isStopped = signal == 0x7f;
-            if (!isStopped && id == _leader)
-                (_exitCode, _endedBySigint) = (signal == 0 ? detail : ExitCodes.Signal + signal, signal == Libc.SigInt);
+            if (!isStopped && id == _leaderId)
+                (_exitCode, _endedBySigint) = (signal == 0 ? detail : ExitCodes.SignalBase + signal, signal == Libc.SigInt);
             else if (!isStopped)
-                _unrelated.Remove(id);
-            else if (id == _leader && detail == Libc.SigTstp)
+                _unrelatedProcessIds.Remove(id);
+            else if (id == _leaderId && detail == Libc.SigTstp)
                 // Undo Ctrl-Z by resuming the job. A stopped job would remain the terminal's foreground group forever.
-                _ = Libc.kill(-_leader, Libc.SigCont);
-            else if (id == _leader && detail is Libc.SigTtin or Libc.SigTtou)
+                _ = Libc.kill(-_leaderId, Libc.SigCont);
+            else if (id == _leaderId && detail is Libc.SigTtin or Libc.SigTtou)
                 _wantsTerminal = true;
         }
     }
 
     private void OfferTerminal()
     {
-        if (!_wantsTerminal || !(Terminal.IsForeground || Terminal.ForegroundGroup == _leader))
+        if (!_wantsTerminal || !(Terminal.IsForeground || Terminal.ForegroundGroup == _leaderId))
             return;
-        Terminal.ForegroundGroup = _leader;
+        Terminal.ForegroundGroup = _leaderId;
         (_wantsTerminal, _hadTerminal) = (false, true);
         // Resume the job, because the kernel has stopped it if it tried to use the terminal while in the background.
-        _ = Libc.kill(-_leader, Libc.SigCont);
+        _ = Libc.kill(-_leaderId, Libc.SigCont);
     }
 }

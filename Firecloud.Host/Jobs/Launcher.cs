@@ -21,8 +21,8 @@ internal static class Launcher
     /// <summary>The system shell.</summary>
     public const string Shell = "/bin/sh";
 
-    private const int OpenFiles = 7; // RLIMIT_NOFILE
-    private const int Executable = 1; // X_OK
+    private const int OpenFilesLimit = 7; // RLIMIT_NOFILE
+    private const int ExecutePermission = 1; // X_OK
     private const short NewGroupAndDefaultSignals = 2 | 4; // POSIX_SPAWN_SETPGROUP | POSIX_SPAWN_SETSIGDEF
 
     // The length of the buffers for the opaque C structures of posix_spawn. 64 words (512 bytes) are enough for each of them.
@@ -30,7 +30,7 @@ internal static class Launcher
 
     // Signals that are always reset to their default action in the child. The child would otherwise ignore them: the .NET runtime
     // sets SIGPIPE to SIG_IGN, and glibc's posix_spawn does the same for its internal signals 32 and 33.
-    private static readonly int[] AlwaysDefault = [Libc.SigPipe, 32, 33];
+    private static readonly int[] AlwaysResetSignals = [Libc.SigPipe, 32, 33];
 
     /// <summary>Resolves a program name through PATH. A name that contains a slash is returned unchanged.</summary>
     /// <returns>The first executable match. If no match is executable, the first match, or null if there is no match.</returns>
@@ -44,7 +44,7 @@ internal static class Launcher
             .Select(directory => $"{directory}/{name}")
             .Where(File.Exists)
             .ToList();
-        return matches.Find(path => Libc.access(Libc.CString(path), Executable) == 0) ?? matches.FirstOrDefault();
+        return matches.Find(path => Libc.access(Libc.ToCString(path), ExecutePermission) == 0) ?? matches.FirstOrDefault();
     }
 
     /// <summary>Starts a program with the caller's environment and returns its process ID, which is also its group ID.</summary>
@@ -87,7 +87,7 @@ internal static class Launcher
 
     private static bool IsBinary(string path)
     {
-        if (Libc.access(Libc.CString(path), 4) != 0) // R_OK
+        if (Libc.access(Libc.ToCString(path), 4) != 0) // R_OK
             return true;
         using var file = File.OpenRead(path);
         Span<byte> start = stackalloc byte[128];
@@ -97,7 +97,7 @@ internal static class Launcher
     private static int Spawn(string path, string[] arguments, byte[][] environment, int[] defaultSignals, int? input)
     {
         var (actions, attributes, signals) = (new long[OpaqueLength], new long[OpaqueLength], new long[OpaqueLength]);
-        foreach (var signal in AlwaysDefault.Concat(defaultSignals))
+        foreach (var signal in AlwaysResetSignals.Concat(defaultSignals))
             signals[0] |= 1L << (signal - 1);
         _ = Libc.posix_spawnattr_init(attributes);
         _ = Libc.posix_spawnattr_setflags(attributes, NewGroupAndDefaultSignals);
@@ -105,18 +105,18 @@ internal static class Launcher
         _ = Libc.posix_spawn_file_actions_init(actions);
         if (input is { } descriptor)
             _ = Libc.posix_spawn_file_actions_adddup2(actions, descriptor, 0);
-        nint[] argv = [.. arguments.Select(Libc.CString).Select(Copy), 0];
-        nint[] envp = [.. environment.Select(Copy), 0];
+        nint[] argv = [.. arguments.Select(Libc.ToCString).Select(CopyToNative), 0];
+        nint[] envp = [.. environment.Select(CopyToNative), 0];
 
         // The program must inherit the caller's open-file limit, but posix_spawn has no attribute for resource limits. Apply the
         // caller's limit to this process during the call, and restore the previous limit afterwards.
         var limit = new ulong[2];
-        var hasLimit = Libc.prlimit(0, OpenFiles, null, limit) == 0;
-        if (hasLimit && input is null && CallersOpenFileLimit(limit[1]) is { } soft)
-            _ = Libc.prlimit(0, OpenFiles, [soft, limit[1]], null);
-        var error = Libc.posix_spawn(out var id, Libc.CString(path), actions, attributes, argv, envp);
+        var hasLimit = Libc.prlimit(0, OpenFilesLimit, null, limit) == 0;
+        if (hasLimit && input is null && GetCallerOpenFileLimit(limit[1]) is { } soft)
+            _ = Libc.prlimit(0, OpenFilesLimit, [soft, limit[1]], null);
+        var error = Libc.posix_spawn(out var id, Libc.ToCString(path), actions, attributes, argv, envp);
         if (hasLimit)
-            _ = Libc.prlimit(0, OpenFiles, limit, null);
+            _ = Libc.prlimit(0, OpenFilesLimit, limit, null);
 
         _ = Libc.posix_spawn_file_actions_destroy(actions);
         foreach (var text in argv.Concat(envp))
@@ -128,16 +128,16 @@ internal static class Launcher
     // soft limit to the hard limit before any managed code runs, so the original value must come from scripts/firecloud or from
     // the parent process. The parent's value is wrong if the limits were changed between fork and exec. A different hard limit
     // proves such a change, so the parent's value is not used in that case.
-    private static ulong? CallersOpenFileLimit(ulong hard)
+    private static ulong? GetCallerOpenFileLimit(ulong hard)
     {
         var passed = Environment.GetEnvironmentVariable($"{ScriptPrefix}OPEN_FILES");
         if (ulong.TryParse(passed, CultureInfo.InvariantCulture, out var soft))
             return soft;
         var parent = new ulong[2];
-        return Libc.prlimit(Libc.getppid(), OpenFiles, null, parent) == 0 && parent[1] == hard ? parent[0] : null;
+        return Libc.prlimit(Libc.getppid(), OpenFilesLimit, null, parent) == 0 && parent[1] == hard ? parent[0] : null;
     }
 
-    private static nint Copy(byte[] bytes)
+    private static nint CopyToNative(byte[] bytes)
     {
         var copy = Marshal.AllocHGlobal(bytes.Length);
         Marshal.Copy(bytes, 0, copy, bytes.Length);

@@ -7,7 +7,7 @@ internal static class ProcessTable
 {
     /// <summary>Lists all descendants, including those that have exited and are not yet reaped.</summary>
     /// <param name="excluded">The IDs of the processes to omit, together with their descendants.</param>
-    public static List<(int Id, int Group)> Descendants(HashSet<int> excluded)
+    public static List<(int Id, int Group)> GetDescendants(HashSet<int> excluded)
     {
         var children = ReadAll().Where(p => !excluded.Contains(p.Id)).ToLookup(p => p.Parent, p => (p.Id, p.Group));
         var found = children[Environment.ProcessId].ToList();
@@ -29,7 +29,7 @@ internal static class ProcessTable
                 // may contain any character.
                 var stat = File.ReadAllText($"{directory}/stat");
                 if (stat[(stat.LastIndexOf(')') + 1)..].Split(' ') is [_, _, var parent, var group, ..])
-                    processes.Add((id, Number(parent), Number(group)));
+                    processes.Add((id, ParseInt(parent), ParseInt(group)));
             }
             catch (Exception e) when (e is IOException or UnauthorizedAccessException)
             {
@@ -38,6 +38,6 @@ internal static class ProcessTable
         }
         return processes;
 
-        static int Number(string text) => int.Parse(text, CultureInfo.InvariantCulture);
+        static int ParseInt(string text) => int.Parse(text, CultureInfo.InvariantCulture);
     }
 }

@@ -5,7 +5,7 @@ namespace Firecloud.Host.Jobs;
 /// </summary>
 internal static class Terminal
 {
-    private static readonly int Descriptor = Libc.open(Libc.CString("/dev/tty"), Libc.CloseOnExec);
+    private static readonly int Descriptor = Libc.open(Libc.ToCString("/dev/tty"), Libc.CloseOnExec);
 
     /// <summary>
     /// Gets or sets the foreground process group, which may read from the terminal and receives Ctrl-C. The value is -1 if there

@@ -26,13 +26,13 @@ internal sealed record Kv739Request(bool IsPut, byte[] Key, byte[] Value, ulong 
         if (!isPut && !text.StartsWith("GET "u8))
             return null;
         text = text[4..];
-        var at = 0;
+        var position = 0;
         var value = 0..0;
-        if (!TryField(text, ref at, out var key))
+        if (!TryReadField(text, ref position, out var key))
             return null;
-        if (isPut && !TryField(text, ref at, out value))
+        if (isPut && !TryReadField(text, ref position, out value))
             return null;
-        if (!TryField(text, ref at, out var number) || at != text.Length)
+        if (!TryReadField(text, ref position, out var number) || position != text.Length)
             return null;
         if (text[key].Length is 0 or > MaxKey || text[value].Length > MaxValue)
             return null;
@@ -44,20 +44,20 @@ internal sealed record Kv739Request(bool IsPut, byte[] Key, byte[] Value, ulong 
     /// Returns true if a kv739 response can carry the value, which must be within the length limit and contain no square
     /// brackets.
     /// </summary>
-    public static bool Fits(ReadOnlySpan<byte> value) => value.Length <= MaxValue && value.IndexOfAny((byte)'[', (byte)']') < 0;
+    public static bool CanEncodeValue(ReadOnlySpan<byte> value) => value.Length <= MaxValue && value.IndexOfAny((byte)'[', (byte)']') < 0;
 
     // Reads a field in square brackets and the single space that follows it. The last field has no trailing space.
-    private static bool TryField(ReadOnlySpan<byte> text, ref int at, out Range field)
+    private static bool TryReadField(ReadOnlySpan<byte> text, ref int position, out Range field)
     {
         field = 0..0;
-        var rest = text[at..];
+        var rest = text[position..];
         var length = rest.IndexOf((byte)']');
         if (length < 0 || rest[0] != '[' || rest[1..length].Contains((byte)'['))
             return false;
-        field = (at + 1)..(at + length);
-        at += length + 1;
-        if (at == text.Length)
+        field = (position + 1)..(position + length);
+        position += length + 1;
+        if (position == text.Length)
             return true;
-        return text[at++] == ' ' && at < text.Length;
+        return text[position++] == ' ' && position < text.Length;
     }
 }

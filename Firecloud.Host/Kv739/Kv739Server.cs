@@ -24,14 +24,14 @@ namespace Firecloud.Host.Kv739;
 internal sealed class Kv739Server : IAsyncDisposable
 {
     private const int TimeoutMs = 3000;
-    private const int MaxUnderWay = 4096;
-    private const long KeptMs = 600_000;
-    private static readonly TimeSpan Sweep = TimeSpan.FromSeconds(30);
+    private const int MaxInFlight = 4096;
+    private const long ClaimLifetimeMs = 600_000;
+    private static readonly TimeSpan CleanupInterval = TimeSpan.FromSeconds(30);
 
     /// <summary>
     /// The update that creates a claim on a request ID. It sets an expiring value only if the key does not exist.
     /// </summary>
-    internal static readonly Update NewClaim = new()
+    internal static readonly Update CreateClaim = new()
     {
         If = UpdateCondition.Absent,
         Change = UpdateChange.Set,
@@ -41,15 +41,15 @@ internal sealed class Kv739Server : IAsyncDisposable
     private readonly ActorSystem _system;
     private readonly FirecloudNode _node;
     private readonly TimeProvider _time;
-    private readonly ConcurrentDictionary<(IPEndPoint, ulong), bool> _underWay = new();
+    private readonly ConcurrentDictionary<(IPEndPoint, ulong), bool> _inFlight = new();
     // The creation times of this node's claims. The claims expire in the store automatically.
     private readonly ConcurrentQueue<long> _claims = new();
-    private readonly ITimer _sweeper;
+    private readonly ITimer _cleanupTimer;
 
     private Kv739Server(ActorSystem system, FirecloudNode node)
     {
         (_system, _node, _time) = (system, node, system.Time());
-        _sweeper = _time.CreateTimer(_ => ForgetOld(), null, Sweep, Sweep);
+        _cleanupTimer = _time.CreateTimer(_ => RemoveExpiredClaims(), null, CleanupInterval, CleanupInterval);
     }
 
     public static async Task<Kv739Server> StartAsync(ActorSystem system, FirecloudNode node)
@@ -61,7 +61,7 @@ internal sealed class Kv739Server : IAsyncDisposable
 
     public async ValueTask DisposeAsync()
     {
-        await _sweeper.DisposeAsync();
+        await _cleanupTimer.DisposeAsync();
         if (!_system.WhenTerminated.IsCompleted)
             await UdpTransport.Manage(_system, new SetTextHandler(null));
     }
@@ -72,31 +72,31 @@ internal sealed class Kv739Server : IAsyncDisposable
         if (Kv739Request.TryParse(text) is not { } request)
             return;
         // A duplicate of an in-flight request can be dropped, because the response to the original goes to the same address.
-        if (_underWay.Count >= MaxUnderWay || !_underWay.TryAdd((reply.From, request.Id), true))
+        if (_inFlight.Count >= MaxInFlight || !_inFlight.TryAdd((reply.From, request.Id), true))
             return;
-        _ = AnswerAsync(request, reply);
+        _ = ProcessRequestAsync(request, reply);
     }
 
-    private async Task AnswerAsync(Kv739Request request, IDatagramReply reply)
+    private async Task ProcessRequestAsync(Kv739Request request, IDatagramReply reply)
     {
         try
         {
             var required = request.IsPut ? AccessLevel.Write : AccessLevel.Read;
-            var wrong =
+            var error =
                 AccessPolicy.Authorize(_node.Settings.Access.TextClient, required, request.Key) == AccessDecision.Allowed
-                    ? _node.Settings.Limits.Violation(new Key(request.Key), request.Value.Length)
+                    ? _node.Settings.Limits.Validate(new Key(request.Key), request.Value.Length)
                     : "The request is not authorized.";
             var result =
-                wrong is not null ? OperationResult.Refused(RefusalReason.BadRequest, wrong)
+                error is not null ? OperationResult.Refused(RefusalReason.BadRequest, error)
                 : request.IsPut ? await PutAsync(request, reply.From)
                 : await RunAsync(request.Key, Operation.Get);
-            var known = result is { Kind: ResultKind.Done, ValueKnown: true } && Kv739Request.Fits(result.Value);
-            byte[] answer = known ? [.. Encoding.ASCII.GetBytes($"OK [{request.Id}] ["), .. result.Value ?? [], (byte)']'] : [];
-            reply.Send(known && answer.Length <= reply.MaxBytes ? answer : Encoding.ASCII.GetBytes($"FL [{request.Id}]"));
+            var hasResult = result is { Kind: ResultKind.Done, ValueKnown: true } && Kv739Request.CanEncodeValue(result.Value);
+            byte[] response = hasResult ? [.. Encoding.ASCII.GetBytes($"OK [{request.Id}] ["), .. result.Value ?? [], (byte)']'] : [];
+            reply.Send(hasResult && response.Length <= reply.MaxBytes ? response : Encoding.ASCII.GetBytes($"FL [{request.Id}]"));
         }
         finally
         {
-            _underWay.TryRemove((reply.From, request.Id), out _);
+            _inFlight.TryRemove((reply.From, request.Id), out _);
         }
     }
 
@@ -106,15 +106,15 @@ internal sealed class Kv739Server : IAsyncDisposable
             return OperationResult.Refused(RefusalReason.Busy, "The node has reached its limit of tracked kv739 request IDs.");
         var claim = ReservedKeys.Create($"kv739 {client} {request.Id}");
         var floor = await _node.FloorAsync(new Key(request.Key));
-        var claiming = Operation.Of(NewClaim, Encoding.ASCII.GetBytes(floor.ToString()), KeptMs) with { ExpiresFromNow = true };
-        var claimed = await RunAsync(claim.Bytes, claiming);
-        if (claimed.Kind != ResultKind.Done)
-            return claimed;
-        if (claimed.Outcome == Outcome.Applied)
+        var claimOperation = Operation.FromUpdate(CreateClaim, Encoding.ASCII.GetBytes(floor.ToString()), ClaimLifetimeMs) with { ExpiresFromNow = true };
+        var claimResult = await RunAsync(claim.Bytes, claimOperation);
+        if (claimResult.Kind != ResultKind.Done)
+            return claimResult;
+        if (claimResult.Outcome == Outcome.Applied)
         {
             _claims.Enqueue(_time.MonotonicMs());
         }
-        else if (!claimed.ValueKnown || !EntryVersion.TryParse(Encoding.ASCII.GetString(claimed.Value ?? []), out floor))
+        else if (!claimResult.ValueKnown || !EntryVersion.TryParse(Encoding.ASCII.GetString(claimResult.Value ?? []), out floor))
         {
             return OperationResult.Unknown("The deduplication claim for this request ID can no longer be read.");
         }
@@ -122,16 +122,16 @@ internal sealed class Kv739Server : IAsyncDisposable
         return await RunAsync(request.Key, Operation.Put(request.Value, returnsOld: true), (id, floor));
     }
 
-    private Task<OperationResult> RunAsync(byte[] key, Operation operation, (RequestId, EntryVersion)? repeated = null)
+    private Task<OperationResult> RunAsync(byte[] key, Operation operation, (RequestId, EntryVersion)? retry = null)
     {
-        var call = new PendingCall(new Key(key), operation, TimeoutMs) { Repeated = repeated };
+        var call = new PendingCall(new Key(key), operation, TimeoutMs) { RetryOf = retry };
         _node.Submit(call);
         return call.Task;
     }
 
-    private void ForgetOld()
+    private void RemoveExpiredClaims()
     {
-        while (_claims.TryPeek(out var oldest) && oldest <= _time.MonotonicMs() - KeptMs)
+        while (_claims.TryPeek(out var oldest) && oldest <= _time.MonotonicMs() - ClaimLifetimeMs)
             _claims.TryDequeue(out _);
     }
 }

@@ -27,20 +27,20 @@ internal sealed class NodeLog : AkkaLog
     /// Gets or sets the logger factory that receives the log events. The property is static because Akka instantiates the logger
     /// itself and a process runs only one node.
     /// </summary>
-    public static ILoggerFactory Loggers { get; set; } = LoggerFactory.Create(_ => { });
+    public static ILoggerFactory Factory { get; set; } = LoggerFactory.Create(_ => { });
 
     /// <inheritdoc/>
-    protected override void Write(LogEvent line, string again)
+    protected override void Write(LogEvent logEvent, string suffix)
     {
-        var (id, text) = Parts($"{line.Message}{again}");
-        Loggers.CreateLogger(CategoryOf(line.LogSource)).Log(LevelOf(line), id, text, line.Cause, (state, _) => state);
+        var (id, text) = SplitEventId($"{logEvent.Message}{suffix}");
+        Factory.CreateLogger(GetCategory(logEvent.LogSource)).Log(GetLogLevel(logEvent), id, text, logEvent.Cause, (state, _) => state);
     }
 
     /// <summary>
     /// Splits a log message into its event ID and its text. Firecloud messages start with an ID such as F204, which stays the
     /// same when the wording changes. Other messages get the ID 0.
     /// </summary>
-    public static (EventId Id, string Text) Parts(string line) =>
+    public static (EventId Id, string Text) SplitEventId(string line) =>
         line.Length > IdLength
         && line[0] == 'F'
         && line[IdLength] == ' '
@@ -53,7 +53,7 @@ internal sealed class NodeLog : AkkaLog
     /// "akka.udp://firecloud@a:1/user/firecloud/links" or "remoting" from "remoting (akka://firecloud)". Suffixes that identify
     /// an individual client are removed, because the logger factory caches every category forever.
     /// </summary>
-    public static string CategoryOf(string source)
+    public static string GetCategory(string source)
     {
         var bracket = source.IndexOf(" (", StringComparison.Ordinal);
         var name = bracket < 0 ? source : source[..bracket];
@@ -64,7 +64,7 @@ internal sealed class NodeLog : AkkaLog
             : name[..end];
     }
 
-    private static LogLevel LevelOf(LogEvent line) =>
+    private static LogLevel GetLogLevel(LogEvent line) =>
         line.LogLevel() switch
         {
             Akka.Event.LogLevel.DebugLevel => LogLevel.Debug,

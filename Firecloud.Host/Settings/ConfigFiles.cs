@@ -10,7 +10,7 @@ namespace Firecloud.Host.Settings;
 /// </summary>
 internal static class ConfigFiles
 {
-    private const int MaxDepth = 8;
+    private const int MaxIncludeDepth = 8;
 
     /// <exception cref="ConfigurationException">
     /// The file does not exist, is not valid HOCON, or contains an unknown setting.
@@ -21,7 +21,7 @@ internal static class ConfigFiles
         {
             var root = Parse(Path.GetFullPath(file), 0);
             var config = new Config(root);
-            HoconText.CheckSubstitutions(file, config);
+            HoconValidator.CheckSubstitutions(file, config);
             KnownSettings.Check(config);
             foreach (var name in root.Value.GetObject().Items.Keys)
             {
@@ -48,17 +48,17 @@ internal static class ConfigFiles
 
     private static HoconRoot Parse(string file, int depth)
     {
-        if (depth > MaxDepth)
+        if (depth > MaxIncludeDepth)
             throw new ConfigurationException(
-                $"{file}: includes are nested more than {MaxDepth} levels deep. Check for circular includes."
+                $"{file}: includes are nested more than {MaxIncludeDepth} levels deep. Check for circular includes."
             );
         if (!File.Exists(file))
             throw new ConfigurationException(
                 $"The configuration file {file} does not exist. Specify the path of a HOCON file, for example hocon/node-0.conf."
             );
-        var folder = Path.GetDirectoryName(file)!;
+        var directory = Path.GetDirectoryName(file)!;
         var text = File.ReadAllText(file);
-        HoconText.Check(file, text);
-        return Parser.Parse(text, name => Parse(Path.Combine(folder, name), depth + 1));
+        HoconValidator.Check(file, text);
+        return Parser.Parse(text, name => Parse(Path.Combine(directory, name), depth + 1));
     }
 }

@@ -11,7 +11,7 @@ namespace Firecloud.Host.Settings;
 /// </summary>
 internal static partial class EnvironmentSettings
 {
-    private static readonly string[] Beginnings = ["FIRECLOUD__", "AKKA__"];
+    private static readonly string[] Prefixes = ["FIRECLOUD__", "AKKA__"];
 
     private static readonly string[] SecurityVariables =
     [
@@ -37,14 +37,14 @@ internal static partial class EnvironmentSettings
     public static IReadOnlyList<SettingsLayer> Read(IEnumerable<KeyValuePair<string, string>> variables)
     {
         var all = variables.ToList();
-        RejectMisspelledNames([.. all.Select(v => Number().Replace(v.Key, ""))]);
+        RejectMisspelledNames([.. all.Select(v => IndexSuffixPattern().Replace(v.Key, ""))]);
         return
         [
-            .. all.Where(v => Beginnings.Any(b => v.Key.StartsWith(b, StringComparison.Ordinal)))
+            .. all.Where(v => Prefixes.Any(b => v.Key.StartsWith(b, StringComparison.Ordinal)))
                 .OrderBy(v => v.Key.Length)
                 .ThenBy(v => v.Key, StringComparer.Ordinal)
                 // Combine NAME__0, NAME__1 and so on into one list, following the .NET configuration convention.
-                .GroupBy(v => Number().Replace(v.Key, ""))
+                .GroupBy(v => IndexSuffixPattern().Replace(v.Key, ""))
                 .Select(g => Read(g.Key, string.Join(',', g.Select(v => v.Value)), isNumbered: g.Any(v => v.Key != g.Key))),
         ];
     }
@@ -55,11 +55,11 @@ internal static partial class EnvironmentSettings
     {
         foreach (var expected in SecurityVariables.Except(names))
         {
-            if (names.Find(name => Letters(name) == Letters(expected)) is { } misspelled)
+            if (names.Find(name => GetLetters(name) == GetLetters(expected)) is { } misspelled)
                 throw new ConfigurationException($"The environment variable {misspelled} does not match a setting. Rename it to {expected}.");
         }
 
-        static string Letters(string name) => string.Concat(name.Where(char.IsAsciiLetter)).ToUpperInvariant();
+        static string GetLetters(string name) => string.Concat(name.Where(char.IsAsciiLetter)).ToUpperInvariant();
     }
 
     private static SettingsLayer Read(string name, string value, bool isNumbered)
@@ -67,20 +67,20 @@ internal static partial class EnvironmentSettings
         var path = name.ToLowerInvariant().Replace("__", ".", StringComparison.Ordinal).Replace('_', '-');
         try
         {
-            var config = ConfigurationFactory.ParseString($"{path} = {Hocon(path, value, isNumbered)}");
+            var config = ConfigurationFactory.ParseString($"{path} = {ToHocon(path, value, isNumbered)}");
             KnownSettings.Check(config);
             return new SettingsLayer(name, config);
         }
         catch (Exception e) when (e is not OutOfMemoryException)
         {
             // Do not include the message of the HOCON parser, because it contains the value, which may be a secret.
-            var why = e is ConfigurationException ? e.Message : "The value is not valid HOCON.";
-            throw new ConfigurationException($"Invalid environment variable {name}: {why}");
+            var reason = e is ConfigurationException ? e.Message : "The value is not valid HOCON.";
+            throw new ConfigurationException($"Invalid environment variable {name}: {reason}");
         }
     }
 
     // Converts the value of a variable to HOCON. A list may be specified in HOCON syntax or as comma-separated items.
-    private static string Hocon(string path, string value, bool isNumbered)
+    private static string ToHocon(string path, string value, bool isNumbered)
     {
         var isList = KnownSettings.IsList(path);
         var items = value.Split(',', StringSplitOptions.TrimEntries | StringSplitOptions.RemoveEmptyEntries);
@@ -93,15 +93,15 @@ internal static partial class EnvironmentSettings
             );
         }
         if (!isList && !isNumbered)
-            return ClientSystem.Quoted(value);
+            return ClientSystem.Quote(value);
         if (value.TrimStart() is ['[' or '{', ..])
         {
-            HoconText.Check(path, value);
+            HoconValidator.Check(path, value);
             return value;
         }
-        return $"[{string.Join(", ", items.Select(ClientSystem.Quoted))}]";
+        return $"[{string.Join(", ", items.Select(ClientSystem.Quote))}]";
     }
 
     [GeneratedRegex("__[0-9]+$")]
-    private static partial Regex Number();
+    private static partial Regex IndexSuffixPattern();
 }

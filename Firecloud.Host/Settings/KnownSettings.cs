@@ -20,7 +20,7 @@ internal static class KnownSettings
         "akka.actor.serialization-identifiers",
     ];
 
-    private static readonly Lazy<Config> Akka = new(() =>
+    private static readonly Lazy<Config> AkkaDefaults = new(() =>
         AkkaOverUdp
             .Config.WithFallback(
                 ConfigurationFactory.FromResource("Akka.Cluster.Configuration.Cluster.conf", typeof(Cluster).Assembly)
@@ -36,16 +36,16 @@ internal static class KnownSettings
 
     /// <summary>Rejects unknown settings and settings of the wrong type.</summary>
     /// <exception cref="ConfigurationException">A setting is unknown or has the wrong type.</exception>
-    public static void Check(Config user)
+    public static void Check(Config userConfig)
     {
-        SettingTypes.Check(user, NodeSettings.Reference);
-        SettingTypes.Check(user, Akka.Value);
-        UnknownKeys.Refuse(user, NodeSettings.Reference, "firecloud");
-        UnknownKeys.Refuse(user, Akka.Value, "akka", OpenSections);
+        SettingTypes.Check(userConfig, NodeSettings.Reference);
+        SettingTypes.Check(userConfig, AkkaDefaults.Value);
+        UnknownKeys.ThrowIfUnknown(userConfig, NodeSettings.Reference, "firecloud");
+        UnknownKeys.ThrowIfUnknown(userConfig, AkkaDefaults.Value, "akka", OpenSections);
     }
 
     /// <summary>Returns true if the value of a setting is a list.</summary>
     /// <param name="path">The path of the setting, for example firecloud.members.</param>
     public static bool IsList(string path) =>
-        SettingTypes.IsList(SettingTypes.Find(Defaults, path) ?? SettingTypes.Find(Akka.Value, path));
+        SettingTypes.IsList(SettingTypes.Find(Defaults, path) ?? SettingTypes.Find(AkkaDefaults.Value, path));
 }

@@ -9,6 +9,6 @@ internal sealed record SettingsLayer(string Source, Config Values)
 {
     /// <summary>Merges settings layers into one configuration, without adding default values.</summary>
     /// <param name="layers">The layers to merge, highest precedence first.</param>
-    public static Config Join(IEnumerable<SettingsLayer> layers) =>
-        layers.Aggregate(Config.Empty, (above, layer) => above.WithFallback(layer.Values));
+    public static Config Merge(IEnumerable<SettingsLayer> layers) =>
+        layers.Aggregate(Config.Empty, (merged, layer) => merged.WithFallback(layer.Values));
 }

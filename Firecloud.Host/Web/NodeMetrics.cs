@@ -12,23 +12,23 @@ namespace Firecloud.Host.Web;
 /// <summary>Registers the observable metric instruments of one node.</summary>
 internal sealed class NodeMetrics : IDisposable
 {
-    private const int FreshMs = 500;
-    private static readonly TimeSpan Patience = TimeSpan.FromSeconds(1);
+    private const int CacheDurationMs = 500;
+    private static readonly TimeSpan StatusTimeout = TimeSpan.FromSeconds(1);
 
     private readonly FirecloudNode _node;
     private readonly TimeProvider _time;
     private readonly Meter _meter = new(NodeTelemetry.Name);
     private readonly Lock _lock = new();
     private NodeStatus? _status;
-    private long _readMs = long.MinValue / 2;
+    private long _statusTimeMs = long.MinValue / 2;
 
     public NodeMetrics(FirecloudNode node, TimeProvider time)
     {
         (_node, _time) = (node, time);
-        Gauge("firecloud.serving", "{node}", "1 if this node can serve requests, otherwise 0.", s => s.Serving ? 1 : 0);
-        Gauge("firecloud.votes.reachable", "{vote}", "The total votes of the voting members that this node can reach, including its own.", s => s.VotesReachable);
-        Gauge("firecloud.votes.needed", "{vote}", "The number of votes required for a quorum.", s => s.VotesNeeded);
-        Gauge(
+        AddGauge("firecloud.serving", "{node}", "1 if this node can serve requests, otherwise 0.", s => s.Serving ? 1 : 0);
+        AddGauge("firecloud.votes.reachable", "{vote}", "The total votes of the voting members that this node can reach, including its own.", s => s.VotesReachable);
+        AddGauge("firecloud.votes.needed", "{vote}", "The number of votes required for a quorum.", s => s.VotesNeeded);
+        AddGauge(
             "firecloud.votes.spare",
             "{vote}",
             "The reachable votes in excess of a quorum that would remain if the other member with the most votes failed. If negative, that failure would leave this node without a quorum.",
@@ -38,72 +38,72 @@ internal sealed class NodeMetrics : IDisposable
                     - s.Members.Where(m => m.Node != s.Node && m is { Reachable: true, Voting: true }).Max(m => (int?)m.Votes)
                 ?? 0
         );
-        Gauge("firecloud.keys", "{key}", "The number of keys stored on this node, including tombstones that have not been purged yet.", s => s.Counters["keys"]);
-        Gauge("firecloud.shards.owned", "{shard}", "The number of shards that this node owns.", s => s.Counters["shardsHeld"]);
-        Gauge("firecloud.records.behind", "{record}", "The number of records that were missing or outdated on this node at the last anti-entropy comparison.", s =>
+        AddGauge("firecloud.keys", "{key}", "The number of keys stored on this node, including tombstones that have not been purged yet.", s => s.Counters["keys"]);
+        AddGauge("firecloud.shards.owned", "{shard}", "The number of shards that this node owns.", s => s.Counters["shardsHeld"]);
+        AddGauge("firecloud.records.behind", "{record}", "The number of records that were missing or outdated on this node at the last anti-entropy comparison.", s =>
             s.Counters["behind"]
         );
-        Gauge("firecloud.store.free", "By", "The free disk space in bytes, or -1 for in-memory storage.", s => s.Store?.FreeBytes ?? -1);
-        Gauge("firecloud.store.full", "{node}", "1 if the disk is too full to store new values, otherwise 0.", s =>
+        AddGauge("firecloud.store.free", "By", "The free disk space in bytes, or -1 for in-memory storage.", s => s.Store?.FreeBytes ?? -1);
+        AddGauge("firecloud.store.full", "{node}", "1 if the disk is too full to store new values, otherwise 0.", s =>
             s.Store is { Full: true } ? 1 : 0
         );
-        Gauge("firecloud.store.size", "By", "The size of the table files on disk, in bytes.", s => s.Store?.SizeBytes ?? 0);
-        Gauge("firecloud.store.pending_compaction", "By", "The number of bytes awaiting compaction. A large backlog stalls writes.", s =>
-            s.Store?.ToMergeBytes ?? 0
+        AddGauge("firecloud.store.size", "By", "The size of the table files on disk, in bytes.", s => s.Store?.SizeBytes ?? 0);
+        AddGauge("firecloud.store.pending_compaction", "By", "The number of bytes awaiting compaction. A large backlog stalls writes.", s =>
+            s.Store?.PendingCompactionBytes ?? 0
         );
-        Gauge("firecloud.recovering", "{node}", "1 if this node is recovering its state from the other members, otherwise 0.", s =>
+        AddGauge("firecloud.recovering", "{node}", "1 if this node is recovering its state from the other members, otherwise 0.", s =>
             s.State == "recovering" ? 1 : 0
         );
-        Gauge("firecloud.recovery.records", "{record}", "The number of records that this node received during its last recovery.", s =>
+        AddGauge("firecloud.recovery.records", "{record}", "The number of records that this node received during its last recovery.", s =>
             s.Counters["recovered"]
         );
-        Gauge("firecloud.members.changing", "{change}", "1 if a membership change is in progress, otherwise 0.", s =>
+        AddGauge("firecloud.members.changing", "{change}", "1 if a membership change is in progress, otherwise 0.", s =>
             s.Change is null ? 0 : 1
         );
-        Gauge("firecloud.requests.pending", "{request}", "The number of client requests in flight on this node.", s =>
+        AddGauge("firecloud.requests.pending", "{request}", "The number of client requests in flight on this node.", s =>
             s.Counters["requestsPending"]
         );
-        Count(
+        AddCounter(
             "firecloud.ballot.rejections",
             "{rejection}",
             "The number of requests from this node that a replica rejected because it had promised a higher ballot. An increase means that two nodes are competing for a shard.",
             "questionsRefused"
         );
-        Count("firecloud.requests.accepted", "{request}", "The number of requests received from Redis clients and in-process clients.", "requestsTaken");
-        Count("firecloud.requests.forwarded", "{batch}", "The number of request batches forwarded to shard owners on other nodes.", "requestsForwarded");
-        Count("firecloud.records.repaired", "{record}", "The number of records copied from other members by anti-entropy or read repair.", "heard");
-        Count("firecloud.records.divergent", "{key}", "The number of keys found with different values for the same version. Any value above 0 indicates a bug.", "divergent");
-        Count("firecloud.frames.bad", "{frame}", "The number of frames dropped because they could not be decoded.", "badFrames");
-        Count("firecloud.datagrams.forged", "{datagram}", "The number of datagrams dropped because they failed authentication.", "datagramsForged");
-        Count("firecloud.datagrams.replayed", "{datagram}", "The number of datagrams dropped as duplicates or replays.", "datagramsReplayed");
-        Count(
+        AddCounter("firecloud.requests.accepted", "{request}", "The number of requests received from Redis clients and in-process clients.", "requestsTaken");
+        AddCounter("firecloud.requests.forwarded", "{batch}", "The number of request batches forwarded to shard owners on other nodes.", "requestsForwarded");
+        AddCounter("firecloud.records.repaired", "{record}", "The number of records copied from other members by anti-entropy or read repair.", "heard");
+        AddCounter("firecloud.records.divergent", "{key}", "The number of keys found with different values for the same version. Any value above 0 indicates a bug.", "divergent");
+        AddCounter("firecloud.frames.bad", "{frame}", "The number of frames dropped because they could not be decoded.", "badFrames");
+        AddCounter("firecloud.datagrams.forged", "{datagram}", "The number of datagrams dropped because they failed authentication.", "datagramsForged");
+        AddCounter("firecloud.datagrams.replayed", "{datagram}", "The number of datagrams dropped as duplicates or replays.", "datagramsReplayed");
+        AddCounter(
             "firecloud.datagrams.dropped",
             "{datagram}",
             "The number of datagrams that the kernel dropped because the receive buffer was full.",
             "datagramsDroppedByKernel"
         );
-        Count("firecloud.datagrams.relayed", "{datagram}", "The number of datagrams that this node relayed for other nodes.", "relayed");
-        Count("firecloud.routes.changed", "{route}", "The number of times that the route to a member changed.", "routeChanges");
-        Count("firecloud.suspicions", "{suspicion}", "The number of times that this node suspected an unresponsive member of having failed.", "suspicions");
-        Members("firecloud.member.reachable", "{member}", "1 if the member is reachable from this node, otherwise 0.", m =>
+        AddCounter("firecloud.datagrams.relayed", "{datagram}", "The number of datagrams that this node relayed for other nodes.", "relayed");
+        AddCounter("firecloud.routes.changed", "{route}", "The number of times that the route to a member changed.", "routeChanges");
+        AddCounter("firecloud.suspicions", "{suspicion}", "The number of times that this node suspected an unresponsive member of having failed.", "suspicions");
+        AddMemberGauge("firecloud.member.reachable", "{member}", "1 if the member is reachable from this node, otherwise 0.", m =>
             m.Reachable ? 1 : 0
         );
-        Members("firecloud.member.voting", "{member}", "1 if the member is reachable from this node and is voting, otherwise 0.", m =>
+        AddMemberGauge("firecloud.member.voting", "{member}", "1 if the member is reachable from this node and is voting, otherwise 0.", m =>
             m is { Reachable: true, Voting: true } ? 1 : 0
         );
-        Members(
+        AddMemberGauge(
             "firecloud.link.relays",
             "{node}",
             "The number of relay nodes on the route to the member: 0 for a direct link, or -1 if there is no route.",
-            RelaysOf
+            GetRelayCount
         );
-        Members("firecloud.link.round_trip", "s", "The smoothed round-trip time to the member, in seconds.", m =>
+        AddMemberGauge("firecloud.link.round_trip", "s", "The smoothed round-trip time to the member, in seconds.", m =>
             m.Link is { RoundTripMicros: > 0 and var micros } ? micros / 1e6 : null
         );
-        Links("firecloud.link.datagrams", "{datagram}", "The number of datagrams sent to the member.", l => l.DatagramsOut);
-        Links("firecloud.link.datagrams.lost", "{datagram}", "The number of datagrams sent to the member that were lost.", l => l.DatagramsLost);
-        Links("firecloud.link.sent", "By", "The number of bytes sent to the member.", l => l.BytesOut);
-        Links("firecloud.link.received", "By", "The number of bytes received from the member.", l => l.BytesIn);
+        AddLinkCounter("firecloud.link.datagrams", "{datagram}", "The number of datagrams sent to the member.", l => l.DatagramsOut);
+        AddLinkCounter("firecloud.link.datagrams.lost", "{datagram}", "The number of datagrams sent to the member that were lost.", l => l.DatagramsLost);
+        AddLinkCounter("firecloud.link.sent", "By", "The number of bytes sent to the member.", l => l.BytesOut);
+        AddLinkCounter("firecloud.link.received", "By", "The number of bytes received from the member.", l => l.BytesIn);
     }
 
     public void Dispose() => _meter.Dispose();
@@ -113,20 +113,20 @@ internal sealed class NodeMetrics : IDisposable
     /// Instrument callbacks are synchronous, so without a prefetched status they would block a thread pool thread. The pool would
     /// then add a thread and keep it for a long time, and having more threads than cores slows down every request.
     /// </remarks>
-    public async Task ReadAheadAsync()
+    public async Task PrefetchStatusAsync()
     {
-        if (_time.MonotonicMs() - Volatile.Read(ref _readMs) < FreshMs)
+        if (_time.MonotonicMs() - Volatile.Read(ref _statusTimeMs) < CacheDurationMs)
             return;
-        var status = await ReadAsync();
+        var status = await TryGetStatusAsync();
         lock (_lock)
-            (_status, _readMs) = (status, _time.MonotonicMs());
+            (_status, _statusTimeMs) = (status, _time.MonotonicMs());
     }
 
-    private async Task<NodeStatus?> ReadAsync()
+    private async Task<NodeStatus?> TryGetStatusAsync()
     {
         try
         {
-            return await _node.StatusAsync(Patience);
+            return await _node.StatusAsync(StatusTimeout);
         }
         catch (AskTimeoutException)
         {
@@ -134,57 +134,57 @@ internal sealed class NodeMetrics : IDisposable
         }
     }
 
-    private static double? RelaysOf(MemberStatus member) =>
+    private static double? GetRelayCount(MemberStatus member) =>
         member.Route switch
         {
             null or "direct" => 0,
             "none" => -1,
-            var way => way.Split(" and ").Length,
+            var route => route.Split(" and ").Length,
         };
 
-    private void Gauge(string name, string unit, string what, Func<NodeStatus, long> value) =>
-        _meter.CreateObservableGauge(name, () => Of<long>(status => [new Measurement<long>(value(status))]), unit, what);
+    private void AddGauge(string name, string unit, string description, Func<NodeStatus, long> value) =>
+        _meter.CreateObservableGauge(name, () => Measure<long>(status => [new Measurement<long>(value(status))]), unit, description);
 
-    private void Count(string name, string unit, string what, string counter) =>
+    private void AddCounter(string name, string unit, string description, string counter) =>
         _meter.CreateObservableCounter(
             name,
-            () => Of<long>(status => [new Measurement<long>(Math.Max(0, status.Counters[counter]))]),
+            () => Measure<long>(status => [new Measurement<long>(Math.Max(0, status.Counters[counter]))]),
             unit,
-            what
+            description
         );
 
-    private void Members(string name, string unit, string what, Func<MemberStatus, double?> value) =>
+    private void AddMemberGauge(string name, string unit, string description, Func<MemberStatus, double?> value) =>
         _meter.CreateObservableGauge(
             name,
-            () => Of(status => Others(status).Where(m => value(m) is not null).Select(m => Of(m, value(m)!.Value))),
+            () => Measure(status => GetOtherMembers(status).Where(m => value(m) is not null).Select(m => Measure(m, value(m)!.Value))),
             unit,
-            what
+            description
         );
 
-    private void Links(string name, string unit, string what, Func<LinkStatus, long> value) =>
+    private void AddLinkCounter(string name, string unit, string description, Func<LinkStatus, long> value) =>
         _meter.CreateObservableCounter(
             name,
-            () => Of(status => Others(status).Where(m => m.Link is not null).Select(m => Of(m, value(m.Link!)))),
+            () => Measure(status => GetOtherMembers(status).Where(m => m.Link is not null).Select(m => Measure(m, value(m.Link!)))),
             unit,
-            what
+            description
         );
 
-    private static IEnumerable<MemberStatus> Others(NodeStatus status) => status.Members.Where(m => m.Node != status.Node);
+    private static IEnumerable<MemberStatus> GetOtherMembers(NodeStatus status) => status.Members.Where(m => m.Node != status.Node);
 
-    private static Measurement<T> Of<T>(MemberStatus member, T value)
+    private static Measurement<T> Measure<T>(MemberStatus member, T value)
         where T : struct => new(value, new KeyValuePair<string, object?>("firecloud.member", member.Address));
 
     // Caches the status, because a collector invokes the callbacks of all instruments in quick succession.
-    private IEnumerable<Measurement<T>> Of<T>(Func<NodeStatus, IEnumerable<Measurement<T>>> values)
+    private IEnumerable<Measurement<T>> Measure<T>(Func<NodeStatus, IEnumerable<Measurement<T>>> values)
         where T : struct
     {
         lock (_lock)
         {
-            if (_time.MonotonicMs() - _readMs >= FreshMs)
+            if (_time.MonotonicMs() - _statusTimeMs >= CacheDurationMs)
             {
                 // Blocking is acceptable here, because the push exporter runs on a dedicated thread.
-                _status = ReadAsync().GetAwaiter().GetResult();
-                _readMs = _time.MonotonicMs();
+                _status = TryGetStatusAsync().GetAwaiter().GetResult();
+                _statusTimeMs = _time.MonotonicMs();
             }
             return _status is null ? [] : values(_status);
         }

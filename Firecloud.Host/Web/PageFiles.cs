@@ -6,16 +6,16 @@ namespace Firecloud.Host.Web;
 /// <summary>Serves the static files of the web UI, which are embedded in this assembly.</summary>
 internal static class PageFiles
 {
-    private static readonly (string Path, string File, string Type)[] All =
+    private static readonly (string Path, string File, string Type)[] Files =
     [
         ("/", "index.html", "text/html; charset=utf-8"),
         ("/page.css", "page.css", "text/css; charset=utf-8"),
         ("/page.js", "page.js", "text/javascript; charset=utf-8"),
     ];
 
-    public static void Map(WebApplication web)
+    public static void Map(WebApplication app)
     {
-        web.MapGet(
+        app.MapGet(
             "/favicon.ico",
             (RequestDelegate)(
                 context =>
@@ -26,12 +26,12 @@ internal static class PageFiles
                 }
             )
         );
-        foreach (var (path, file, type) in All)
+        foreach (var (path, file, type) in Files)
         {
             using var stream = typeof(PageFiles).Assembly.GetManifestResourceStream($"page/{file}")!;
             var bytes = new byte[stream.Length];
             stream.ReadExactly(bytes);
-            web.MapGet(
+            app.MapGet(
                 path,
                 (RequestDelegate)(
                     context =>

@@ -19,61 +19,61 @@ namespace Firecloud.Host.Web;
 /// <param name="settings">The settings of the node.</param>
 /// <param name="users">The users that may log in.</param>
 /// <param name="audit">The audit log for failed logins and for requests that change state.</param>
-/// <param name="asksForCertificates">True if clients must present a TLS certificate.</param>
-internal sealed class WebAccess(NodeSettings settings, RespUsers users, RespAudit audit, bool asksForCertificates)
+/// <param name="requiresClientCertificate">True if clients must present a TLS certificate.</param>
+internal sealed class WebAccess(NodeSettings settings, RespUsers users, RespAudit audit, bool requiresClientCertificate)
 {
     /// <summary>
     /// The name of the header that every state-changing request must carry, as protection against cross-site request forgery.
     /// </summary>
-    public const string ChangeHeader = "X-Firecloud";
+    public const string CsrfHeader = "X-Firecloud";
 
     private const string LoginRequired = "Authentication required. " + AccessPolicy.Remedy;
 
     // These headers indicate a proxied request. A proxy on this machine would otherwise make remote clients appear to be local.
-    private static readonly string[] OfProxies = ["Forwarded", "Via", "X-Forwarded-For", "X-Forwarded-Host", "X-Real-IP"];
+    private static readonly string[] ProxyHeaders = ["Forwarded", "Via", "X-Forwarded-For", "X-Forwarded-Host", "X-Real-IP"];
 
     /// <summary>Returns the principal that this middleware assigned to a request.</summary>
-    public static Principal UserOf(HttpContext context) => (Principal)context.Items[typeof(Principal)]!;
+    public static Principal GetUser(HttpContext context) => (Principal)context.Items[typeof(Principal)]!;
 
     /// <summary>
     /// Passes an authorized request to the next middleware, and rejects any other request with an error response.
     /// </summary>
-    public async Task CheckAsync(HttpContext context, RequestDelegate next)
+    public async Task InvokeAsync(HttpContext context, RequestDelegate next)
     {
         var headers = context.Response.Headers;
         headers.ContentSecurityPolicy = "default-src 'self'; frame-ancestors 'none'; form-action 'self'; base-uri 'none'";
         headers.XContentTypeOptions = "nosniff";
         headers.CacheControl = "no-store";
         var request = context.Request;
-        if (request.Path == HealthPaths.Live || request.Path == HealthPaths.Ready)
+        if (request.Path == HealthEndpoints.LivenessPath || request.Path == HealthEndpoints.ReadinessPath)
         {
             // Health probes need no authentication, because they reveal no sensitive information.
             await next(context);
             return;
         }
-        if (asksForCertificates && context.Connection.ClientCertificate is null)
+        if (requiresClientCertificate && context.Connection.ClientCertificate is null)
         {
-            await Json.RefuseAsync(
+            await JsonResponses.WriteErrorAsync(
                 context,
                 StatusCodes.Status403Forbidden,
                 "A client certificate is required. Present a certificate that was issued by the CA in firecloud.resp.tls.client-ca."
             );
             return;
         }
-        var changes = !HttpMethods.IsGet(request.Method) && !HttpMethods.IsHead(request.Method);
-        if (changes && !request.Headers.ContainsKey(ChangeHeader))
+        var changesState = !HttpMethods.IsGet(request.Method) && !HttpMethods.IsHead(request.Method);
+        if (changesState && !request.Headers.ContainsKey(CsrfHeader))
         {
-            await Json.RefuseAsync(
+            await JsonResponses.WriteErrorAsync(
                 context,
                 StatusCodes.Status403Forbidden,
-                $"Requests that change state must include the header '{ChangeHeader}: 1'."
+                $"Requests that change state must include the header '{CsrfHeader}: 1'."
             );
             return;
         }
         if (await AuthenticateAsync(context) is not { } user)
             return;
         context.Items[typeof(Principal)] = user;
-        var required = RequiredLevel(request.Path, changes);
+        var required = GetRequiredLevel(request.Path, changesState);
         // The status for the audit log defaults to 504 (outcome unknown), which applies if the handler throws.
         var status = StatusCodes.Status504GatewayTimeout;
         try
@@ -83,7 +83,7 @@ internal sealed class WebAccess(NodeSettings settings, RespUsers users, RespAudi
                 {
                     AccessDecision.Allowed => next(context),
                     AccessDecision.Unauthenticated => ChallengeAsync(context, LoginRequired),
-                    _ => Json.RefuseAsync(
+                    _ => JsonResponses.WriteErrorAsync(
                         context,
                         StatusCodes.Status403Forbidden,
                         $"User {user.Name} does not have permission to {(required == AccessLevel.Admin ? "administer the cluster" : "write")}. See firecloud.resp.users."
@@ -100,12 +100,12 @@ internal sealed class WebAccess(NodeSettings settings, RespUsers users, RespAudi
         finally
         {
             // Audit requests that change state. Skip clients that have no rights at all, so that they cannot flood the log.
-            if (changes && user.Level > AccessLevel.None)
+            if (changesState && user.Level > AccessLevel.None)
             {
                 // Log the raw path of a key write. ASP.NET Core removes "." and ".." segments from Request.Path, but they are
                 // part of the key.
-                var keyPath = required == AccessLevel.Write ? KeyPaths.RawPathOf(context) : null;
-                audit.Note(
+                var keyPath = required == AccessLevel.Write ? KeyEndpoints.GetRawPath(context) : null;
+                audit.Log(
                     user,
                     context.Connection.RemoteIpAddress,
                     $"{request.Method} {keyPath ?? request.Path.ToString()}",
@@ -118,38 +118,38 @@ internal sealed class WebAccess(NodeSettings settings, RespUsers users, RespAudi
 
     // Returns the access level that a request requires. The path comparisons ignore case and a trailing slash, as routing does.
     // An API path that is not listed here requires Read, or Write if the request changes state.
-    private static AccessLevel RequiredLevel(PathString path, bool changes) =>
-        path.StartsWithSegments(MemberPaths.Path) ? AccessLevel.Admin
-        : changes ? AccessLevel.Write
+    private static AccessLevel GetRequiredLevel(PathString path, bool changesState) =>
+        path.StartsWithSegments(MemberEndpoints.Path) ? AccessLevel.Admin
+        : changesState ? AccessLevel.Write
         : !path.StartsWithSegments("/api") || path == "/api/v1/status" || path == "/api/v1/events" ? AccessLevel.Status
         : AccessLevel.Read;
 
     // Returns the principal of the request. If authentication fails, sends an error response and returns null.
     private async Task<Principal?> AuthenticateAsync(HttpContext context)
     {
-        if (UserOfCertificate(context) is { } certified)
-            return certified;
+        if (GetCertificateUser(context) is { } certificateUser)
+            return certificateUser;
         if (
-            users.Any
-            && AuthenticationHeaderValue.TryParse(context.Request.Headers.Authorization, out var given)
-            && given is { Scheme: "Basic", Parameter: { } both }
-            && TryDecode(both, out var name, out var password)
+            users.HasUsers
+            && AuthenticationHeaderValue.TryParse(context.Request.Headers.Authorization, out var authorization)
+            && authorization is { Scheme: "Basic", Parameter: { } credentials }
+            && TryDecodeCredentials(credentials, out var name, out var password)
         )
         {
-            var from = context.Connection.RemoteIpAddress;
-            var login = await users.LogInAsync(name, password, from, context.RequestAborted);
+            var remoteAddress = context.Connection.RemoteIpAddress;
+            var login = await users.LogInAsync(name, password, remoteAddress, context.RequestAborted);
             if (login.User is not null)
                 // A successful login is not audited, because HTTP Basic logs in on every request. Requests that change state are
                 // audited separately.
                 return login.User;
-            audit.NoteLogin(from, name, login);
+            audit.LogLogin(remoteAddress, name, login);
             await ChallengeAsync(context, login.Error!);
             return null;
         }
         var anonymous = settings.Access.Anonymous;
-        if (anonymous.Level == AccessLevel.None || asksForCertificates || CheckAnonymousOrigin(context) is not { } reason)
+        if (anonymous.Level == AccessLevel.None || requiresClientCertificate || CheckAnonymousOrigin(context) is not { } reason)
             return anonymous;
-        await ChallengeAsync(context, users.Any ? LoginRequired : reason);
+        await ChallengeAsync(context, users.HasUsers ? LoginRequired : reason);
         return null;
     }
 
@@ -157,16 +157,16 @@ internal sealed class WebAccess(NodeSettings settings, RespUsers users, RespAudi
     // browser hide the error message and prompt for a password that does not exist.
     private Task ChallengeAsync(HttpContext context, string error)
     {
-        if (!users.Any)
-            return Json.RefuseAsync(context, StatusCodes.Status403Forbidden, error);
+        if (!users.HasUsers)
+            return JsonResponses.WriteErrorAsync(context, StatusCodes.Status403Forbidden, error);
         context.Response.Headers.WWWAuthenticate = "Basic realm=\"Firecloud\", charset=\"UTF-8\"";
-        return Json.RefuseAsync(context, StatusCodes.Status401Unauthorized, error);
+        return JsonResponses.WriteErrorAsync(context, StatusCodes.Status401Unauthorized, error);
     }
 
-    private Principal? UserOfCertificate(HttpContext context) =>
+    private Principal? GetCertificateUser(HttpContext context) =>
         settings.Resp.SubjectIsUser
         && context.Connection.ClientCertificate is { } certificate
-        && RespTls.NameOf(certificate) is { } name
+        && RespTls.GetCommonName(certificate) is { } name
             ? users.Find(name)?.WithoutAdmin()
             : null;
 
@@ -174,9 +174,9 @@ internal sealed class WebAccess(NodeSettings settings, RespUsers users, RespAudi
     private string? CheckAnonymousOrigin(HttpContext context)
     {
         var connection = context.Connection;
-        var isHere =
-            connection.RemoteIpAddress is not { } from || IPAddress.IsLoopback(from) || from.Equals(connection.LocalIpAddress);
-        if (settings.Resp.IsProtected && (!isHere || OfProxies.Any(context.Request.Headers.ContainsKey)))
+        var isLocal =
+            connection.RemoteIpAddress is not { } remoteAddress || IPAddress.IsLoopback(remoteAddress) || remoteAddress.Equals(connection.LocalIpAddress);
+        if (settings.Resp.IsProtected && (!isLocal || ProxyHeaders.Any(context.Request.Headers.ContainsKey)))
         {
             return "Firecloud is running in protected mode and accepts only local clients, because no users or client certificates are configured. "
                 + "To allow remote clients, set firecloud.resp.users.";
@@ -191,7 +191,7 @@ internal sealed class WebAccess(NodeSettings settings, RespUsers users, RespAudi
             : $"The host name '{host}' is not allowed for anonymous access. Use the IP address of the node, or configure firecloud.resp.users and log in.";
     }
 
-    private static bool TryDecode(string text, out string name, out byte[] password)
+    private static bool TryDecodeCredentials(string text, out string name, out byte[] password)
     {
         (name, password) = ("", []);
         var bytes = new byte[text.Length];

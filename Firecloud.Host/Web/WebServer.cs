@@ -36,27 +36,27 @@ internal sealed class WebServer : IAsyncDisposable
     /// The maximum number of concurrent connections. The limit is low, because the server is intended for operators and
     /// monitoring rather than for applications.
     /// </summary>
-    public const int MostConnections = 256;
+    public const int MaxConnections = 256;
 
-    private const int MostOfAddress = MostConnections / 4;
-    private static readonly MinDataRate Rate = new(bytesPerSecond: 10_000, gracePeriod: TimeSpan.FromSeconds(5));
-    private static readonly TimeSpan Silence = TimeSpan.FromSeconds(30);
-    private static readonly TimeSpan StopTime = TimeSpan.FromSeconds(1);
+    private const int MaxConnectionsPerAddress = MaxConnections / 4;
+    private static readonly MinDataRate MinTransferRate = new(bytesPerSecond: 10_000, gracePeriod: TimeSpan.FromSeconds(5));
+    private static readonly TimeSpan IdleTimeout = TimeSpan.FromSeconds(30);
+    private static readonly TimeSpan ShutdownTimeout = TimeSpan.FromSeconds(1);
 
-    private readonly WebApplication _web;
-    private readonly ClusterWatch _watch;
+    private readonly WebApplication _app;
+    private readonly ClusterStatusPoller _statusPoller;
     private readonly NodeMetrics _metrics;
     private readonly RevocationMonitor _revocations;
-    private readonly ConcurrentDictionary<IPAddress, int> _byAddress = [];
+    private readonly ConcurrentDictionary<IPAddress, int> _connectionsByAddress = [];
 
     private WebServer(ActorSystem system, FirecloudNode node, RespUsers users, IPEndPoint address, RespTls? tls)
     {
         // The client does not need to be disposed, because it stops with the actor system.
         var client = FirecloudClient.For(system);
-        (_watch, _metrics) = (new ClusterWatch(node, client), new NodeMetrics(node, system.Time()));
+        (_statusPoller, _metrics) = (new ClusterStatusPoller(node, client), new NodeMetrics(node, system.Time()));
         _revocations = new RevocationMonitor(tls);
         var builder = WebApplication.CreateEmptyBuilder(new WebApplicationOptions());
-        builder.Services.AddSingleton<IHostLifetime, NoLifetime>();
+        builder.Services.AddSingleton<IHostLifetime, NoOpHostLifetime>();
         builder.Services.AddLogging().AddRoutingCore();
         AddTelemetry(builder);
         builder
@@ -65,40 +65,40 @@ internal sealed class WebServer : IAsyncDisposable
             .ConfigureKestrel(options =>
             {
                 options.AddServerHeader = false;
-                options.Limits.MaxConcurrentConnections = MostConnections;
-                options.Limits.MaxRequestBodySize = Math.Max(node.Settings.Limits.Value, 10_000);
-                (options.Limits.MinRequestBodyDataRate, options.Limits.MinResponseDataRate) = (Rate, Rate);
-                (options.Limits.KeepAliveTimeout, options.Limits.RequestHeadersTimeout) = (Silence, Silence);
+                options.Limits.MaxConcurrentConnections = MaxConnections;
+                options.Limits.MaxRequestBodySize = Math.Max(node.Settings.Limits.MaxValueBytes, 10_000);
+                (options.Limits.MinRequestBodyDataRate, options.Limits.MinResponseDataRate) = (MinTransferRate, MinTransferRate);
+                (options.Limits.KeepAliveTimeout, options.Limits.RequestHeadersTimeout) = (IdleTimeout, IdleTimeout);
                 options.Listen(address, listen =>
                 {
                     listen.Protocols = HttpProtocols.Http1;
-                    listen.Use(next => context => EnterAsync(context, next));
+                    listen.Use(next => context => LimitConnectionsAsync(context, next));
                     if (tls is null)
                         return;
-                    var https = tls.Options(_ => { });
+                    var https = tls.CreateKestrelOptions(_ => { });
                     // Make the certificate optional in the TLS handshake, because health probes have none. WebAccess requires a
                     // certificate for all other requests.
-                    if (tls.AsksForCertificates)
+                    if (tls.RequiresClientCertificate)
                         https.ClientCertificateMode = ClientCertificateMode.AllowCertificate;
                     listen.UseHttps(https);
                     listen.Use(next => context => _revocations.TrackAsync(context, next));
                 });
             });
-        _web = builder.Build();
+        _app = builder.Build();
         var audit = new RespAudit(node.Settings.Resp.Audit, Logging.GetLogger(system, "http"), system.Time());
-        var access = new WebAccess(node.Settings, users, audit, tls?.AsksForCertificates == true);
-        _web.Use(next => context => access.CheckAsync(context, next));
-        _web.UseRouting();
-        HealthPaths.Map(_web, node, system.Time());
-        StatusPaths.Map(_web, _watch);
-        KeyPaths.Map(_web, node, client);
-        WatchPath.Map(_web, client, new SeldomWarning(Logging.GetLogger(system, "http"), 315, system.Time()), _watch.Stopping);
-        MemberPaths.Map(_web, node);
-        PageFiles.Map(_web);
-        _web.MapPrometheusScrapingEndpoint(
+        var access = new WebAccess(node.Settings, users, audit, tls?.RequiresClientCertificate == true);
+        _app.Use(next => context => access.InvokeAsync(context, next));
+        _app.UseRouting();
+        HealthEndpoints.Map(_app, node, system.Time());
+        StatusEndpoints.Map(_app, _statusPoller);
+        KeyEndpoints.Map(_app, node, client);
+        WatchEndpoint.Map(_app, client, new RateLimitedWarning(Logging.GetLogger(system, "http"), 315, system.Time()), _statusPoller.Stopping);
+        MemberEndpoints.Map(_app, node);
+        PageFiles.Map(_app);
+        _app.MapPrometheusScrapingEndpoint(
             "/metrics",
             meterProvider: null,
-            configureBranchedPipeline: branch => branch.Use(next => context => ReadAheadAsync(context, next)),
+            configureBranchedPipeline: branch => branch.Use(next => context => PrefetchMetricsAsync(context, next)),
             optionsName: null
         );
     }
@@ -122,9 +122,9 @@ internal sealed class WebServer : IAsyncDisposable
         var server = new WebServer(system, node, users, await listen.ResolveAsync(), RespTls.Load(node.Settings.Resp));
         try
         {
-            await server._web.StartAsync();
+            await server._app.StartAsync();
             var bound = new Uri(
-                server._web.Services.GetRequiredService<IServer>().Features.Get<IServerAddressesFeature>()!.Addresses.First()
+                server._app.Services.GetRequiredService<IServer>().Features.Get<IServerAddressesFeature>()!.Addresses.First()
             );
             server.Address = new IPEndPoint(IPAddress.Parse(bound.Host.Trim('[', ']')), bound.Port);
             return server;
@@ -136,27 +136,27 @@ internal sealed class WebServer : IAsyncDisposable
         }
     }
 
-    private async Task ReadAheadAsync(HttpContext context, RequestDelegate next)
+    private async Task PrefetchMetricsAsync(HttpContext context, RequestDelegate next)
     {
-        await _metrics.ReadAheadAsync();
+        await _metrics.PrefetchStatusAsync();
         await next(context);
     }
 
     // Limits the connections per IP address, so that a single client cannot occupy all connection slots.
-    private async Task EnterAsync(ConnectionContext context, ConnectionDelegate next)
+    private async Task LimitConnectionsAsync(ConnectionContext context, ConnectionDelegate next)
     {
-        var from = (context.RemoteEndPoint as IPEndPoint)?.Address ?? IPAddress.None;
+        var remoteAddress = (context.RemoteEndPoint as IPEndPoint)?.Address ?? IPAddress.None;
         try
         {
-            if (_byAddress.AddOrUpdate(from, 1, (_, count) => count + 1) <= MostOfAddress)
+            if (_connectionsByAddress.AddOrUpdate(remoteAddress, 1, (_, count) => count + 1) <= MaxConnectionsPerAddress)
                 await next(context);
             else
                 context.Abort();
         }
         finally
         {
-            if (_byAddress.AddOrUpdate(from, 0, (_, count) => count - 1) == 0)
-                _byAddress.TryRemove(KeyValuePair.Create(from, 0));
+            if (_connectionsByAddress.AddOrUpdate(remoteAddress, 0, (_, count) => count - 1) == 0)
+                _connectionsByAddress.TryRemove(KeyValuePair.Create(remoteAddress, 0));
         }
     }
 
@@ -168,17 +168,17 @@ internal sealed class WebServer : IAsyncDisposable
             .Cast<DictionaryEntry>()
             .Select(v => KeyValuePair.Create($"{v.Key}", v.Value as string));
         builder.Configuration.AddInMemoryCollection(variables.Where(v => v.Key.StartsWith("OTEL_", StringComparison.Ordinal)));
-        var isPushed = builder.Configuration["OTEL_EXPORTER_OTLP_ENDPOINT"] is { Length: > 0 };
+        var isOtlpEnabled = builder.Configuration["OTEL_EXPORTER_OTLP_ENDPOINT"] is { Length: > 0 };
         var telemetry = builder
             .Services.AddOpenTelemetry()
             .ConfigureResource(resource => resource.AddService("firecloud"))
             .WithMetrics(metrics =>
             {
-                metrics.AddMeter(NodeTelemetry.Name, "System.Runtime").AddView(WithoutCount).AddPrometheusExporter();
-                if (isPushed)
+                metrics.AddMeter(NodeTelemetry.Name, "System.Runtime").AddView(RemoveCountSuffix).AddPrometheusExporter();
+                if (isOtlpEnabled)
                     metrics.AddOtlpExporter();
             });
-        if (isPushed)
+        if (isOtlpEnabled)
         {
             // Include the ASP.NET Core source, so that a trace context in an incoming HTTP request is continued.
             telemetry.WithTracing(traces =>
@@ -188,7 +188,7 @@ internal sealed class WebServer : IAsyncDisposable
     }
 
     // Removes the ".count" suffix from metric names, because Prometheus reserves that suffix for histograms and summaries.
-    private static MetricStreamConfiguration? WithoutCount(Instrument instrument) =>
+    private static MetricStreamConfiguration? RemoveCountSuffix(Instrument instrument) =>
         instrument.Name.EndsWith(".count", StringComparison.Ordinal)
             ? new MetricStreamConfiguration { Name = instrument.Name[..^".count".Length] }
             : null;
@@ -196,10 +196,10 @@ internal sealed class WebServer : IAsyncDisposable
     public async ValueTask DisposeAsync()
     {
         await _revocations.DisposeAsync();
-        await _watch.DisposeAsync();
-        using var late = new CancellationTokenSource(StopTime);
-        await _web.StopAsync(late.Token);
-        await _web.DisposeAsync();
+        await _statusPoller.DisposeAsync();
+        using var deadline = new CancellationTokenSource(ShutdownTimeout);
+        await _app.StopAsync(deadline.Token);
+        await _app.DisposeAsync();
         _metrics.Dispose();
     }
 }

@@ -58,7 +58,7 @@ public sealed class EtcdConnectionTests
         using var channel = GrpcChannel.ForAddress("http://unused.invalid");
         await using var connection = new EtcdConnection(channel.Intercept(etcd), Data);
         var caller = new Caller();
-        connection.Begin(new Call(caller) { Kind = kind });
+        connection.Send(new Call(caller) { Kind = kind });
         var done = await caller.Done.Task.WaitAsync(TimeSpan.FromMinutes(1));
         return (Assert.Single(etcd.Requests), done);
     }
@@ -67,7 +67,7 @@ public sealed class EtcdConnectionTests
     {
         public TaskCompletionSource<bool> Done { get; } = new(TaskCreationOptions.RunContinuationsAsynchronously);
 
-        public void Ended(Call call, bool done) => Done.SetResult(done);
+        public void OnCompleted(Call call, bool succeeded) => Done.SetResult(succeeded);
     }
 
     private sealed class FakeEtcd(object? response) : Interceptor

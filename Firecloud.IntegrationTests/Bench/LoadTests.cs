@@ -12,7 +12,7 @@ public sealed class LoadTests
     [Theory]
     [InlineData(0.5)]
     [InlineData(0.99)]
-    public void Ranks_follow_Zipf_s_law(double skew)
+    public void KeyChooser_draws_ranks_from_a_Zipf_distribution(double skew)
     {
         const int keys = 1000,
             draws = 400_000;
@@ -36,7 +36,7 @@ public sealed class LoadTests
     }
 
     [Fact]
-    public void Without_skew_all_keys_are_chosen_alike()
+    public void KeyChooser_chooses_keys_uniformly_when_the_skew_is_zero()
     {
         const int keys = 100,
             draws = 200_000;
@@ -52,7 +52,7 @@ public sealed class LoadTests
     [InlineData(2)]
     [InlineData(3)]
     [InlineData(10_000)]
-    public void Keys_are_in_their_range(int keys)
+    public void KeyChooser_returns_only_key_indexes_below_the_key_count(int keys)
     {
         var chooser = new KeyChooser(keys, 0.99, seed: 7, KeyChooser.Zeta(keys, 0.99));
         for (var i = 0; i < 10_000; i++)
@@ -60,91 +60,91 @@ public sealed class LoadTests
     }
 
     [Fact]
-    public async Task A_store_that_stops_for_a_moment_delays_all_calls_that_were_due_in_it()
+    public async Task PacedCallers_record_a_delay_for_every_call_scheduled_during_a_store_pause()
     {
         // One client starts a call every millisecond, and the store responds immediately except for one pause of 200 ms. In a
         // closed loop, only one call would observe the pause. At a fixed rate, the pause delays every call that was scheduled
         // during it, and about half of those calls are delayed by 100 ms or more.
-        using var window = new Window();
-        var store = new PausingStore(after: 100, TimeSpan.FromMilliseconds(200));
-        var callers = new PacedCallers([store], new Workload { Rate = 1000 }, window, seed: 1);
+        using var window = new MeasurementWindow();
+        var store = new PausingStore(pauseAfterCalls: 100, TimeSpan.FromMilliseconds(200));
+        var callers = new OpenLoopGenerator([store], new Workload { Rate = 1000 }, window, seed: 1);
         window.Open();
         callers.Start();
-        await store.Answered(600);
+        await store.WaitForCompletedCallsAsync(600);
         await callers.StopAsync();
         window.Close();
-        var times = window.Times();
-        var late = times.RecordedValues().Where(v => v.ValueIteratedTo > 100_000).Sum(v => v.CountAddedInThisIterationStep);
-        Assert.True(late >= 80, $"Only {late} of {times.TotalCount} calls took more than 100 ms, expected at least 80.");
+        var times = window.AllLatencies();
+        var delayedCalls = times.RecordedValues().Where(v => v.ValueIteratedTo > 100_000).Sum(v => v.CountAddedInThisIterationStep);
+        Assert.True(delayedCalls >= 80, $"Only {delayedCalls} of {times.TotalCount} calls took more than 100 ms, expected at least 80.");
         Assert.True(times.GetValueAtPercentile(100) >= 190_000, $"The slowest call took only {times.GetValueAtPercentile(100)} us.");
-        Assert.Equal(0, window.NotDone);
+        Assert.Equal(0, window.FailedCount);
     }
 
     [Fact]
-    public async Task Closed_callers_begin_the_next_calls_when_all_have_ended()
+    public async Task ClosedCallers_start_the_next_batch_only_after_all_calls_have_completed()
     {
-        using var window = new Window();
-        var store = new HoldingStore();
-        var callers = new ClosedCallers([store], new Workload { Depth = 4, Gets = 0.5 }, window, seed: 1);
+        using var window = new MeasurementWindow();
+        var store = new ManualStore();
+        var callers = new ClosedLoopGenerator([store], new Workload { Depth = 4, ReadFraction = 0.5 }, window, seed: 1);
         window.Open();
         callers.Start();
         for (var round = 0; round < 10; round++)
         {
-            Assert.Equal(4, store.Held.Count);
-            var held = store.Held.ToArray();
-            store.Held.Clear();
-            foreach (var call in held[..3])
-                call.End(done: true);
-            Assert.Empty(store.Held);
-            held[3].End(done: true);
+            Assert.Equal(4, store.PendingCalls.Count);
+            var pending = store.PendingCalls.ToArray();
+            store.PendingCalls.Clear();
+            foreach (var call in pending[..3])
+                call.Complete(succeeded: true);
+            Assert.Empty(store.PendingCalls);
+            pending[3].Complete(succeeded: true);
         }
         var stopped = callers.StopAsync();
         Assert.False(stopped.IsCompleted);
-        foreach (var call in store.Held.ToArray())
-            call.End(done: true);
+        foreach (var call in store.PendingCalls.ToArray())
+            call.Complete(succeeded: true);
         await stopped;
         window.Close();
-        Assert.Equal(44, window.Times().TotalCount);
+        Assert.Equal(44, window.AllLatencies().TotalCount);
     }
 
-    private sealed class HoldingStore : IConnection
+    private sealed class ManualStore : IConnection
     {
-        public List<Call> Held { get; } = [];
+        public List<Call> PendingCalls { get; } = [];
 
-        public void Begin(Call call) => Held.Add(call);
+        public void Send(Call call) => PendingCalls.Add(call);
 
         public ValueTask DisposeAsync() => ValueTask.CompletedTask;
     }
 
     /// <summary>A fake store that completes calls on the thread pool and pauses once, after the given number of calls.</summary>
-    private sealed class PausingStore(int after, TimeSpan pause) : IConnection
+    private sealed class PausingStore(int pauseAfterCalls, TimeSpan pause) : IConnection
     {
-        private readonly TaskCompletionSource _enough = new(TaskCreationOptions.RunContinuationsAsynchronously);
-        private int _answered;
-        private int _wanted = int.MaxValue;
+        private readonly TaskCompletionSource _targetReached = new(TaskCreationOptions.RunContinuationsAsynchronously);
+        private int _completedCount;
+        private int _targetCount = int.MaxValue;
 
-        public Task Answered(int count)
+        public Task WaitForCompletedCallsAsync(int count)
         {
-            Volatile.Write(ref _wanted, count);
-            return _enough.Task;
+            Volatile.Write(ref _targetCount, count);
+            return _targetReached.Task;
         }
 
         public ValueTask DisposeAsync() => ValueTask.CompletedTask;
 
-        public void Begin(Call call) =>
+        public void Send(Call call) =>
             ThreadPool.UnsafeQueueUserWorkItem(
                 _ =>
                 {
-                    var answered = Interlocked.Increment(ref _answered);
-                    if (answered == after)
+                    var completed = Interlocked.Increment(ref _completedCount);
+                    if (completed == pauseAfterCalls)
                     {
                         var clock = Stopwatch.StartNew();
                         while (clock.Elapsed < pause)
                             Thread.Sleep(1);
                     }
-                    if (answered >= Volatile.Read(ref _wanted))
-                        _enough.TrySetResult();
-                    call.End(done: true);
+                    if (completed >= Volatile.Read(ref _targetCount))
+                        _targetReached.TrySetResult();
+                    call.Complete(succeeded: true);
                 },
                 null
             );

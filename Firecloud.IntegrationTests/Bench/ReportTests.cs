@@ -14,31 +14,31 @@ namespace Firecloud.IntegrationTests.Bench;
 public sealed class ReportTests
 {
     [Fact]
-    public void Ratios_are_ours_to_theirs_and_absent_where_one_was_not_measured()
+    public void RatioTable_divides_Firecloud_by_the_other_store_and_leaves_unmeasured_cells_empty()
     {
-        var (puts, gets) = (new Workload { Clients = 64 }, new Workload { Gets = 1, Clients = 64 });
+        var (puts, gets) = (new Workload { Clients = 64 }, new Workload { ReadFraction = 1, Clients = 64 });
         Result[] results =
         [
-            new(puts, Contender.DiskLibrary, [Speed(3000)]),
-            new(puts, Contender.Etcd, [Speed(2000)]),
-            new(gets, Contender.DiskLibrary, [Speed(100)]),
+            new(puts, Contender.DiskLibrary, [WithThroughput(3000)]),
+            new(puts, Contender.Etcd, [WithThroughput(2000)]),
+            new(gets, Contender.DiskLibrary, [WithThroughput(100)]),
         ];
         Assert.Equal(
             "|  | library : etcd |\n| --- | --- |\n| put, 64 clients | 1.50 |\n| get, 64 clients |  |\n",
-            RatioTable.Of(results, m => m.PerSecond).ToMarkdown()
+            RatioTable.Relative(results, m => m.PerSecond).ToMarkdown()
         );
     }
 
     [Fact]
-    public void A_median_is_of_each_figure_by_itself()
+    public void Median_is_computed_independently_for_each_metric()
     {
-        Measured[] runs = [new(3, 1, 9, 9, 5, 5, 1), new(1, 2, 8, 8, 6, 6, 0), new(2, 3, 7, 7, 4, 4, 2)];
-        Assert.Equal(new Measured(2, 2, 8, 8, 5, 5, 3), Measured.Median(runs));
-        Assert.Equal(2.5, Measured.Median([Speed(1), Speed(4)]).PerSecond);
+        Measurement[] runs = [new(3, 1, 9, 9, 5, 5, 1), new(1, 2, 8, 8, 6, 6, 0), new(2, 3, 7, 7, 4, 4, 2)];
+        Assert.Equal(new Measurement(2, 2, 8, 8, 5, 5, 3), Measurement.Median(runs));
+        Assert.Equal(2.5, Measurement.Median([WithThroughput(1), WithThroughput(4)]).PerSecond);
     }
 
     [Fact]
-    public void A_new_curve_displaces_the_old_one_and_leaves_the_others()
+    public void GrowthPoints_replace_a_remeasured_curve_and_keep_the_other_curves()
     {
         var earlier = GrowthPoints.Read(null);
         foreach (var x in (int[])[1, 10])
@@ -55,15 +55,15 @@ public sealed class ReportTests
     }
 
     [Fact]
-    public void A_place_in_a_page_is_replaced_and_a_page_without_it_left_alone()
+    public void Replace_updates_a_marked_section_and_returns_null_if_the_marker_is_missing()
     {
         const string page = "a\n<!-- begin x -->\nold\n<!-- end x -->\nb\n";
-        Assert.Equal("a\n<!-- begin x -->\nnew\n<!-- end x -->\nb\n", ReportFolder.Replace(page, "x", "new\n"));
-        Assert.Null(ReportFolder.Replace(page, "y", "new\n"));
+        Assert.Equal("a\n<!-- begin x -->\nnew\n<!-- end x -->\nb\n", ReportDirectory.ReplaceSection(page, "x", "new\n"));
+        Assert.Null(ReportDirectory.ReplaceSection(page, "y", "new\n"));
     }
 
     [Fact]
-    public void A_plot_puts_equal_factors_at_equal_distances()
+    public void Plot_uses_a_logarithmic_scale_on_both_axes()
     {
         var svg = XDocument.Parse(new Plot("a < b", "x", "y", [new Line("line", [(1, 10), (10, 100), (100, 1000)])]).ToSvg());
         var dots = svg.Descendants()
@@ -87,9 +87,9 @@ public sealed class ReportTests
     }
 
     [Fact]
-    public void Commands_are_what_Redis_reads()
+    public void RespCommands_encode_GET_SET_and_WAIT_as_RESP_arrays()
     {
-        var commands = new RespCommands(new RespDialect(RespSwap.IfEqual, 2), new Dataset(3));
+        var commands = new RespCommands(new RespDialect(RespCompareAndSetMode.IfEqual, 2), new Dataset(3));
         commands.Write(new Call(null!) { Kind = Kind.Get, Key = 5 });
         Assert.Equal("*2\r\n$3\r\nGET\r\n$16\r\n0000030000000005\r\n", Encoding.ASCII.GetString(commands.Bytes));
         commands.Clear();
@@ -105,14 +105,14 @@ public sealed class ReportTests
     [InlineData("$3\r\nabc\r\n", '$', 3, 9)]
     [InlineData("$-1\r\n", '$', -1, 5)]
     [InlineData("-ERR no\r\n", '-', 0, 9)]
-    public void Answers_are_read_as_soon_as_they_are_whole(string text, char type, long number, int length)
+    public void RespReplies_parse_a_reply_only_when_it_is_complete(string text, char type, long number, int length)
     {
         var bytes = Encoding.ASCII.GetBytes(text);
-        for (var part = 0; part < length; part++)
-            Assert.False(RespReplies.TryRead(bytes.AsSpan(0, part), out _));
+        for (var prefixLength = 0; prefixLength < length; prefixLength++)
+            Assert.False(RespReplies.TryRead(bytes.AsSpan(0, prefixLength), out _));
         Assert.True(RespReplies.TryRead(bytes, out var reply));
-        Assert.Equal(new ReplyHead(type, number, length), reply);
+        Assert.Equal(new ReplyHeader(type, number, length), reply);
     }
 
-    private static Measured Speed(double perSecond) => new(perSecond, 1, 1, 1, 1, 1, 0);
+    private static Measurement WithThroughput(double perSecond) => new(perSecond, 1, 1, 1, 1, 1, 0);
 }

@@ -11,45 +11,45 @@ namespace Firecloud.IntegrationTests.Containers;
 /// </summary>
 public sealed class DeployFilesTests
 {
-    private readonly List<YamlNode> _objects = Read("kubernetes.yaml");
+    private readonly List<YamlNode> _objects = ReadManifests("kubernetes.yaml");
 
-    private YamlNode Set => _objects.Single(o => Text(o["kind"]) == "StatefulSet")["spec"];
+    private YamlNode StatefulSetSpec => _objects.Single(o => Text(o["kind"]) == "StatefulSet")["spec"];
 
-    private YamlNode Container => Items(Set["template"]["spec"]["containers"]).Single();
+    private YamlNode Container => Items(StatefulSetSpec["template"]["spec"]["containers"]).Single();
 
     [Fact]
-    public void Its_variables_make_four_nodes()
+    public void Kubernetes_environment_variables_produce_valid_settings_for_four_nodes()
     {
         for (var node = 0; node < Items(Container["env"]).Count() && node < 4; node++)
         {
-            var variables = Items(Container["env"]).ToDictionary(v => Text(v["name"]), v => Value(v, node));
-            var settings = NodeSettings.From(FirecloudNode.SystemConfig(SettingsLayer.Join(EnvironmentSettings.Read(variables))));
+            var variables = Items(Container["env"]).ToDictionary(v => Text(v["name"]), v => GetVariableValue(v, node));
+            var settings = NodeSettings.From(FirecloudNode.SystemConfig(SettingsLayer.Merge(EnvironmentSettings.Read(variables))));
             Assert.Equal($"firecloud-{node}.firecloud:8808", $"{settings.Address}");
-            Assert.Equal(int.Parse(Text(Set["replicas"]), null), settings.Configuration.Members.Count);
+            Assert.Equal(int.Parse(Text(StatefulSetSpec["replicas"]), null), settings.Configuration.Members.Count);
             Assert.Equal(AccessLevel.None, settings.Access.Anonymous.Level);
-            Assert.Equal([Port("redis"), Port("http")], [settings.Resp.Listen!.Port, settings.Http!.Port]);
+            Assert.Equal([GetContainerPort("redis"), GetContainerPort("http")], [settings.Resp.Listen!.Port, settings.Http!.Port]);
         }
     }
 
     [Fact]
-    public void Selectors_probes_and_volumes_name_what_is_there()
+    public void Kubernetes_selectors_probes_and_volume_mounts_refer_to_existing_objects()
     {
-        var labels = $"{Set["template"]["metadata"]["labels"]}";
-        foreach (var found in _objects)
+        var labels = $"{StatefulSetSpec["template"]["metadata"]["labels"]}";
+        foreach (var resource in _objects)
         {
-            var selector = found["spec"]["selector"];
-            Assert.Equal(labels, $"{(Text(found["kind"]) == "Service" ? selector : selector["matchLabels"])}");
+            var selector = resource["spec"]["selector"];
+            Assert.Equal(labels, $"{(Text(resource["kind"]) == "Service" ? selector : selector["matchLabels"])}");
         }
         foreach (var probe in new[] { "livenessProbe", "readinessProbe", "startupProbe" })
-            Assert.Equal(9808, Port(Text(Container[probe]["httpGet"]["port"])));
-        var volumes = Items(Set["template"]["spec"]["volumes"])
+            Assert.Equal(9808, GetContainerPort(Text(Container[probe]["httpGet"]["port"])));
+        var volumes = Items(StatefulSetSpec["template"]["spec"]["volumes"])
             .Select(v => Text(v["name"]))
-            .Concat(Items(Set["volumeClaimTemplates"]).Select(v => Text(v["metadata"]["name"])));
+            .Concat(Items(StatefulSetSpec["volumeClaimTemplates"]).Select(v => Text(v["metadata"]["name"])));
         Assert.Equal(volumes.Order(), Items(Container["volumeMounts"]).Select(v => Text(v["name"])).Order());
-        Assert.Contains(_objects, o => Text(o["kind"]) == "Service" && Text(o["metadata"]["name"]) == Text(Set["serviceName"]));
+        Assert.Contains(_objects, o => Text(o["kind"]) == "Service" && Text(o["metadata"]["name"]) == Text(StatefulSetSpec["serviceName"]));
     }
 
-    private static string Value(YamlNode variable, int node) =>
+    private static string GetVariableValue(YamlNode variable, int node) =>
         ((YamlMappingNode)variable).Children.TryGetValue("value", out var value)
             ? Text(value)
             : Text(variable["name"]) switch
@@ -60,10 +60,10 @@ public sealed class DeployFilesTests
                 var name => throw new InvalidOperationException($"The test has no value for {name}."),
             };
 
-    private int Port(string name) =>
+    private int GetContainerPort(string name) =>
         int.Parse(Text(Items(Container["ports"]).Single(p => Text(p["name"]) == name)["containerPort"]), null);
 
-    private static List<YamlNode> Read(string file)
+    private static List<YamlNode> ReadManifests(string file)
     {
         var stream = new YamlStream();
         using var text = File.OpenText(Path.Combine(Command.Root, "deploy", file));

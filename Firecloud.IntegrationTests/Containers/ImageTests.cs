@@ -11,9 +11,9 @@ namespace Firecloud.IntegrationTests.Containers;
 /// <summary>Builds the container image, pushes it to a local registry, and runs it with deploy/compose.yaml.</summary>
 public sealed class ImageTests(ITestOutputHelper output) : IAsyncLifetime
 {
-    private static readonly string Sources = Path.Combine(Command.Root, "Firecloud.IntegrationTests", "Containers");
+    private static readonly string ScriptDirectory = Path.Combine(Command.Root, "Firecloud.IntegrationTests", "Containers");
 
-    private readonly string _folder = Directory.CreateTempSubdirectory("firecloud-image-").FullName;
+    private readonly string _directory = Directory.CreateTempSubdirectory("firecloud-image-").FullName;
     private readonly int[] _ports = FreePorts.Tcp(9);
     private ServerProcess? _registry;
 
@@ -21,16 +21,16 @@ public sealed class ImageTests(ITestOutputHelper output) : IAsyncLifetime
 
     private string Project => $"firecloud{_ports[8]}";
 
-    private string ComposeFile => Path.Combine(_folder, "compose.yaml");
+    private string ComposeFile => Path.Combine(_directory, "compose.yaml");
 
     public async Task InitializeAsync()
     {
-        var runtime = Path.Combine(_folder, "runc"); // Podman identifies the runtime by its file name.
-        File.CreateSymbolicLink(runtime, Path.Combine(Sources, "oci-runtime.py"));
-        await File.WriteAllTextAsync(Path.Combine(_folder, "containers.conf"), $"[engine]\nruntime = \"{runtime}\"\n");
+        var runtime = Path.Combine(_directory, "runc"); // Podman identifies the runtime by its file name.
+        File.CreateSymbolicLink(runtime, Path.Combine(ScriptDirectory, "oci-runtime.py"));
+        await File.WriteAllTextAsync(Path.Combine(_directory, "containers.conf"), $"[engine]\nruntime = \"{runtime}\"\n");
         await File.WriteAllTextAsync(
-            Path.Combine(_folder, "registry.yml"),
-            $"version: 0.1\nstorage:\n  filesystem:\n    rootdirectory: {_folder}/registry\nhttp:\n  addr: 127.0.0.1:{_ports[8]}\n"
+            Path.Combine(_directory, "registry.yml"),
+            $"version: 0.1\nstorage:\n  filesystem:\n    rootdirectory: {_directory}/registry\nhttp:\n  addr: 127.0.0.1:{_ports[8]}\n"
         );
         // Replace the default host ports with free ports, because other tests may be using the defaults.
         var compose = await File.ReadAllTextAsync(Path.Combine(Command.Root, "deploy", "compose.yaml"));
@@ -52,14 +52,14 @@ public sealed class ImageTests(ITestOutputHelper output) : IAsyncLifetime
             await RunAsync("podman", "image", "rm", "-f", $"{Registry}/firecloud:latest", $"{Registry}/dotnet:10.0");
             await _registry.DisposeAsync();
         }
-        Directory.Delete(_folder, recursive: true);
+        Directory.Delete(_directory, recursive: true);
     }
 
     [ContainersFact]
-    public async Task Four_containers_are_a_cluster()
+    public async Task Compose_file_starts_a_working_cluster_of_four_containers()
     {
-        _registry = ServerProcess.Start(Command.Program("docker-registry", "serve", Path.Combine(_folder, "registry.yml")));
-        await WellAsync(Path.Combine(Sources, "base-image.sh"), $"{Registry}/dotnet:10.0");
+        _registry = ServerProcess.Start(Command.Program("docker-registry", "serve", Path.Combine(_directory, "registry.yml")));
+        await RunAndAssertSuccessAsync(Path.Combine(ScriptDirectory, "base-image.sh"), $"{Registry}/dotnet:10.0");
         var publish = Command.Program(
             "dotnet",
             "publish",
@@ -73,8 +73,8 @@ public sealed class ImageTests(ITestOutputHelper output) : IAsyncLifetime
         );
         var published = await DotnetSdk.RunInRepositoryAsync(publish);
         Assert.True(published.ExitCode == 0, $"{published}");
-        await WellAsync("podman", "pull", "-q", "--tls-verify=false", $"{Registry}/firecloud:latest");
-        await WellAsync("podman-compose", "-p", Project, "-f", ComposeFile, "up", "-d");
+        await RunAndAssertSuccessAsync("podman", "pull", "-q", "--tls-verify=false", $"{Registry}/firecloud:latest");
+        await RunAndAssertSuccessAsync("podman-compose", "-p", Project, "-f", ComposeFile, "up", "-d");
 
         using var http = new HttpClient();
         var clock = Stopwatch.StartNew();
@@ -88,8 +88,8 @@ public sealed class ImageTests(ITestOutputHelper output) : IAsyncLifetime
             Assert.True(clock.Elapsed < TimeSpan.FromMinutes(3), $"{await RunAsync("podman", "ps", "-a")}");
             await Task.Delay(200);
         }
-        await WellAsync("redis-cli", "-e", "-p", Port(0), "set", "greeting", "hello");
-        Assert.Equal("hello\n", (await WellAsync("redis-cli", "-e", "-p", Port(3), "get", "greeting")).Output);
+        await RunAndAssertSuccessAsync("redis-cli", "-e", "-p", Port(0), "set", "greeting", "hello");
+        Assert.Equal("hello\n", (await RunAndAssertSuccessAsync("redis-cli", "-e", "-p", Port(3), "get", "greeting")).Output);
 
         string Port(int node) => _ports[node].ToString(CultureInfo.InvariantCulture);
     }
@@ -106,22 +106,22 @@ public sealed class ImageTests(ITestOutputHelper output) : IAsyncLifetime
         }
     }
 
-    private async Task<Finished> WellAsync(string program, params string[] arguments)
+    private async Task<ProcessResult> RunAndAssertSuccessAsync(string program, params string[] arguments)
     {
         var run = await RunAsync(program, arguments);
         Assert.True(run.ExitCode == 0, $"{program}: {run}");
         return run;
     }
 
-    private async Task<Finished> RunAsync(string program, params string[] arguments)
+    private async Task<ProcessResult> RunAsync(string program, params string[] arguments)
     {
         var info = Command.Program(program, arguments);
-        info.Environment["CONTAINERS_CONF"] = Path.Combine(_folder, "containers.conf");
+        info.Environment["CONTAINERS_CONF"] = Path.Combine(_directory, "containers.conf");
         info.Environment["FIRECLOUD_IMAGE"] = $"{Registry}/firecloud:latest";
         info.Environment["FIRECLOUD_SECRET"] = TestSecrets.Members;
         info.Environment["FIRECLOUD_PASSWORD_HASH"] = PasswordHash.Create("open sesame"u8.ToArray(), 1000).ToString();
         info.Environment["REDISCLI_AUTH"] = "open sesame";
-        var run = await Command.RunAsync(info, patience: TimeSpan.FromMinutes(5));
+        var run = await Command.RunAsync(info, maxDuration: TimeSpan.FromMinutes(5));
         output.WriteLine($"{program} {string.Join(' ', arguments)}: {run}");
         return run;
     }
@@ -134,11 +134,11 @@ public sealed class ImageTests(ITestOutputHelper output) : IAsyncLifetime
     private sealed class ContainersFactAttribute : FactAttribute
     {
         // The podman arguments for a trial container that uses the host's root file system and therefore needs no image.
-        private static readonly string[] Trial = ["run", "--rm", "--network", "podman", "--rootfs", "/:O", "true"];
+        private static readonly string[] TrialRunArguments = ["run", "--rm", "--network", "podman", "--rootfs", "/:O", "true"];
 
         public ContainersFactAttribute() =>
-            Skip = Programs.WhyNot("podman-compose", "--help")
-                ?? Programs.WhyNot("docker-registry", "--version")
-                ?? Programs.WhyNot("podman", ["--runtime", Path.Combine(Sources, "oci-runtime.py"), .. Trial]);
+            Skip = Programs.GetFailureReason("podman-compose", "--help")
+                ?? Programs.GetFailureReason("docker-registry", "--version")
+                ?? Programs.GetFailureReason("podman", ["--runtime", Path.Combine(ScriptDirectory, "oci-runtime.py"), .. TrialRunArguments]);
     }
 }

@@ -12,14 +12,14 @@ public sealed class ClusterHealthTests
     {
         await using var cluster = await InProcessCluster.StartAsync(settings: "firecloud.resp.listen = \"127.0.0.1:0\"");
         await cluster.CrashAsync(0);
-        await cluster.UntilSeenAsync(0);
+        await cluster.UntilUnreachableAsync(0);
         var runs = await Task.WhenAll(RunAsync("doctor"), RunAsync("status"), RunAsync("status", "--json"));
         Assert.All(runs, run => Assert.True(run.ExitCode == 1, $"{run}"));
-        Assert.StartsWith($"{cluster.NameOf(0)}  The node is not responding.", runs[0].Output, StringComparison.Ordinal);
-        Assert.Matches($"{cluster.NameOf(0)} +not responding", runs[1].Output);
-        Assert.Matches($"{cluster.NameOf(3)} +voting, serving", runs[1].Output);
+        Assert.StartsWith($"{cluster.GetEndpoint(0)}  The node is not responding.", runs[0].Output, StringComparison.Ordinal);
+        Assert.Matches($"{cluster.GetEndpoint(0)} +not responding", runs[1].Output);
+        Assert.Matches($"{cluster.GetEndpoint(3)} +voting, serving", runs[1].Output);
         Assert.Equal(
-            Enumerable.Range(0, 4).Select(i => (cluster.NameOf(i), i == 0 ? "silent" : "voting", i == 0 ? 1 : 0)),
+            Enumerable.Range(0, 4).Select(i => (cluster.GetEndpoint(i), i == 0 ? "silent" : "voting", i == 0 ? 1 : 0)),
             JsonNode
                 .Parse(runs[2].Output)!
                 .AsArray()
@@ -27,12 +27,12 @@ public sealed class ClusterHealthTests
         );
 
         var server = await cluster.StartRespServerAsync(1);
-        var info = await RespInfo.FirecloudAsync(server);
+        var info = await RespInfo.GetFirecloudFieldsAsync(server);
         Assert.Contains(("members", (object)4), info);
         Assert.Contains(("members_reachable", (object)3), info);
         Assert.Contains(("members_voting", (object)3), info);
 
-        Task<Finished> RunAsync(params string[] command) =>
-            Command.RunAsync(Command.Host([.. command, "--node", cluster.NameOf(1)]));
+        Task<ProcessResult> RunAsync(params string[] command) =>
+            Command.RunAsync(Command.Host([.. command, "--node", cluster.GetEndpoint(1)]));
     }
 }

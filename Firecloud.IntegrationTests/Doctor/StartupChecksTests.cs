@@ -11,7 +11,7 @@ namespace Firecloud.IntegrationTests.Doctor;
 /// </summary>
 public sealed class StartupChecksTests : IDisposable
 {
-    private readonly WorkFolder _work = new();
+    private readonly WorkDirectory _work = new();
 
     public void Dispose() => _work.Dispose();
 
@@ -20,7 +20,7 @@ public sealed class StartupChecksTests : IDisposable
     {
         using var occupied = new TcpListener(IPAddress.Loopback, 0);
         occupied.Start();
-        var data = _work.Sub("data");
+        var data = _work.CreateSubdirectory("data");
         await File.WriteAllTextAsync(Path.Combine(data, "notes.txt"), "");
         var run = await DoctorAsync(
             data,
@@ -61,7 +61,7 @@ public sealed class StartupChecksTests : IDisposable
     public async Task Doctor_checks_an_existing_store_without_changing_it()
     {
         await using var cluster = await InProcessCluster.StartAsync([1], onDisk: true);
-        var data = cluster.FolderOf(0);
+        var data = cluster.GetDataDirectory(0);
         Assert.Contains($"{data} is in use", (await DoctorAsync(data, "")).Output, StringComparison.Ordinal);
         Assert.Equal(Firecloud.Protocol.ResultKind.Done, (await cluster.PutAsync(0, "key", "value")).Kind);
         await cluster.CrashAsync(0);
@@ -84,9 +84,9 @@ public sealed class StartupChecksTests : IDisposable
             ];
     }
 
-    private async Task<Finished> DoctorAsync(string data, string settings)
+    private async Task<ProcessResult> DoctorAsync(string data, string settings)
     {
-        var file = Path.Combine(_work.New("config"), "node.conf");
+        var file = Path.Combine(_work.CreateUniqueSubdirectory("config"), "node.conf");
         await File.WriteAllTextAsync(
             file,
             $$"""

@@ -23,12 +23,12 @@ public sealed class EtcdLabClientTests
     {
         using var member = Bind();
         await using var client = new EtcdLabClient([UrlOf(member)]);
-        Assert.Equal(LabAnswer.Refused("no connection"), await client.RunAsync(Put, Timeout));
+        Assert.Equal(LabResult.Refused("no connection"), await client.RunAsync(Put, Timeout));
 
         member.Listen();
         var put = client.RunAsync(Put, Timeout);
         (await ReceivePutAsync(member)).Dispose();
-        Assert.Equal(Outcome.Unknown, (await put).Answer.Outcome);
+        Assert.Equal(Outcome.Unknown, (await put).Response.Outcome);
     }
 
     [Fact]
@@ -40,7 +40,7 @@ public sealed class EtcdLabClientTests
         var put = client.RunAsync(Put, Timeout);
         using (await ReceivePutAsync(member))
             member.Close(); // A retry would now be refused, which would wrongly report the write as not applied.
-        Assert.Equal(LabAnswer.Unknown("connection lost"), await put);
+        Assert.Equal(LabResult.Unknown("connection lost"), await put);
     }
 
     [Fact]
@@ -49,7 +49,7 @@ public sealed class EtcdLabClientTests
         using var member = Bind();
         member.Listen();
         await using var client = new EtcdLabClient([UrlOf(member)]);
-        Assert.Equal(LabAnswer.Unknown("timeout"), await client.RunAsync(Put, TimeSpan.FromMilliseconds(100)));
+        Assert.Equal(LabResult.Unknown("timeout"), await client.RunAsync(Put, TimeSpan.FromMilliseconds(100)));
     }
 
     [Fact]
@@ -59,11 +59,11 @@ public sealed class EtcdLabClientTests
         using var up = Bind();
         up.Listen();
         await using var client = new EtcdLabClient([UrlOf(down), UrlOf(up)]);
-        Assert.Equal(LabAnswer.Refused("no connection"), await client.RunAsync(Put, Timeout));
+        Assert.Equal(LabResult.Refused("no connection"), await client.RunAsync(Put, Timeout));
 
         var put = client.RunAsync(Put, Timeout);
         (await ReceivePutAsync(up)).Dispose();
-        Assert.Equal(Outcome.Unknown, (await put).Answer.Outcome);
+        Assert.Equal(Outcome.Unknown, (await put).Response.Outcome);
     }
 
     // A bound socket reserves its port and refuses connections until it listens.

@@ -9,5 +9,5 @@ namespace Firecloud.IntegrationTests.Lab;
 [AttributeUsage(AttributeTargets.Method)]
 internal sealed class LabFactAttribute : FactAttribute
 {
-    public LabFactAttribute() => Skip = LabNetwork.WhyNot;
+    public LabFactAttribute() => Skip = LabNetwork.UnsupportedReason;
 }

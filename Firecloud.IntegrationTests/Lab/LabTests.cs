@@ -15,38 +15,38 @@ public sealed class ShortLabTests(ITestOutputHelper output) : LabTests(output, t
 public sealed class FullLabTests(ITestOutputHelper output) : LabTests(output, timeScale: 1)
 {
     [LabFact]
-    public Task Master_killed() => RunAsync("kill-master", served: "abc", mayBeUnknown: 1);
+    public Task Remaining_nodes_keep_serving_when_the_master_is_killed() => AssertAvailabilityAsync("kill-master", served: "abc", mayBeUnknown: 1);
 
     [LabFact]
-    public Task Two_and_two() => RunAsync("split", served: "Ma");
+    public Task Side_with_the_master_keeps_serving_when_the_cluster_is_split_in_half() => AssertAvailabilityAsync("split", served: "Ma");
 }
 
 /// <summary>Runs node processes in separate network namespaces through fault scenarios and checks their availability.</summary>
 public abstract class LabTests(ITestOutputHelper output, double timeScale)
 {
     // If the test machine pauses for this long or longer, errors and availability gaps cannot be attributed to the nodes.
-    private const double QuietMs = 100;
+    private const double MaxMachinePauseMs = 100;
 
     [LabFact]
-    public Task Chain_with_the_master_at_its_end() => RunAsync("chain-end", served: "Mabc");
+    public Task All_nodes_keep_serving_in_a_chain_topology_with_the_master_at_one_end() => AssertAvailabilityAsync("chain-end", served: "Mabc");
 
     [LabFact]
-    public async Task Watchers_miss_nothing_under_a_cut_a_kill_and_a_moved_master() =>
-        Assert.True((await PlayAsync("watch")).Watched > 0);
+    public async Task Watchers_miss_no_change_during_a_partition_a_node_kill_and_a_master_move() =>
+        Assert.True((await RunScenarioAsync("watch")).WatchEvents > 0);
 
     [LabFact]
-    public async Task What_a_run_that_was_killed_left_is_removed_by_the_next_one()
+    public async Task LabSlot_cleanup_removes_the_resources_of_a_killed_run()
     {
         // Simulate a killed run, which leaves its directory, network devices and processes behind but releases its lock.
-        var slot = await LabSlot.TakeAsync();
-        Directory.CreateDirectory(slot.Folder);
+        var slot = await LabSlot.AcquireAsync();
+        Directory.CreateDirectory(slot.WorkDirectory);
         await RunIpAsync("netns", "add", slot.Namespace(0));
         await RunIpAsync("link", "add", slot.Bridge, "type", "bridge");
         await RunIpAsync("link", "add", slot.Link(0), "type", "veth", "peer", "name", "eth0", "netns", slot.Namespace(0));
         await using var sleeper = ServerProcess.Start(Command.Program("ip", "netns", "exec", slot.Namespace(0), "sleep", "1000"));
         slot.Release();
         await LabSlot.CleanAllAsync();
-        Assert.False(Directory.Exists(slot.Folder));
+        Assert.False(Directory.Exists(slot.WorkDirectory));
         Assert.False(Directory.Exists($"/sys/class/net/{slot.Bridge}"));
         Assert.DoesNotContain(
             slot.Namespace(0),
@@ -61,15 +61,15 @@ public abstract class LabTests(ITestOutputHelper output, double timeScale)
     // mayBeUnknown is the number of unknown outcomes allowed per client. Such outcomes come from writes that were in flight when
     // their shard owner was killed. A later write to the key may evict the first attempt's deduplication entry before the retry
     // checks for it, and the outcome is then correctly unknown. See the deduplication watermark rule in docs/protocol.md.
-    protected async Task RunAsync(string name, string served, int mayBeUnknown = 0)
+    protected async Task AssertAvailabilityAsync(string name, string served, int mayBeUnknown = 0)
     {
-        var result = await PlayAsync(name);
+        var result = await RunScenarioAsync(name);
         Assert.Equal(served, result.AlwaysServed);
         Assert.All(result.Clients, c => Assert.True(c.Done > 0, $"Client {c.Client} completed no operation."));
-        if (result.StallMs >= QuietMs)
+        if (result.StallMs >= MaxMachinePauseMs)
             return;
         Assert.All(result.Clients, c =>
-            Assert.Equal("", ClientResult.Line(c.Unexpected.Where(e => !IsUnknown(e.Key)).ToDictionary()))
+            Assert.Equal("", ClientResult.FormatErrors(c.Unexpected.Where(e => !IsUnknown(e.Key)).ToDictionary()))
         );
         Assert.All(result.Clients, c =>
             Assert.InRange(c.Unexpected.Where(e => IsUnknown(e.Key)).Sum(e => e.Value), 0, mayBeUnknown)
@@ -78,18 +78,18 @@ public abstract class LabTests(ITestOutputHelper output, double timeScale)
 
     private static bool IsUnknown(string error) => error.Equals("unknown", StringComparison.OrdinalIgnoreCase);
 
-    private async Task<ScenarioResult> PlayAsync(string name)
+    private async Task<ScenarioResult> RunScenarioAsync(string name)
     {
         var seed = Random.Shared.Next();
         output.WriteLine($"seed {seed}");
-        var scenario = ScenarioFile.All().Single(s => s.Name == name);
-        var result = await new ScenarioRunner("firecloud", 4, folder: null) { Patience = TimeSpan.FromSeconds(15) }.RunAsync(
-            scenario.Lasting((long)(scenario.EndMs * timeScale)),
+        var scenario = ScenarioFile.LoadAll().Single(s => s.Name == name);
+        var result = await new ScenarioRunner("firecloud", 4, outputDirectory: null) { OperationTimeout = TimeSpan.FromSeconds(15) }.RunAsync(
+            scenario.WithDuration((long)(scenario.EndMs * timeScale)),
             seed,
             CancellationToken.None
         );
-        output.WriteLine(LabTables.Of([result]));
-        foreach (var missed in result.Missed)
+        output.WriteLine(LabTables.FormatRun([result]));
+        foreach (var missed in result.MissedTargets)
             output.WriteLine($"missed: {missed}");
         Assert.Empty(result.Failures);
         return result;

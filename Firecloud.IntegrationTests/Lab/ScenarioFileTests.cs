@@ -10,22 +10,22 @@ public class ScenarioFileTests
         get
         {
             var data = new TheoryData<string>();
-            foreach (var file in Directory.GetFiles(ScenarioFile.Folder, "*.txt"))
+            foreach (var file in Directory.GetFiles(ScenarioFile.ScenarioDirectory, "*.txt"))
                 data.Add(Path.GetFileNameWithoutExtension(file));
             return data;
         }
     }
 
     [Theory, MemberData(nameof(Names))]
-    public void Every_scenario_can_be_read_and_the_documentation_names_it(string name)
+    public void Every_scenario_file_parses_and_is_listed_in_the_documentation(string name)
     {
-        var scenario = ScenarioFile.Parse(name, File.ReadAllText(Path.Combine(ScenarioFile.Folder, $"{name}.txt")));
+        var scenario = ScenarioFile.Parse(name, File.ReadAllText(Path.Combine(ScenarioFile.ScenarioDirectory, $"{name}.txt")));
         Assert.True(scenario.EndMs >= 8000, "A scenario must run for at least 8 s to produce meaningful results.");
         Assert.Contains($"`{name}`", File.ReadAllText(Path.Combine(Command.Root, "docs", "lab.md")), StringComparison.Ordinal);
     }
 
     [Fact]
-    public void Lines_comments_and_targets_are_read()
+    public void Parse_reads_steps_and_targets_and_ignores_comments()
     {
         var scenario = ScenarioFile.Parse(
             "x",
@@ -33,7 +33,7 @@ public class ScenarioFileTests
         );
         Assert.Equal(
             ("x", "Two things happen", 300, 900, 4000L),
-            (scenario.Name, scenario.About, scenario.TargetMs, scenario.BackMs, scenario.EndMs)
+            (scenario.Name, scenario.Description, scenario.TargetMs, scenario.RecoveryTargetMs, scenario.EndMs)
         );
         Assert.Equal([500L, 2000L], scenario.Steps.Select(s => s.AtMs));
         Assert.Equal("cut M>a", scenario.Steps[0].Fault.Text);
@@ -49,9 +49,9 @@ public class ScenarioFileTests
     [InlineData("cut M-*", "ab ba ac ca bc cb")]
     [InlineData("cut *>M", "Ma Mb Mc ab ba ac ca bc cb")]
     [InlineData("cut M-a b>c", "Mb bM Mc cM ab ba ac ca cb")]
-    public void What_is_left_of_the_links(string fault, string left)
+    public void Link_fault_leaves_only_the_expected_links_up(string fault, string remainingLinks)
     {
-        var situation = Situation.Healthy(4);
+        var situation = FaultState.Healthy(4);
         foreach (var step in ScenarioFile.Parse("x", $"about x\nat 0 {fault}\nat 1 heal\nend 2").Steps.Where(s => s.AtMs == 0))
             situation = situation.With(step.Fault);
         var arcs =
@@ -59,7 +59,7 @@ public class ScenarioFileTests
             from v in Enumerable.Range(0, 4)
             where u != v && !situation.IsCut(u, v)
             select $"{Scenario.NodeNames[u]}{Scenario.NodeNames[v]}";
-        Assert.Equal(left.Split(' ').Order(), arcs.Order());
+        Assert.Equal(remainingLinks.Split(' ').Order(), arcs.Order());
     }
 
     [Theory]
@@ -82,7 +82,7 @@ public class ScenarioFileTests
     [InlineData("about x", "x: the required line 'end SECONDS' is missing")]
     [InlineData("end 1", "x: the required line 'about TEXT' is missing")]
     [InlineData("about x\nhello\nend 1", "x, line 2: Invalid line 'hello'")]
-    public void What_is_wrong_is_named(string text, string message) =>
+    public void Parse_rejects_an_invalid_scenario_with_a_specific_message(string text, string message) =>
         Assert.StartsWith(
             message,
             Assert.Throws<ScenarioException>(() => ScenarioFile.Parse("x", text)).Message,
@@ -90,23 +90,23 @@ public class ScenarioFileTests
         );
 
     [Fact]
-    public void A_scenario_is_stretched_in_proportion()
+    public void Scenario_step_times_scale_in_proportion_to_the_duration()
     {
-        var scenario = ScenarioFile.Parse("x", "about x\nat 1 cut M-a\nat 3 heal\nend 4").Lasting(8000);
+        var scenario = ScenarioFile.Parse("x", "about x\nat 1 cut M-a\nat 3 heal\nend 4").WithDuration(8000);
         Assert.Equal([2000L, 6000L], scenario.Steps.Select(s => s.AtMs));
         Assert.Equal(8000, scenario.EndMs);
     }
 
     [Fact]
-    public void Of_three_nodes_c_is_left_out()
+    public void Scenario_for_three_members_omits_the_faults_of_the_fourth_node()
     {
         var star = ScenarioFile
             .Parse("x", "about x\nat 0 links a-M a-b a-c\nat 1 kill c\nat 2 start c\nat 3 heal\nend 4")
-            .For(3)!;
+            .ForClusterSize(3)!;
         Assert.DoesNotContain(star.Steps, s => s.Fault.Nodes.Count > 0);
         Assert.All(star.Steps.SelectMany(s => s.Fault.Arcs), a => Assert.True(a.From < 3 && a.To < 3));
-        Assert.Null(ScenarioFile.Parse("x", "about x\nat 0 cut b-c\nat 1 heal\nend 4").For(3));
-        Assert.NotNull(ScenarioFile.Parse("x", "about x\nend 4").For(3));
+        Assert.Null(ScenarioFile.Parse("x", "about x\nat 0 cut b-c\nat 1 heal\nend 4").ForClusterSize(3));
+        Assert.NotNull(ScenarioFile.Parse("x", "about x\nend 4").ForClusterSize(3));
     }
 
     [Theory]
@@ -114,7 +114,7 @@ public class ScenarioFileTests
     [InlineData("--peer zookeeper", "--peer must be etcd or firecloud, but was 'zookeeper'")]
     [InlineData("--seconds", "Option --seconds requires a value")]
     [InlineData("--fast", "Unknown option '--fast'")]
-    public void Wrong_arguments_are_named(string arguments, string message) =>
+    public void LabArguments_rejects_invalid_arguments_with_a_specific_message(string arguments, string message) =>
         Assert.StartsWith(
             message,
             Assert.Throws<ScenarioException>(() => LabArguments.Parse(arguments.Split(' '))).Message,
@@ -122,7 +122,7 @@ public class ScenarioFileTests
         );
 
     [Fact]
-    public void Arguments_are_read()
+    public void LabArguments_parses_scenario_names_and_options()
     {
         var arguments = LabArguments.Parse("split ring --peer etcd --members 3 --seconds 20 --seed 7 --out /tmp/x".Split(' '));
         Assert.Equal(["split", "ring"], arguments.Names);

@@ -11,7 +11,7 @@ public sealed class TimelineSvgTests
     public void Timeline_shows_the_labels_and_one_bar_per_bucket_with_successes_or_errors()
     {
         const long endUs = 1_000_000;
-        Change[] changes = [new(300_000, 310_000, new Fault(FaultKind.Kill, "kill M") { Nodes = [0] })];
+        AppliedFault[] changes = [new(300_000, 310_000, new Fault(FaultKind.Kill, "kill M") { Nodes = [0] })];
         Sample[] samples =
         [
             new(0, 0, 10_000, null, false),
@@ -23,12 +23,12 @@ public sealed class TimelineSvgTests
         var result = new ScenarioResult
         {
             Scenario = "test",
-            About = "a < b",
+            Description = "a < b",
             Store = "etcd",
             Members = 1,
             Seed = 0,
             TargetMs = 0,
-            BackTargetMs = 0,
+            RecoveryTargetMs = 0,
             AlwaysServed = "",
             Clients =
             [
@@ -36,16 +36,16 @@ public sealed class TimelineSvgTests
                 {
                     Client = "M",
                     Done = 3,
-                    LongestMs = 0,
+                    LongestGapMs = 0,
                     Errors = none,
                     Unexpected = none,
                 },
             ],
             Operations = samples.Length,
-            Checked = "Ok",
+            CheckerVerdict = "Ok",
             StallMs = 0,
-            Troubles = [],
-            Timeline = new Timeline(changes, samples, Expectations.Compute([1], changes, samples, 0, endUs), endUs),
+            Problems = [],
+            Timeline = new Timeline(changes, samples, ExpectedAvailability.Compute([1], changes, samples, 0, endUs), endUs),
         };
 
         var elements = XDocument.Parse(TimelineSvg.Draw(result)).Descendants().ToList();

@@ -10,11 +10,11 @@ namespace Firecloud.IntegrationTests.Native;
 [AttributeUsage(AttributeTargets.Method)]
 internal sealed class NativeFactAttribute : FactAttribute
 {
-    private static readonly string? Missing = FindMissing();
+    private static readonly string? SkipReason = GetSkipReason();
 
-    public NativeFactAttribute() => Skip = Missing;
+    public NativeFactAttribute() => Skip = SkipReason;
 
-    private static string? FindMissing()
+    private static string? GetSkipReason()
     {
         if (!OperatingSystem.IsLinux())
             return "lib739kv.so is supported only on Linux.";
@@ -26,12 +26,12 @@ internal sealed class NativeFactAttribute : FactAttribute
         // No other project references the Native AOT compiler package, so building the tests does not restore it.
         var compiler =
             $"runtime.linux-{RuntimeInformation.ProcessArchitecture.ToString().ToLowerInvariant()}.microsoft.dotnet.ilcompiler";
-        return Directory.Exists(Path.Combine(PackageFolder(), compiler))
+        return Directory.Exists(Path.Combine(GetNuGetPackageDirectory(), compiler))
             ? null
             : $"The Native AOT compiler (NuGet package {compiler}) is missing. Run scripts/test.sh or `make -C Firecloud.Client/Native` to restore it.";
     }
 
-    private static string PackageFolder() =>
+    private static string GetNuGetPackageDirectory() =>
         Environment.GetEnvironmentVariable("NUGET_PACKAGES")
         ?? Path.Combine(Environment.GetFolderPath(Environment.SpecialFolder.UserProfile), ".nuget", "packages");
 }

@@ -9,15 +9,15 @@ namespace Firecloud.IntegrationTests.Native;
 /// <summary>Builds lib739kv.so with make and calls the library from C and Python against a cluster of four processes.</summary>
 public sealed class NativeTests(SharedCluster shared) : IClassFixture<SharedCluster>, IDisposable
 {
-    private static readonly string LibraryFolder = Path.Combine(Command.Root, "Firecloud.Client", "Native");
-    private static readonly Lazy<Task> Library = new(BuildLibraryAsync);
+    private static readonly string LibraryDirectory = Path.Combine(Command.Root, "Firecloud.Client", "Native");
+    private static readonly Lazy<Task> LibraryBuild = new(BuildLibraryAsync);
 
-    private readonly string _folder = Directory.CreateTempSubdirectory("firecloud-native-").FullName;
+    private readonly string _directory = Directory.CreateTempSubdirectory("firecloud-native-").FullName;
 
-    public void Dispose() => Directory.Delete(_folder, recursive: true);
+    public void Dispose() => Directory.Delete(_directory, recursive: true);
 
     [NativeFact]
-    public async Task Every_function_does_what_its_header_says()
+    public async Task C_library_functions_behave_as_documented_in_the_header()
     {
         var program = await CompileAsync();
         var cluster = shared.Cluster;
@@ -32,7 +32,7 @@ public sealed class NativeTests(SharedCluster shared) : IClassFixture<SharedClus
             Assert.True((await cluster.Client.PutAsync($"other {i}", values[i])).IsDone);
         var python = await RunPythonAsync(
             $"""
-            {Servers(cluster)}
+            {CreatePythonPreamble(cluster)}
             value = ctypes.create_string_buffer(b"untouched", 2049)
             for i in range({values.Length}):
                 print(kv.kv739_get(b"other %d" % i, value), value.value.decode())
@@ -44,12 +44,12 @@ public sealed class NativeTests(SharedCluster shared) : IClassFixture<SharedClus
         );
 
         var sample = await CompileAsync(Path.Combine(Command.Root, "samples", "c", "hello.c"));
-        var said = await Command.RunAsync(Command.Program(sample, cluster.Addresses[2]));
-        Assert.True(said is { ExitCode: 0, Output: "hello from C\n" }, $"{said}");
+        var sampleRun = await Command.RunAsync(Command.Program(sample, cluster.Addresses[2]));
+        Assert.True(sampleRun is { ExitCode: 0, Output: "hello from C\n" }, $"{sampleRun}");
     }
 
     [NativeFact]
-    public async Task Eight_threads_put_at_most_once()
+    public async Task C_library_applies_each_put_at_most_once_with_eight_threads()
     {
         var program = await CompileAsync();
         var cluster = shared.Cluster;
@@ -58,7 +58,7 @@ public sealed class NativeTests(SharedCluster shared) : IClassFixture<SharedClus
     }
 
     [NativeFact]
-    public async Task Eight_threads_put_at_most_once_while_the_master_is_killed()
+    public async Task C_library_applies_each_put_at_most_once_with_eight_threads_when_the_master_is_killed()
     {
         var program = await CompileAsync();
         await using var cluster = await ProcessCluster.StartAsync(onDisk: true);
@@ -85,12 +85,12 @@ public sealed class NativeTests(SharedCluster shared) : IClassFixture<SharedClus
     }
 
     [NativeFact]
-    public async Task The_example_in_the_documentation_does_what_it_says()
+    public async Task Documented_Python_example_prints_the_documented_output()
     {
         var document = await File.ReadAllTextAsync(Path.Combine(Command.Root, "docs", "kv739.md"));
         var example = document.Split("```python\n")[1].Split("```")[0];
-        var shown = example.Split('\n').SelectMany(l => l.Split("  # prints ").Skip(1)).Select(l => l + "\n");
-        await Library.Value;
+        var expectedLines = example.Split('\n').SelectMany(l => l.Split("  # prints ").Skip(1)).Select(l => l + "\n");
+        await LibraryBuild.Value;
         var cluster = shared.Cluster;
         for (var i = 0; i < 4; i++)
         {
@@ -101,50 +101,50 @@ public sealed class NativeTests(SharedCluster shared) : IClassFixture<SharedClus
         info.WorkingDirectory = Command.Root;
         var run = await Command.RunAsync(info, example);
         Assert.True(run.ExitCode == 0, $"{run}");
-        Assert.Equal(string.Concat(shown), run.Output);
+        Assert.Equal(string.Concat(expectedLines), run.Output);
     }
 
     [NativeFact]
-    public async Task Make_says_what_is_missing()
+    public async Task Makefile_reports_a_missing_SDK_or_C_compiler()
     {
         // Create a PATH that contains the tools that the Makefile recipe uses, but neither dotnet nor a C compiler.
-        var tools = Directory.CreateDirectory(Path.Combine(_folder, "tools")).FullName;
+        var tools = Directory.CreateDirectory(Path.Combine(_directory, "tools")).FullName;
         foreach (var tool in new[] { "sh", "grep" })
             File.CreateSymbolicLink(Path.Combine(tools, tool), $"/bin/{tool}");
-        Assert.Contains("The .NET SDK 10 is missing.", (await MakeWithoutAsync(tools)).Errors, StringComparison.Ordinal);
+        Assert.Contains("The .NET SDK 10 is missing.", (await RunMakeWithPathAsync(tools)).Errors, StringComparison.Ordinal);
 
         await File.WriteAllTextAsync(Path.Combine(tools, "dotnet"), "#!/bin/sh\necho '10.0.100 [there]'\n");
         await Command.RunAsync(Command.Program("chmod", "+x", Path.Combine(tools, "dotnet")));
-        Assert.Contains("A C compiler is missing", (await MakeWithoutAsync(tools)).Errors, StringComparison.Ordinal);
+        Assert.Contains("A C compiler is missing", (await RunMakeWithPathAsync(tools)).Errors, StringComparison.Ordinal);
     }
 
     private static async Task BuildLibraryAsync()
     {
-        var made = await DotnetSdk.RunAsync(Command.Program("make", "-C", LibraryFolder));
-        Assert.True(made.ExitCode == 0 && File.Exists(Path.Combine(LibraryFolder, "lib739kv.so")), $"{made}");
+        var build = await DotnetSdk.RunAsync(Command.Program("make", "-C", LibraryDirectory));
+        Assert.True(build.ExitCode == 0 && File.Exists(Path.Combine(LibraryDirectory, "lib739kv.so")), $"{build}");
     }
 
-    private static Task<Finished> MakeWithoutAsync(string path)
+    private static Task<ProcessResult> RunMakeWithPathAsync(string path)
     {
-        var info = Command.Program("/usr/bin/make", "-C", LibraryFolder, "-B", "lib739kv.so");
+        var info = Command.Program("/usr/bin/make", "-C", LibraryDirectory, "-B", "lib739kv.so");
         info.Environment["PATH"] = path;
         return Command.RunAsync(info);
     }
 
-    private static string Servers(ProcessCluster cluster) =>
+    private static string CreatePythonPreamble(ProcessCluster cluster) =>
         $"""
             import ctypes
-            kv = ctypes.CDLL("{LibraryFolder}/lib739kv.so")
+            kv = ctypes.CDLL("{LibraryDirectory}/lib739kv.so")
             servers = (ctypes.c_char_p * 5)({string.Join(", ", cluster.Addresses.Select(a => $"b\"{a}\""))}, None)
             assert kv.kv739_init(servers) == 0
             """;
 
-    private static Task<Finished> RunPythonAsync(string text) => Command.RunAsync(Command.Program("python3", "-"), text);
+    private static Task<ProcessResult> RunPythonAsync(string text) => Command.RunAsync(Command.Program("python3", "-"), text);
 
     private async Task<string> CompileAsync(string? source = null)
     {
-        await Library.Value;
-        var program = Path.Combine(_folder, "kv739_test");
+        await LibraryBuild.Value;
+        var program = Path.Combine(_directory, "kv739_test");
         source ??= Path.Combine(AppContext.BaseDirectory, "Native", "kv739_test.c");
         var compiled = await Command.RunAsync(
             Command.Program(
@@ -157,10 +157,10 @@ public sealed class NativeTests(SharedCluster shared) : IClassFixture<SharedClus
                 "-o",
                 program,
                 source,
-                $"-I{LibraryFolder}",
-                $"-L{LibraryFolder}",
+                $"-I{LibraryDirectory}",
+                $"-L{LibraryDirectory}",
                 "-l739kv",
-                $"-Wl,-rpath,{LibraryFolder}"
+                $"-Wl,-rpath,{LibraryDirectory}"
             )
         );
         Assert.True(compiled.ExitCode == 0, $"{compiled}");

@@ -6,25 +6,25 @@ namespace Firecloud.IntegrationTests.Processes;
 /// <summary>Runs the backup, restore, export and import commands as processes.</summary>
 public sealed class BackupCommandTests(InProcessNode node) : IClassFixture<InProcessNode>, IDisposable
 {
-    private readonly string _folder = Directory.CreateTempSubdirectory("firecloud-backup-").FullName;
+    private readonly string _directory = Directory.CreateTempSubdirectory("firecloud-backup-").FullName;
 
-    public void Dispose() => Directory.Delete(_folder, recursive: true);
+    public void Dispose() => Directory.Delete(_directory, recursive: true);
 
     [Fact]
-    public async Task Everything_is_saved_restored_exported_and_imported()
+    public async Task Backup_restore_export_and_import_round_trip_all_keys()
     {
         for (var i = 0; i < 50; i++)
             Assert.True((await node.Client.PutAsync($"key {i}", $"välue {i}")).IsDone);
-        var saved = await RunAsync(0, "backup", _folder, "--json");
+        var saved = await RunAsync(0, "backup", _directory, "--json");
         var summary = JsonNode.Parse(saved.Output)!;
         Assert.Equal(("done", 50), ((string?)summary["status"], (int)summary["keys"]!));
         var file = (string)summary["file"]!;
-        Assert.Equal(file, Assert.Single(Directory.GetFiles(_folder)));
+        Assert.Equal(file, Assert.Single(Directory.GetFiles(_directory)));
         var status = await node.Client.StatusAsync(node.Address, TimeSpan.FromSeconds(30));
         Assert.Equal(status.Cluster, ((string)summary["cluster"]!).TrimStart('0'));
 
-        var full = await RunAsync(3, "restore", file);
-        Assert.Contains("The cluster already contains keys, so nothing was written.", full.Errors, StringComparison.Ordinal);
+        var nonEmptyRestore = await RunAsync(3, "restore", file);
+        Assert.Contains("The cluster already contains keys, so nothing was written.", nonEmptyRestore.Errors, StringComparison.Ordinal);
         for (var i = 0; i < 50; i++)
             Assert.True((await node.Client.DeleteAsync($"key {i}")).IsDone);
         Assert.Contains("50 keys", (await RunAsync(0, "restore", file)).Output, StringComparison.Ordinal);
@@ -43,22 +43,22 @@ public sealed class BackupCommandTests(InProcessNode node) : IClassFixture<InPro
         var imported = await RunAsync(0, lines.Output, ["import", "-"]);
         Assert.Contains("Imported 50 lines", imported.Output, StringComparison.Ordinal);
         Assert.Equal("välue 7", (await node.Client.GetAsync("key 7")).Result!.Text);
-        var named = Path.Combine(_folder, "lines");
-        await RunAsync(0, "export", named);
-        Assert.All([file, named], f => Assert.Equal(FileModes.OwnFile, FileModes.Of(f)));
-        Assert.Contains("already exists", (await RunAsync(2, "export", named)).Errors, StringComparison.Ordinal);
-        await RunAsync(0, "import", named, "--json", "--ignore-versions");
+        var exportFile = Path.Combine(_directory, "lines");
+        await RunAsync(0, "export", exportFile);
+        Assert.All([file, exportFile], f => Assert.Equal(FileModes.OwnerOnlyFile, FileModes.Get(f)));
+        Assert.Contains("already exists", (await RunAsync(2, "export", exportFile)).Errors, StringComparison.Ordinal);
+        await RunAsync(0, "import", exportFile, "--json", "--ignore-versions");
     }
 
     [Fact]
-    public async Task What_can_t_be_used_ends_with_a_sentence_and_nothing_is_written()
+    public async Task Backup_restore_and_import_reject_unusable_files_with_an_error_message()
     {
         var client = node.Client;
         Assert.True((await client.PutAsync("stays", "as it is")).IsDone);
-        var file = Path.Combine(_folder, "b");
+        var file = Path.Combine(_directory, "b");
         await RunAsync(0, "backup", file);
         Assert.Contains("already exists", (await RunAsync(2, "backup", file)).Errors, StringComparison.Ordinal);
-        Assert.Contains("cannot be written", (await RunAsync(2, "backup", _folder + "/none/b")).Errors, StringComparison.Ordinal);
+        Assert.Contains("cannot be written", (await RunAsync(2, "backup", _directory + "/none/b")).Errors, StringComparison.Ordinal);
         Assert.True((await client.PutAsync("stays", "newer")).IsDone);
 
         var bytes = await File.ReadAllBytesAsync(file);
@@ -76,7 +76,7 @@ public sealed class BackupCommandTests(InProcessNode node) : IClassFixture<InPro
         );
         Assert.Contains(
             "cannot be read",
-            (await RunAsync(2, "restore", _folder + "/none", "--force")).Errors,
+            (await RunAsync(2, "restore", _directory + "/none", "--force")).Errors,
             StringComparison.Ordinal
         );
 
@@ -92,9 +92,9 @@ public sealed class BackupCommandTests(InProcessNode node) : IClassFixture<InPro
             Assert.True((await client.DeleteAsync(key)).IsDone);
     }
 
-    private Task<Finished> RunAsync(int exitCode, params string[] arguments) => RunAsync(exitCode, "", arguments);
+    private Task<ProcessResult> RunAsync(int exitCode, params string[] arguments) => RunAsync(exitCode, "", arguments);
 
-    private async Task<Finished> RunAsync(int exitCode, string input, string[] arguments)
+    private async Task<ProcessResult> RunAsync(int exitCode, string input, string[] arguments)
     {
         var info = Command.Host(arguments);
         info.Environment["FIRECLOUD_NODES"] = node.Address;

@@ -39,13 +39,13 @@ public sealed class BadInputTests
         "The allowed range is 1 B to 8388608 B"
     )]
     [InlineData($"node = 0, {Members}, request-timeout = soon", "firecloud.request-timeout = soon", "10 ms to 600000 ms")]
-    public async Task Settings_that_can_t_work_are_refused(string settings, string value, string remedy)
+    public async Task Node_exits_2_and_reports_the_value_and_remedy_for_an_invalid_setting(string settings, string value, string remedy)
     {
         var file = Path.GetTempFileName();
         try
         {
             await File.WriteAllTextAsync(file, $"firecloud {{ {settings} }}");
-            AssertBad(2, value, remedy, await Command.RunAsync(Command.Host("--config", file)));
+            AssertFailure(2, value, remedy, await Command.RunAsync(Command.Host("--config", file)));
         }
         finally
         {
@@ -62,31 +62,31 @@ public sealed class BadInputTests
     [InlineData("get key --node nonsense", "'nonsense' is not a valid address", "Use the form host:port")]
     [InlineData("get key --timeout 5", "--timeout 5", "Specify 10 to 600000 milliseconds")]
     [InlineData("cas key value", "Specify exactly one of", "--absent")]
-    public async Task Arguments_that_can_t_work_are_refused(string arguments, string value, string remedy)
+    public async Task Command_exits_2_and_reports_the_value_and_remedy_for_an_invalid_argument(string arguments, string value, string remedy)
     {
         var split = arguments.Split(' ', StringSplitOptions.RemoveEmptyEntries);
-        AssertBad(2, value, remedy, await Command.RunAsync(Command.Host(split)));
+        AssertFailure(2, value, remedy, await Command.RunAsync(Command.Host(split)));
     }
 
     [Fact]
-    public async Task A_port_in_use_is_named()
+    public async Task Node_exits_5_and_reports_the_address_when_its_UDP_port_is_in_use()
     {
-        using var taken = new UdpClient(new IPEndPoint(IPAddress.Loopback, 0));
-        var address = taken.Client.LocalEndPoint!.ToString()!;
-        AssertBad(5, $"UDP address {address} is already in use", "configure another port", await Command.RunAsync(Command.Host("0", address)));
+        using var occupied = new UdpClient(new IPEndPoint(IPAddress.Loopback, 0));
+        var address = occupied.Client.LocalEndPoint!.ToString()!;
+        AssertFailure(5, $"UDP address {address} is already in use", "configure another port", await Command.RunAsync(Command.Host("0", address)));
     }
 
     [Fact]
-    public async Task Too_little_memory_is_refused_with_what_is_needed()
+    public async Task Node_exits_5_and_reports_the_required_memory_when_the_heap_limit_is_too_low()
     {
         var info = Command.Host("0", "127.0.0.1:1");
         // 144 MiB, the heap limit that .NET sets in a 192 MiB container.
         info.Environment["DOTNET_GCHeapHardLimit"] = "0x9000000";
-        AssertBad(5, "the heap is limited to 144 MiB", "A node requires 256 MiB", await Command.RunAsync(info));
+        AssertFailure(5, "the heap is limited to 144 MiB", "A node requires 256 MiB", await Command.RunAsync(info));
     }
 
     [Fact]
-    public async Task An_address_of_the_Redis_protocol_that_is_not_here_is_named()
+    public async Task Node_exits_5_when_the_Redis_listen_address_is_not_local()
     {
         var file = Path.GetTempFileName();
         try
@@ -96,7 +96,7 @@ public sealed class BadInputTests
                 file,
                 $"firecloud {{ node = 0, members = [\"127.0.0.1:{port}\"], votes = [1], storage.kind = memory, resp.listen = \"192.0.2.1:7379\" }}"
             );
-            AssertBad(
+            AssertFailure(
                 5,
                 "Cannot listen on TCP 192.0.2.1:7379",
                 "firecloud.resp.listen",
@@ -110,13 +110,13 @@ public sealed class BadInputTests
     }
 
     [Fact]
-    public async Task A_client_whose_nodes_are_silent_names_them()
+    public async Task Client_command_exits_3_and_lists_the_nodes_when_none_responds()
     {
-        var silent = await Command.RunAsync(Command.Host("get", "key", "--node", "127.0.0.1:1", "--timeout", "300"));
-        AssertBad(3, "None of the nodes 127.0.0.1:1 responded within 300 ms", "Check that the nodes are running", silent);
+        var run = await Command.RunAsync(Command.Host("get", "key", "--node", "127.0.0.1:1", "--timeout", "300"));
+        AssertFailure(3, "None of the nodes 127.0.0.1:1 responded within 300 ms", "Check that the nodes are running", run);
     }
 
-    private static void AssertBad(int exitCode, string value, string remedy, Finished finished)
+    private static void AssertFailure(int exitCode, string value, string remedy, ProcessResult finished)
     {
         Assert.True(finished.ExitCode == exitCode, $"{finished}");
         Assert.Contains(value, finished.Errors, StringComparison.Ordinal);

@@ -24,7 +24,7 @@ public sealed class ChangeOutcomeTests
     public async Task MemberRemove_exits_0_when_it_is_sent_to_the_member_being_removed()
     {
         await using var cluster = await InProcessCluster.StartAsync();
-        var run = await Command.RunAsync(Command.Host("member", "remove", cluster.NameOf(3), "--node", cluster.NameOf(3)));
+        var run = await Command.RunAsync(Command.Host("member", "remove", cluster.GetEndpoint(3), "--node", cluster.GetEndpoint(3)));
         Assert.True(run.ExitCode == 0, $"{run}");
         await cluster.UntilAsync(0, s => s is { Members.Count: 3, Change: null });
     }
@@ -33,9 +33,9 @@ public sealed class ChangeOutcomeTests
     public async Task MemberAdd_exits_4_when_another_operator_aborts_it()
     {
         await using var cluster = await InProcessCluster.StartAsync([1], spares: 1);
-        var add = Command.RunAsync(Command.Host("member", "add", cluster.NameOf(1), "--node", cluster.NameOf(0)));
+        var add = Command.RunAsync(Command.Host("member", "add", cluster.GetEndpoint(1), "--node", cluster.GetEndpoint(0)));
         await cluster.UntilAsync(0, s => s is { Members.Count: 2, Serving: true });
-        var abort = await Command.RunAsync(Command.Host("member", "abort", "--node", cluster.NameOf(0)));
+        var abort = await Command.RunAsync(Command.Host("member", "abort", "--node", cluster.GetEndpoint(0)));
         Assert.True(abort.ExitCode == 0, $"{abort}");
         var run = await add;
         Assert.True(run.ExitCode == 4 && run.Errors.Contains("aborted", StringComparison.Ordinal), $"{run}");
@@ -46,14 +46,14 @@ public sealed class ChangeOutcomeTests
     {
         await using var cluster = await InProcessCluster.StartAsync([1, 1, 1], spares: 1);
         await cluster.CrashAsync(2);
-        await cluster.UntilSeenAsync(2);
+        await cluster.UntilUnreachableAsync(2);
         await using var replace = ServerProcess.StartHost([
             "member",
             "replace",
-            cluster.NameOf(2),
-            cluster.NameOf(3),
+            cluster.GetEndpoint(2),
+            cluster.GetEndpoint(3),
             "--node",
-            cluster.NameOf(0),
+            cluster.GetEndpoint(0),
         ]);
         await cluster.UntilAsync(0, s => s is { Epoch: 2, Change: null });
         Assert.True((await replace.TerminateAsync()).ExitCode == 4, replace.Log);
@@ -63,22 +63,22 @@ public sealed class ChangeOutcomeTests
     public async Task MemberChange_refuses_an_invalid_or_differently_spelled_address()
     {
         await using var cluster = await InProcessCluster.StartAsync([1]);
-        var member = cluster.NameOf(0);
+        var member = cluster.GetEndpoint(0);
         var respelled = member.Replace(":", ":0", StringComparison.Ordinal);
         foreach (var address in (string[])[respelled, "a:+1", "http://a:1", "a :1", "a\nforged:1", "a\u202e:1"])
         {
-            foreach (var order in (MemberOrder[])[MemberOrder.Add, MemberOrder.Replace, MemberOrder.Move])
+            foreach (var order in (MembershipCommand[])[MembershipCommand.Add, MembershipCommand.Replace, MembershipCommand.Move])
             {
                 var request = new MemberRequest(order, member, address, 1) { IsForced = true };
-                var reply = await cluster.Node(0).OrderAsync(request, Timeout);
+                var reply = await cluster.Node(0).ExecuteMembershipCommandAsync(request, Timeout);
                 Assert.False(reply.Done, reply.Message);
                 Assert.Contains("is not a valid address", reply.Message, StringComparison.Ordinal);
             }
         }
         foreach (var address in (string[])["Node_1.Example.com:8808", "firecloud-0.firecloud.:1", "10.0.0.1:65535"])
         {
-            var request = new MemberRequest(MemberOrder.Add, "", address, 1) { IsDryRun = true };
-            var reply = await cluster.Node(0).OrderAsync(request, Timeout);
+            var request = new MemberRequest(MembershipCommand.Add, "", address, 1) { IsDryRun = true };
+            var reply = await cluster.Node(0).ExecuteMembershipCommandAsync(request, Timeout);
             Assert.True(reply.Done, reply.Message);
         }
     }
@@ -87,7 +87,7 @@ public sealed class ChangeOutcomeTests
     public async Task MasterMove_is_refused_when_it_would_exceed_the_max_votes()
     {
         await using var cluster = await InProcessCluster.StartAsync([100, 100]);
-        var reply = await cluster.Node(0).OrderAsync(new MemberRequest(MemberOrder.MoveMaster, cluster.NameOf(1), ""), Timeout);
+        var reply = await cluster.Node(0).ExecuteMembershipCommandAsync(new MemberRequest(MembershipCommand.MoveMaster, cluster.GetEndpoint(1), ""), Timeout);
         Assert.False(reply.Done, reply.Message);
         Assert.Contains("101 votes", reply.Message, StringComparison.Ordinal);
         Assert.True((await cluster.Node(0).StatusAsync(Timeout)).Serving);
@@ -100,7 +100,7 @@ public sealed class ChangeOutcomeTests
         await cluster.CrashAsync(0);
         cluster.StartNode(0);
         await cluster.UntilAsync(0, s => s.State == "recovering");
-        var run = await Command.RunAsync(Command.Host("recover", "--force", "--node", cluster.NameOf(0)));
+        var run = await Command.RunAsync(Command.Host("recover", "--force", "--node", cluster.GetEndpoint(0)));
         Assert.True(run.ExitCode == 0, $"{run}");
         Assert.Equal("voting", (await cluster.Node(0).StatusAsync(Timeout)).State);
     }
@@ -109,7 +109,7 @@ public sealed class ChangeOutcomeTests
     public async Task Load_exits_4_when_it_is_interrupted_after_writing()
     {
         await using var cluster = await InProcessCluster.StartAsync([1]);
-        await using var load = ServerProcess.StartHost("load", "--seconds", "600", "--callers", "1", "--node", cluster.NameOf(0));
+        await using var load = ServerProcess.StartHost("load", "--seconds", "600", "--callers", "1", "--node", cluster.GetEndpoint(0));
         await cluster.UntilAsync(0, s => s.Counters["keys"] > 0);
         Assert.True((await load.TerminateAsync()).ExitCode == 4, load.Log);
     }
@@ -117,21 +117,21 @@ public sealed class ChangeOutcomeTests
     [Fact]
     public async Task Restore_and_import_report_an_unknown_outcome_when_they_fail_after_writing()
     {
-        using var work = new WorkFolder();
+        using var work = new WorkDirectory();
         await using var cluster = await InProcessCluster.StartAsync([1]);
-        await using var client = await FirecloudClient.ConnectAsync(cluster.NameOf(0));
+        await using var client = await FirecloudClient.ConnectAsync(cluster.GetEndpoint(0));
         Assert.True((await client.PutAsync("key", "value")).IsDone);
         var backup = await FirecloudBackup.BackupAsync(client, work.Path);
         var restore = await Assert.ThrowsAsync<FirecloudException>(() =>
             FirecloudBackup.RestoreAsync(client, backup.File, force: true, progress: new FailingStep("restore"))
         );
-        Assert.True(restore.MayHaveHappened);
+        Assert.True(restore.IsOutcomeUnknown);
 
         using var lines = new MemoryStream("{\"key\":\"k\",\"value\":\"v\"}\n"u8.ToArray());
         var import = await Assert.ThrowsAsync<FirecloudException>(() =>
             FirecloudLines.ImportAsync(client, lines, progress: new FailingStep("import"))
         );
-        Assert.True(import.MayHaveHappened);
+        Assert.True(import.IsOutcomeUnknown);
     }
 
     [Fact]
@@ -140,7 +140,7 @@ public sealed class ChangeOutcomeTests
         await using var cluster = await InProcessCluster.StartAsync([1], "firecloud.http.listen = \"127.0.0.1:0\"");
         var server = await cluster.StartWebServerAsync(0);
         using var http = new HttpClient { BaseAddress = new Uri($"http://{server.Address}") };
-        http.DefaultRequestHeaders.Add(WebAccess.ChangeHeader, "1");
+        http.DefaultRequestHeaders.Add(WebAccess.CsrfHeader, "1");
         using var abort = new StringContent("{\"order\":\"abort\"}");
         using var response = await http.PostAsync("/api/v1/members", abort);
         Assert.Equal(HttpStatusCode.Conflict, response.StatusCode);
@@ -159,23 +159,23 @@ public sealed class ChangeOutcomeTests
         {
             await using var client = FirecloudClient.Create([address]);
             var notSent = await Assert.ThrowsAsync<FirecloudException>(() =>
-                client.Nodes.OrderAsync(address, AdminOrder.Bootstrap, TimeSpan.FromMilliseconds(100))
+                client.Nodes.ExecuteCommandAsync(address, AdminCommand.Bootstrap, TimeSpan.FromMilliseconds(100))
             );
-            Assert.False(notSent.MayHaveHappened);
+            Assert.False(notSent.IsOutcomeUnknown);
 
             system.ActorOf(Props.Create(() => new UnresponsiveNode()), ActorNames.Node);
             // The request is lost if it arrives before the actor has created its child or before the association is open.
             for (var attempt = 1; ; attempt++)
             {
-                var probe = client.Nodes.AskAsync(address, "master", new ConfigurationRequest(), TimeSpan.FromSeconds(1));
+                var probe = client.Nodes.RequestAsync(address, "master", new ConfigurationRequest(), TimeSpan.FromSeconds(1));
                 if (await Xunit.Record.ExceptionAsync(() => probe) is not { } failure)
                     break;
                 Assert.True(attempt < 20, $"{failure}");
             }
             var sent = await Assert.ThrowsAsync<FirecloudException>(() =>
-                client.Nodes.OrderAsync(address, AdminOrder.Bootstrap, TimeSpan.FromSeconds(3))
+                client.Nodes.ExecuteCommandAsync(address, AdminCommand.Bootstrap, TimeSpan.FromSeconds(3))
             );
-            Assert.True(sent.MayHaveHappened);
+            Assert.True(sent.IsOutcomeUnknown);
         }
         finally
         {

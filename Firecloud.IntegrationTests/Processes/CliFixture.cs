@@ -30,13 +30,13 @@ public sealed class CliFixture : IAsyncLifetime
     internal ProcessStartInfo Script(string script)
     {
         var info = Command.Program("env", "--default-signal", "bash", "-c", script);
-        info.WorkingDirectory = Directory.CreateDirectory(Path.Combine(_cluster!.Folder, Path.GetRandomFileName())).FullName;
+        info.WorkingDirectory = Directory.CreateDirectory(Path.Combine(_cluster!.RootDirectory, Path.GetRandomFileName())).FullName;
         info.Environment["FC"] = $"dotnet {Command.HostDll}";
         info.Environment["FIRECLOUD_NODES"] = _cluster.Addresses[0];
         return info;
     }
 
-    internal Task<Finished> RunAsync(string script) => Command.RunAsync(Script(script));
+    internal Task<ProcessResult> RunAsync(string script) => Command.RunAsync(Script(script));
 
     internal RunningScript Start(string script) => new(Script(script));
 }

@@ -67,9 +67,9 @@ public sealed class CliOutputTests(CliFixture cli) : IClassFixture<CliFixture>
     [InlineData("restore file", 143)]
     public async Task Command_ends_on_a_signal_while_no_node_responds(string arguments, int code)
     {
-        using var silent = new UdpClient(new IPEndPoint(IPAddress.Loopback, 0));
-        using var command = cli.Start($"exec $FC {arguments} --node {silent.Client.LocalEndPoint}");
-        await silent.ReceiveAsync().WaitAsync(TimeSpan.FromSeconds(30));
+        using var unresponsiveNode = new UdpClient(new IPEndPoint(IPAddress.Loopback, 0));
+        using var command = cli.Start($"exec $FC {arguments} --node {unresponsiveNode.Client.LocalEndPoint}");
+        await unresponsiveNode.ReceiveAsync().WaitAsync(TimeSpan.FromSeconds(30));
         var clock = Stopwatch.StartNew();
         await command.SignalAsync("TERM");
         Assert.Equal(code, await command.ExitCodeAsync());

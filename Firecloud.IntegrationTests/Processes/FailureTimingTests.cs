@@ -10,21 +10,21 @@ namespace Firecloud.IntegrationTests.Processes;
 public sealed class FailureTimingTests
 {
     [Fact]
-    public async Task Without_the_master_the_others_serve_and_without_a_second_node_they_refuse_at_once()
+    public async Task Cluster_serves_without_the_master_and_refuses_within_a_second_after_losing_its_quorum()
     {
         await using var cluster = await ProcessCluster.StartAsync();
         await cluster.PutAtAsync(0, "before", "kept");
         await cluster.Node(0).KillAsync();
-        await FailureTests.ServesEverywhereAsync(cluster);
+        await FailureTests.AssertAllLiveNodesServeAsync(cluster);
 
         await cluster.Node(1).KillAsync();
-        await cluster.UntilSilentAsync(0, 1);
+        await cluster.UntilUnreachableAsync(0, 1);
         foreach (var node in new[] { 2, 3 })
         {
             foreach (var text in new[] { "GET [before] [71]", "PUT [before] [lost] [72]" })
             {
                 var clock = Stopwatch.StartNew();
-                Assert.Equal($"FL [{text[^3..^1]}]", await cluster.TextAsync(node, Encoding.UTF8.GetBytes(text)));
+                Assert.Equal($"FL [{text[^3..^1]}]", await cluster.SendTextAsync(node, Encoding.UTF8.GetBytes(text)));
                 Assert.True(clock.ElapsedMilliseconds < 1000, $"{text} took {clock.ElapsedMilliseconds} ms");
             }
         }
@@ -52,13 +52,13 @@ public sealed class FailureTimingTests
     {
         await using var cluster = await ProcessCluster.StartAsync();
         await cluster.PutAtAsync(3, "before", "kept");
-        var (exitCode, took) = await cluster.Node(3).TerminateAsync();
+        var (exitCode, elapsed) = await cluster.Node(3).TerminateAsync();
         var clock = Stopwatch.StartNew();
         Assert.True(exitCode == 0, cluster.Node(3).Log);
-        Assert.True(took < TimeSpan.FromSeconds(8), $"{took}");
-        await cluster.UntilSilentAsync(3);
+        Assert.True(elapsed < TimeSpan.FromSeconds(8), $"{elapsed}");
+        await cluster.UntilUnreachableAsync(3);
         Assert.True(clock.ElapsedMilliseconds < 1000, $"The node failure was detected after {clock.ElapsedMilliseconds} ms.");
-        await FailureTests.ServesEverywhereAsync(cluster);
+        await FailureTests.AssertAllLiveNodesServeAsync(cluster);
     }
 
     // Nodes 0 and 1 are down, so the remaining nodes have too few votes to restore the state of node 1.
@@ -69,8 +69,8 @@ public sealed class FailureTimingTests
         foreach (var node in new[] { 2, 3 })
             await cluster.UntilAsync(node, s => s.Members[1] is { Reachable: true, Voting: false });
         var status = await cluster.StatusAsync(1);
-        Assert.Contains("has lost its state", status.Why, StringComparison.Ordinal);
-        Assert.Contains("does not vote until it has recovered", status.Why, StringComparison.Ordinal);
+        Assert.Contains("has lost its state", status.NotVotingReason, StringComparison.Ordinal);
+        Assert.Contains("does not vote until it has recovered", status.NotVotingReason, StringComparison.Ordinal);
         Assert.Equal((false, 0L), (status.Serving, status.Counters["keys"]));
         var refused = Assert.IsType<Refused<Entry?>>(await cluster.Client.GetAsync("key"));
         Assert.Equal((2, 3), (refused.VotesReachable, refused.VotesNeeded));

@@ -20,14 +20,14 @@ public sealed class HealthyLeaseTests(SharedDiskCluster shared)
 
     // The delay between the calls of one caller. It limits the load to a realistic rate of several hundred operations per second
     // instead of saturating the cluster.
-    private static readonly TimeSpan Pause = TimeSpan.FromMilliseconds(10);
+    private static readonly TimeSpan DelayBetweenCalls = TimeSpan.FromMilliseconds(10);
 
     [Fact]
     public Task Leases_and_locks_stay_held_across_renewals_under_load() => RunAsync(seconds: 3);
 
     [Fact]
     [Trait("Category", "Soak")]
-    public Task Leases_and_locks_last_while_others_count() =>
+    public Task Leases_and_locks_stay_held_during_a_long_increment_workload() =>
         RunAsync(int.Parse(Environment.GetEnvironmentVariable("FIRECLOUD_LEASE_SECONDS") ?? "30", CultureInfo.InvariantCulture));
 
     private async Task RunAsync(int seconds)
@@ -59,17 +59,17 @@ public sealed class HealthyLeaseTests(SharedDiskCluster shared)
         var (clock, counted, notDone) = (Stopwatch.StartNew(), 0L, 0L);
         await Task.WhenAll(Enumerable.Range(0, Callers).Select(i => Task.Run(() => CountAsync($"{prefix}counter {i}"))));
 
-        var numbers = $"{counted} increments, {notDone} not done, {lost} leases lost";
-        Assert.True(counted > 0 && notDone == 0, numbers);
-        Assert.True(lost == 0 && leases.TrueForAll(l => l.CheckLease()), numbers);
-        Assert.True(locks.TrueForAll(l => l.IsHeld), numbers);
+        var summary = $"{counted} increments, {notDone} not done, {lost} leases lost";
+        Assert.True(counted > 0 && notDone == 0, summary);
+        Assert.True(lost == 0 && leases.TrueForAll(l => l.CheckLease()), summary);
+        Assert.True(locks.TrueForAll(l => l.IsHeld), summary);
         foreach (var held in locks)
             await held.DisposeAsync();
         await host.StopAsync();
 
         async Task CountAsync(string key)
         {
-            for (; clock.Elapsed.TotalSeconds < seconds; await Task.Delay(Pause))
+            for (; clock.Elapsed.TotalSeconds < seconds; await Task.Delay(DelayBetweenCalls))
                 Interlocked.Increment(ref (await cluster.Client.IncrementAsync(key)).IsDone ? ref counted : ref notDone);
         }
     }

@@ -8,7 +8,7 @@ public sealed class InProcessNode : IAsyncLifetime
 {
     private InProcessCluster _cluster = null!;
 
-    internal string Address => _cluster.NameOf(0);
+    internal string Address => _cluster.GetEndpoint(0);
 
     internal FirecloudClient Client { get; private set; } = null!;
 
@@ -25,7 +25,7 @@ public sealed class InProcessNode : IAsyncLifetime
     }
 
     /// <summary>Runs a client command against the node.</summary>
-    internal Task<Finished> RunAsync(params string[] arguments)
+    internal Task<ProcessResult> RunAsync(params string[] arguments)
     {
         var info = Command.Host(arguments);
         info.Environment["FIRECLOUD_NODES"] = Address;

@@ -9,30 +9,30 @@ namespace Firecloud.IntegrationTests.Processes;
 /// <summary>Tests the <c>firecloud init</c> command and shell completion.</summary>
 public sealed class InitCommandTests : IDisposable
 {
-    private readonly string _folder = Directory.CreateTempSubdirectory("firecloud-").FullName;
+    private readonly string _directory = Directory.CreateTempSubdirectory("firecloud-").FullName;
 
-    public void Dispose() => Directory.Delete(_folder, recursive: true);
+    public void Dispose() => Directory.Delete(_directory, recursive: true);
 
     [Fact]
-    public async Task Each_machine_gets_its_settings_and_the_same_secret()
+    public async Task Init_writes_settings_for_each_machine_and_one_shared_secret()
     {
-        var folder = Path.Combine(_folder, "cluster");
-        var run = await Command.RunAsync(Command.Host("init", folder, "a", "b:1", "c", "d"));
+        var directory = Path.Combine(_directory, "cluster");
+        var run = await Command.RunAsync(Command.Host("init", directory, "a", "b:1", "c", "d"));
         Assert.True(run.ExitCode == 0, $"{run}");
         var secrets = new HashSet<string>();
         foreach (
             var (host, node, address) in new[] { ("a", 0, "a:8808"), ("b", 1, "b:1"), ("c", 2, "c:8808"), ("d", 3, "d:8808") }
         )
         {
-            var settings = NodeSettings.From(ConfigFiles.Read(Path.Combine(folder, host, "firecloud.conf")));
+            var settings = NodeSettings.From(ConfigFiles.Read(Path.Combine(directory, host, "firecloud.conf")));
             Assert.Equal((node, address, 3), (settings.Self, $"{settings.Address}", settings.Configuration.Votes.Quorum));
-            var password = (await File.ReadAllTextAsync(Path.Combine(folder, host, "admin-password"))).Trim();
+            var password = (await File.ReadAllTextAsync(Path.Combine(directory, host, "admin-password"))).Trim();
             var admin = Assert.Single(settings.Resp.Users);
             Assert.Equal(("admin", true, AccessLevel.None), (admin.Name, admin.IsAdmin, settings.Access.Anonymous.Level));
             Assert.True(admin.Password.Matches(Encoding.UTF8.GetBytes(password)));
-            secrets.Add((await File.ReadAllTextAsync(Path.Combine(folder, host, "secret"))).Trim());
+            secrets.Add((await File.ReadAllTextAsync(Path.Combine(directory, host, "secret"))).Trim());
         }
-        Assert.Null(Secrets.Weakness(Assert.Single(secrets)));
+        Assert.Null(Secrets.FindWeakness(Assert.Single(secrets)));
     }
 
     [Theory]
@@ -41,24 +41,24 @@ public sealed class InitCommandTests : IDisposable
     [InlineData("does not encode 32 random bytes", "{0}/new", "a", "--secret-file", "{0}/weak")]
     [InlineData("has an invalid port. Specify a port from 1 to 65535", "{0}/new", "a:b")]
     [InlineData("'../b' is not a valid host name or IP address", "{0}/new", "../b")]
-    public async Task What_would_not_work_is_refused_and_nothing_written(string error, params string[] arguments)
+    public async Task Init_rejects_invalid_arguments_and_writes_no_files(string error, params string[] arguments)
     {
-        var weak = Path.Combine(_folder, "weak");
+        var weak = Path.Combine(_directory, "weak");
         await TestSecrets.WriteAsync(weak, "password");
         var run = await Command.RunAsync(
-            Command.Host(["init", .. arguments.Select(a => a.Replace("{0}", _folder, StringComparison.Ordinal))])
+            Command.Host(["init", .. arguments.Select(a => a.Replace("{0}", _directory, StringComparison.Ordinal))])
         );
         Assert.Equal(2, run.ExitCode);
         Assert.Contains(error, run.Errors, StringComparison.Ordinal);
-        Assert.False(Directory.Exists(Path.Combine(_folder, "new")));
+        Assert.False(Directory.Exists(Path.Combine(_directory, "new")));
     }
 
     [Fact]
     public async Task Init_writes_all_files_when_its_output_fails()
     {
         const string Script = """dotnet "$0" init "$1" a b c > /dev/full""";
-        var run = await Command.RunAsync(Command.Program("bash", "-c", Script, Command.HostDll, _folder));
-        Assert.Equal((6, 9), (run.ExitCode, Directory.GetFiles(_folder, "*", SearchOption.AllDirectories).Length));
+        var run = await Command.RunAsync(Command.Program("bash", "-c", Script, Command.HostDll, _directory));
+        Assert.Equal((6, 9), (run.ExitCode, Directory.GetFiles(_directory, "*", SearchOption.AllDirectories).Length));
     }
 
     [Fact]
@@ -67,15 +67,15 @@ public sealed class InitCommandTests : IDisposable
         // The host name is valid, but the directory name that is derived from host and port exceeds the maximum length of a file
         // name, so creating the third directory fails.
         var host = string.Join('.', Enumerable.Repeat(new string('x', 62), 4));
-        var run = await Command.RunAsync(Command.Host("init", _folder, "a:1", "a:2", $"{host}:12345"));
+        var run = await Command.RunAsync(Command.Host("init", _directory, "a:1", "a:2", $"{host}:12345"));
         Assert.True(run.ExitCode == 2 && run.Errors.Contains("too long", StringComparison.Ordinal), $"{run}");
-        Assert.Empty(Directory.GetFileSystemEntries(_folder));
+        Assert.Empty(Directory.GetFileSystemEntries(_directory));
     }
 
     [Fact]
     public async Task Bash_completes_commands_and_options()
     {
-        const string Complete = """
+        const string CompletionScript = """
             firecloud() { dotnet "$0" "$@"; }
             eval "$(firecloud completion bash)"
             for line in "firecloud stat" "firecloud put --tim"; do
@@ -85,7 +85,7 @@ public sealed class InitCommandTests : IDisposable
                 echo "${COMPREPLY[@]}"
             done
             """;
-        var run = await Command.RunAsync(Command.Program("bash", "-c", Complete, Command.HostDll));
+        var run = await Command.RunAsync(Command.Program("bash", "-c", CompletionScript, Command.HostDll));
         Assert.Equal("status\n--timeout\n", run.Output);
     }
 }

@@ -8,14 +8,14 @@ namespace Firecloud.IntegrationTests.Processes;
 [Collection(nameof(SharedDiskCluster))]
 public sealed class KillAllTests(SharedDiskCluster shared, ITestOutputHelper output)
 {
-    private const int LogBlock = 32 << 10;
+    private const int LogBlockBytes = 32 << 10;
 
     [Fact]
     public Task Cluster_loses_nothing_when_all_nodes_are_killed_under_load() => RunAsync(rounds: 1, clients: 4);
 
     [Fact]
     [Trait("Category", "Soak")]
-    public Task Killed_at_one_moment_under_load_again_and_again_they_lose_nothing() =>
+    public Task Cluster_loses_nothing_when_all_nodes_are_repeatedly_killed_under_load() =>
         RunAsync(
             int.Parse(Environment.GetEnvironmentVariable("FIRECLOUD_KILL_ROUNDS") ?? "3", CultureInfo.InvariantCulture),
             clients: 16
@@ -35,7 +35,7 @@ public sealed class KillAllTests(SharedDiskCluster shared, ITestOutputHelper out
                 await Poll.UntilOperationsAsync(load, 500 + random.Next(1000));
                 await cluster.KillAllAsync();
                 if (round % 2 == 0)
-                    Tear(cluster, random);
+                    AppendTornLogRecords(cluster, random);
                 await shared.HealthyAsync();
                 await Poll.UntilOperationsAsync(load, 500);
             }
@@ -49,19 +49,19 @@ public sealed class KillAllTests(SharedDiskCluster shared, ITestOutputHelper out
             Assert.DoesNotContain("lost its state", cluster.Node(node).Log, StringComparison.Ordinal);
             Assert.Empty(
                 Directory.GetDirectories(
-                    Path.GetDirectoryName(cluster.FolderOf(node))!,
-                    $"{Path.GetFileName(cluster.FolderOf(node))}.damaged-*"
+                    Path.GetDirectoryName(cluster.GetDataDirectory(node))!,
+                    $"{Path.GetFileName(cluster.GetDataDirectory(node))}.damaged-*"
                 )
             );
         }
     }
 
     // Simulates a power failure by appending a partial, unacknowledged record to the write-ahead log of each node.
-    private static void Tear(ProcessCluster cluster, Random random)
+    private static void AppendTornLogRecords(ProcessCluster cluster, Random random)
     {
         for (var node = 0; node < 4; node++)
         {
-            var log = Directory.GetFiles(cluster.FolderOf(node), "*.log").Max(StringComparer.Ordinal)!;
+            var log = Directory.GetFiles(cluster.GetDataDirectory(node), "*.log").Max(StringComparer.Ordinal)!;
             using var file = File.Open(log, FileMode.Open, FileAccess.ReadWrite);
             // A RocksDB log record consists of a checksum (4 bytes), a length (2 bytes), a type (1 byte) and the payload.
             var header = new byte[7];
@@ -71,7 +71,7 @@ public sealed class KillAllTests(SharedDiskCluster shared, ITestOutputHelper out
             file.Seek(0, SeekOrigin.Begin);
             file.ReadExactly(record);
             // RocksDB writes its log in blocks, and a record never crosses a block boundary.
-            if (file.Length % LogBlock + record.Length > LogBlock)
+            if (file.Length % LogBlockBytes + record.Length > LogBlockBytes)
                 continue;
             file.Seek(0, SeekOrigin.End);
             file.Write(record.AsSpan(0, random.Next(record.Length)));

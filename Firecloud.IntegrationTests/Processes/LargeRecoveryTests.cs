@@ -11,28 +11,28 @@ namespace Firecloud.IntegrationTests.Processes;
 public sealed class LargeRecoveryTests(ITestOutputHelper output)
 {
     private const int ValueLength = 64 << 10;
-    private const long LeastHeap = 160 << 20;
+    private const long MinHeapBytes = 160 << 20;
 
     // The data must exceed the minimum heap size of a node, so this test cannot be made small enough for the default test run.
-    private static readonly int MiB = int.Parse(
+    private static readonly int DataSizeMiB = int.Parse(
         Environment.GetEnvironmentVariable("FIRECLOUD_RECOVERY_MIB") ?? "200",
         CultureInfo.InvariantCulture
     );
 
     [Fact]
     [Trait("Category", "Soak")]
-    public async Task A_node_with_the_least_memory_recovers_from_a_cluster_larger_than_it()
+    public async Task Node_with_the_minimum_heap_recovers_a_data_set_larger_than_its_heap()
     {
         const int Node = 3;
         await using var cluster = await ProcessCluster.StartAsync(onDisk: true);
-        var count = MiB * ((1 << 20) / ValueLength);
+        var count = DataSizeMiB * ((1 << 20) / ValueLength);
         var clock = Stopwatch.StartNew();
         await Parallel.ForAsync(0, count, new ParallelOptions { MaxDegreeOfParallelism = 16 }, async (i, stop) =>
             Assert.True(
                 (
                     await cluster.Client.PutAsync(
                         $"key {i}",
-                        Value(i),
+                        CreateValue(i),
                         timeout: TimeSpan.FromSeconds(30),
                         cancellationToken: stop
                     )
@@ -40,13 +40,13 @@ public sealed class LargeRecoveryTests(ITestOutputHelper output)
                 $"key {i}"
             )
         );
-        output.WriteLine($"{MiB} MiB written in {clock.Elapsed.TotalSeconds:0.0} s");
+        output.WriteLine($"{DataSizeMiB} MiB written in {clock.Elapsed.TotalSeconds:0.0} s");
         await cluster.Node(Node).KillAsync();
-        Directory.Delete(cluster.FolderOf(Node), recursive: true);
+        Directory.Delete(cluster.GetDataDirectory(Node), recursive: true);
 
         clock.Restart();
-        cluster.Start(Node, heapLimit: LeastHeap);
-        await cluster.UntilAsync(Node, s => s.State == "voting" && s.Counters["keys"] == count, TimeSpan.FromSeconds(30 + MiB));
+        cluster.Start(Node, heapLimit: MinHeapBytes);
+        await cluster.UntilAsync(Node, s => s.State == "voting" && s.Counters["keys"] == count, TimeSpan.FromSeconds(30 + DataSizeMiB));
         output.WriteLine($"recovered in {clock.Elapsed.TotalSeconds:0.0} s");
 
         // With the master down, every quorum must include the recovered node.
@@ -54,11 +54,11 @@ public sealed class LargeRecoveryTests(ITestOutputHelper output)
         for (var i = 0; i < count; i += 97)
         {
             var entry = (await cluster.Client.GetAsync($"key {i}", TimeSpan.FromSeconds(30))).Result;
-            Assert.True(entry is not null && entry.Value.Span.SequenceEqual(Value(i)), $"key {i}");
+            Assert.True(entry is not null && entry.Value.Span.SequenceEqual(CreateValue(i)), $"key {i}");
         }
     }
 
-    private static byte[] Value(int i)
+    private static byte[] CreateValue(int i)
     {
         var value = new byte[ValueLength];
         new Random(i).NextBytes(value);

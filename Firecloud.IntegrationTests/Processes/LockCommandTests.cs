@@ -6,31 +6,31 @@ namespace Firecloud.IntegrationTests.Processes;
 public sealed class LockCommandTests
 {
     [Fact]
-    public async Task A_command_runs_alone_and_is_killed_before_anybody_else_can_have_the_lock()
+    public async Task Lock_runs_a_command_exclusively_and_kills_it_when_the_lock_is_lost()
     {
         await using var cluster = await InProcessCluster.StartAsync([1]);
-        var held = await RunAsync(cluster, "lock", "job", "--", "sh", "-c", "echo $FIRECLOUD_LOCK_TOKEN; exit 7");
-        Assert.True(held.ExitCode == 7, $"{held}");
-        Assert.Matches("^\\w{58}\\s+$", held.Output);
+        var completed = await RunAsync(cluster, "lock", "job", "--", "sh", "-c", "echo $FIRECLOUD_LOCK_TOKEN; exit 7");
+        Assert.True(completed.ExitCode == 7, $"{completed}");
+        Assert.Matches("^\\w{58}\\s+$", completed.Output);
 
-        var lost = RunAsync(cluster, "lock", "job", "--lease", "3", "--", "sh", "-c", "echo begun > /dev/stderr; sleep 60");
-        while (!lost.IsCompleted && (await cluster.GetAsync(0, "job")).Value is null)
+        var holder = RunAsync(cluster, "lock", "job", "--lease", "3", "--", "sh", "-c", "echo begun > /dev/stderr; sleep 60");
+        while (!holder.IsCompleted && (await cluster.GetAsync(0, "job")).Value is null)
             await Task.Delay(20);
-        var late = await RunAsync(cluster, "lock", "job", "--wait", "0", "--", "true");
-        Assert.Equal((1, "held: The lock is held by another client.\n"), (late.ExitCode, late.Errors));
+        var contender = await RunAsync(cluster, "lock", "job", "--wait", "0", "--", "true");
+        Assert.Equal((1, "held: The lock is held by another client.\n"), (contender.ExitCode, contender.Errors));
 
         var clock = Stopwatch.StartNew();
         await cluster.CrashAsync(0);
-        var ended = await lost;
+        var holderResult = await holder;
         Assert.InRange(clock.Elapsed, TimeSpan.Zero, TimeSpan.FromSeconds(15));
-        Assert.True(ended.ExitCode == 4, $"{ended}");
-        Assert.Contains("lost: The lock was lost, and sh was killed.", ended.Errors, StringComparison.Ordinal);
+        Assert.True(holderResult.ExitCode == 4, $"{holderResult}");
+        Assert.Contains("lost: The lock was lost, and sh was killed.", holderResult.Errors, StringComparison.Ordinal);
     }
 
-    private static Task<Finished> RunAsync(InProcessCluster cluster, params string[] arguments)
+    private static Task<ProcessResult> RunAsync(InProcessCluster cluster, params string[] arguments)
     {
         var info = Command.Host(arguments);
-        info.Environment["FIRECLOUD_NODES"] = cluster.NameOf(0);
+        info.Environment["FIRECLOUD_NODES"] = cluster.GetEndpoint(0);
         return Command.RunAsync(info);
     }
 }

@@ -13,7 +13,7 @@ public sealed class LogOutputTests
     [InlineData("mkfifo $PIPE && exec 3<> $PIPE && rm $PIPE && head -c 65536 /dev/zero >&3 && exec \"$@\" >&3", "TERM")]
     // Reset SIGHUP to its default action, because a test run under nohup would pass on the ignored signal to the node.
     [InlineData("exec env --default-signal=HUP \"$@\"", "HUP")]
-    public async Task It_answers_and_ends_with_code_0(string shell, string signal)
+    public async Task Node_responds_and_exits_0_on_a_signal_even_if_its_log_output_is_blocked(string shell, string signal)
     {
         var addresses = FreePorts.Udp(4).Select(p => $"127.0.0.1:{p}").ToArray();
         var host = Command.Host(["0", .. addresses, "--memory"]);
@@ -26,19 +26,19 @@ public sealed class LogOutputTests
                 new FirecloudClientOptions { ConnectTimeout = TimeSpan.FromSeconds(60) }
             )
         ) { }
-        var (code, _) = await node.EndAsync(signal);
+        var (code, _) = await node.SignalAndWaitAsync(signal);
         Assert.True(code == 0, $"{code}: {node.Log}");
     }
 
     [Fact]
-    public async Task As_json_each_line_is_an_object_with_the_lines_number()
+    public async Task Json_log_format_writes_one_object_per_line_with_the_event_ID()
     {
         var info = Command.Host("0", $"127.0.0.1:{FreePorts.Udp(1)[0]}", "--memory");
         info.Environment["FIRECLOUD__LOG_FORMAT"] = "json";
         await using var node = ServerProcess.Start(info);
         for (var i = 0; i < 600 && !node.Log.Contains("Firecloud node 0", StringComparison.Ordinal); i++)
             await Task.Delay(50);
-        var (code, _) = await node.EndAsync("TERM");
+        var (code, _) = await node.SignalAndWaitAsync("TERM");
         Assert.Equal(0, code);
         var lines = node.Log.Split('\n', StringSplitOptions.RemoveEmptyEntries).Select(l => JsonNode.Parse(l)!).ToList();
         Assert.Contains(lines, l => (int)l["EventId"]! == 321 && (string)l["LogLevel"]! == "Information");
@@ -46,7 +46,7 @@ public sealed class LogOutputTests
     }
 
     [Fact]
-    public async Task Told_to_end_while_it_starts_it_ends_with_code_0_or_by_the_signal()
+    public async Task Node_exits_0_or_143_on_SIGTERM_during_startup()
     {
         // The delays cover several startup phases. The signal terminates the process during .NET runtime startup, and causes a
         // clean shutdown during Akka startup.
@@ -54,7 +54,7 @@ public sealed class LogOutputTests
         {
             await using var node = ServerProcess.StartHost(["0", .. FreePorts.Udp(4).Select(p => $"127.0.0.1:{p}"), "--memory"]);
             await Task.Delay(afterMs);
-            var (code, _) = await node.EndAsync("TERM");
+            var (code, _) = await node.SignalAndWaitAsync("TERM");
             Assert.True(code is 0 or 128 + 15, $"SIGTERM after {afterMs} ms caused exit code {code}.\n{node.Log}");
         }
     }

@@ -8,14 +8,14 @@ namespace Firecloud.IntegrationTests.Processes;
 /// </summary>
 public sealed class PrivateFilesTests
 {
-    private const UnixFileMode Others = (UnixFileMode)0b000_111_111;
+    private const UnixFileMode GroupAndOtherPermissions = (UnixFileMode)0b000_111_111;
 
     [Fact]
-    public async Task What_a_node_writes_its_own_user_alone_can_read()
+    public async Task Node_creates_data_files_that_only_the_owner_can_access()
     {
-        var folder = Directory.CreateTempSubdirectory("firecloud-").FullName;
+        var directory = Directory.CreateTempSubdirectory("firecloud-").FullName;
         var address = $"127.0.0.1:{FreePorts.Udp(1)[0]}";
-        var data = Path.Combine(folder, "data");
+        var data = Path.Combine(directory, "data");
         await using (ServerProcess.Start(Command.Host("0", address, "--data", data)))
         {
             await using var client = await FirecloudClient.ConnectAsync(
@@ -25,8 +25,8 @@ public sealed class PrivateFilesTests
             Assert.True((await client.PutAsync("key", "value")).IsDone);
             var files = new DirectoryInfo(data).EnumerateFileSystemInfos("*", SearchOption.AllDirectories).ToList();
             Assert.Contains(files, f => f.Name.EndsWith(".log", StringComparison.Ordinal));
-            Assert.All(files, f => Assert.True((f.UnixFileMode & Others) == 0, $"{f.FullName}: {f.UnixFileMode}"));
+            Assert.All(files, f => Assert.True((f.UnixFileMode & GroupAndOtherPermissions) == 0, $"{f.FullName}: {f.UnixFileMode}"));
         }
-        Directory.Delete(folder, recursive: true);
+        Directory.Delete(directory, recursive: true);
     }
 }

@@ -10,7 +10,7 @@ namespace Firecloud.IntegrationTests.Processes;
 public sealed class ScriptTests : IAsyncLifetime
 {
     // A fake iptables that stores its rules in a file and supports the options -C, -A and -D.
-    private const string Iptables = """
+    private const string FakeIptables = """
         #!/usr/bin/env bash
         rule="${*:2}"
         case "$1" in
@@ -20,7 +20,7 @@ public sealed class ScriptTests : IAsyncLifetime
         esac
         """;
 
-    private readonly string _state = Directory.CreateTempSubdirectory("firecloud-").FullName;
+    private readonly string _stateDirectory = Directory.CreateTempSubdirectory("firecloud-").FullName;
     private string[] _servers = [.. FreePorts.Udp(4).Select(p => $"127.0.0.1:{p}")];
 
     private readonly int[] _respPorts = FreePorts.Tcp(4);
@@ -30,72 +30,72 @@ public sealed class ScriptTests : IAsyncLifetime
     public async Task DisposeAsync()
     {
         await RunAsync("kill.sh", "-9");
-        Directory.Delete(_state, recursive: true);
+        Directory.Delete(_stateDirectory, recursive: true);
     }
 
     [Fact]
-    public async Task Launch_put_get_kill()
+    public async Task Scripts_launch_query_restart_and_stop_a_four_node_cluster()
     {
         var launch = await RunAsync("launch.sh");
-        AssertSays(0, "4 servers are running", launch);
+        AssertOutput(0, "4 servers are running", launch);
         Assert.Contains("scripts/firecloud put greeting hello", launch.Output, StringComparison.Ordinal);
-        AssertSays(0, $"Server 3 ({_servers[3]}) is already running.", await RunAsync("launch.sh"));
-        AssertSays(0, "done", await RunAsync("firecloud", "put", "greeting", "hello"));
-        AssertSays(0, "hello", await RunAsync("firecloud", "get", "greeting", "--node", _servers[3]));
-        AssertSays(1, "(absent)", await RunAsync("firecloud", "get", "nothing"));
+        AssertOutput(0, $"Server 3 ({_servers[3]}) is already running.", await RunAsync("launch.sh"));
+        AssertOutput(0, "done", await RunAsync("firecloud", "put", "greeting", "hello"));
+        AssertOutput(0, "hello", await RunAsync("firecloud", "get", "greeting", "--node", _servers[3]));
+        AssertOutput(1, "(absent)", await RunAsync("firecloud", "get", "nothing"));
         await using (var redis = await RespTestClient.ConnectAsync(_respPorts[2]))
-            Assert.Equal("\"hello\"", await redis.AskAsync("GET", "greeting"));
+            Assert.Equal("\"hello\"", await redis.ExecuteAsync("GET", "greeting"));
 
-        AssertSays(0, $"Server 2 ({_servers[2]}) has stopped.", await RunAsync("kill.sh", "-9", "2"));
-        AssertSays(0, $"Server 2 ({_servers[2]}) is not running.", await RunAsync("kill.sh", _servers[2]));
-        var log = await File.ReadAllTextAsync(Path.Combine(_state, "node-2.log"));
-        AssertSays(0, $"n2 {_servers[2]}, 1 vote", await RunAsync("launch.sh", "2"));
+        AssertOutput(0, $"Server 2 ({_servers[2]}) has stopped.", await RunAsync("kill.sh", "-9", "2"));
+        AssertOutput(0, $"Server 2 ({_servers[2]}) is not running.", await RunAsync("kill.sh", _servers[2]));
+        var log = await File.ReadAllTextAsync(Path.Combine(_stateDirectory, "node-2.log"));
+        AssertOutput(0, $"n2 {_servers[2]}, 1 vote", await RunAsync("launch.sh", "2"));
         // The log of the killed process was rotated.
-        Assert.Equal(log, await File.ReadAllTextAsync(Path.Combine(_state, "node-2.log.1")));
-        AssertSays(0, "hello", await RunAsync("firecloud", "get", "greeting"));
+        Assert.Equal(log, await File.ReadAllTextAsync(Path.Combine(_stateDirectory, "node-2.log.1")));
+        AssertOutput(0, "hello", await RunAsync("firecloud", "get", "greeting"));
 
         var kill = await RunAsync("kill.sh");
         for (var i = 0; i < 4; i++)
-            AssertSays(0, $"Server {i} ({_servers[i]}) has stopped.", kill);
-        Assert.Empty(Directory.GetFiles(_state, "*.pid"));
+            AssertOutput(0, $"Server {i} ({_servers[i]}) has stopped.", kill);
+        Assert.Empty(Directory.GetFiles(_stateDirectory, "*.pid"));
     }
 
     [Fact]
-    public async Task One_server_is_a_cluster()
+    public async Task Launch_script_starts_a_single_node_cluster()
     {
         _servers = [_servers[0]];
-        AssertSays(0, "The server is running", await RunAsync("launch.sh"));
-        AssertSays(0, "done", await RunAsync("firecloud", "put", "greeting", "hello"));
-        AssertSays(0, "hello", await RunAsync("firecloud", "get", "greeting"));
+        AssertOutput(0, "The server is running", await RunAsync("launch.sh"));
+        AssertOutput(0, "done", await RunAsync("firecloud", "put", "greeting", "hello"));
+        AssertOutput(0, "hello", await RunAsync("firecloud", "get", "greeting"));
     }
 
     [Fact]
-    public async Task What_can_t_work_is_said()
+    public async Task Scripts_report_an_unknown_server_a_port_in_use_and_ignore_a_stale_PID_file()
     {
-        AssertSays(1, "There is no server 7. Specify an index from 0 to 3, or one of", await RunAsync("launch.sh", "7"));
-        AssertSays(1, "There is no server x", await RunAsync("kill.sh", "x"));
-        using var taken = new System.Net.Sockets.UdpClient(System.Net.IPEndPoint.Parse(_servers[1]));
-        AssertSays(1, $"UDP address {_servers[1]} is already in use", await RunAsync("launch.sh"));
-        Assert.Empty(Directory.GetFiles(_state, "*.pid"));
+        AssertOutput(1, "There is no server 7. Specify an index from 0 to 3, or one of", await RunAsync("launch.sh", "7"));
+        AssertOutput(1, "There is no server x", await RunAsync("kill.sh", "x"));
+        using var occupied = new System.Net.Sockets.UdpClient(System.Net.IPEndPoint.Parse(_servers[1]));
+        AssertOutput(1, $"UDP address {_servers[1]} is already in use", await RunAsync("launch.sh"));
+        Assert.Empty(Directory.GetFiles(_stateDirectory, "*.pid"));
 
         // Simulate a stale PID file whose process ID now belongs to an unrelated process.
-        var own = Environment.ProcessId.ToString(CultureInfo.InvariantCulture);
-        await File.WriteAllTextAsync(Path.Combine(_state, "node-0.pid"), own);
-        AssertSays(0, $"Server 0 ({_servers[0]}) is not running.", await RunAsync("kill.sh", "-9", "0"));
+        var unrelatedPid = Environment.ProcessId.ToString(CultureInfo.InvariantCulture);
+        await File.WriteAllTextAsync(Path.Combine(_stateDirectory, "node-0.pid"), unrelatedPid);
+        AssertOutput(0, $"Server 0 ({_servers[0]}) is not running.", await RunAsync("kill.sh", "-9", "0"));
     }
 
     [Fact]
-    public async Task Partition_drops_what_the_two_send_each_other()
+    public async Task Partition_script_adds_and_removes_iptables_rules_for_both_directions()
     {
-        var rules = Path.Combine(_state, "rules");
+        var rules = Path.Combine(_stateDirectory, "rules");
         await File.WriteAllTextAsync(rules, "");
-        foreach (var (name, text) in new[] { ("iptables", Iptables), ("id", "#!/usr/bin/env bash\necho 0\n") })
+        foreach (var (name, text) in new[] { ("iptables", FakeIptables), ("id", "#!/usr/bin/env bash\necho 0\n") })
         {
-            var tool = Path.Combine(_state, name);
+            var tool = Path.Combine(_stateDirectory, name);
             await File.WriteAllTextAsync(tool, text.ReplaceLineEndings("\n"));
             await Command.RunAsync(Command.Program("chmod", "+x", tool));
         }
-        AssertSays(
+        AssertOutput(
             0,
             $"{_servers[0]} and {_servers[3]} can no longer reach each other directly",
             await RunAsync("partition.sh", "-A", "0", _servers[3])
@@ -108,34 +108,34 @@ public sealed class ScriptTests : IAsyncLifetime
             ],
             await File.ReadAllLinesAsync(rules)
         );
-        AssertSays(0, "is already blocked", await RunAsync("partition.sh", "-A", "3", "0"));
-        AssertSays(0, "reach each other again", await RunAsync("partition.sh", "-D", "0", "3"));
+        AssertOutput(0, "is already blocked", await RunAsync("partition.sh", "-A", "3", "0"));
+        AssertOutput(0, "reach each other again", await RunAsync("partition.sh", "-D", "0", "3"));
         Assert.Empty(await File.ReadAllLinesAsync(rules));
-        AssertSays(1, $"{_servers[0]} → {_servers[3]} is not blocked", await RunAsync("partition.sh", "-D", "0", "3"));
-        AssertSays(1, "SERVER1 and SERVER2 are the same", await RunAsync("partition.sh", "-A", "1", "1"));
-        AssertSays(1, "usage: scripts/partition.sh {-A|-D}", await RunAsync("partition.sh", "0", "1"));
+        AssertOutput(1, $"{_servers[0]} → {_servers[3]} is not blocked", await RunAsync("partition.sh", "-D", "0", "3"));
+        AssertOutput(1, "SERVER1 and SERVER2 are the same", await RunAsync("partition.sh", "-A", "1", "1"));
+        AssertOutput(1, "usage: scripts/partition.sh {-A|-D}", await RunAsync("partition.sh", "0", "1"));
     }
 
-    private static void AssertSays(int exitCode, string text, Finished finished)
+    private static void AssertOutput(int exitCode, string text, ProcessResult finished)
     {
         Assert.True(finished.ExitCode == exitCode, $"{finished}");
         Assert.Contains(text, finished.Output + finished.Errors, StringComparison.Ordinal);
     }
 
-    private Task<Finished> RunAsync(string script, params string[] arguments)
+    private Task<ProcessResult> RunAsync(string script, params string[] arguments)
     {
         var info = Command.Program("bash", [Path.Combine(Command.Root, "scripts", script), .. arguments]);
-        Set(info, "FIRECLOUD_SERVERS", string.Join(' ', _servers));
-        Set(info, "FIRECLOUD_RESP_PORTS", string.Join(' ', _respPorts));
-        Set(info, "FIRECLOUD_HTTP_PORTS", "none");
-        Set(info, "FIRECLOUD_STATE", _state);
-        Set(info, "FIRECLOUD_DLL", Command.HostDll);
-        Set(info, "RULES", Path.Combine(_state, "rules"));
-        Set(info, "PATH", $"{_state}:{Environment.GetEnvironmentVariable("PATH")}");
+        SetVariable(info, "FIRECLOUD_SERVERS", string.Join(' ', _servers));
+        SetVariable(info, "FIRECLOUD_RESP_PORTS", string.Join(' ', _respPorts));
+        SetVariable(info, "FIRECLOUD_HTTP_PORTS", "none");
+        SetVariable(info, "FIRECLOUD_STATE", _stateDirectory);
+        SetVariable(info, "FIRECLOUD_DLL", Command.HostDll);
+        SetVariable(info, "RULES", Path.Combine(_stateDirectory, "rules"));
+        SetVariable(info, "PATH", $"{_stateDirectory}:{Environment.GetEnvironmentVariable("PATH")}");
         foreach (var other in new[] { "FIRECLOUD_VOTES", "FIRECLOUD_SETTINGS", "FIRECLOUD_NODES", "FIRECLOUD_HERE" })
             info.Environment.Remove(other);
         return Command.RunAsync(info);
     }
 
-    private static void Set(ProcessStartInfo info, string name, string value) => info.Environment[name] = value;
+    private static void SetVariable(ProcessStartInfo info, string name, string value) => info.Environment[name] = value;
 }

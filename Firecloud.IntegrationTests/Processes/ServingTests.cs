@@ -67,7 +67,7 @@ public sealed class ServingTests(SharedCluster shared) : IAsyncLifetime
     public Task DisposeAsync() => Task.CompletedTask;
 
     [Fact]
-    public async Task What_the_command_line_puts_at_one_node_it_gets_at_every_other()
+    public async Task Cli_get_at_every_node_returns_the_value_put_at_one_node()
     {
         var put = await _cluster.RunAsync("put", "cli", "höllo", "--node", _cluster.Addresses[1]);
         Assert.True(put is { ExitCode: 0, Output: "done\n", Errors: "" }, $"{put}");
@@ -79,9 +79,9 @@ public sealed class ServingTests(SharedCluster shared) : IAsyncLifetime
     }
 
     [Fact]
-    public async Task Exit_codes_tell_yes_from_no()
+    public async Task Cli_exits_1_for_a_missing_key_or_a_failed_condition_and_0_on_success()
     {
-        var (absent, put, cas, no, increment, delete) = (
+        var (absent, put, cas, failedCas, increment, delete) = (
             await _cluster.RunAsync("get", "nothing"),
             await _cluster.RunAsync("put", "code", "1", "--old"),
             await _cluster.RunAsync("cas", "code", "7", "--expected", "1"),
@@ -92,13 +92,13 @@ public sealed class ServingTests(SharedCluster shared) : IAsyncLifetime
         Assert.Equal((1, "(absent)\n"), (absent.ExitCode, absent.Output));
         Assert.Equal((0, "(absent)\n"), (put.ExitCode, put.Output));
         Assert.Equal((0, "swapped\n"), (cas.ExitCode, cas.Output));
-        Assert.Equal((1, "not swapped; current value: 7\n"), (no.ExitCode, no.Output));
+        Assert.Equal((1, "not swapped; current value: 7\n"), (failedCas.ExitCode, failedCas.Output));
         Assert.Equal((0, """{"status":"done","number":10}""" + "\n"), (increment.ExitCode, increment.Output));
         Assert.Equal((0, "10\n"), (delete.ExitCode, delete.Output));
     }
 
     [Fact]
-    public async Task Status_says_what_every_node_sees()
+    public async Task Status_shows_every_node_as_voting_and_serving()
     {
         var status = await _cluster.RunAsync("status");
         Assert.True(status.ExitCode == 0, $"{status}");
@@ -115,7 +115,7 @@ public sealed class ServingTests(SharedCluster shared) : IAsyncLifetime
     }
 
     [Fact]
-    public async Task The_client_library_reaches_nodes_in_other_processes()
+    public async Task Client_library_reads_and_writes_through_nodes_in_other_processes()
     {
         await using var client = await FirecloudClient.ConnectAsync(_cluster.Addresses[3]);
         var version = (await client.PutAsync("library", "v")).Result;
@@ -124,7 +124,7 @@ public sealed class ServingTests(SharedCluster shared) : IAsyncLifetime
     }
 
     [Fact]
-    public async Task The_readme_s_example_does_what_it_says()
+    public async Task Readme_example_writes_the_expected_keys()
     {
         await QuickStart.RunAsync(_cluster.Addresses);
         Assert.Equal("hello", (await _cluster.Client.GetAsync("greeting")).Result!.Text);
@@ -132,7 +132,7 @@ public sealed class ServingTests(SharedCluster shared) : IAsyncLifetime
     }
 
     [Fact]
-    public async Task What_is_too_long_or_empty_is_refused_with_its_length_and_the_limit()
+    public async Task Put_is_refused_for_an_empty_key_or_an_oversized_key_or_value()
     {
         var longKey = await _cluster.RunAsync("put", new string('k', 1025), "v");
         Assert.Equal(
@@ -149,7 +149,7 @@ public sealed class ServingTests(SharedCluster shared) : IAsyncLifetime
     }
 
     [Fact]
-    public async Task Garbage_changes_nothing()
+    public async Task Node_ignores_random_datagrams_and_keeps_serving()
     {
         await _cluster.PutAtAsync(2, "kept", "whole");
         var random = new Random(739);

@@ -26,7 +26,7 @@ public class SharedCluster : IAsyncLifetime
     /// <summary>Restarts the nodes that an earlier test stopped, and returns the cluster once every member votes.</summary>
     internal async Task<ProcessCluster> HealthyAsync()
     {
-        foreach (var node in Enumerable.Range(0, 4).Except(Cluster.Up).ToArray())
+        foreach (var node in Enumerable.Range(0, 4).Except(Cluster.RunningNodes).ToArray())
             await Cluster.RestartAsync(node);
         await UntilAllVoteAsync();
         return Cluster;

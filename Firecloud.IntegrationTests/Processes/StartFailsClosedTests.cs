@@ -31,7 +31,7 @@ public sealed class StartFailsClosedTests : IDisposable
         var info = Command.Host(["--config", _file, .. options]);
         if (emptyVariable is not null)
             info.Environment[emptyVariable] = "";
-        var run = await Command.RunAsync(info, patience: TimeSpan.FromSeconds(15));
+        var run = await Command.RunAsync(info, maxDuration: TimeSpan.FromSeconds(15));
         Assert.True(run.ExitCode == 2 && run.Errors.Contains(expected, StringComparison.Ordinal), $"{run}");
     }
 

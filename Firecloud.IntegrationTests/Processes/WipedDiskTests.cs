@@ -14,7 +14,7 @@ public sealed class WipedDiskTests(SharedDiskCluster shared, ITestOutputHelper o
 
     [Fact]
     [Trait("Category", "Soak")]
-    public Task Every_node_in_turn_loses_its_disk_under_load_and_nothing_is_lost() => RunAsync(victims: [0, 1, 2, 3], clients: 8);
+    public Task Cluster_loses_nothing_when_each_node_in_turn_loses_its_disk_under_load() => RunAsync(victims: [0, 1, 2, 3], clients: 8);
 
     private async Task RunAsync(int[] victims, int clients)
     {
@@ -29,18 +29,18 @@ public sealed class WipedDiskTests(SharedDiskCluster shared, ITestOutputHelper o
             {
                 await Poll.UntilOperationsAsync(load, 200);
                 await cluster.Node(node).KillAsync();
-                Directory.Delete(cluster.FolderOf(node), recursive: true);
+                Directory.Delete(cluster.GetDataDirectory(node), recursive: true);
                 cluster.Start(node);
-                foreach (var each in cluster.Up.ToArray())
-                    await cluster.UntilAsync(each, s => s.Members.All(m => m is { Reachable: true, Voting: true }));
+                foreach (var liveNode in cluster.RunningNodes.ToArray())
+                    await cluster.UntilAsync(liveNode, s => s.Members.All(m => m is { Reachable: true, Voting: true }));
                 Assert.Contains("started with the empty data directory", cluster.Node(node).Log, StringComparison.Ordinal);
             }
         });
         output.WriteLine($"{result}");
         Assert.Equal(0, result.Refused);
-        foreach (var each in cluster.Up.ToArray())
+        foreach (var liveNode in cluster.RunningNodes.ToArray())
         {
-            await cluster.UntilAsync(each, s => s.Members.All(m => m.DifferingShards == 0) && s.Counters["divergent"] == 0);
+            await cluster.UntilAsync(liveNode, s => s.Members.All(m => m.DifferingShards == 0) && s.Counters["divergent"] == 0);
         }
         // The recovered nodes must have written their state to disk, so that it survives a restart of the whole cluster.
         Assert.True((await cluster.Client.PutAsync($"{prefix}after", "value")).IsDone);

@@ -11,30 +11,30 @@ internal sealed class PythonRedisFactAttribute : FactAttribute
     /// <summary>The path of the system Python interpreter, which can import the Python packages that Debian installs.</summary>
     public const string Python = "/usr/bin/python3";
 
-    private static readonly string? Missing = Programs.WhyNot(Python, "-I", "-c", "import redis") is { } why
-        ? $"The Python Redis client is not installed. Install the Debian package python3-redis, or run scripts/test.sh. {why}"
+    private static readonly string? SkipReason = Programs.GetFailureReason(Python, "-I", "-c", "import redis") is { } reason
+        ? $"The Python Redis client is not installed. Install the Debian package python3-redis, or run scripts/test.sh. {reason}"
         : null;
 
-    public PythonRedisFactAttribute() => Skip = Missing;
+    public PythonRedisFactAttribute() => Skip = SkipReason;
 }
 
 /// <summary>Marks a test that needs node-redis. On first use, npm installs the library into the Clients directory.</summary>
 [AttributeUsage(AttributeTargets.Method)]
 internal sealed class NodeRedisTheoryAttribute : TheoryAttribute
 {
-    private static readonly string? Missing = FindMissing();
+    private static readonly string? SkipReason = GetSkipReason();
 
-    public NodeRedisTheoryAttribute() => Skip = Missing;
+    public NodeRedisTheoryAttribute() => Skip = SkipReason;
 
-    private static string? FindMissing()
+    private static string? GetSkipReason()
     {
-        var folder = Path.Combine(Command.Root, "Firecloud.IntegrationTests/Resp/Clients");
-        if (Programs.WhyNot("node", "--version") is { } noNode)
-            return $"Node.js is not installed. Install the Debian packages nodejs and npm. {noNode}";
-        if (Directory.Exists(Path.Combine(folder, "node_modules", "redis")))
+        var directory = Path.Combine(Command.Root, "Firecloud.IntegrationTests/Resp/Clients");
+        if (Programs.GetFailureReason("node", "--version") is { } nodeError)
+            return $"Node.js is not installed. Install the Debian packages nodejs and npm. {nodeError}";
+        if (Directory.Exists(Path.Combine(directory, "node_modules", "redis")))
             return null;
-        return Programs.WhyNot("npm", "ci", "--prefix", folder) is { } why
-            ? $"'npm ci' failed to install node-redis in Firecloud.IntegrationTests/Resp/Clients: {why}"
+        return Programs.GetFailureReason("npm", "ci", "--prefix", directory) is { } reason
+            ? $"'npm ci' failed to install node-redis in Firecloud.IntegrationTests/Resp/Clients: {reason}"
             : null;
     }
 }
@@ -43,7 +43,7 @@ internal static class Programs
 {
     /// <summary>Runs a program to check that it is installed and works.</summary>
     /// <returns>Null if the program exited with code 0; otherwise, its error message on a single line.</returns>
-    public static string? WhyNot(string program, params string[] arguments)
+    public static string? GetFailureReason(string program, params string[] arguments)
     {
         try
         {

@@ -9,18 +9,18 @@ namespace Firecloud.IntegrationTests.Resp;
 
 public sealed class ClientScenarioTests(ITestOutputHelper output)
 {
-    private static string Folder { get; } = Path.Combine(Command.Root, "Firecloud.IntegrationTests/Resp/Clients");
+    private static string ClientsDirectory { get; } = Path.Combine(Command.Root, "Firecloud.IntegrationTests/Resp/Clients");
 
     [PythonRedisFact]
-    public async Task Pythons_client_plays_it() => await PlayAsync(PythonRedisFactAttribute.Python, "calls.py");
+    public async Task Redis_py_gets_the_expected_responses_for_the_client_scenario() => await RunClientScriptAsync(PythonRedisFactAttribute.Python, "calls.py");
 
     [NodeRedisTheory]
     [InlineData("2")]
     [InlineData("3")]
-    public async Task Node_redis_plays_it(string protocol) => await PlayAsync("node", "calls.mjs", protocol);
+    public async Task Node_redis_gets_the_expected_responses_for_the_client_scenario(string protocol) => await RunClientScriptAsync("node", "calls.mjs", protocol);
 
     [Fact]
-    public async Task StackExchange_Redis_plays_it()
+    public async Task StackExchange_Redis_gets_the_expected_responses_for_the_client_scenario()
     {
         await using var cluster = await InProcessCluster.StartWithRespAsync();
         var options = new ConfigurationOptions
@@ -33,12 +33,12 @@ public sealed class ClientScenarioTests(ITestOutputHelper output)
             options.EndPoints.Add("127.0.0.1", cluster.RespPort(node));
         await using var redis = await ConnectionMultiplexer.ConnectAsync(options);
         var database = redis.GetDatabase();
-        using var steps = JsonDocument.Parse(await File.ReadAllBytesAsync(Path.Combine(Folder, "calls.json")));
+        using var steps = JsonDocument.Parse(await File.ReadAllBytesAsync(Path.Combine(ClientsDirectory, "calls.json")));
         foreach (var step in steps.RootElement.EnumerateArray())
         {
             try
             {
-                Assert.True(Expected(step) == await RunAsync(redis, database, step), $"{step}");
+                Assert.True(GetExpectedResponse(step) == await RunAsync(redis, database, step), $"{step}");
             }
             catch (RedisServerException e)
             {
@@ -52,13 +52,13 @@ public sealed class ClientScenarioTests(ITestOutputHelper output)
     }
 
     // Runs the client script against node 2, then crashes node 0 and runs the script against node 3.
-    private async Task PlayAsync(string program, string script, params string[] more)
+    private async Task RunClientScriptAsync(string program, string script, params string[] extraArguments)
     {
         await using var cluster = await InProcessCluster.StartWithRespAsync();
         foreach (var node in new[] { 2, 3 })
         {
             var port = cluster.RespPort(node).ToString(CultureInfo.InvariantCulture);
-            var run = await Command.RunAsync(Command.Program(program, [Path.Combine(Folder, script), port, .. more]));
+            var run = await Command.RunAsync(Command.Program(program, [Path.Combine(ClientsDirectory, script), port, .. extraArguments]));
             Assert.True(run.ExitCode == 0 && run.Output.Contains(" steps played ", StringComparison.Ordinal), $"{run}");
             output.WriteLine(run.Output.Trim());
             if (node == 3)
@@ -66,16 +66,16 @@ public sealed class ClientScenarioTests(ITestOutputHelper output)
             await cluster.CrashAsync(0);
             // Wait until the crash is detected, because a write that is forwarded to the crashed node could have an unknown
             // outcome.
-            await cluster.UntilSeenAsync(0);
+            await cluster.UntilUnreachableAsync(0);
         }
     }
 
-    private static string Expected(JsonElement step)
+    private static string GetExpectedResponse(JsonElement step)
     {
         foreach (var name in new[] { "responses", "keys", "response" })
         {
             if (step.TryGetProperty(name, out var expected))
-                return Text(expected);
+                return ToText(expected);
         }
         return "an error";
     }
@@ -84,21 +84,21 @@ public sealed class ClientScenarioTests(ITestOutputHelper output)
     {
         if (step.TryGetProperty("pipeline", out var pipeline))
         {
-            var answers = pipeline
+            var responses = pipeline
                 .EnumerateArray()
-                .Select(words => ExecuteAsync(database, [.. words.EnumerateArray().Select(Text)]))
+                .Select(words => ExecuteAsync(database, [.. words.EnumerateArray().Select(ToText)]))
                 .ToArray();
-            return string.Join(' ', (await Task.WhenAll(answers)).Select(Text));
+            return string.Join(' ', (await Task.WhenAll(responses)).Select(ToText));
         }
         var words = (step.TryGetProperty("raw", out var raw) ? raw : step.GetProperty("call"))
             .EnumerateArray()
-            .SelectMany(Words)
+            .SelectMany(ToArguments)
             .ToList();
         if (words[0] != "scan")
         {
             if (step.TryGetProperty("options", out var options))
-                words.AddRange(options.EnumerateObject().SelectMany(Option));
-            return Text(await ExecuteAsync(database, [.. words]));
+                words.AddRange(options.EnumerateObject().SelectMany(ToOptionArguments));
+            return ToText(await ExecuteAsync(database, [.. words]));
         }
         var keys = new List<string>();
         await foreach (var key in redis.GetServers()[1].KeysAsync(pattern: "c:*", pageSize: 3))
@@ -109,27 +109,27 @@ public sealed class ClientScenarioTests(ITestOutputHelper output)
     private static Task<RedisResult> ExecuteAsync(IDatabase database, string[] words) =>
         database.ExecuteAsync(words[0], [.. words[1..]]);
 
-    private static IEnumerable<string> Words(JsonElement argument) =>
+    private static IEnumerable<string> ToArguments(JsonElement argument) =>
         argument.ValueKind switch
         {
-            JsonValueKind.Array => argument.EnumerateArray().Select(Text),
-            JsonValueKind.Object => argument.EnumerateObject().SelectMany(p => new[] { p.Name, Text(p.Value) }),
-            _ => [Text(argument)],
+            JsonValueKind.Array => argument.EnumerateArray().Select(ToText),
+            JsonValueKind.Object => argument.EnumerateObject().SelectMany(p => new[] { p.Name, ToText(p.Value) }),
+            _ => [ToText(argument)],
         };
 
-    private static string[] Option(JsonProperty option) =>
-        option.Value.ValueKind == JsonValueKind.True ? [option.Name] : [option.Name, Text(option.Value)];
+    private static string[] ToOptionArguments(JsonProperty option) =>
+        option.Value.ValueKind == JsonValueKind.True ? [option.Name] : [option.Name, ToText(option.Value)];
 
-    private static string Text(JsonElement value) =>
+    private static string ToText(JsonElement value) =>
         value.ValueKind switch
         {
             JsonValueKind.Null => "nil",
-            JsonValueKind.Array => string.Join(' ', value.EnumerateArray().Select(Text)),
+            JsonValueKind.Array => string.Join(' ', value.EnumerateArray().Select(ToText)),
             _ => value.ToString(),
         };
 
-    private static string Text(RedisResult result) =>
+    private static string ToText(RedisResult result) =>
         result.IsNull ? "nil"
-        : result.Length >= 0 ? string.Join(' ', ((RedisResult[])result!).Select(Text))
+        : result.Length >= 0 ? string.Join(' ', ((RedisResult[])result!).Select(ToText))
         : (string)result!;
 }

@@ -8,10 +8,10 @@ namespace Firecloud.IntegrationTests.Resp;
 public sealed class CommandTableTests
 {
     // The scenario sends CLIENT REPLY OFF and CLIENT REPLY SKIP as raw bytes, because these commands have no response.
-    private static readonly string[] PlayedAsBytes = ["OFF", "SKIP"];
+    private static readonly string[] OptionsSentAsRawBytes = ["OFF", "SKIP"];
 
     [Fact]
-    public void The_document_is_what_the_table_prints()
+    public void Commands_document_matches_the_output_generated_from_the_command_table()
     {
         var document = File.ReadAllText(Path.Combine(Command.Root, "docs/COMMANDS.md"));
         Assert.True(
@@ -21,18 +21,18 @@ public sealed class CommandTableTests
     }
 
     [Fact]
-    public void Every_row_is_whole()
+    public void CommandTable_has_a_complete_specification_for_every_supported_command()
     {
-        Assert.All(CommandTable.Served, spec =>
+        Assert.All(CommandTable.Supported, spec =>
         {
             Assert.True(spec.Plan is null != spec.Run is null, $"{spec.Name} must set exactly one of Plan and Run.");
             Assert.EndsWith(".", spec.Summary.TrimEnd('`'), StringComparison.Ordinal);
             Assert.Equal(spec.Name, spec.Name.ToUpperInvariant());
             Assert.NotEqual(0, spec.Arity);
             Assert.Same(spec, CommandTable.Find(Encoding.ASCII.GetBytes(spec.Name.ToLowerInvariant())));
-            var several = spec.Keys is { First: > 0 } keys && (keys.Last < 0 || keys.Last > keys.First);
+            var hasMultipleKeys = spec.Keys is { First: > 0 } keys && (keys.Last < 0 || keys.Last > keys.First);
             Assert.True(
-                !several || spec.Atomicity is not null,
+                !hasMultipleKeys || spec.Atomicity is not null,
                 $"{spec.Name} accepts multiple keys, so it must document its atomicity."
             );
             var touchesKeys = spec.Keys.First > 0;
@@ -44,9 +44,9 @@ public sealed class CommandTableTests
     }
 
     [Fact]
-    public void What_is_promised_is_served_and_what_is_refused_is_refused_by_name()
+    public void CommandTable_lists_the_supported_commands_and_recognizes_unsupported_ones()
     {
-        const string served =
+        const string supported =
             "HELLO AUTH PING ECHO QUIT RESET SELECT CLIENT COMMAND INFO CONFIG TIME DBSIZE MEMORY GET SET GETSET GETDEL GETEX SETNX SETEX PSETEX "
             + "MGET MSET APPEND STRLEN SETRANGE GETRANGE SUBSTR INCR INCRBY INCRBYFLOAT DECR DECRBY DEL UNLINK EXISTS TOUCH TYPE TTL PTTL EXPIRE PEXPIRE EXPIREAT "
             + "PEXPIREAT EXPIRETIME PEXPIRETIME PERSIST COPY RANDOMKEY SCAN KEYS DELIFEQ FLUSHALL FIRECLOUD.GET FIRECLOUD.CAS FIRECLOUD.STATUS FIRECLOUD.NODES FIRECLOUD.MEMBER "
@@ -54,15 +54,15 @@ public sealed class CommandTableTests
             + "HSET HMSET HSETNX HGET HMGET HGETALL HDEL HEXISTS HLEN HINCRBY HINCRBYFLOAT HKEYS HVALS HSTRLEN HSCAN "
             + "SUBSCRIBE PSUBSCRIBE UNSUBSCRIBE PUNSUBSCRIBE FIRECLOUD.WATCH FIRECLOUD.UNWATCH "
             + "MULTI EXEC DISCARD WATCH UNWATCH EVAL EVALSHA SCRIPT";
-        Assert.All(served.Split(' '), name => Assert.Contains(CommandTable.Served, s => s.Name == name));
-        const string refused = "BITOP FCALL HEXPIRE PUBLISH LPUSH SADD ZADD XADD";
-        Assert.All(refused.Split(' '), name =>
-            Assert.Equal(RefusedCommands.Group, CommandTable.Find(Encoding.ASCII.GetBytes(name))!.Group)
+        Assert.All(supported.Split(' '), name => Assert.Contains(CommandTable.Supported, s => s.Name == name));
+        const string unsupported = "BITOP FCALL HEXPIRE PUBLISH LPUSH SADD ZADD XADD";
+        Assert.All(unsupported.Split(' '), name =>
+            Assert.Equal(UnsupportedCommands.Group, CommandTable.Find(Encoding.ASCII.GetBytes(name))!.Group)
         );
     }
 
     [Fact]
-    public void Names_that_are_none_are_not_found()
+    public void CommandTable_Find_returns_null_for_an_unknown_name()
     {
         Assert.All(["", "GE", "GETT", "\u00c4", new string('x', 40)], name =>
             Assert.Null(CommandTable.Find(Encoding.Latin1.GetBytes(name)))
@@ -70,14 +70,14 @@ public sealed class CommandTableTests
     }
 
     [Fact]
-    public void No_error_begins_with_a_word_that_clients_try_again_for()
+    public void RespErrors_use_no_prefix_that_Redis_clients_retry_automatically()
     {
         string[] retried = ["LOADING", "TRYAGAIN", "READONLY", "CLUSTERDOWN", "MASTERDOWN", "MOVED", "ASK"];
-        Assert.Empty(RespErrors.Words.Select(w => w.Word).Intersect(retried));
+        Assert.Empty(RespErrors.Prefixes.Select(w => w.Prefix).Intersect(retried));
     }
 
     [Fact]
-    public void What_differs_from_Redis_in_the_scenario_is_in_the_table()
+    public void CommandTable_documents_every_difference_from_Redis_in_the_scenario()
     {
         // Skip the sections that use commands that Redis lacks, because the standard commands in those sections then also see
         // different data.
@@ -86,50 +86,50 @@ public sealed class CommandTableTests
         {
             var spec = CommandTable.Find(step.Words[0])!;
             Assert.True(
-                spec.Group == "firecloud" || spec.Differs is not null,
+                spec.Group == "firecloud" || spec.Differences is not null,
                 $"scenario.txt:{step.Line}: {spec.Name} responds differently from Redis, so its specification must document the difference."
             );
         }
     }
 
     [Fact]
-    public void Every_option_and_every_wrong_arity_is_in_the_scenario()
+    public void Scenario_covers_every_option_and_a_wrong_argument_count_of_every_command()
     {
         var steps = Scenario
             .Read()
             .SelectMany(s => s.Steps)
             .Where(s => !s.IsRaw)
             .ToLookup(s => Encoding.ASCII.GetString(s.Words[0]).ToUpperInvariant());
-        foreach (var spec in CommandTable.Served)
+        foreach (var spec in CommandTable.Supported)
         {
             Assert.True(
                 spec.Arity == -1
                     || steps[spec.Name]
                         .Any(s =>
-                            s.For(2, isRedis: false)!.StartsWith("-ERR wrong number of arguments", StringComparison.Ordinal)
+                            s.GetExpectedResponse(2, isRedis: false)!.StartsWith("-ERR wrong number of arguments", StringComparison.Ordinal)
                         ),
                 $"scenario.txt does not test {spec.Name} with a wrong number of arguments."
             );
-            var played = steps[spec.Name]
+            var covered = steps[spec.Name]
                 .SelectMany(s => s.Words.Skip(1))
                 .Select(w => Encoding.Latin1.GetString(w).ToUpperInvariant())
                 .ToHashSet();
             var options = Regex.Matches(spec.Syntax, "[A-Z][A-Z-]+").Select(m => m.Value);
             Assert.True(
-                !options.Except(played).Except(PlayedAsBytes).Any(),
-                $"scenario.txt does not test {spec.Name} with the options {string.Join(", ", options.Except(played))}."
+                !options.Except(covered).Except(OptionsSentAsRawBytes).Any(),
+                $"scenario.txt does not test {spec.Name} with the options {string.Join(", ", options.Except(covered))}."
             );
         }
     }
 
     [Fact]
-    public void Every_served_command_is_in_the_scenario()
+    public void Scenario_covers_every_supported_command()
     {
-        var played = Scenario
+        var covered = Scenario
             .Read()
             .SelectMany(s => s.Steps)
             .Select(s => Encoding.ASCII.GetString(s.Words[0]).ToUpperInvariant())
             .ToHashSet();
-        Assert.Empty(CommandTable.Served.Select(s => s.Name).Except(played));
+        Assert.Empty(CommandTable.Supported.Select(s => s.Name).Except(covered));
     }
 }

@@ -20,14 +20,14 @@ namespace Firecloud.IntegrationTests.Resp;
 internal sealed class PipelinedLoad(Func<int, int> port, int nodes, int seed, bool isThrottled = false)
 {
     private const int Clients = 64;
-    private const int Pipeline = 8;
+    private const int CommandsPerBatch = 8;
     private const int Keys = 300;
     private const int Counters = 30;
 
     // The clients stay at full speed for this many batches after a wait, so that the next fault hits requests in flight.
     private const int ExtraBatches = 200;
 
-    private static readonly string[] Refusals = ["-NOQUORUM ", "-BUSY ", "-TIMEDOUT ", "-NOTREADY "];
+    private static readonly string[] RefusalPrefixes = ["-NOQUORUM ", "-BUSY ", "-TIMEDOUT ", "-NOTREADY "];
 
     private readonly HistoryRecorder _recorder = new();
     private int _batches;
@@ -41,16 +41,16 @@ internal sealed class PipelinedLoad(Func<int, int> port, int nodes, int seed, bo
     /// Runs the clients until the fault injection completes, and fails the test if the history is not linearizable.
     /// </summary>
     /// <returns>A human-readable summary of the command outcomes.</returns>
-    public async Task<string> RunAsync(Func<Task> faults)
+    public async Task<string> RunAsync(Func<Task> injectFaults)
     {
         using var stop = new CancellationTokenSource();
         _clients =
         [
-            .. Enumerable.Range(0, Clients).Select(i => Task.Run(() => ClientAsync(i, new Random(seed + i), stop.Token))),
+            .. Enumerable.Range(0, Clients).Select(i => Task.Run(() => RunClientAsync(i, new Random(seed + i), stop.Token))),
         ];
         try
         {
-            await faults();
+            await injectFaults();
         }
         finally
         {
@@ -60,17 +60,17 @@ internal sealed class PipelinedLoad(Func<int, int> port, int nodes, int seed, bo
         var history = _recorder.ToHistory();
         var result = LinearizabilityChecker.Check(history);
         Assert.True(result.IsOk, $"seed {seed}\n{result}");
-        int Count(Outcome outcome) => history.Count(o => o.Answer.Outcome == outcome);
+        int Count(Outcome outcome) => history.Count(o => o.Response.Outcome == outcome);
         var done = Count(Outcome.Done);
-        Assert.True(done > Batches * Pipeline / 2, $"Only {done} of {history.Count} commands succeeded.");
+        Assert.True(done > Batches * CommandsPerBatch / 2, $"Only {done} of {history.Count} commands succeeded.");
         return $"{history.Count} commands: {done} done, {Count(Outcome.Refused)} refused, {Count(Outcome.Unknown)} unknown";
     }
 
     /// <summary>Waits until the given number of additional batches has completed.</summary>
-    public async Task UntilAsync(int more)
+    public async Task WaitForBatchesAsync(int count)
     {
         Volatile.Write(ref _throttleAfterBatches, int.MaxValue);
-        for (var until = Batches + more; Batches < until; await Task.Delay(10))
+        for (var target = Batches + count; Batches < target; await Task.Delay(10))
         {
             if (_clients.FirstOrDefault(c => c.IsFaulted) is { } failed)
                 await failed;
@@ -79,17 +79,17 @@ internal sealed class PipelinedLoad(Func<int, int> port, int nodes, int seed, bo
             Volatile.Write(ref _throttleAfterBatches, Batches + ExtraBatches);
     }
 
-    private async Task ClientAsync(int number, Random random, CancellationToken stop)
+    private async Task RunClientAsync(int clientId, Random random, CancellationToken stop)
     {
-        var seen = new Dictionary<string, (string? Value, EntryVersion Version)>();
-        for (var (node, last) = (number % nodes, 0); !stop.IsCancellationRequested; node = (node + 1) % nodes)
+        var lastRead = new Dictionary<string, (string? ParseValue, EntryVersion Version)>();
+        for (var (node, batchNumber) = (clientId % nodes, 0); !stop.IsCancellationRequested; node = (node + 1) % nodes)
         {
             if (port(node) == 0)
                 continue;
             try
             {
-                await using var client = await RespTestClient.ConnectAsync(port(node), protocol: 2 + (number % 2));
-                while (!stop.IsCancellationRequested && await BatchAsync(client, number, random, last++, seen))
+                await using var client = await RespTestClient.ConnectAsync(port(node), protocol: 2 + (clientId % 2));
+                while (!stop.IsCancellationRequested && await RunBatchAsync(client, clientId, random, batchNumber++, lastRead))
                 {
                     if (Interlocked.Increment(ref _batches) > Volatile.Read(ref _throttleAfterBatches))
                         await Task.Delay(random.Next(2000), CancellationToken.None);
@@ -102,89 +102,89 @@ internal sealed class PipelinedLoad(Func<int, int> port, int nodes, int seed, bo
         }
     }
 
-    private async Task<bool> BatchAsync(
+    private async Task<bool> RunBatchAsync(
         RespTestClient client,
-        int number,
+        int clientId,
         Random random,
         int batch,
-        Dictionary<string, (string?, EntryVersion)> seen
+        Dictionary<string, (string?, EntryVersion)> lastRead
     )
     {
-        var calls = Enumerable.Range(0, Pipeline).Select(i => Next(number, random, $"{number}.{batch}.{i}", seen)).ToArray();
+        var calls = Enumerable.Range(0, CommandsPerBatch).Select(i => CreateRandomCommand(clientId, random, $"{clientId}.{batch}.{i}", lastRead)).ToArray();
         var tokens = calls.Select(c => _recorder.Call(c.Operation)).ToArray();
-        await client.SendAsync([.. calls.SelectMany(c => RespClient.Bytes([.. c.Words.Select(Encoding.UTF8.GetBytes)]))]);
-        for (var i = 0; i < Pipeline; i++)
+        await client.SendAsync([.. calls.SelectMany(c => RespClient.EncodeCommand([.. c.Words.Select(Encoding.UTF8.GetBytes)]))]);
+        for (var i = 0; i < CommandsPerBatch; i++)
         {
-            if (await client.ReadAsync() is not { } answer)
+            if (await client.ReadAsync() is not { } response)
                 return false;
-            _recorder.Return(tokens[i], answer.StartsWith('-') ? Failed(answer) : calls[i].Read(answer));
+            _recorder.Return(tokens[i], response.StartsWith('-') ? ClassifyError(response) : calls[i].Read(response));
         }
         return true;
     }
 
-    private static Answer Failed(string error)
+    private static Response ClassifyError(string error)
     {
         if (error.StartsWith("-UNKNOWN ", StringComparison.Ordinal))
-            return Answer.Unknown;
-        Assert.Contains(Refusals, word => error.StartsWith(word, StringComparison.Ordinal));
-        return Answer.Refused;
+            return Response.Unknown;
+        Assert.Contains(RefusalPrefixes, word => error.StartsWith(word, StringComparison.Ordinal));
+        return Response.Refused;
     }
 
-    private static (string[] Words, Operation Operation, Func<string, Answer> Read) Next(
-        int number,
+    private static (string[] Words, Operation Operation, Func<string, Response> Read) CreateRandomCommand(
+        int clientId,
         Random random,
         string value,
-        Dictionary<string, (string? Value, EntryVersion Version)> seen
+        Dictionary<string, (string? ParseValue, EntryVersion Version)> lastRead
     )
     {
         var key = string.Create(CultureInfo.InvariantCulture, $"k{random.Next(Keys)}");
-        var (before, version) = seen.GetValueOrDefault(key);
+        var (before, version) = lastRead.GetValueOrDefault(key);
         switch (random.Next(12))
         {
             case < 2:
-                return (["GET", key], Operation.Get(number, key), a => Answer.Got(Value(a)));
+                return (["GET", key], Operation.Get(clientId, key), a => Response.Read(ParseValue(a)));
             case < 5:
-                return (["FIRECLOUD.GET", key], Operation.Get(number, key), a => Seen(key, a, seen));
+                return (["FIRECLOUD.GET", key], Operation.Get(clientId, key), a => ParseVersionedGet(key, a, lastRead));
             case < 7:
-                return (["SET", key, value], Operation.Put(number, key, value), _ => Answer.Written());
+                return (["SET", key, value], Operation.Put(clientId, key, value), _ => Response.Written());
             case 7:
-                return (["SET", key, value, "GET"], Operation.PutReturningOld(number, key, value), a => Answer.WithOld(Value(a)));
+                return (["SET", key, value, "GET"], Operation.PutReturningOld(clientId, key, value), a => Response.WithPreviousValue(ParseValue(a)));
             case 8:
-                return (["DEL", key], Operation.Delete(number, key), a => Answer.Deleted(a == ":1"));
+                return (["DEL", key], Operation.Delete(clientId, key), a => Response.Deleted(a == ":1"));
             case 9 when before is null:
-                return (["SET", key, value, "NX"], Operation.CompareAndSet(number, key, null, value), a =>
-                    a == "+OK" ? Answer.Swapped() : Answer.NotSwapped()
+                return (["SET", key, value, "NX"], Operation.CompareAndSet(clientId, key, null, value), a =>
+                    a == "+OK" ? Response.Swapped() : Response.NotSwapped()
                 );
             case 9:
-                return (["SET", key, value, "IFEQ", before], Operation.CompareAndSet(number, key, before, value), a =>
-                    a == "+OK" ? Answer.Swapped() : Answer.NotSwapped()
+                return (["SET", key, value, "IFEQ", before], Operation.CompareAndSet(clientId, key, before, value), a =>
+                    a == "+OK" ? Response.Swapped() : Response.NotSwapped()
                 );
             case 10:
                 return (
                     ["FIRECLOUD.CAS", key, $"{version}", value],
-                    Operation.CompareAndSetByVersion(number, key, ToHistory(version), value),
-                    a => a == "nil" ? Answer.NotSwapped() : Answer.Swapped(ToHistory(Parse(a[1..^1])))
+                    Operation.CompareAndSetByVersion(clientId, key, ToHistory(version), value),
+                    a => a == "nil" ? Response.NotSwapped() : Response.Swapped(ToHistory(ParseVersion(a[1..^1])))
                 );
             default:
                 var counter = string.Create(CultureInfo.InvariantCulture, $"counter{random.Next(Counters)}");
-                return (["INCR", counter], Operation.Increment(number, counter, 1), a =>
-                    Answer.Counted(long.Parse(a[1..], CultureInfo.InvariantCulture))
+                return (["INCR", counter], Operation.Increment(clientId, counter, 1), a =>
+                    Response.Incremented(long.Parse(a[1..], CultureInfo.InvariantCulture))
                 );
         }
     }
 
     // Parses a FIRECLOUD.GET response of the form [value, "version"] and remembers both for later conditional writes.
-    private static Answer Seen(string key, string answer, Dictionary<string, (string?, EntryVersion)> seen)
+    private static Response ParseVersionedGet(string key, string response, Dictionary<string, (string?, EntryVersion)> lastRead)
     {
-        var parts = answer[1..^1].Split(", ");
-        var (value, version) = (Value(parts[0]), Parse(parts[1][1..^1]));
-        seen[key] = (value, version);
-        return Answer.Got(value, ToHistory(version));
+        var parts = response[1..^1].Split(", ");
+        var (value, version) = (ParseValue(parts[0]), ParseVersion(parts[1][1..^1]));
+        lastRead[key] = (value, version);
+        return Response.Read(value, ToHistory(version));
     }
 
-    private static string? Value(string answer) => answer == "nil" ? null : answer[1..^1];
+    private static string? ParseValue(string response) => response == "nil" ? null : response[1..^1];
 
-    private static EntryVersion Parse(string text) =>
+    private static EntryVersion ParseVersion(string text) =>
         EntryVersion.TryParse(text, out var version) ? version : throw new FormatException(text);
 
     private static HistoryVersion? ToHistory(EntryVersion version) =>

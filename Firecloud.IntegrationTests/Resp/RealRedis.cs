@@ -29,7 +29,7 @@ internal sealed class RealRedis : IAsyncDisposable
         var redis = new RealRedis(ServerProcess.Start(info), port);
         try
         {
-            await redis.UntilReadyAsync();
+            await redis.WaitUntilReadyAsync();
             return redis;
         }
         catch
@@ -41,7 +41,7 @@ internal sealed class RealRedis : IAsyncDisposable
 
     public ValueTask DisposeAsync() => _process.DisposeAsync();
 
-    private async Task UntilReadyAsync()
+    private async Task WaitUntilReadyAsync()
     {
         var clock = Stopwatch.StartNew();
         for (; _process.IsRunning && clock.Elapsed < TimeSpan.FromMinutes(1); await Polling.DelayAsync(clock.Elapsed))
@@ -49,7 +49,7 @@ internal sealed class RealRedis : IAsyncDisposable
             try
             {
                 await using var client = await RespTestClient.ConnectAsync(Port);
-                if (await client.AskAsync("PING") == "+PONG")
+                if (await client.ExecuteAsync("PING") == "+PONG")
                     return;
             }
             catch (Exception e) when (e is SocketException or IOException)
@@ -57,6 +57,6 @@ internal sealed class RealRedis : IAsyncDisposable
                 // The server is not listening yet.
             }
         }
-        throw new SetupException($"redis-server did not start:\n{_process.LastWords}");
+        throw new SetupException($"redis-server did not start:\n{_process.LogTail}");
     }
 }

@@ -14,7 +14,7 @@ public sealed class RedisPackagesTests
 {
     [Theory]
     [MemberData(nameof(Servers))]
-    public async Task Microsofts_cache(string server)
+    public async Task RedisCache_stores_refreshes_expires_and_removes_entries(string server)
     {
         await using var redis = await RedisOrFirecloud.StartAsync(server);
         using var cache = new RedisCache(
@@ -36,9 +36,9 @@ public sealed class RedisPackagesTests
         Assert.Null(await cache.GetAsync("nosuch"));
 
         // Each refresh resets the sliding expiration. Without refreshes, the entry expires.
-        await redis.PassAsync(3, () => cache.RefreshAsync("b"));
+        await redis.WaitOnServerClockAsync(3, () => cache.RefreshAsync("b"));
         Assert.NotNull(await cache.GetAsync("b"));
-        await redis.PassAsync(3);
+        await redis.WaitOnServerClockAsync(3);
         Assert.Null(await cache.GetAsync("b"));
 
         await cache.RemoveAsync("a");
@@ -48,7 +48,7 @@ public sealed class RedisPackagesTests
 
     [Theory]
     [MemberData(nameof(Servers))]
-    public async Task Locks_of_StackExchange_Redis(string server)
+    public async Task StackExchange_Redis_lock_can_be_extended_and_released_only_by_its_holder(string server)
     {
         await using var redis = await RedisOrFirecloud.StartAsync(server);
         var database = redis.Database;
@@ -68,7 +68,7 @@ public sealed class RedisPackagesTests
 
     [Theory]
     [MemberData(nameof(Servers))]
-    public async Task Transactions_of_StackExchange_Redis_about_one_key(string server)
+    public async Task StackExchange_Redis_single_key_transaction_commits_only_if_its_condition_holds(string server)
     {
         await using var redis = await RedisOrFirecloud.StartAsync(server);
         var database = redis.Database;
@@ -98,25 +98,25 @@ public sealed class RedisPackagesTests
 
     [Theory]
     [MemberData(nameof(Servers))]
-    public async Task DistributedLock_Redis(string server)
+    public async Task DistributedLock_Redis_renews_its_lock_and_detects_a_lost_lock(string server)
     {
         await using var redis = await RedisOrFirecloud.StartAsync(server);
-        var mine = Lock();
-        var yours = Lock();
-        await using (var held = await mine.AcquireAsync())
+        var first = Lock();
+        var second = Lock();
+        await using (var held = await first.AcquireAsync())
         {
-            Assert.Null(await yours.TryAcquireAsync());
+            Assert.Null(await second.TryAcquireAsync());
             // The library renews the lock, so the lock stays held beyond its initial expiration.
-            await redis.PassAsync(4);
-            Assert.Null(await yours.TryAcquireAsync());
+            await redis.WaitOnServerClockAsync(4);
+            Assert.Null(await second.TryAcquireAsync());
             Assert.False(held.HandleLostToken.IsCancellationRequested);
         }
-        await using var next = await yours.TryAcquireAsync();
+        await using var next = await second.TryAcquireAsync();
         Assert.NotNull(next);
         // If another client overwrites the lock's key, the library must notify the holder that the lock was lost.
         await redis.Database.StringSetAsync("name", "other");
         var lost = new TaskCompletionSource();
-        await using var told = next.HandleLostToken.Register(lost.SetResult);
+        await using var registration = next.HandleLostToken.Register(lost.SetResult);
         await lost.Task.WaitAsync(TimeSpan.FromSeconds(30));
 
         RedisDistributedLock Lock() =>
@@ -130,18 +130,18 @@ public sealed class RedisPackagesTests
 
     [Theory]
     [MemberData(nameof(Servers))]
-    public async Task RedLock_net(string server)
+    public async Task RedLock_net_renews_its_lock_and_excludes_other_clients(string server)
     {
         await using var redis = await RedisOrFirecloud.StartAsync(server);
         using var factory = RedLockFactory.Create([new RedLockMultiplexer(redis.Connection)]);
-        using (var mine = await factory.CreateLockAsync("resource", TimeSpan.FromSeconds(3)))
+        using (var first = await factory.CreateLockAsync("resource", TimeSpan.FromSeconds(3)))
         {
-            Assert.True(mine.IsAcquired, $"{mine.Status}");
-            await redis.PassAsync(4);
-            using var yours = await factory.CreateLockAsync("resource", TimeSpan.FromSeconds(3));
-            Assert.False(yours.IsAcquired);
-            Assert.True(mine.IsAcquired);
-            Assert.InRange(mine.ExtendCount, 1, int.MaxValue);
+            Assert.True(first.IsAcquired, $"{first.Status}");
+            await redis.WaitOnServerClockAsync(4);
+            using var second = await factory.CreateLockAsync("resource", TimeSpan.FromSeconds(3));
+            Assert.False(second.IsAcquired);
+            Assert.True(first.IsAcquired);
+            Assert.InRange(first.ExtendCount, 1, int.MaxValue);
         }
         using var next = await factory.CreateLockAsync("resource", TimeSpan.FromSeconds(3));
         Assert.True(next.IsAcquired, $"{next.Status}");
@@ -176,13 +176,13 @@ internal sealed class RedisOrFirecloud(IAsyncDisposable server, ConnectionMultip
     /// Waits until the given time has passed on the server's clock, by polling a key that expires after that time.
     /// </summary>
     /// <param name="seconds">The time to wait, in seconds.</param>
-    /// <param name="meanwhile">An action to run repeatedly during the wait, or null for none.</param>
-    public async Task PassAsync(int seconds, Func<Task>? meanwhile = null)
+    /// <param name="whileWaiting">An action to run repeatedly during the wait, or null for none.</param>
+    public async Task WaitOnServerClockAsync(int seconds, Func<Task>? whileWaiting = null)
     {
         await Database.StringSetAsync("clock", "", TimeSpan.FromSeconds(seconds));
         while (await Database.KeyExistsAsync("clock"))
         {
-            await (meanwhile?.Invoke() ?? Task.CompletedTask);
+            await (whileWaiting?.Invoke() ?? Task.CompletedTask);
             await Task.Delay(50);
         }
     }

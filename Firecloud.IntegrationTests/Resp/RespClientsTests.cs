@@ -8,26 +8,26 @@ namespace Firecloud.IntegrationTests.Resp;
 public sealed class RespClientsTests
 {
     [Fact]
-    public async Task Redis_cli_talks_to_any_node()
+    public async Task Redis_cli_works_with_every_node()
     {
         await using var cluster = await InProcessCluster.StartWithRespAsync();
-        Assert.Equal("OK", await CliAsync(cluster.RespPort(1), "SET", "k", "a b"));
-        Assert.Equal("\"a b\"", await CliAsync(cluster.RespPort(2), "--no-raw", "GET", "k"));
-        Assert.Equal("(integer) 5", await CliAsync(cluster.RespPort(3), "--no-raw", "-3", "INCRBY", "n", "5"));
-        Assert.Contains("redis_version:", await CliAsync(cluster.RespPort(), "INFO"), StringComparison.Ordinal);
+        Assert.Equal("OK", await RunRedisCliAsync(cluster.RespPort(1), "SET", "k", "a b"));
+        Assert.Equal("\"a b\"", await RunRedisCliAsync(cluster.RespPort(2), "--no-raw", "GET", "k"));
+        Assert.Equal("(integer) 5", await RunRedisCliAsync(cluster.RespPort(3), "--no-raw", "-3", "INCRBY", "n", "5"));
+        Assert.Contains("redis_version:", await RunRedisCliAsync(cluster.RespPort(), "INFO"), StringComparison.Ordinal);
         Assert.Equal(
             "k\nn",
-            string.Join('\n', (await CliAsync(cluster.RespPort(), "--scan")).Split('\n').Order(StringComparer.Ordinal))
+            string.Join('\n', (await RunRedisCliAsync(cluster.RespPort(), "--scan")).Split('\n').Order(StringComparer.Ordinal))
         );
         Assert.Contains(
             "1) \"node\"",
-            await CliAsync(cluster.RespPort(), "--no-raw", "FIRECLOUD.NODES"),
+            await RunRedisCliAsync(cluster.RespPort(), "--no-raw", "FIRECLOUD.NODES"),
             StringComparison.Ordinal
         );
     }
 
     [Fact]
-    public async Task Redis_benchmark_runs_to_its_end()
+    public async Task Redis_benchmark_completes_without_errors()
     {
         // The benchmark keeps about 10,000 writes in flight, which a busy machine cannot complete within the default timeout.
         await using var cluster = await InProcessCluster.StartWithRespAsync("", "firecloud.request-timeout = 60 s", []);
@@ -56,7 +56,7 @@ public sealed class RespClientsTests
     }
 
     [Fact]
-    public async Task StackExchange_Redis_uses_all_nodes_and_outlives_one()
+    public async Task StackExchange_Redis_connects_to_all_nodes_and_fails_over_when_one_crashes()
     {
         await using var cluster = await InProcessCluster.StartWithRespAsync();
         var options = new ConfigurationOptions
@@ -87,9 +87,9 @@ public sealed class RespClientsTests
         Assert.Equal(1000, found.Count);
 
         // Crash the node to which the client sends its writes.
-        var used = ((System.Net.IPEndPoint)(await database.IdentifyEndpointAsync("k"))!).Port;
-        await cluster.CrashAsync(Enumerable.Range(0, 4).Single(n => cluster.RespPort(n) == used));
-        for (var end = DateTime.UtcNow.AddSeconds(60); ; await Task.Delay(50))
+        var usedPort = ((System.Net.IPEndPoint)(await database.IdentifyEndpointAsync("k"))!).Port;
+        await cluster.CrashAsync(Enumerable.Range(0, 4).Single(n => cluster.RespPort(n) == usedPort));
+        for (var deadline = DateTime.UtcNow.AddSeconds(60); ; await Task.Delay(50))
         {
             try
             {
@@ -98,7 +98,7 @@ public sealed class RespClientsTests
                 Assert.True(await database.StringSetAsync("key:17", "again"));
                 break;
             }
-            catch (Exception e) when (e is RedisException or TimeoutException && DateTime.UtcNow < end)
+            catch (Exception e) when (e is RedisException or TimeoutException && DateTime.UtcNow < deadline)
             {
                 // The client has not failed over to another node yet, so the loop retries.
             }
@@ -106,7 +106,7 @@ public sealed class RespClientsTests
         Assert.Equal("again", await database.StringGetAsync("key:17"));
     }
 
-    private static async Task<string> CliAsync(int port, params string[] arguments)
+    private static async Task<string> RunRedisCliAsync(int port, params string[] arguments)
     {
         var run = await Command.RunAsync(Command.Program("redis-cli", ["-p", Text(port), .. arguments]));
         Assert.True(run.ExitCode == 0, $"{run}");

@@ -9,7 +9,7 @@ namespace Firecloud.IntegrationTests.Resp;
 public sealed class RespLoadTests(SharedCluster shared, ITestOutputHelper output)
 {
     [Fact]
-    public async Task A_node_killed_under_pipelining_clients_leaves_a_linearizable_history()
+    public async Task History_is_linearizable_when_an_in_process_node_crashes_under_pipelined_load()
     {
         var seed = Environment.TickCount;
         output.WriteLine($"seed {seed}");
@@ -18,9 +18,9 @@ public sealed class RespLoadTests(SharedCluster shared, ITestOutputHelper output
         output.WriteLine(
             await load.RunAsync(async () =>
             {
-                await load.UntilAsync(200);
+                await load.WaitForBatchesAsync(200);
                 await cluster.CrashAsync(1);
-                await load.UntilAsync(400);
+                await load.WaitForBatchesAsync(400);
             })
         );
     }
@@ -31,7 +31,7 @@ public sealed class RespLoadTests(SharedCluster shared, ITestOutputHelper output
 
     [Fact]
     [Trait("Category", "Soak")]
-    public async Task Processes_killed_under_pipelining_clients_leave_a_linearizable_history()
+    public async Task History_is_linearizable_when_processes_are_killed_under_unthrottled_pipelines()
     {
         var ports = FreePorts.Tcp(4);
         await using var cluster = await ProcessCluster.StartAsync(respPorts: ports);
@@ -42,19 +42,19 @@ public sealed class RespLoadTests(SharedCluster shared, ITestOutputHelper output
     {
         var seed = Environment.TickCount;
         output.WriteLine($"seed {seed}");
-        var load = new PipelinedLoad(node => cluster.Up.Contains(node) ? ports[node] : 0, 4, seed, isThrottled);
+        var load = new PipelinedLoad(node => cluster.RunningNodes.Contains(node) ? ports[node] : 0, 4, seed, isThrottled);
         output.WriteLine(
             await load.RunAsync(async () =>
             {
-                await load.UntilAsync(200);
+                await load.WaitForBatchesAsync(200);
                 await cluster.Node(2).KillAsync();
-                await load.UntilAsync(300);
+                await load.WaitForBatchesAsync(300);
                 cluster.Start(2);
                 await cluster.UntilAsync(2, s => s.Members.All(m => m is { Reachable: true, Voting: true }));
-                await load.UntilAsync(200);
+                await load.WaitForBatchesAsync(200);
                 // Node 0 is the master and has two votes.
                 await cluster.Node(0).KillAsync();
-                await load.UntilAsync(300);
+                await load.WaitForBatchesAsync(300);
             })
         );
     }

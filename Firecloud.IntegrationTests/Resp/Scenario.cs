@@ -28,15 +28,15 @@ internal sealed record ScenarioStep(int Line, string Command, bool IsRaw)
     public byte[][] Words =>
         InlineCommand.TrySplit(Encoding.UTF8.GetBytes(Command), out var words) ? words : throw new FormatException(Command);
 
-    public string? For(int protocol, bool isRedis) =>
+    public string? GetExpectedResponse(int protocol, bool isRedis) =>
         isRedis && Expected.TryGetValue("redis", out var redis) ? redis
-        : Expected.TryGetValue($"{protocol}", out var own) ? own
+        : Expected.TryGetValue($"{protocol}", out var protocolSpecific) ? protocolSpecific
         : Expected.GetValueOrDefault("");
 }
 
 internal static class Scenario
 {
-    private static readonly string[] Marks = ["2", "3", "redis"];
+    private static readonly string[] LinePrefixes = ["2", "3", "redis"];
 
     /// <summary>Parses scenario.txt and returns its steps, grouped by section.</summary>
     public static IReadOnlyList<(string Title, List<ScenarioStep> Steps)> Read()
@@ -57,50 +57,50 @@ internal static class Scenario
             else if (line.StartsWith("wait ", StringComparison.Ordinal))
                 sections[^1].Steps[^1].WaitMs = int.Parse(line[5..], CultureInfo.InvariantCulture);
             else
-                Expect(sections[^1].Steps[^1], line);
+                AddExpectedResponse(sections[^1].Steps[^1], line);
         }
         return sections;
     }
 
     /// <summary>Runs all steps of the scenario against a server.</summary>
     /// <returns>A description of each response that did not match the expected response.</returns>
-    public static async Task<IReadOnlyList<string>> PlayAsync(int port, int protocol, bool isRedis)
+    public static async Task<IReadOnlyList<string>> RunAsync(int port, int protocol, bool isRedis)
     {
-        var wrong = new List<string>();
+        var mismatches = new List<string>();
         foreach (var (title, steps) in Read())
         {
             await using (var cleaner = await RespTestClient.ConnectAsync(port))
-                Assert.Equal("+OK", await cleaner.AskAsync("FLUSHALL"));
+                Assert.Equal("+OK", await cleaner.ExecuteAsync("FLUSHALL"));
             await using var client = await RespTestClient.ConnectAsync(port, protocol);
             foreach (var step in steps)
             {
-                var expected = step.For(protocol, isRedis);
+                var expected = step.GetExpectedResponse(protocol, isRedis);
                 if (expected is null)
                     throw new FormatException($"scenario.txt:{step.Line}: the command {step.Command} has no expected response.");
-                await client.SendAsync(step.IsRaw ? step.Words[0] : RespClient.Bytes(step.Words));
-                foreach (var each in expected.Split('\n'))
+                await client.SendAsync(step.IsRaw ? step.Words[0] : RespClient.EncodeCommand(step.Words));
+                foreach (var expectedLine in expected.Split('\n'))
                 {
-                    var answer = await client.ReadAsync() ?? "closed";
-                    if (!Matches(each, answer))
-                        wrong.Add($"scenario.txt:{step.Line} ({title}): {step.Command}\n  expected {each}\n  received {answer}");
+                    var response = await client.ReadAsync() ?? "closed";
+                    if (!Matches(expectedLine, response))
+                        mismatches.Add($"scenario.txt:{step.Line} ({title}): {step.Command}\n  expected {expectedLine}\n  received {response}");
                 }
                 if (step.WaitMs > 0)
                     await Task.Delay(step.WaitMs);
             }
         }
-        return wrong;
+        return mismatches;
     }
 
-    private static void Expect(ScenarioStep step, string line)
+    private static void AddExpectedResponse(ScenarioStep step, string line)
     {
-        var mark = Marks.FirstOrDefault(m => line.StartsWith(m + "> ", StringComparison.Ordinal)) ?? "";
-        var text = mark.Length == 0 ? line : line[(mark.Length + 2)..];
-        step.Expected[mark] = step.Expected.TryGetValue(mark, out var before) ? before + "\n" + text : text;
+        var prefix = LinePrefixes.FirstOrDefault(m => line.StartsWith(m + "> ", StringComparison.Ordinal)) ?? "";
+        var text = prefix.Length == 0 ? line : line[(prefix.Length + 2)..];
+        step.Expected[prefix] = step.Expected.TryGetValue(prefix, out var before) ? before + "\n" + text : text;
     }
 
-    private static bool Matches(string expected, string answer) =>
+    private static bool Matches(string expected, string response) =>
         Regex.IsMatch(
-            answer,
+            response,
             "^" + Regex.Escape(expected).Replace("…", ".*", StringComparison.Ordinal) + "$",
             RegexOptions.Singleline
         );

@@ -10,20 +10,20 @@ public sealed class ScenarioTests
     [Theory]
     [InlineData(2)]
     [InlineData(3)]
-    public async Task Firecloud_answers_as_the_scenario_says(int protocol)
+    public async Task Firecloud_returns_the_responses_in_the_scenario_file(int protocol)
     {
         await using var cluster = await InProcessCluster.StartWithRespAsync("", 2, 1);
-        AssertNone(await Scenario.PlayAsync(cluster.RespPort(), protocol, isRedis: false));
+        AssertNoMismatches(await Scenario.RunAsync(cluster.RespPort(), protocol, isRedis: false));
     }
 
     [Theory]
     [InlineData(2)]
     [InlineData(3)]
-    public async Task Redis_answers_the_same_but_where_the_scenario_says_otherwise(int protocol)
+    public async Task Redis_returns_the_same_responses_except_for_the_marked_differences(int protocol)
     {
         await using var redis = await RealRedis.StartAsync();
-        AssertNone(await Scenario.PlayAsync(redis.Port, protocol, isRedis: true));
+        AssertNoMismatches(await Scenario.RunAsync(redis.Port, protocol, isRedis: true));
     }
 
-    private static void AssertNone(IReadOnlyList<string> wrong) => Assert.True(wrong.Count == 0, string.Join("\n", wrong));
+    private static void AssertNoMismatches(IReadOnlyList<string> mismatches) => Assert.True(mismatches.Count == 0, string.Join("\n", mismatches));
 }

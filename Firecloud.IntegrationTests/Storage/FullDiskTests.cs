@@ -6,7 +6,7 @@ namespace Firecloud.IntegrationTests.Storage;
 /// <summary>Tests the behavior of a cluster when another program fills the disks of its nodes.</summary>
 public class FullDiskTests
 {
-    private const string Small = """
+    private const string SmallDiskSettings = """
         firecloud.storage {
           write-buffer = 1 MiB
           reserve = 6 MiB
@@ -14,7 +14,7 @@ public class FullDiskTests
         """;
 
     [SmallDiskFact]
-    public async Task New_values_are_refused_with_the_reason_until_there_is_room_and_gets_and_deletes_go_on()
+    public async Task Cluster_refuses_puts_but_serves_gets_and_deletes_while_all_disks_are_full()
     {
         var root = Directory.CreateTempSubdirectory("firecloud-").FullName;
         var disks = Enumerable.Range(0, 4).Select(i => new SmallDisk(48, Path.Combine(root, $"node-{i}"))).ToArray();
@@ -32,7 +32,7 @@ public class FullDiskTests
 
     private static async Task FillAndFreeAsync(SmallDisk[] disks, string root)
     {
-        await using var cluster = await InProcessCluster.StartAsync(folder: root, settings: Small);
+        await using var cluster = await InProcessCluster.StartAsync(directory: root, settings: SmallDiskSettings);
         for (var i = 0; i < 100; i++)
             Assert.Equal(ResultKind.Done, (await cluster.PutAsync(i % 4, $"key-{i}", "value")).Kind);
         foreach (var disk in disks)
@@ -62,13 +62,13 @@ public class FullDiskTests
     }
 
     [SmallDiskFact]
-    public async Task One_full_disk_holds_nobody_up_and_catches_up_when_it_has_room()
+    public async Task Node_with_a_full_disk_does_not_block_writes_and_catches_up_when_space_is_freed()
     {
         using var disk = new SmallDisk(48);
-        await using var cluster = await InProcessCluster.StartAsync(onDisk: true, settings: Small);
+        await using var cluster = await InProcessCluster.StartAsync(onDisk: true, settings: SmallDiskSettings);
         await cluster.CrashAsync(2);
         // The node recovers onto the empty small disk.
-        cluster.StartNode(2, $"firecloud.storage.data-dir = \"{disk.Folder}\"");
+        cluster.StartNode(2, $"firecloud.storage.data-dir = \"{disk.DataDirectory}\"");
         await cluster.UntilAsync(2, s => s.State == "voting");
         disk.FillAllBut(256 << 10);
         for (var node = 0; node < 4; node++)

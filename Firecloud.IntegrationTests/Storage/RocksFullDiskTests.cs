@@ -8,85 +8,85 @@ namespace Firecloud.IntegrationTests.Storage;
 
 public sealed class RocksFullDiskTests : IDisposable
 {
-    private const long Reserve = 12 << 20;
-    private static readonly string Large = new('v', 20_000);
-    private static readonly TimeSpan Patience = TimeSpan.FromMinutes(1);
+    private const long ReserveBytes = 12 << 20;
+    private static readonly string LargeValue = new('v', 20_000);
+    private static readonly TimeSpan WaitTimeout = TimeSpan.FromMinutes(1);
     private readonly SmallDisk? _disk = OperatingSystem.IsLinux() && Environment.IsPrivilegedProcess ? new SmallDisk(64) : null;
-    private readonly StoreFixture _bench = new();
+    private readonly StoreFixture _fixture = new();
     private ulong _sequence;
 
     public void Dispose()
     {
-        _bench.Dispose();
+        _fixture.Dispose();
         _disk?.Dispose();
     }
 
     [SmallDiskFact]
-    public void The_reserve_takes_its_room()
+    public void Store_allocates_its_disk_space_reserve_when_it_opens()
     {
         var store = Open();
         Assert.False(store.IsFull);
         // RocksDB uses up to 8 MiB for its log and manifest.
-        Assert.InRange(_disk!.Free, (64 << 20) - Reserve - (8 << 20), (64 << 20) - Reserve);
+        Assert.InRange(_disk!.FreeBytes, (64 << 20) - ReserveBytes - (8 << 20), (64 << 20) - ReserveBytes);
     }
 
     [SmallDiskFact]
-    public async Task Deleting_goes_on_from_the_reserve_and_the_disk_is_not_full_when_there_is_room()
+    public async Task Store_uses_its_reserve_for_deletes_on_a_full_disk_and_resumes_when_space_is_freed()
     {
         var store = Open();
-        await PutAsync(store, 400, Large);
+        await PutAsync(store, 400, LargeValue);
         _disk!.FillAllBut(1 << 20);
         store.Poll(); // The store detects the full disk even without a write.
         Assert.Equal((true, false), (store.IsFull, store.IsExhausted));
         Assert.InRange(store.FreeBytes, 10 << 20, 15 << 20);
         await PutAsync(store, 400, null);
-        foreach (var (shard, key, _) in store.Tombstones(200))
-            store.Remove(shard, key);
+        foreach (var (shard, key, _) in store.GetTombstones(200))
+            store.RemoveTombstone(shard, key);
         await store.SyncAsync();
         Assert.True(store.IsFull);
         _disk.FillAllBut(-1);
         store.Poll();
         Assert.Equal((false, false), (store.IsFull, store.IsExhausted));
-        Assert.True(File.Exists(Path.Combine(_disk.Folder, DiskSpace.Name)));
-        await PutAsync(store, 300, Large);
+        Assert.True(File.Exists(Path.Combine(_disk.DataDirectory, DiskSpace.ReserveFileName)));
+        await PutAsync(store, 300, LargeValue);
         Assert.Equal(400, store.Count);
     }
 
     [SmallDiskFact]
-    public async Task A_flush_that_found_no_room_is_tried_again_and_nothing_is_lost()
+    public async Task Store_retries_a_flush_that_failed_on_a_full_disk_and_loses_no_data()
     {
         var store = Open();
-        await PutAsync(store, 40, Large);
+        await PutAsync(store, 40, LargeValue);
         _disk!.FillAllBut(1 << 20);
         store.Poll();
         _disk.FillAllBut(0); // Also consume the space that the store released from its reserve.
         store.Poll();
         Assert.True(store.IsExhausted);
         store.Flush();
-        await UntilAsync(() => store.Property("rocksdb.background-errors") != "0");
+        await WaitUntilAsync(() => store.GetProperty("rocksdb.background-errors") != "0");
         store.Poll();
         Assert.True(store.IsExhausted);
         _disk.FillAllBut(-1);
         store.Poll();
         // Space is free, but RocksDB has not retried the flush yet.
         Assert.Equal((false, true), (store.IsFull, store.IsExhausted));
-        await UntilAsync(() =>
+        await WaitUntilAsync(() =>
         {
             store.Poll();
             return !store.IsExhausted;
         });
-        await PutAsync(store, 100, Large);
+        await PutAsync(store, 100, LargeValue);
         store.Dispose();
         Assert.Equal(100, Open().Count);
     }
 
-    private static async Task UntilAsync(Func<bool> done)
+    private static async Task WaitUntilAsync(Func<bool> condition)
     {
-        for (var watch = Stopwatch.StartNew(); !done(); await Task.Delay(20))
-            Assert.True(watch.Elapsed < Patience, "The store did not reach the expected state within the timeout.");
+        for (var watch = Stopwatch.StartNew(); !condition(); await Task.Delay(20))
+            Assert.True(watch.Elapsed < WaitTimeout, "The store did not reach the expected state within the timeout.");
     }
 
-    private RocksRecordStore Open() => _bench.Open(_bench.Options with { Folder = _disk!.Folder, ReserveBytes = Reserve });
+    private RocksRecordStore Open() => _fixture.Open(_fixture.Options with { DataDirectory = _disk!.DataDirectory, ReserveBytes = ReserveBytes });
 
     private async Task PutAsync(RocksRecordStore store, int keys, string? value)
     {

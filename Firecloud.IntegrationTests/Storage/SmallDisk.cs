@@ -18,23 +18,23 @@ internal sealed class SmallDisk : IDisposable
         Assert.True(error is null, error);
     }
 
-    public string Folder => Path.Combine(_root, "store");
+    public string DataDirectory => Path.Combine(_root, "store");
 
-    public long Free => new DriveInfo(_root).AvailableFreeSpace;
+    public long FreeBytes => new DriveInfo(_root).AvailableFreeSpace;
 
     /// <summary>
     /// Writes a filler file so that only the given number of bytes stays free. A negative number deletes the filler file.
     /// </summary>
-    public void FillAllBut(long free)
+    public void FillAllBut(long freeBytes)
     {
         var path = Path.Combine(_root, "other");
         File.Delete(path);
-        if (free < 0)
+        if (freeBytes < 0)
             return;
         using var file = File.Create(path);
-        var (block, left) = (new byte[64 << 10], Free - free);
-        for (; left > 0; left -= block.Length)
-            file.Write(block, 0, (int)Math.Min(left, block.Length));
+        var (block, remaining) = (new byte[64 << 10], FreeBytes - freeBytes);
+        for (; remaining > 0; remaining -= block.Length)
+            file.Write(block, 0, (int)Math.Min(remaining, block.Length));
     }
 
     public void Dispose()

@@ -10,56 +10,56 @@ namespace Firecloud.IntegrationTests.Web;
 internal sealed record OtlpSpan(string Trace, string Id, string Parent, string Name)
 {
     // The field numbers of resource_spans, scope_spans and spans.
-    private static readonly int[] WayToSpans = [1, 2, 2];
+    private static readonly int[] SpanFieldPath = [1, 2, 2];
 
     /// <summary>Parses the spans of an ExportTraceServiceRequest (see trace/v1/trace.proto in opentelemetry-proto).</summary>
     public static IEnumerable<OtlpSpan> Read(byte[] request) =>
-        WayToSpans
-            .Aggregate((IEnumerable<byte[]>)[request], (messages, field) => messages.SelectMany(m => Fields(m, field)))
+        SpanFieldPath
+            .Aggregate((IEnumerable<byte[]>)[request], (messages, field) => messages.SelectMany(m => ReadFields(m, field)))
             .Select(span => new OtlpSpan(
-                Hex(span, 1),
-                Hex(span, 2),
-                Hex(span, 4),
-                Encoding.UTF8.GetString(Fields(span, 5).Single())
+                ReadHexField(span, 1),
+                ReadHexField(span, 2),
+                ReadHexField(span, 4),
+                Encoding.UTF8.GetString(ReadFields(span, 5).Single())
             ));
 
-    private static string Hex(byte[] span, int field) => Convert.ToHexStringLower(Fields(span, field).SingleOrDefault() ?? []);
+    private static string ReadHexField(byte[] span, int field) => Convert.ToHexStringLower(ReadFields(span, field).SingleOrDefault() ?? []);
 
     // Returns the contents of all length-delimited fields with the given field number in a Protocol Buffers message.
-    private static List<byte[]> Fields(byte[] message, int wanted)
+    private static List<byte[]> ReadFields(byte[] message, int fieldNumber)
     {
-        var (found, at) = (new List<byte[]>(), 0);
-        while (at < message.Length)
+        var (found, offset) = (new List<byte[]>(), 0);
+        while (offset < message.Length)
         {
-            var tag = Varint();
+            var tag = ReadVarint();
             switch (tag & 7)
             {
                 case 0:
-                    Varint();
+                    ReadVarint();
                     break;
                 case 1:
-                    at += 8;
+                    offset += 8;
                     break;
                 case 2:
-                    var length = Varint();
-                    if (tag >> 3 == wanted)
-                        found.Add(message[at..(at + length)]);
-                    at += length;
+                    var length = ReadVarint();
+                    if (tag >> 3 == fieldNumber)
+                        found.Add(message[offset..(offset + length)]);
+                    offset += length;
                     break;
                 default:
-                    at += 4;
+                    offset += 4;
                     break;
             }
         }
         return found;
 
-        int Varint()
+        int ReadVarint()
         {
             long value = 0;
             for (var shift = 0; ; shift += 7)
             {
-                value |= (message[at] & 127L) << shift;
-                if (message[at++] < 128)
+                value |= (message[offset] & 127L) << shift;
+                if (message[offset++] < 128)
                     return (int)value;
             }
         }

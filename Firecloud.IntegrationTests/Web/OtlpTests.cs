@@ -12,7 +12,7 @@ namespace Firecloud.IntegrationTests.Web;
 /// </summary>
 public sealed partial class OtlpTests : IDisposable
 {
-    private const string OfHttp = "Microsoft.AspNetCore.Hosting.HttpRequestIn";
+    private const string HttpSpanName = "Microsoft.AspNetCore.Hosting.HttpRequestIn";
 
     private readonly HttpListener _collector = new();
     private readonly ConcurrentQueue<(string Path, byte[] Body)> _received = [];
@@ -28,7 +28,7 @@ public sealed partial class OtlpTests : IDisposable
     public void Dispose() => _collector.Close();
 
     [Fact]
-    public async Task A_collector_hears_of_the_node_and_one_trace_leads_from_the_client_to_the_replicas()
+    public async Task Collector_receives_metrics_and_a_trace_that_spans_from_the_client_to_the_replicas()
     {
         var environment = new Dictionary<string, string>
         {
@@ -41,31 +41,31 @@ public sealed partial class OtlpTests : IDisposable
         await using var cluster = await ProcessCluster.StartAsync(
             new ProcessClusterOptions { Votes = [1, 1], WrapCommand = (_, command) => command.WithEnvironment(environment) }
         );
-        await UntilAsync(() => cluster.Node(0).Log.Contains("Serving the web UI, metrics", StringComparison.Ordinal));
+        await WaitUntilAsync(() => cluster.Node(0).Log.Contains("Serving the web UI, metrics", StringComparison.Ordinal));
         Assert.True((await cluster.Client.PutAsync("k", "v")).IsDone);
 
         using var http = new HttpClient();
-        var page = PageAddress().Match(cluster.Node(0).Log).Value;
+        var baseUrl = WebAddress().Match(cluster.Node(0).Log).Value;
         var trace = Convert.ToHexStringLower(RandomNumberGenerator.GetBytes(16));
         // Write several keys, so that each of the two nodes owns some of them.
         for (var key = 0; key < 10; key++)
         {
-            using var request = new HttpRequestMessage(HttpMethod.Put, $"{page}/api/v1/keys/k{key}");
+            using var request = new HttpRequestMessage(HttpMethod.Put, $"{baseUrl}/api/v1/keys/k{key}");
             request.Content = new StringContent("v");
             request.Headers.Add("X-Firecloud", "1");
             request.Headers.Add("traceparent", $"00-{trace}-00000000000000c1-01");
             Assert.Equal(HttpStatusCode.OK, (await http.SendAsync(request)).StatusCode);
         }
-        string[] way = ["00000000000000c1", OfHttp, "Put", "gateway Put", "owner Put", "replica Accept"];
-        await UntilAsync(() => Ways(trace).Any(way.SequenceEqual));
-        await UntilAsync(() =>
+        string[] spanPath = ["00000000000000c1", HttpSpanName, "Put", "gateway Put", "owner Put", "replica Accept"];
+        await WaitUntilAsync(() => GetSpanPaths(trace).Any(spanPath.SequenceEqual));
+        await WaitUntilAsync(() =>
             _received.Any(r => r.Path == "/v1/metrics" && r.Body.AsSpan().IndexOf("firecloud.votes.reachable"u8) >= 0)
         );
     }
 
     // Returns one path per span. A path consists of the client's span ID, followed by the span names from the outermost span down
     // to that span.
-    private IEnumerable<string[]> Ways(string trace)
+    private IEnumerable<string[]> GetSpanPaths(string trace)
     {
         var spans = _received
             .Where(r => r.Path == "/v1/traces")
@@ -74,15 +74,15 @@ public sealed partial class OtlpTests : IDisposable
             .ToDictionary(s => s.Id);
         return spans.Values.Select(span =>
         {
-            var way = new List<string> { span.Name };
+            var spanPath = new List<string> { span.Name };
             var parent = span.Parent;
-            for (; spans.TryGetValue(parent, out var above); parent = above.Parent)
-                way.Insert(0, above.Name);
-            return (string[])[parent, .. way];
+            for (; spans.TryGetValue(parent, out var parentSpan); parent = parentSpan.Parent)
+                spanPath.Insert(0, parentSpan.Name);
+            return (string[])[parent, .. spanPath];
         });
     }
 
-    private async Task UntilAsync(Func<bool> condition)
+    private async Task WaitUntilAsync(Func<bool> condition)
     {
         for (var clock = Stopwatch.StartNew(); !condition(); await Task.Delay(50))
         {
@@ -94,7 +94,7 @@ public sealed partial class OtlpTests : IDisposable
     }
 
     [GeneratedRegex("http://127.0.0.1:[0-9]+")]
-    private static partial Regex PageAddress();
+    private static partial Regex WebAddress();
 
     private async Task CollectAsync()
     {

@@ -15,39 +15,39 @@ public sealed class WebNodes : IAsyncLifetime
 
     internal WebServer Server { get; private set; } = null!;
 
-    internal HttpClient Browser { get; private set; } = null!;
+    internal HttpClient Http { get; private set; } = null!;
 
     public async Task InitializeAsync()
     {
         Cluster = await InProcessCluster.StartAsync(settings: "firecloud.http.listen = \"127.0.0.1:0\"", onDisk: true, spares: 1);
         Server = await Cluster.StartWebServerAsync(0);
-        Browser = new HttpClient { BaseAddress = new Uri($"http://{Server.Address}") };
-        Browser.DefaultRequestHeaders.Add(WebAccess.ChangeHeader, "1");
+        Http = new HttpClient { BaseAddress = new Uri($"http://{Server.Address}") };
+        Http.DefaultRequestHeaders.Add(WebAccess.CsrfHeader, "1");
     }
 
     public async Task DisposeAsync()
     {
-        Browser?.Dispose();
+        Http?.Dispose();
         if (Cluster is not null)
             await Cluster.DisposeAsync();
     }
 
     internal async Task<(HttpStatusCode Code, string Text)> GetAsync(string path)
     {
-        using var response = await Browser.GetAsync(path);
+        using var response = await Http.GetAsync(path);
         return (response.StatusCode, await response.Content.ReadAsStringAsync());
     }
 }
 
 public sealed partial class WebServerTests(WebNodes nodes) : IClassFixture<WebNodes>
 {
-    private readonly HttpClient _browser = nodes.Browser;
+    private readonly HttpClient _http = nodes.Http;
     private readonly InProcessCluster _cluster = nodes.Cluster;
 
     [Fact]
-    public async Task Events_come_again_and_again()
+    public async Task Events_endpoint_streams_the_cluster_status_repeatedly()
     {
-        using var stream = new StreamReader(await _browser.GetStreamAsync("/api/v1/events"));
+        using var stream = new StreamReader(await _http.GetStreamAsync("/api/v1/events"));
         for (var i = 0; i < 2; i++)
         {
             Assert.Equal("event: cluster", await stream.ReadLineAsync());
@@ -61,7 +61,7 @@ public sealed partial class WebServerTests(WebNodes nodes) : IClassFixture<WebNo
     [InlineData("plain")]
     [InlineData("a/b c+d%&?#")]
     [InlineData("schlüssel")]
-    public async Task A_key_is_set_read_listed_changed_and_deleted(string key)
+    public async Task Key_endpoints_put_get_list_update_and_delete_a_key(string key)
     {
         var path = $"/api/v1/keys/{Uri.EscapeDataString(key)}";
         var version = await PutAsync(path, "one");
@@ -71,8 +71,8 @@ public sealed partial class WebServerTests(WebNodes nodes) : IClassFixture<WebNo
         Assert.Equal([key], list["keys"]!.AsArray().Select(k => (string)k!));
 
         await PutAsync($"{path}?expiresMs=60000", "two", version);
-        var late = await SendAsync(HttpMethod.Put, path, "three", version);
-        Assert.Equal(HttpStatusCode.PreconditionFailed, late.Code);
+        var staleWrite = await SendAsync(HttpMethod.Put, path, "three", version);
+        Assert.Equal(HttpStatusCode.PreconditionFailed, staleWrite.Code);
         Assert.Equal("two", (string)JsonNode.Parse((await GetAsync(path)).Text)!["text"]!);
         Assert.Equal(HttpStatusCode.OK, (await SendAsync(HttpMethod.Delete, path)).Code);
         Assert.Equal(HttpStatusCode.NotFound, (await GetAsync(path)).Code);
@@ -82,7 +82,7 @@ public sealed partial class WebServerTests(WebNodes nodes) : IClassFixture<WebNo
     public async Task Put_with_expiresMs_keep_preserves_a_sliding_expiration()
     {
         await using var client = FirecloudClient.For(_cluster.System(0));
-        var version = (await client.PutAsync("sliding", "one", Expiry.WhenIdleFor(TimeSpan.FromMinutes(10)))).Result;
+        var version = (await client.PutAsync("sliding", "one", Expiry.Sliding(TimeSpan.FromMinutes(10)))).Result;
         var edited = await PutAsync("/api/v1/keys/sliding?expiresMs=keep", "two", version.ToString());
 
         // Check that the key kept its sliding expiration by renewing it. A renewal writes a new version only if the expiration is
@@ -98,21 +98,21 @@ public sealed partial class WebServerTests(WebNodes nodes) : IClassFixture<WebNo
     [InlineData("POST", "/api/v1/members", "{\"order\":\"dance\"}", "Send a JSON object with 'order'")]
     [InlineData("POST", "/api/v1/members", "no json", "Send a JSON object with 'order'")]
     [InlineData("POST", "/api/v1/members", "{\"order\":\"add\",\"new\":\"h:1\",\"votes\":101}", "'votes' (0 to 100)")]
-    public async Task What_can_t_be_meant_is_refused_with_a_sentence(string method, string path, string body, string why)
+    public async Task Api_returns_400_with_an_error_message_for_an_invalid_request(string method, string path, string body, string expectedError)
     {
         var (code, text) = await SendAsync(new HttpMethod(method), path, body);
         Assert.Equal(HttpStatusCode.BadRequest, code);
-        Assert.Contains(why, (string)JsonNode.Parse(text)!["error"]!, StringComparison.Ordinal);
+        Assert.Contains(expectedError, (string)JsonNode.Parse(text)!["error"]!, StringComparison.Ordinal);
     }
 
     [Fact]
-    public async Task A_plan_for_the_members_is_shown_and_nothing_is_done()
+    public async Task Members_endpoint_returns_the_plan_and_changes_nothing_in_a_dry_run()
     {
-        var order = $$"""{"order":"move-master","new":"{{_cluster.NameOf(1)}}","dryRun":true}""";
-        var reply = JsonNode.Parse((await SendAsync(HttpMethod.Post, "/api/v1/members", order)).Text)!;
+        var command = $$"""{"order":"move-master","new":"{{_cluster.GetEndpoint(1)}}","dryRun":true}""";
+        var reply = JsonNode.Parse((await SendAsync(HttpMethod.Post, "/api/v1/members", command)).Text)!;
         Assert.True((bool)reply["done"]!);
         Assert.Contains(
-            $"epoch 3: {_cluster.NameOf(0)}=1, {_cluster.NameOf(1)}=2",
+            $"epoch 3: {_cluster.GetEndpoint(0)}=1, {_cluster.GetEndpoint(1)}=2",
             (string)reply["message"]!,
             StringComparison.Ordinal
         );
@@ -120,20 +120,20 @@ public sealed partial class WebServerTests(WebNodes nodes) : IClassFixture<WebNo
     }
 
     [Fact]
-    public async Task Other_sites_change_nothing_and_read_nothing()
+    public async Task Api_returns_403_for_a_write_without_the_CSRF_header_or_a_foreign_Host_header()
     {
-        using var simple = new HttpClient { BaseAddress = _browser.BaseAddress };
-        Assert.Equal(HttpStatusCode.Forbidden, (await simple.PutAsync("/api/v1/keys/k", new StringContent("v"))).StatusCode);
-        simple.DefaultRequestHeaders.Host = "firecloud.evil.example";
-        Assert.Equal(HttpStatusCode.Forbidden, (await simple.GetAsync("/api/v1/status")).StatusCode);
+        using var plainClient = new HttpClient { BaseAddress = _http.BaseAddress };
+        Assert.Equal(HttpStatusCode.Forbidden, (await plainClient.PutAsync("/api/v1/keys/k", new StringContent("v"))).StatusCode);
+        plainClient.DefaultRequestHeaders.Host = "firecloud.evil.example";
+        Assert.Equal(HttpStatusCode.Forbidden, (await plainClient.GetAsync("/api/v1/status")).StatusCode);
     }
 
     [Fact]
-    public async Task Metrics_are_those_that_are_documented()
+    public async Task Metrics_endpoint_exports_exactly_the_documented_metrics()
     {
         await PutAsync("/api/v1/keys/k", "v");
         var text = (await GetAsync("/metrics")).Text;
-        var rows = Metric()
+        var rows = MetricMetadata()
             .Matches(text)
             .Where(m => m.Groups[1].Value.StartsWith("firecloud_", StringComparison.Ordinal))
             .Select(m => $"| `{m.Groups[1].Value}` | {m.Groups[2].Value} | {m.Groups[3].Value} |")
@@ -146,7 +146,7 @@ public sealed partial class WebServerTests(WebNodes nodes) : IClassFixture<WebNo
     }
 
     [Fact]
-    public async Task Prometheus_takes_the_metrics_and_the_alerts_and_dashboard_name_only_those_that_there_are()
+    public async Task Metrics_and_alerts_pass_promtool_and_the_alerts_and_dashboard_use_only_existing_metrics()
     {
         await PutAsync("/api/v1/keys/k", "v");
         var metrics = (await GetAsync("/metrics")).Text;
@@ -157,7 +157,7 @@ public sealed partial class WebServerTests(WebNodes nodes) : IClassFixture<WebNo
         Assert.True(checkedAlerts.ExitCode == 0, $"{checkedAlerts}");
         foreach (var file in new[] { alerts, Path.Combine(Command.Root, "deploy", "grafana-dashboard.json") })
         {
-            var names = UsedName().Matches(await File.ReadAllTextAsync(file)).Select(m => m.Value).Distinct().ToList();
+            var names = ReferencedMetricName().Matches(await File.ReadAllTextAsync(file)).Select(m => m.Value).Distinct().ToList();
             Assert.NotEmpty(names);
             Assert.All(names, name => Assert.Contains($"\n{name}{{", metrics, StringComparison.Ordinal));
         }
@@ -182,15 +182,15 @@ public sealed partial class WebServerTests(WebNodes nodes) : IClassFixture<WebNo
         using var request = new HttpRequestMessage(method, path) { Content = new StringContent(body) };
         if (version is not null)
             request.Headers.TryAddWithoutValidation("If-Match", version);
-        using var response = await _browser.SendAsync(request);
+        using var response = await _http.SendAsync(request);
         return (response.StatusCode, await response.Content.ReadAsStringAsync());
     }
 
     // Matches metric names. The lookbehind excludes the labels firecloud_member and firecloud_outcome, which have the same prefix
     // as the metrics.
     [GeneratedRegex("(?:firecloud|dotnet)_\\w+(?=[\\[{ )]|\\\\?\")(?<!firecloud_(?:member|outcome))")]
-    private static partial Regex UsedName();
+    private static partial Regex ReferencedMetricName();
 
     [GeneratedRegex("^# TYPE (\\S+) (\\S+)\n(?:# UNIT .*\n)?# HELP \\S+ (.*)$", RegexOptions.Multiline)]
-    private static partial Regex Metric();
+    private static partial Regex MetricMetadata();
 }

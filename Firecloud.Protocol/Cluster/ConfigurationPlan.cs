@@ -9,118 +9,118 @@ namespace Firecloud.Protocol;
 
 /// <summary>The next action of a membership change.</summary>
 /// <param name="Record">The configuration record to commit, or null if the change must wait or there is nothing to do.</param>
-/// <param name="MustSweep">
+/// <param name="RequiresReReplication">
 /// True if the values chosen in earlier epochs must first be re-replicated to a quorum of the current epoch.
 /// </param>
-internal readonly record struct PlannedStep(ConfigurationRecord? Record, bool MustSweep);
+internal readonly record struct PlannedStep(ConfigurationRecord? Record, bool RequiresReReplication);
 
 /// <summary>Plans the steps of a membership change. The methods have no side effects.</summary>
 internal static class ConfigurationPlan
 {
     /// <summary>Returns the next step towards the target configuration of <paramref name="record"/>.</summary>
     /// <param name="record">The latest committed configuration record.</param>
-    /// <param name="whole">
+    /// <param name="activeMembers">
     /// A bit mask of the members that are reachable and have a complete store. Bit i represents member i.
     /// </param>
     /// <param name="rules">The protocol rules, which tests can override. Null selects the production rules.</param>
-    public static PlannedStep Next(ConfigurationRecord record, uint whole, Rules? rules = null)
+    public static PlannedStep PlanNextStep(ConfigurationRecord record, uint activeMembers, Rules? rules = null)
     {
         if (record.Goal is not { } goal)
-            return new PlannedStep(null, MustSweep: record.Unsettled.Count > 0);
-        var places = Math.Max(record.Configuration.Members.Count, goal.Members.Count);
-        var there = new Places(record.Configuration, places);
-        var wanted = new Places(goal, places);
-        if (Come(record, there, wanted, whole) is { } comes)
-            return new PlannedStep(comes.Record, MustSweep: false);
-        for (var i = 0; i < places; i++)
+            return new PlannedStep(null, RequiresReReplication: record.Unsettled.Count > 0);
+        var slotCount = Math.Max(record.Configuration.Members.Count, goal.Members.Count);
+        var current = new MemberSlots(record.Configuration, slotCount);
+        var target = new MemberSlots(goal, slotCount);
+        if (PlanJoin(record, current, target, activeMembers) is { } joinStep)
+            return new PlannedStep(joinStep.Record, RequiresReReplication: false);
+        for (var i = 0; i < slotCount; i++)
         {
             // A new member receives votes only after it has recovered the cluster's state. Until then, the other members keep
             // their votes.
-            if (there.Votes[i] < wanted.Votes[i] && (whole >> i & 1) == 0)
+            if (current.Votes[i] < target.Votes[i] && (activeMembers >> i & 1) == 0)
                 return default;
         }
-        var vote = ChangeVote(record, there, wanted, whole, rules ?? Rules.Protocol, out var mustSweep);
-        if (vote is not null || mustSweep)
-            return new PlannedStep(vote, mustSweep);
-        for (var i = 0; i < places; i++)
+        var voteChange = PlanVoteChange(record, current, target, activeMembers, rules ?? Rules.Protocol, out var requiresReReplication);
+        if (voteChange is not null || requiresReReplication)
+            return new PlannedStep(voteChange, requiresReReplication);
+        for (var i = 0; i < slotCount; i++)
         {
-            if (wanted.Members[i] != Member.Nobody || there.Members[i] == Member.Nobody || there.Votes[i] != 0)
+            if (target.Members[i] != Member.Vacant || current.Members[i] == Member.Vacant || current.Votes[i] != 0)
                 continue;
-            there.Members[i] = Member.Nobody;
-            return new PlannedStep(record.Next(there.Members, there.Votes), MustSweep: false);
+            current.Members[i] = Member.Vacant;
+            return new PlannedStep(record.Next(current.Members, current.Votes), RequiresReReplication: false);
         }
-        var isThere = there.Votes.SequenceEqual(wanted.Votes);
-        return new PlannedStep(isThere ? record with { Goal = null, Revision = record.Revision + 1 } : null, MustSweep: false);
+        var isGoalReached = current.Votes.SequenceEqual(target.Votes);
+        return new PlannedStep(isGoalReached ? record with { Goal = null, Revision = record.Revision + 1 } : null, RequiresReReplication: false);
     }
 
     // A member that joins a vacant slot starts without votes. A replacement inherits the votes of its slot but cannot use them
     // until it has recovered, so the remaining members must form a quorum without that slot.
-    private static (ConfigurationRecord? Record, bool)? Come(
+    private static (ConfigurationRecord? Record, bool)? PlanJoin(
         ConfigurationRecord record,
-        in Places there,
-        in Places wanted,
-        uint whole
+        in MemberSlots current,
+        in MemberSlots target,
+        uint activeMembers
     )
     {
-        for (var i = 0; i < there.Members.Length; i++)
+        for (var i = 0; i < current.Members.Length; i++)
         {
-            if (wanted.Members[i] == Member.Nobody || wanted.Members[i].IsAt(there.Members[i]))
+            if (target.Members[i] == Member.Vacant || target.Members[i].HasSameAddress(current.Members[i]))
                 continue;
-            if (there.Votes[i] > 0 && !record.Configuration.Votes.IsQuorum(whole & ~(1u << i)))
+            if (current.Votes[i] > 0 && !record.Configuration.Votes.IsQuorum(activeMembers & ~(1u << i)))
                 return (null, true);
-            there.Members[i] = wanted.Members[i] with { Since = record.Configuration.Epoch + 1 };
-            return (record.Next(there.Members, there.Votes), true);
+            current.Members[i] = target.Members[i] with { JoinedInEpoch = record.Configuration.Epoch + 1 };
+            return (record.Next(current.Members, current.Votes), true);
         }
         return null;
     }
 
     // Among the possible vote changes, this method picks the one that leaves the most quorums of reachable members. The master's
     // half of the cluster can therefore also serve in the intermediate configurations.
-    private static ConfigurationRecord? ChangeVote(
+    private static ConfigurationRecord? PlanVoteChange(
         ConfigurationRecord record,
-        in Places there,
-        in Places wanted,
-        uint whole,
+        in MemberSlots current,
+        in MemberSlots target,
+        uint activeMembers,
         Rules rules,
-        out bool mustSweep
+        out bool requiresReReplication
     )
     {
-        var (best, most) = ((ConfigurationRecord?)null, -1);
-        mustSweep = false;
-        for (var i = 0; i < there.Votes.Length; i++)
+        var (best, maxQuorums) = ((ConfigurationRecord?)null, -1);
+        requiresReReplication = false;
+        for (var i = 0; i < current.Votes.Length; i++)
         {
-            var change = Math.Sign(wanted.Votes[i] - there.Votes[i]);
-            if (change == 0 || there.Votes.Sum() + change == 0)
+            var change = Math.Sign(target.Votes[i] - current.Votes[i]);
+            if (change == 0 || current.Votes.Sum() + change == 0)
                 continue;
-            int[] votes = [.. there.Votes];
+            int[] votes = [.. current.Votes];
             votes[i] += change;
-            var next = record.Next(there.Members, votes);
-            if (!next.Configuration.Votes.IsQuorum(whole))
+            var next = record.Next(current.Members, votes);
+            if (!next.Configuration.Votes.IsQuorum(activeMembers))
                 continue;
-            if (!rules.MayBecome(record, next.Configuration.Votes))
+            if (!rules.CanTransitionTo(record, next.Configuration.Votes))
             {
-                mustSweep = true;
+                requiresReReplication = true;
                 continue;
             }
-            var quorums = next.Configuration.Votes.Quorums(whole);
-            if (quorums > most)
-                (best, most) = (next, quorums);
+            var quorums = next.Configuration.Votes.CountQuorums(activeMembers);
+            if (quorums > maxQuorums)
+                (best, maxQuorums) = (next, quorums);
         }
-        mustSweep &= best is null;
+        requiresReReplication &= best is null;
         return best;
     }
 
-    private readonly struct Places
+    private readonly struct MemberSlots
     {
-        public Places(Configuration configuration, int places)
+        public MemberSlots(Configuration configuration, int slotCount)
         {
             Members =
             [
                 .. Enumerable
-                    .Range(0, places)
-                    .Select(i => i < configuration.Members.Count ? configuration.Members[i] : Member.Nobody),
+                    .Range(0, slotCount)
+                    .Select(i => i < configuration.Members.Count ? configuration.Members[i] : Member.Vacant),
             ];
-            Votes = [.. Enumerable.Range(0, places).Select(i => configuration.Votes[i])];
+            Votes = [.. Enumerable.Range(0, slotCount).Select(i => configuration.Votes[i])];
         }
 
         public Member[] Members { get; }

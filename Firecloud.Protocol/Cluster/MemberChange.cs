@@ -6,10 +6,10 @@ namespace Firecloud.Protocol;
 
 /// <summary>The result of planning a membership command.</summary>
 /// <param name="Record">The configuration record to commit, or null if the command is rejected.</param>
-/// <param name="Told">
+/// <param name="Message">
 /// The message for the operator, which lists the planned steps or gives the reason for the rejection and a remedy.
 /// </param>
-internal readonly record struct PlannedChange(ConfigurationRecord? Record, string Told)
+internal readonly record struct PlannedChange(ConfigurationRecord? Record, string Message)
 {
     /// <summary>Builds the reply to the operator.</summary>
     /// <param name="isDryRun">True if the change was only planned and not proposed.</param>
@@ -17,9 +17,9 @@ internal readonly record struct PlannedChange(ConfigurationRecord? Record, strin
     public AdminReply ToReply(bool isDryRun, bool? isCommitted) =>
         (Record, isCommitted) switch
         {
-            (null, _) => new AdminReply(false, Told),
-            _ when isDryRun => new AdminReply(true, Told),
-            (_, true) => new AdminReply(true, Told) { Committed = Record },
+            (null, _) => new AdminReply(false, Message),
+            _ when isDryRun => new AdminReply(true, Message),
+            (_, true) => new AdminReply(true, Message) { Committed = Record },
             (_, false) => new AdminReply(
                 false,
                 "A concurrent membership change was committed first, or the quorum was lost; see firecloud member list. Nothing was changed."
@@ -37,13 +37,13 @@ internal static class MemberChange
     /// <summary>Validates a membership command and returns the configuration record that starts the change.</summary>
     /// <param name="record">The latest committed configuration record.</param>
     /// <param name="request">The operator's membership command.</param>
-    /// <param name="whole">A bit mask of the reachable voting members. Bit i represents member i.</param>
-    public static PlannedChange Of(ConfigurationRecord record, MemberRequest request, uint whole)
+    /// <param name="activeMembers">A bit mask of the reachable voting members. Bit i represents member i.</param>
+    public static PlannedChange Plan(ConfigurationRecord record, MemberRequest request, uint activeMembers)
     {
-        if (request.Order == MemberOrder.Abort)
+        if (request.Command == MembershipCommand.Abort)
         {
             return record.Goal is null
-                ? Refused("No membership change is in progress.")
+                ? Reject("No membership change is in progress.")
                 : new PlannedChange(
                     record with
                     {
@@ -54,210 +54,210 @@ internal static class MemberChange
                 );
         }
         if (record.Goal is { } goal)
-            return Refused(
-                $"A membership change to {Members(goal)} is already in progress. Wait for it to finish, or stop it with 'firecloud member abort'."
+            return Reject(
+                $"A membership change to {FormatMembers(goal)} is already in progress. Wait for it to finish, or stop it with 'firecloud member abort'."
             );
-        if (request.Order == MemberOrder.RaiseEpoch)
-            return RaiseEpoch(record, (uint)request.Number);
-        var places = new Places(record.Configuration);
-        if (Wrong(places, request) is { } wrong)
-            return Refused(wrong);
-        if (request.Order == MemberOrder.Move)
-            return Move(record, places, request, whole);
-        if (places.Votes.Sum() == 0)
-            return Refused("The change would leave the cluster without any voting member.");
+        if (request.Command == MembershipCommand.RaiseEpoch)
+            return PlanEpochIncrease(record, (uint)request.Number);
+        var slots = new MemberSlots(record.Configuration);
+        if (ApplyCommand(slots, request) is { } error)
+            return Reject(error);
+        if (request.Command == MembershipCommand.Move)
+            return PlanAddressChange(record, slots, request, activeMembers);
+        if (slots.Votes.Sum() == 0)
+            return Reject("The change would leave the cluster without any voting member.");
         var next = record with
         {
-            Goal = record.Configuration.With(places.Members, places.Votes, record.Configuration.Epoch),
+            Goal = record.Configuration.With(slots.Members, slots.Votes, record.Configuration.Epoch),
             Revision = record.Revision + 1,
         };
-        return Check(next, whole, request.IsForced);
+        return SimulateChange(next, activeMembers, request.IsForced);
     }
 
     /// <summary>Formats the members of a configuration as a comma-separated list of <c>host:port=votes</c>.</summary>
-    public static string Members(Configuration configuration) =>
+    public static string FormatMembers(Configuration configuration) =>
         string.Join(
             ", ",
             configuration
                 .Members.Select((m, i) => (Member: m, Votes: configuration.Votes[i]))
-                .Where(m => m.Member != Member.Nobody)
+                .Where(m => m.Member != Member.Vacant)
                 .Select(m => $"{m.Member}={m.Votes}")
         );
 
-    private static PlannedChange RaiseEpoch(ConfigurationRecord record, uint epoch) =>
+    private static PlannedChange PlanEpochIncrease(ConfigurationRecord record, uint epoch) =>
         epoch <= record.Configuration.Epoch
-            ? Refused($"The cluster is already at epoch {record.Configuration.Epoch}.")
-            : new PlannedChange(record.In(epoch), $"epoch {epoch}");
+            ? Reject($"The cluster is already at epoch {record.Configuration.Epoch}.")
+            : new PlannedChange(record.WithEpoch(epoch), $"epoch {epoch}");
 
     // An address change needs no intermediate steps, because the votes and stores stay the same. It still starts a new epoch, so
     // that messages exchanged with the old address no longer count.
-    private static PlannedChange Move(ConfigurationRecord record, Places places, MemberRequest request, uint whole)
+    private static PlannedChange PlanAddressChange(ConfigurationRecord record, MemberSlots slots, MemberRequest request, uint activeMembers)
     {
-        var next = record.Next(places.Members, places.Votes);
-        whole &= ~(1u << places.Of(request.Address));
-        return next.Configuration.Votes.IsQuorum(whole)
+        var next = record.Next(slots.Members, slots.Votes);
+        activeMembers &= ~(1u << slots.IndexOf(request.Address));
+        return next.Configuration.Votes.IsQuorum(activeMembers)
             ? new PlannedChange(next, $"{next.Configuration}: start {request.Address} with the data directory of {request.Member}")
-            : Refused(WhyStuck(record, whole));
+            : Reject(DescribeBlockedChange(record, activeMembers));
     }
 
-    private static string? Wrong(Places places, MemberRequest request)
+    private static string? ApplyCommand(MemberSlots slots, MemberRequest request)
     {
-        var (place, comes) = (places.Of(request.Member), Parse(request.Address));
-        if (request.Order != MemberOrder.Add && place < 0)
-            return $"{request.Member} is not a member. The members are {string.Join(", ", places.Members.Where(m => m != Member.Nobody))}.";
-        if (request.Order is MemberOrder.Add or MemberOrder.Replace or MemberOrder.Move)
+        var (slot, joining) = (slots.IndexOf(request.Member), ParseAddress(request.Address));
+        if (request.Command != MembershipCommand.Add && slot < 0)
+            return $"{request.Member} is not a member. The members are {string.Join(", ", slots.Members.Where(m => m != Member.Vacant))}.";
+        if (request.Command is MembershipCommand.Add or MembershipCommand.Replace or MembershipCommand.Move)
         {
-            if (comes is null)
+            if (joining is null)
                 return $"'{request.Address}' is not a valid address. Use host:port with a port from 1 to 65535.";
-            if (places.Of(request.Address) >= 0)
-                return $"{comes} is already a member.";
+            if (slots.IndexOf(request.Address) >= 0)
+                return $"{joining} is already a member.";
         }
-        var isPlain = places.IsPlain && request.Number <= 1;
-        switch (request.Order)
+        var hasDefaultVotes = slots.HasDefaultVotes && request.Number <= 1;
+        switch (request.Command)
         {
-            case MemberOrder.Replace:
-                places.Members[place] = comes!;
+            case MembershipCommand.Replace:
+                slots.Members[slot] = joining!;
                 return null;
-            case MemberOrder.Move:
-                places.Members[place] = comes! with { Since = places.Members[place].Since };
+            case MembershipCommand.Move:
+                slots.Members[slot] = joining! with { JoinedInEpoch = slots.Members[slot].JoinedInEpoch };
                 return null;
-            case MemberOrder.Add:
-                if (!places.Add(comes!, request.Number))
+            case MembershipCommand.Add:
+                if (!slots.TryAdd(joining!, request.Number))
                     return $"The cluster already has the maximum of {Votes.MaxMembers} members.";
-                if (isPlain)
-                    places.BreakTies();
+                if (hasDefaultVotes)
+                    slots.AssignTieBreakerVote();
                 return null;
-            case MemberOrder.Remove:
-                (places.Members[place], places.Votes[place]) = (Member.Nobody, 0);
-                if (isPlain)
-                    places.BreakTies();
+            case MembershipCommand.Remove:
+                (slots.Members[slot], slots.Votes[slot]) = (Member.Vacant, 0);
+                if (hasDefaultVotes)
+                    slots.AssignTieBreakerVote();
                 return null;
             default:
-                var most = places.Votes.Max();
-                var master = places.Votes.Count(v => v == most) == 1 ? places.Votes.IndexOf(most) : -1;
-                if (master == place)
+                var maxVotes = slots.Votes.Max();
+                var master = slots.Votes.Count(v => v == maxVotes) == 1 ? slots.Votes.IndexOf(maxVotes) : -1;
+                if (master == slot)
                     return $"{request.Member} is already the master.";
                 if (master < 0)
-                    places.Votes[place] = most + 1;
+                    slots.Votes[slot] = maxVotes + 1;
                 else
-                    (places.Votes[master], places.Votes[place]) = (places.Votes[place], most);
+                    (slots.Votes[master], slots.Votes[slot]) = (slots.Votes[slot], maxVotes);
                 return null;
         }
     }
 
     // Simulates every step of the change, assuming that the reachable members stay reachable and that new members start and
     // recover.
-    private static PlannedChange Check(ConfigurationRecord ordered, uint whole, bool isForced)
+    private static PlannedChange SimulateChange(ConfigurationRecord requested, uint activeMembers, bool isForced)
     {
         var steps = new List<string>();
-        var before = Spare(ordered.Configuration.Votes, whole);
-        var record = ordered;
+        var initialSpareCount = CountSpareMembers(requested.Configuration.Votes, activeMembers);
+        var record = requested;
         while (record.Goal is not null)
         {
-            var step = ConfigurationPlan.Next(record, whole);
-            if (step.MustSweep)
+            var step = ConfigurationPlan.PlanNextStep(record, activeMembers);
+            if (step.RequiresReReplication)
                 record = record with { Unsettled = [] };
-            if (step.Record is null && !step.MustSweep)
-                return Refused(WhyStuck(record, whole));
+            if (step.Record is null && !step.RequiresReReplication)
+                return Reject(DescribeBlockedChange(record, activeMembers));
             if (step.Record is null)
                 continue;
             record = step.Record;
             if (record.Goal is null)
                 break;
             // A new member cannot vote until it has recovered the cluster's state from the other members.
-            var comes = New(record.Configuration);
-            var spare = Spare(record.Configuration.Votes, whole & ~comes);
-            if (spare == 0 && before > 0 && !isForced)
+            var joining = GetJoiningMembers(record.Configuration);
+            var spareCount = CountSpareMembers(record.Configuration.Votes, activeMembers & ~joining);
+            if (spareCount == 0 && initialSpareCount > 0 && !isForced)
             {
-                return Refused(
+                return Reject(
                     $"In the intermediate configuration {record.Configuration}, the failure of any reachable member would stop the cluster. "
                         + "Restore the unreachable members first, or use --force to continue anyway."
                 );
             }
-            steps.Add(spare == 0 ? $"{record.Configuration}: cannot tolerate the failure of any voting member" : $"{record.Configuration}: tolerates the failure of {(spare == 1 ? "1 specific member" : $"any one of {spare} reachable members")}");
-            whole |= comes;
+            steps.Add(spareCount == 0 ? $"{record.Configuration}: cannot tolerate the failure of any voting member" : $"{record.Configuration}: tolerates the failure of {(spareCount == 1 ? "1 specific member" : $"any one of {spareCount} reachable members")}");
+            activeMembers |= joining;
         }
-        return new PlannedChange(ordered, string.Join("\n", steps));
+        return new PlannedChange(requested, string.Join("\n", steps));
     }
 
-    private static string WhyStuck(ConfigurationRecord record, uint whole)
+    private static string DescribeBlockedChange(ConfigurationRecord record, uint activeMembers)
     {
         if (record.Goal is { } goal)
         {
             for (var i = 0; i < record.Configuration.Members.Count; i++)
             {
-                if ((whole >> i & 1) == 0 && record.Configuration.Votes[i] < goal.Votes[i])
+                if ((activeMembers >> i & 1) == 0 && record.Configuration.Votes[i] < goal.Votes[i])
                     return $"{record.Configuration.Members[i]} must receive more votes but is not voting. Start it, or wait until it votes.";
             }
         }
         var votes = record.Configuration.Votes;
-        return $"The reachable members have {votes.Of(whole)} votes, but {votes.Quorum} of {votes.Total} are required, not counting the departing member. "
+        return $"The reachable members have {votes.CountVotes(activeMembers)} votes, but {votes.Quorum} of {votes.Total} are required, not counting the departing member. "
             + "Restore the unreachable members first.";
     }
 
-    private static uint New(Configuration configuration)
+    private static uint GetJoiningMembers(Configuration configuration)
     {
-        var comes = 0u;
+        var joining = 0u;
         for (var i = 0; i < configuration.Members.Count; i++)
-            comes |= configuration.Members[i].Since == configuration.Epoch ? 1u << i : 0;
-        return comes;
+            joining |= configuration.Members[i].JoinedInEpoch == configuration.Epoch ? 1u << i : 0;
+        return joining;
     }
 
-    private static int Spare(Votes votes, uint whole) =>
+    private static int CountSpareMembers(Votes votes, uint activeMembers) =>
         Enumerable
             .Range(0, votes.Members)
-            .Count(m => (whole >> m & 1) != 0 && votes[m] > 0 && votes.IsQuorum(whole & ~(1u << m)));
+            .Count(m => (activeMembers >> m & 1) != 0 && votes[m] > 0 && votes.IsQuorum(activeMembers & ~(1u << m)));
 
-    private static PlannedChange Refused(string why) => new(null, $"{why} Nothing was changed.");
+    private static PlannedChange Reject(string reason) => new(null, $"{reason} Nothing was changed.");
 
-    private static Member? Parse(string text)
+    private static Member? ParseAddress(string text)
     {
         var colon = text.LastIndexOf(':');
-        var isPort = int.TryParse(text.AsSpan(colon + 1), out var port) && port is >= 1 and <= 65535;
+        var isValidPort = int.TryParse(text.AsSpan(colon + 1), out var port) && port is >= 1 and <= 65535;
         // Host names are lower-cased, as they are when the settings are parsed.
-        return colon > 0 && isPort ? new Member(text[..colon].ToLowerInvariant(), port) : null;
+        return colon > 0 && isValidPort ? new Member(text[..colon].ToLowerInvariant(), port) : null;
     }
 
-    private sealed class Places(Configuration configuration)
+    private sealed class MemberSlots(Configuration configuration)
     {
         public List<Member> Members { get; } = [.. configuration.Members];
 
         public List<int> Votes { get; } = [.. configuration.Members.Select((_, i) => configuration.Votes[i])];
 
-        public int Of(string address) =>
+        public int IndexOf(string address) =>
             Members.FindIndex(m =>
-                m != Member.Nobody && string.Equals(m.ToString(), address, StringComparison.OrdinalIgnoreCase)
+                m != Member.Vacant && string.Equals(m.ToString(), address, StringComparison.OrdinalIgnoreCase)
             );
 
         /// <summary>
         /// Gets a value indicating whether the votes follow the default scheme, in which at most one member has two votes and no
         /// other member has more than one.
         /// </summary>
-        public bool IsPlain => Votes.TrueForAll(v => v <= 2) && Votes.Count(v => v == 2) <= 1;
+        public bool HasDefaultVotes => Votes.TrueForAll(v => v <= 2) && Votes.Count(v => v == 2) <= 1;
 
         /// <summary>
         /// Gives the master two votes if the number of voting members is even. With an odd number, every member has one vote,
         /// which tolerates more failures.
         /// </summary>
-        public void BreakTies()
+        public void AssignTieBreakerVote()
         {
-            var master = Votes.IndexOf(2) is >= 0 and var two ? two : Votes.FindIndex(v => v > 0);
+            var master = Votes.IndexOf(2) is >= 0 and var currentMaster ? currentMaster : Votes.FindIndex(v => v > 0);
             if (master >= 0)
                 Votes[master] = Votes.Count(v => v > 0) % 2 == 0 ? 2 : 1;
         }
 
-        public bool Add(Member member, int votes)
+        public bool TryAdd(Member member, int votes)
         {
-            var free = Members.IndexOf(Member.Nobody);
-            if (free < 0 && Members.Count == Protocol.Votes.MaxMembers)
+            var vacantSlot = Members.IndexOf(Member.Vacant);
+            if (vacantSlot < 0 && Members.Count == Protocol.Votes.MaxMembers)
                 return false;
-            if (free < 0)
+            if (vacantSlot < 0)
             {
-                free = Members.Count;
+                vacantSlot = Members.Count;
                 Members.Add(member);
                 Votes.Add(0);
             }
-            (Members[free], Votes[free]) = (member, votes);
+            (Members[vacantSlot], Votes[vacantSlot]) = (member, votes);
             return true;
         }
     }

@@ -15,7 +15,7 @@ namespace Firecloud.Protocol;
 /// reporting node itself.
 /// </param>
 /// <param name="Full">True if the member last reported that its disk is too full to accept new values.</param>
-/// <param name="Heard">True if the member's datagrams arrive directly, without a relay.</param>
+/// <param name="DirectLinkUp">True if the member's datagrams arrive directly, without a relay.</param>
 /// <param name="DifferingShards">
 /// The number of shards that differed from the local replica in the last anti-entropy comparison. A few shards always differ
 /// under load.
@@ -32,7 +32,7 @@ public sealed record MemberStatus(
     bool Voting,
     bool Full,
     string? Route,
-    bool Heard,
+    bool DirectLinkUp,
     int DifferingShards,
     LinkStatus? Link
 );
@@ -61,13 +61,13 @@ public sealed record ClientStatus(string Name, string Address, long HeldBytes);
 
 /// <summary>The status of a node's record store.</summary>
 /// <param name="Kind">The storage kind, either "disk" or "memory".</param>
-/// <param name="Folder">The data directory, or null for an in-memory store.</param>
+/// <param name="DataDirectory">The data directory, or null for an in-memory store.</param>
 /// <param name="FreeBytes">The free disk space in bytes, or -1 for an in-memory store and before the first measurement.</param>
 /// <param name="Full">True if the disk is too full to accept new values.</param>
-/// <param name="SetAside">
+/// <param name="MovedAsideDirectories">
 /// The directories of corrupt stores that were moved aside. An operator can delete them when they are no longer needed.
 /// </param>
-public sealed record StoreStatus(string Kind, string? Folder, long FreeBytes, bool Full, IReadOnlyList<string> SetAside)
+public sealed record StoreStatus(string Kind, string? DataDirectory, long FreeBytes, bool Full, IReadOnlyList<string> MovedAsideDirectories)
 {
     /// <summary>Gets the size of the store's table files in bytes, or 0 for an in-memory store.</summary>
     public long SizeBytes { get; init; }
@@ -75,7 +75,7 @@ public sealed record StoreStatus(string Kind, string? Folder, long FreeBytes, bo
     /// <summary>
     /// Gets the number of bytes that are waiting for compaction. An unusually high value means that the disk cannot keep up.
     /// </summary>
-    public long ToMergeBytes { get; init; }
+    public long PendingCompactionBytes { get; init; }
 }
 
 /// <summary>
@@ -111,7 +111,7 @@ public sealed record NodeStatus
     public required string State { get; init; }
 
     /// <summary>Gets the reason why the node does not vote, or null if there is no problem.</summary>
-    public string? Why { get; init; }
+    public string? NotVotingReason { get; init; }
 
     /// <summary>Gets the cluster ID in hexadecimal, or null before the cluster is bootstrapped.</summary>
     public string? Cluster { get; init; }
@@ -185,7 +185,7 @@ public sealed record NodeStatus
     public byte[] ToJson() => JsonSerializer.SerializeToUtf8Bytes(this, StatusJson.Default.NodeStatus);
 
     /// <summary>Serializes the status as UTF-8 JSON on a single line.</summary>
-    internal byte[] ToLine() => JsonSerializer.SerializeToUtf8Bytes(this, StatusLineJson.Default.NodeStatus);
+    internal byte[] ToJsonLine() => JsonSerializer.SerializeToUtf8Bytes(this, StatusLineJson.Default.NodeStatus);
 
     /// <summary>Deserializes a status from JSON.</summary>
     /// <param name="json">The status as UTF-8 JSON.</param>

@@ -32,20 +32,20 @@ internal readonly record struct ScannedKey(Key Key, EntryVersion Version, long E
 internal sealed class Scan(Configuration configuration, Rules? rules = null, ScanPosition from = default)
 {
     // The limit per member, which allows one page to be merged while the next is in flight or queued.
-    private const int PagesAhead = 2;
+    private const int MaxBufferedPages = 2;
 
     private readonly Rules _rules = rules ?? Rules.Protocol;
-    private readonly Lane?[] _lanes = new Lane?[configuration.Members.Count];
+    private readonly MemberCursor?[] _cursors = new MemberCursor?[configuration.Members.Count];
     private uint _counted;
-    private bool _frontsChanged = true;
+    private bool _currentPagesChanged = true;
 
     /// <summary>Gets the position up to which all keys have been merged.</summary>
-    public ScanPosition At { get; private set; } = from;
+    public ScanPosition Position { get; private set; } = from;
 
-    public bool IsDone => At.Shard >= configuration.Shards;
+    public bool IsDone => Position.Shard >= configuration.Shards;
 
     /// <summary>Gets the completed fraction of the scan, from 0 to 1.</summary>
-    public double Fraction => (At.Shard + (double)At.Leaf / HashTree.Leaves) / configuration.Shards;
+    public double Progress => (Position.Shard + (double)Position.Leaf / MerkleTree.LeafCount) / configuration.Shards;
 
     /// <summary>
     /// Gets the highest promised ballot in any page. No version that was chosen before the scan started has a higher ballot.
@@ -61,38 +61,38 @@ internal sealed class Scan(Configuration configuration, Rules? rules = null, Sca
     public bool HasQuorum => _rules.IsQuorum(configuration.Votes, Members);
 
     /// <summary>Adds a member to the scan, starting at the current position.</summary>
-    public void Join(int member)
+    public void AddMember(int member)
     {
-        _lanes[member] ??= new Lane { Next = At };
-        Change(Members | 1u << member);
+        _cursors[member] ??= new MemberCursor { NextPosition = Position };
+        SetMembers(Members | 1u << member);
     }
 
     /// <summary>Removes a member from the scan, because the member is unresponsive or cannot serve pages.</summary>
-    public void Leave(int member)
+    public void RemoveMember(int member)
     {
-        _lanes[member] = null;
-        Change(Members & ~(1u << member));
+        _cursors[member] = null;
+        SetMembers(Members & ~(1u << member));
     }
 
-    /// <summary>Returns true if the caller should request the page at <see cref="Next"/> from the member.</summary>
-    public bool Wants(int member) =>
-        _lanes[member] is { } lane && lane.Pages.Count < PagesAhead && lane.Next.Shard < configuration.Shards;
+    /// <summary>Returns true if the caller should request the page at <see cref="GetNextPosition"/> from the member.</summary>
+    public bool NeedsPage(int member) =>
+        _cursors[member] is { } cursor && cursor.Pages.Count < MaxBufferedPages && cursor.NextPosition.Shard < configuration.Shards;
 
     /// <summary>Returns the position after which the member's next page starts.</summary>
-    public ScanPosition Next(int member) => _lanes[member]!.Next;
+    public ScanPosition GetNextPosition(int member) => _cursors[member]!.NextPosition;
 
     /// <summary>Adds a page that a member has returned.</summary>
     /// <returns>False if the page is invalid, because it belongs to another epoch or its keys are out of order.</returns>
-    public bool Add(ScanAnswer page)
+    public bool AddPage(ScanResponse page)
     {
-        if (!_rules.SameEpoch(page.Epoch, configuration.Epoch) || !IsInOrder(page))
+        if (!_rules.IsSameEpoch(page.Epoch, configuration.Epoch) || !IsInOrder(page))
             return false;
-        if (_lanes[page.From] is not { } lane || lane.Next != page.After)
+        if (_cursors[page.From] is not { } cursor || cursor.NextPosition != page.After)
             return true; // A late or duplicate page is ignored.
         Promised = Promised >= page.Promised ? Promised : page.Promised;
-        lane.Pages.Enqueue(page);
-        lane.Next = page.UpTo;
-        _frontsChanged |= lane.Pages.Count == 1;
+        cursor.Pages.Enqueue(page);
+        cursor.NextPosition = page.UpTo;
+        _currentPagesChanged |= cursor.Pages.Count == 1;
         return true;
     }
 
@@ -100,147 +100,147 @@ internal sealed class Scan(Configuration configuration, Rules? rules = null, Sca
     /// Returns the next existing or undecided keys in scan order. The result is empty if more pages are needed or the scan is
     /// complete.
     /// </summary>
-    /// <param name="most">The maximum number of keys to return.</param>
-    public IReadOnlyList<ScannedKey> Take(int most)
+    /// <param name="maxCount">The maximum number of keys to return.</param>
+    public IReadOnlyList<ScannedKey> TakeKeys(int maxCount)
     {
         var found = new List<ScannedKey>();
-        while (found.Count < most && !IsDone && HasQuorum && HasFronts() && CountsFronts())
+        while (found.Count < maxCount && !IsDone && HasQuorum && HasCurrentPages() && CurrentPagesFormQuorum())
         {
             var (head, end) = (default(ScanPosition?), new ScanPosition(configuration.Shards, 0, null));
-            foreach (var lane in _lanes)
+            foreach (var cursor in _cursors)
             {
-                if (lane is null)
+                if (cursor is null)
                     continue;
-                if (lane.Head is { } next && !(head <= next))
+                if (cursor.Head is { } next && !(head <= next))
                     head = next;
-                if (lane.Front.UpTo < end)
-                    end = lane.Front.UpTo;
+                if (cursor.CurrentPage.UpTo < end)
+                    end = cursor.CurrentPage.UpTo;
             }
-            At = head <= end ? head.Value : end;
-            if (head <= end && Decide(head.Value.Key!.Value) is { } key)
+            Position = head <= end ? head.Value : end;
+            if (head <= end && MergeKey(head.Value.Key!.Value) is { } key)
                 found.Add(key);
         }
         return found;
     }
 
-    private void Change(uint members)
+    private void SetMembers(uint members)
     {
         Members = members;
-        _frontsChanged = true;
+        _currentPagesChanged = true;
     }
 
     // Discards consumed pages, and returns true if every participating member has a page that extends beyond the current
     // position.
-    private bool HasFronts()
+    private bool HasCurrentPages()
     {
-        foreach (var lane in _lanes)
+        foreach (var cursor in _cursors)
         {
-            if (lane is null)
+            if (cursor is null)
                 continue;
-            while (lane.Pages.Count > 0 && lane.Front.UpTo <= At)
+            while (cursor.Pages.Count > 0 && cursor.CurrentPage.UpTo <= Position)
             {
-                lane.Pages.Dequeue();
-                lane.Index = 0;
-                _frontsChanged = true;
+                cursor.Pages.Dequeue();
+                cursor.Index = 0;
+                _currentPagesChanged = true;
             }
-            if (lane.Pages.Count == 0)
+            if (cursor.Pages.Count == 0)
                 return false;
-            lane.SkipTo(At, configuration.Shards);
+            cursor.SkipTo(Position, configuration.Shards);
         }
         return true;
     }
 
     // A page does not count if another page reports a later incarnation of its sender. If no quorum remains, the pages that do
     // not count are requested again.
-    private bool CountsFronts()
+    private bool CurrentPagesFormQuorum()
     {
-        if (!_frontsChanged)
+        if (!_currentPagesChanged)
             return true;
         var tally = default(Tally);
-        for (var i = 0; i < _lanes.Length; i++)
+        for (var i = 0; i < _cursors.Length; i++)
         {
-            if (_lanes[i] is { } lane)
-                tally.Add(i, lane.Front.Lives);
+            if (_cursors[i] is { } cursor)
+                tally.Add(i, cursor.CurrentPage.CrashVector);
         }
-        _counted = tally.Counted(configuration.Votes, _rules);
-        _frontsChanged = !_rules.IsQuorum(configuration.Votes, _counted);
-        for (var i = 0; i < _lanes.Length && _frontsChanged; i++)
+        _counted = tally.GetCountedMembers(configuration.Votes, _rules);
+        _currentPagesChanged = !_rules.IsQuorum(configuration.Votes, _counted);
+        for (var i = 0; i < _cursors.Length && _currentPagesChanged; i++)
         {
-            if (_lanes[i] is not null && (_counted >> i & 1) == 0)
-                _lanes[i] = new Lane { Next = At };
+            if (_cursors[i] is not null && (_counted >> i & 1) == 0)
+                _cursors[i] = new MemberCursor { NextPosition = Position };
         }
-        return !_frontsChanged;
+        return !_currentPagesChanged;
     }
 
-    private ScannedKey? Decide(Key key)
+    private ScannedKey? MergeKey(Key key)
     {
         var newest = default(ScanEntry);
-        var holders = 0u;
+        var acceptedBy = 0u;
         byte[]? value = null;
-        var telling = _rules.Tells(_counted, Members);
-        for (var i = 0; i < _lanes.Length; i++)
+        var consideredMembers = _rules.GetUsableResponders(_counted, Members);
+        for (var i = 0; i < _cursors.Length; i++)
         {
-            if ((telling >> i & 1) == 0 || _lanes[i]?.Take(key) is not { } entry)
+            if ((consideredMembers >> i & 1) == 0 || _cursors[i]?.GetEntry(key) is not { } entry)
                 continue;
             if (entry.Version > newest.Version)
-                (newest, holders, value) = (entry, 0, null);
+                (newest, acceptedBy, value) = (entry, 0, null);
             if (entry.Version != newest.Version)
                 continue;
             value ??= entry.Value;
-            var counts = (_counted >> i & 1) != 0 && _rules.CountsAsHeld(new StoredRecord(Record.None, entry.Heard));
-            if (counts)
-                holders |= 1u << i;
+            var countsAsAccepted = (_counted >> i & 1) != 0 && _rules.CountsAsAccepted(new StoredRecord(Record.None, entry.IsUnaccepted));
+            if (countsAsAccepted)
+                acceptedBy |= 1u << i;
         }
-        var decided = _rules.ScanDecides(configuration.Votes, holders);
+        var decided = _rules.ScanProvesChosen(configuration.Votes, acceptedBy);
         if (decided && newest.IsTombstone)
             return null;
         return new ScannedKey(key, newest.Modified, newest.ExpiresAt, value, decided) { LeaseMs = newest.LeaseMs };
     }
 
-    private bool IsInOrder(ScanAnswer page)
+    private bool IsInOrder(ScanResponse page)
     {
         var last = page.After;
         foreach (var entry in page.Entries)
         {
-            var place = ScanPosition.Of(entry.Key, configuration.Shards);
-            if (place <= last)
+            var position = ScanPosition.ForKey(entry.Key, configuration.Shards);
+            if (position <= last)
                 return false;
-            last = place;
+            last = position;
         }
         return last <= page.UpTo && page.After < page.UpTo && page.UpTo.Shard <= configuration.Shards;
     }
 
-    private sealed class Lane
+    private sealed class MemberCursor
     {
-        public Queue<ScanAnswer> Pages { get; } = new();
+        public Queue<ScanResponse> Pages { get; } = new();
 
         public int Index { get; set; }
 
-        public ScanPosition Next { get; set; }
+        public ScanPosition NextPosition { get; set; }
 
-        public ScanAnswer Front => Pages.Peek();
+        public ScanResponse CurrentPage => Pages.Peek();
 
         public ScanPosition? Head { get; private set; }
 
         // A member that has rejoined the scan may send keys that were already merged.
-        public void SkipTo(ScanPosition at, int shards)
+        public void SkipTo(ScanPosition position, int shards)
         {
-            if (Head > at)
+            if (Head > position)
                 return;
-            for (Head = null; Index < Front.Entries.Count; Index++)
+            for (Head = null; Index < CurrentPage.Entries.Count; Index++)
             {
-                Head = ScanPosition.Of(Front.Entries[Index].Key, shards);
-                if (Head > at)
+                Head = ScanPosition.ForKey(CurrentPage.Entries[Index].Key, shards);
+                if (Head > position)
                     return;
                 Head = null;
             }
         }
 
-        public ScanEntry? Take(Key key)
+        public ScanEntry? GetEntry(Key key)
         {
             if (Head?.Key != key)
                 return null;
-            return Front.Entries[Index];
+            return CurrentPage.Entries[Index];
         }
     }
 }

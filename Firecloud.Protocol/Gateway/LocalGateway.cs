@@ -39,14 +39,14 @@ internal interface ILocalGateway
 /// </summary>
 internal static class LocalGateways
 {
-    private static readonly ConditionalWeakTable<object, ILocalGateway> Nodes = [];
+    private static readonly ConditionalWeakTable<object, ILocalGateway> GatewaysByHost = [];
 
     /// <summary>Registers the gateway of a node.</summary>
     /// <param name="host">The ActorSystem that hosts the node. The registry references it only weakly.</param>
     /// <param name="gateway">The gateway of the node.</param>
-    public static void Add(object host, ILocalGateway gateway) => Nodes.AddOrUpdate(host, gateway);
+    public static void Add(object host, ILocalGateway gateway) => GatewaysByHost.AddOrUpdate(host, gateway);
 
     /// <summary>Returns the gateway that is registered for a host, or null if there is none.</summary>
     /// <param name="host">The ActorSystem that hosts the node.</param>
-    public static ILocalGateway? Find(object host) => Nodes.TryGetValue(host, out var gateway) ? gateway : null;
+    public static ILocalGateway? Find(object host) => GatewaysByHost.TryGetValue(host, out var gateway) ? gateway : null;
 }

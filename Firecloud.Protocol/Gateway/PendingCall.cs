@@ -6,11 +6,11 @@ namespace Firecloud.Protocol;
 /// <param name="timeoutMs">The request timeout, in milliseconds.</param>
 internal sealed class PendingCall(Key key, Operation operation, int timeoutMs) : PendingRequest(key, operation, timeoutMs)
 {
-    private readonly TaskCompletionSource<OperationResult> _done = new(TaskCreationOptions.RunContinuationsAsynchronously);
+    private readonly TaskCompletionSource<OperationResult> _completion = new(TaskCreationOptions.RunContinuationsAsynchronously);
 
     /// <summary>Gets a task that completes with the result of the request. The task never faults.</summary>
-    public Task<OperationResult> Task => _done.Task;
+    public Task<OperationResult> Task => _completion.Task;
 
     /// <inheritdoc/>
-    public override void Complete(in OperationResult result) => _done.TrySetResult(result);
+    public override void Complete(in OperationResult result) => _completion.TrySetResult(result);
 }

@@ -14,8 +14,8 @@ namespace Firecloud.Protocol;
 public abstract class PendingRequest(Key key, Operation operation, int timeoutMs)
 {
     // These large structs are boxed to keep the object small, because few requests use them.
-    private readonly StrongBox<(RequestId, EntryVersion)>? _repeated;
-    private readonly StrongBox<EntryVersion>? _least;
+    private readonly StrongBox<(RequestId, EntryVersion)>? _retryOf;
+    private readonly StrongBox<EntryVersion>? _minFloor;
 
     /// <summary>Gets the key to operate on.</summary>
     public Key Key { get; } = key;
@@ -30,10 +30,10 @@ public abstract class PendingRequest(Key key, Operation operation, int timeoutMs
     /// Gets the ID and the original floor of a request that other gateways may already have attempted, or null for a new request.
     /// The kv739 API uses this property. A refusal of such a request covers only the attempts of this gateway.
     /// </summary>
-    public (RequestId Id, EntryVersion Floor)? Repeated
+    public (RequestId Id, EntryVersion Floor)? RetryOf
     {
-        get => _repeated?.Value;
-        init => _repeated = value is { } known ? new(known) : null;
+        get => _retryOf?.Value;
+        init => _retryOf = value is { } known ? new(known) : null;
     }
 
     /// <summary>Gets or sets the W3C traceparent value of the caller's activity, or null if the request is not traced.</summary>
@@ -43,10 +43,10 @@ public abstract class PendingRequest(Key key, Operation operation, int timeoutMs
     /// Gets the minimum floor of the request. The request executes in this version's epoch or a later one, and any write receives
     /// a higher version.
     /// </summary>
-    internal EntryVersion Least
+    internal EntryVersion MinFloor
     {
-        get => _least?.Value ?? EntryVersion.None;
-        init => _least = new(value);
+        get => _minFloor?.Value ?? EntryVersion.None;
+        init => _minFloor = new(value);
     }
 
     internal RequestId Id { get; set; }
@@ -55,7 +55,7 @@ public abstract class PendingRequest(Key key, Operation operation, int timeoutMs
 
     internal int Attempt { get; set; }
 
-    internal Ballot Named { get; set; }
+    internal Ballot FirstAttemptBallot { get; set; }
 
     internal EntryVersion Floor { get; set; }
 
@@ -67,13 +67,13 @@ public abstract class PendingRequest(Key key, Operation operation, int timeoutMs
     internal int Target { get; set; } = -1;
 
     /// <summary>Gets or sets the number of attempts that timed out.</summary>
-    internal int Unanswered { get; set; }
+    internal int TimedOutAttempts { get; set; }
 
     /// <summary>
     /// Gets or sets the number of times that a busy coordinator rejected the request. Only rejections of large requests are
     /// counted.
     /// </summary>
-    internal int Refused { get; set; }
+    internal int BusyRejections { get; set; }
 
     /// <summary>Gets or sets the number of redirects that the current attempt has followed.</summary>
     internal int Hops { get; set; }
@@ -82,18 +82,18 @@ public abstract class PendingRequest(Key key, Operation operation, int timeoutMs
     /// Gets or sets a value indicating whether an attempt may have been forwarded, in which case attempts can arrive out of
     /// order.
     /// </summary>
-    internal bool MayOvertake { get; set; }
+    internal bool MayBeReordered { get; set; }
 
     /// <summary>
     /// Gets or sets the bit mask of the coordinators that have reported during the current attempt that they have no quorum.
     /// </summary>
-    internal uint WithoutQuorum { get; set; }
+    internal uint MembersWithoutQuorum { get; set; }
 
     /// <summary>
     /// Gets or sets a value indicating whether a coordinator reported no quorum only because some reachable members are
     /// suspected.
     /// </summary>
-    internal bool QuorumIsDoubted { get; set; }
+    internal bool IsQuorumSuspected { get; set; }
 
     /// <summary>
     /// Gets or sets a value indicating whether an earlier attempt may have been applied. If so, a failure must be reported as
@@ -107,13 +107,13 @@ public abstract class PendingRequest(Key key, Operation operation, int timeoutMs
     /// Gets or sets the time at which this node received the request, as a
     /// <see cref="System.Diagnostics.Stopwatch.GetTimestamp"/> value.
     /// </summary>
-    internal long TakenAt { get; set; }
+    internal long ReceivedTimestamp { get; set; }
 
     /// <summary>
     /// Gets or sets the time that the request spent queued before it reached the gateway, in milliseconds. This time counts
     /// towards the timeout.
     /// </summary>
-    internal long WaitedMs { get; set; }
+    internal long QueuedMs { get; set; }
 
     internal long RetryAtMs { get; set; }
 

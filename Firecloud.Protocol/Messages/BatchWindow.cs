@@ -6,41 +6,41 @@ namespace Firecloud.Protocol;
 /// immediately without a timer.   This is Nagle's algorithm (RFC 896), with responses serving as acknowledgements. Safety does
 /// not depend on the window, because waiting is equivalent to network delay.
 /// </summary>
-/// <param name="most">The maximum number of batches in flight. Must be at least 1.</param>
-internal sealed class BatchWindow(int most)
+/// <param name="maxInFlight">The maximum number of batches in flight. Must be at least 1.</param>
+internal sealed class BatchWindow(int maxInFlight)
 {
     /// <summary>
     /// The time after which an unacknowledged batch stops counting towards the limit, because its receiver may have failed.
     /// </summary>
     private const int StaleAfterMs = 100;
 
-    private readonly Queue<(ulong First, long SentMs)> _underWay = new();
+    private readonly Queue<(ulong First, long SentMs)> _inFlight = new();
 
     /// <summary>Gets a value indicating whether another batch may be sent.</summary>
-    public bool IsOpen => _underWay.Count < most;
+    public bool IsOpen => _inFlight.Count < maxInFlight;
 
     /// <summary>Records that a batch was sent.</summary>
     /// <param name="first">The lowest item number in the batch. Item numbers increase from batch to batch.</param>
     /// <param name="nowMs">The current time, in milliseconds.</param>
-    public void Sent(ulong first, long nowMs) => _underWay.Enqueue((first, nowMs));
+    public void OnSent(ulong first, long nowMs) => _inFlight.Enqueue((first, nowMs));
 
     /// <summary>
     /// Records a response to the item with the given number. The response acknowledges the item's batch and all earlier batches,
     /// which have either arrived or been lost.
     /// </summary>
-    public void Answered(ulong number)
+    public void OnResponse(ulong number)
     {
-        while (_underWay.TryPeek(out var oldest) && oldest.First <= number)
-            _underWay.Dequeue();
+        while (_inFlight.TryPeek(out var oldest) && oldest.First <= number)
+            _inFlight.Dequeue();
     }
 
     /// <summary>Removes the batches that have been unacknowledged for longer than <see cref="StaleAfterMs"/>.</summary>
     public void OnTick(long nowMs)
     {
-        while (_underWay.TryPeek(out var oldest) && oldest.SentMs <= nowMs - StaleAfterMs)
-            _underWay.Dequeue();
+        while (_inFlight.TryPeek(out var oldest) && oldest.SentMs <= nowMs - StaleAfterMs)
+            _inFlight.Dequeue();
     }
 
     /// <summary>Discards all in-flight batches, so that the sender does not wait for a receiver that may have failed.</summary>
-    public void Clear() => _underWay.Clear();
+    public void Clear() => _inFlight.Clear();
 }

@@ -6,9 +6,9 @@ namespace Firecloud.Protocol;
 
 /// <summary>Sends the latest configuration that the sender knows to a member whose configuration is outdated.</summary>
 /// <param name="Record">The configuration record. The record must have been chosen by a quorum, not merely accepted.</param>
-internal sealed record ConfigurationNews(ConfigurationRecord Record);
+internal sealed record ConfigurationUpdate(ConfigurationRecord Record);
 
 /// <summary>Requests the latest configuration from a member that is known to have a newer one.</summary>
 /// <param name="Epoch">The epoch of the requester's configuration.</param>
 /// <param name="Revision">The revision of the requester's configuration record.</param>
-internal sealed record ConfigurationQuestion(uint Epoch, uint Revision);
+internal sealed record ConfigurationUpdateRequest(uint Epoch, uint Revision);

@@ -10,7 +10,7 @@ namespace Firecloud.Protocol;
 /// <param name="Attempt">
 /// The attempt number, starting at 1. A request that another gateway may already have attempted starts at 2.
 /// </param>
-/// <param name="Named">The ballot under which the first attempt was last sent, or none if the gateway knew no ballot.</param>
+/// <param name="FirstAttemptBallot">The ballot under which the first attempt was last sent, or none if the gateway knew no ballot.</param>
 /// <param name="Floor">The highest version of the shard that the gateway knew to be chosen before the first attempt.</param>
 /// <param name="Mode">The flags that control how the coordinator may handle the request.</param>
 internal sealed record Request(
@@ -18,7 +18,7 @@ internal sealed record Request(
     Key Key,
     Operation Operation,
     int Attempt,
-    Ballot Named,
+    Ballot FirstAttemptBallot,
     EntryVersion Floor,
     RequestMode Mode
 )
@@ -30,7 +30,7 @@ internal sealed record Request(
     /// Gets the human-readable reason why the decoded request cannot be executed, or null if the request is valid. This property
     /// is not serialized.
     /// </summary>
-    public string? Invalid { get; init; }
+    public string? ValidationError { get; init; }
 }
 
 /// <summary>Specifies how a coordinator may handle a request.</summary>
@@ -52,13 +52,13 @@ internal enum RequestMode : byte
     /// The coordinator must forward the request instead of redirecting it, because the gateway may be unable to reach the shard
     /// owner.
     /// </summary>
-    PassOn = 4,
+    Forward = 4,
 
     /// <summary>
     /// The request must execute under a ballot strictly higher than that of the first attempt, because attempts may have taken
     /// different routes and can arrive out of order.
     /// </summary>
-    Strictly = 8,
+    RequireHigherBallot = 8,
 }
 
 /// <summary>The status of a coordinator's reply to a request.</summary>
@@ -71,12 +71,12 @@ internal enum ReplyStatus : byte
     /// The request was not executed, because the first attempt specified a ballot other than the coordinator's. The reply
     /// contains the coordinator's ballot.
     /// </summary>
-    OtherBallot = 2,
+    BallotMismatch = 2,
 
     /// <summary>
     /// The request was not executed. The gateway should send it to the member that holds the ballot in the reply.
     /// </summary>
-    AskHolder = 3,
+    Redirect = 3,
 
     /// <summary>The coordinator lost its ballot while the request was in flight, so the request may have been applied.</summary>
     Deposed = 4,
@@ -99,7 +99,7 @@ internal enum ReplyStatus : byte
     NotReady = 8,
 
     /// <summary>The request was not executed, because the members with free disk space do not form a quorum.</summary>
-    NoRoom = 9,
+    DiskFull = 9,
 
     /// <summary>
     /// The request was rejected permanently, because it exceeds a limit or uses an unsupported feature. The reply contains the
@@ -111,7 +111,7 @@ internal enum ReplyStatus : byte
 /// <summary>A coordinator's reply to one attempt of a request.</summary>
 internal sealed record Reply
 {
-    private readonly object? _given; // Boxed to keep replies small, because the struct is large and rarely set.
+    private readonly object? _assignedVersion; // Boxed to keep replies small, because the struct is large and rarely set.
 
     /// <summary>Gets the ID of the request.</summary>
     public required RequestId Id { get; init; }
@@ -130,7 +130,7 @@ internal sealed record Reply
 
     /// <summary>
     /// Gets a chosen version of the shard, which the gateway uses to raise its floor. This is the version of the record that
-    /// produced the result, or the latest known chosen version. With <see cref="ReplyStatus.OtherBallot"/>, it may instead be an
+    /// produced the result, or the latest known chosen version. With <see cref="ReplyStatus.BallotMismatch"/>, it may instead be an
     /// unused version below all versions that will be assigned later.
     /// </summary>
     public EntryVersion Chosen { get; init; }
@@ -142,7 +142,7 @@ internal sealed record Reply
     /// Gets the client-visible version of the value that was returned or written. Set only if the status is
     /// <see cref="ReplyStatus.Done"/>.
     /// </summary>
-    public EntryVersion Visible { get; init; }
+    public EntryVersion VisibleVersion { get; init; }
 
     /// <summary>Gets the value that a completed operation returns, or null if there is none.</summary>
     public byte[]? Value { get; init; }
@@ -171,26 +171,26 @@ internal sealed record Reply
     /// Gets a value indicating whether the outcome is stored in the key's record. A failed condition that is not stored is final
     /// only if the gateway has not sent a second attempt.
     /// </summary>
-    public bool Kept { get; init; }
+    public bool IsOutcomeRecorded { get; init; }
 
     /// <summary>
     /// Gets the version that was assigned to this attempt before the coordinator lost its ballot, or none if no version was
     /// assigned or it is unknown. Set only if the status is <see cref="ReplyStatus.Deposed"/>.
     /// </summary>
-    public EntryVersion Given
+    public EntryVersion AssignedVersion
     {
-        get => (EntryVersion?)_given ?? EntryVersion.None;
-        init => _given = value.IsNone ? null : value;
+        get => (EntryVersion?)_assignedVersion ?? EntryVersion.None;
+        init => _assignedVersion = value.IsNone ? null : value;
     }
 
     /// <summary>
     /// Gets the number of votes that are available to the coordinator. Set if the status is <see cref="ReplyStatus.NoQuorum"/> or
-    /// <see cref="ReplyStatus.NoRoom"/>.
+    /// <see cref="ReplyStatus.DiskFull"/>.
     /// </summary>
     public int VotesReachable { get; init; }
 
     /// <summary>Gets the human-readable error message. Set only if the status is <see cref="ReplyStatus.Invalid"/>.</summary>
-    public string Why { get; init; } = "";
+    public string Reason { get; init; } = "";
 }
 
 /// <summary>Informs gateways of a shard owner's ballot and of the latest chosen version in the shard.</summary>

@@ -3,7 +3,7 @@
 namespace Firecloud.Protocol.Wire;
 
 /// <summary>Specifies a kind of membership change.</summary>
-internal enum MemberOrder : byte
+internal enum MembershipCommand : byte
 {
     /// <summary>Assigns a member's slot and votes to another node.</summary>
     Replace = 1,
@@ -30,18 +30,18 @@ internal enum MemberOrder : byte
 }
 
 /// <summary>A membership command that an operator can send to any node. The response is an <see cref="AdminReply"/>.</summary>
-/// <param name="Order">The kind of membership change.</param>
+/// <param name="Command">The kind of membership change.</param>
 /// <param name="Member">
 /// The address of the affected member as host:port, or an empty string if the command affects no existing member.
 /// </param>
 /// <param name="Address">The new address as host:port, or an empty string if the command introduces no address.</param>
 /// <param name="Number">
-/// The number of votes of the added member, or the target epoch for <see cref="MemberOrder.RaiseEpoch"/>.
+/// The number of votes of the added member, or the target epoch for <see cref="MembershipCommand.RaiseEpoch"/>.
 /// </param>
 /// <param name="IsDryRun">True to list the planned steps without executing them.</param>
 /// <param name="IsForced">True to proceed even if a single failure during the change would make the cluster unavailable.</param>
 internal sealed record MemberRequest(
-    MemberOrder Order,
+    MembershipCommand Command,
     string Member,
     string Address,
     int Number = 0,

@@ -13,30 +13,30 @@ internal readonly record struct KeyedRecord(Key Key, StoredRecord Stored);
 /// <summary>Requests the last known incarnation number of a recovering replica from another member.</summary>
 /// <param name="From">The member index of the recovering replica.</param>
 /// <param name="Nonce">The random ID of this recovery attempt, which the responses echo.</param>
-internal sealed record LifeQuestion(int From, ulong Nonce);
+internal sealed record IncarnationRequest(int From, ulong Nonce);
 
-/// <summary>The response to a <see cref="LifeQuestion"/>.</summary>
+/// <summary>The response to a <see cref="IncarnationRequest"/>.</summary>
 /// <param name="From">The member index of the responding replica.</param>
 /// <param name="Nonce">The nonce of the request.</param>
-/// <param name="Lives">The responder's crash vector, which contains the latest known incarnation number of each member.</param>
-internal sealed record LifeAnswer(int From, ulong Nonce, Lives Lives);
+/// <param name="CrashVector">The responder's crash vector, which contains the latest known incarnation number of each member.</param>
+internal sealed record IncarnationResponse(int From, ulong Nonce, CrashVector CrashVector);
 
 /// <summary>Asks another member to durably store the new incarnation number of a recovering replica.</summary>
 /// <param name="From">The member index of the recovering replica.</param>
 /// <param name="Nonce">The random ID of this recovery attempt.</param>
-/// <param name="Life">
+/// <param name="Incarnation">
 /// The new incarnation number. Any member that knows this number ignores responses from the replica's earlier incarnations.
 /// </param>
-internal sealed record LifeAnnouncement(int From, ulong Nonce, long Life);
+internal sealed record RegisterIncarnation(int From, ulong Nonce, long Incarnation);
 
 /// <summary>
 /// Confirms that a new incarnation number has been synced to disk, and contains the responder's promised ballots.
 /// </summary>
 /// <param name="From">The member index of the responding replica.</param>
-/// <param name="Nonce">The nonce of the <see cref="LifeAnnouncement"/>.</param>
-/// <param name="Lives">The responder's crash vector, including the newly registered incarnation number.</param>
+/// <param name="Nonce">The nonce of the <see cref="RegisterIncarnation"/>.</param>
+/// <param name="CrashVector">The responder's crash vector, including the newly registered incarnation number.</param>
 /// <param name="Promised">The ballots that the responder has promised, indexed by shard.</param>
-internal sealed record LifeNoted(int From, ulong Nonce, Lives Lives, IReadOnlyList<Ballot> Promised);
+internal sealed record RegisterIncarnationAck(int From, ulong Nonce, CrashVector CrashVector, IReadOnlyList<Ballot> Promised);
 
 /// <summary>Requests the next chunk of a shard's records during recovery.</summary>
 /// <param name="From">The member index of the recovering replica.</param>
@@ -46,26 +46,26 @@ internal sealed record LifeNoted(int From, ulong Nonce, Lives Lives, IReadOnlyLi
 /// The position to continue from. This is 0 for the first chunk of a shard, and otherwise the <see cref="StateChunk.Next"/> value
 /// of the previous chunk.
 /// </param>
-internal sealed record StateQuestion(int From, ulong Nonce, int Shard, int Position);
+internal sealed record StateTransferRequest(int From, ulong Nonce, int Shard, int Position);
 
 /// <summary>A chunk of a shard's records that is sent to a recovering replica.</summary>
 /// <param name="From">The member index of the responding replica.</param>
 /// <param name="Nonce">The nonce of the request.</param>
-/// <param name="Lives">
+/// <param name="CrashVector">
 /// The responder's crash vector. All chunks from one member must come from the same incarnation of that member.
 /// </param>
 /// <param name="Shard">The index of the shard that the records belong to.</param>
 /// <param name="Position">The position from the request, or 0 if the responder had to restart the transfer of the shard.</param>
 /// <param name="Next">The position of the next chunk, or -1 if this is the last chunk of the shard.</param>
 /// <param name="Records">The records in this chunk.</param>
-/// <param name="Dropped">The shard's purge watermark (the highest version of a purged tombstone), read after the records.</param>
+/// <param name="PurgeWatermark">The shard's purge watermark (the highest version of a purged tombstone), read after the records.</param>
 internal sealed record StateChunk(
     int From,
     ulong Nonce,
-    Lives Lives,
+    CrashVector CrashVector,
     int Shard,
     int Position,
     int Next,
     IReadOnlyList<KeyedRecord> Records,
-    EntryVersion Dropped
+    EntryVersion PurgeWatermark
 );

@@ -5,10 +5,10 @@
 namespace Firecloud.Protocol;
 
 /// <summary>Specifies the operation that a coordinator requests from a replica.</summary>
-internal enum ReplicaAsk : byte
+internal enum ReplicaOperation : byte
 {
     /// <summary>Promises the ballot and returns the key's record (Paxos phase 1).</summary>
-    Lookup = 1,
+    Prepare = 1,
 
     /// <summary>Promises the ballot and stores the record if it is newer than the stored record (Paxos phase 2).</summary>
     Accept = 2,
@@ -23,7 +23,7 @@ internal enum ReplicaAsk : byte
     Read = 4,
 
     /// <summary>Purges the key's tombstone if it has exactly the given version. The replica sends no response.</summary>
-    Drop = 5,
+    Purge = 5,
 
     /// <summary>
     /// Stores a record that a quorum read found missing on this replica (read repair), and marks it as unaccepted. The replica
@@ -33,13 +33,13 @@ internal enum ReplicaAsk : byte
 }
 
 /// <summary>The status of a replica's response to one operation.</summary>
-internal enum ReplicaVerdict : byte
+internal enum ReplicaStatus : byte
 {
     /// <summary>The Accept or Confirm operation succeeded.</summary>
     Ok = 1,
 
     /// <summary>The Prepare or Read operation succeeded, and the response contains the key's record.</summary>
-    Held = 2,
+    RecordReturned = 2,
 
     /// <summary>The operation was rejected, because the replica has promised a higher ballot.</summary>
     Refused = 3,
@@ -52,13 +52,13 @@ internal enum ReplicaVerdict : byte
 }
 
 /// <summary>One operation in a <see cref="ReplicaRequest"/>.</summary>
-/// <param name="Ask">The operation to perform.</param>
-/// <param name="Round">The ID of the coordinator's quorum call, which the response echoes.</param>
+/// <param name="Operation">The operation to perform.</param>
+/// <param name="CallId">The ID of the coordinator's quorum call, which the response echoes.</param>
 /// <param name="Shard">The shard index.</param>
 /// <param name="Ballot">The coordinator's ballot, or none for a Read operation.</param>
 /// <param name="Key">The key to operate on, or the default value for a Confirm operation.</param>
 /// <param name="Record">The record for an Accept, Purge or Repair operation, or null for other operations.</param>
-internal readonly record struct ReplicaItem(ReplicaAsk Ask, ulong Round, int Shard, Ballot Ballot, Key Key, Record? Record);
+internal readonly record struct ReplicaItem(ReplicaOperation Operation, ulong CallId, int Shard, Ballot Ballot, Key Key, Record? Record);
 
 /// <summary>A batch of operations that a coordinator sends to replicas.</summary>
 /// <param name="From">The coordinator's member index.</param>
@@ -68,42 +68,42 @@ internal readonly record struct ReplicaItem(ReplicaAsk Ask, ulong Round, int Sha
 internal sealed record ReplicaRequest(int From, uint Epoch, ulong Boot, IReadOnlyList<ReplicaItem> Items);
 
 /// <summary>A replica's response to one operation.</summary>
-/// <param name="Verdict">The status of the operation.</param>
-/// <param name="Round">The quorum call ID from the request.</param>
-internal readonly record struct ReplicaAnswerItem(ReplicaVerdict Verdict, ulong Round)
+/// <param name="Status">The status of the operation.</param>
+/// <param name="CallId">The quorum call ID from the request.</param>
+internal readonly record struct ReplicaResponseItem(ReplicaStatus Status, ulong CallId)
 {
     // Stored out of line to keep the struct small, because responses to writes have no payload and are copied often.
-    private readonly Told? _told;
+    private readonly Payload? _payload;
 
     /// <summary>
-    /// Gets the ballot that the replica has promised. Set only if the status is <see cref="ReplicaVerdict.Refused"/>.
+    /// Gets the ballot that the replica has promised. Set only if the status is <see cref="ReplicaStatus.Refused"/>.
     /// </summary>
-    public Ballot Promised => _told?.Promised ?? default;
+    public Ballot Promised => _payload?.Promised ?? default;
 
     /// <summary>
-    /// Gets the replica's record and its unaccepted flag. Set only if the status is <see cref="ReplicaVerdict.Held"/>.
+    /// Gets the replica's record and its unaccepted flag. Set only if the status is <see cref="ReplicaStatus.RecordReturned"/>.
     /// </summary>
-    public StoredRecord Stored => _told?.Stored ?? StoredRecord.None;
+    public StoredRecord Stored => _payload?.Stored ?? StoredRecord.None;
 
-    /// <summary>Gets the shard's purge watermark. Set only if the status is <see cref="ReplicaVerdict.Held"/>.</summary>
-    public EntryVersion Dropped => _told?.Dropped ?? default;
+    /// <summary>Gets the shard's purge watermark. Set only if the status is <see cref="ReplicaStatus.RecordReturned"/>.</summary>
+    public EntryVersion PurgeWatermark => _payload?.PurgeWatermark ?? default;
 
-    public static ReplicaAnswerItem Refused(ulong round, Ballot promised) =>
-        new(ReplicaVerdict.Refused, round, new Told(promised, StoredRecord.None, default));
+    public static ReplicaResponseItem Refused(ulong callId, Ballot promised) =>
+        new(ReplicaStatus.Refused, callId, new Payload(promised, StoredRecord.None, default));
 
-    public static ReplicaAnswerItem Held(ulong round, in StoredRecord stored, EntryVersion dropped) =>
-        new(ReplicaVerdict.Held, round, new Told(default, stored, dropped));
+    public static ReplicaResponseItem WithRecord(ulong callId, in StoredRecord stored, EntryVersion purgeWatermark) =>
+        new(ReplicaStatus.RecordReturned, callId, new Payload(default, stored, purgeWatermark));
 
-    private ReplicaAnswerItem(ReplicaVerdict verdict, ulong round, Told told)
-        : this(verdict, round) => _told = told;
+    private ReplicaResponseItem(ReplicaStatus status, ulong callId, Payload payload)
+        : this(status, callId) => _payload = payload;
 
-    private sealed record Told(Ballot Promised, StoredRecord Stored, EntryVersion Dropped);
+    private sealed record Payload(Ballot Promised, StoredRecord Stored, EntryVersion PurgeWatermark);
 }
 
 /// <summary>A replica's response to one or more requests from the same coordinator.</summary>
 /// <param name="From">The replica's member index.</param>
 /// <param name="Epoch">The epoch of the replica's configuration.</param>
 /// <param name="Boot">The coordinator's boot ID from the request.</param>
-/// <param name="Lives">The replica's crash vector, which contains the latest known incarnation number of each member.</param>
+/// <param name="CrashVector">The replica's crash vector, which contains the latest known incarnation number of each member.</param>
 /// <param name="Items">The responses to the individual operations.</param>
-internal sealed record ReplicaAnswer(int From, uint Epoch, ulong Boot, Lives Lives, IReadOnlyList<ReplicaAnswerItem> Items);
+internal sealed record ReplicaResponse(int From, uint Epoch, ulong Boot, CrashVector CrashVector, IReadOnlyList<ReplicaResponseItem> Items);

@@ -13,10 +13,10 @@ internal readonly record struct ScanPosition(int Shard, int Leaf, Key? Key) : IC
     /// <summary>Returns the position of a key in the scan order.</summary>
     /// <param name="key">The key to locate.</param>
     /// <param name="shards">The number of shards in the cluster.</param>
-    public static ScanPosition Of(Key key, int shards) => new(key.Shard(shards), key.Leaf, key);
+    public static ScanPosition ForKey(Key key, int shards) => new(key.Shard(shards), key.Leaf, key);
 
     /// <summary>Returns the position before the first key of the next leaf.</summary>
-    public ScanPosition NextLeaf() => Leaf + 1 < HashTree.Leaves ? new(Shard, Leaf + 1, null) : new(Shard + 1, 0, null);
+    public ScanPosition NextLeaf() => Leaf + 1 < MerkleTree.LeafCount ? new(Shard, Leaf + 1, null) : new(Shard + 1, 0, null);
 
     /// <inheritdoc/>
     public int CompareTo(ScanPosition other)
@@ -26,9 +26,9 @@ internal readonly record struct ScanPosition(int Shard, int Leaf, Key? Key) : IC
             order = Leaf.CompareTo(other.Leaf);
         if (order != 0)
             return order;
-        if (Key is not { } own)
+        if (Key is not { } thisKey)
             return other.Key is null ? 0 : -1;
-        return other.Key is { } theirs ? own.Span.SequenceCompareTo(theirs.Span) : 1;
+        return other.Key is { } otherKey ? thisKey.Span.SequenceCompareTo(otherKey.Span) : 1;
     }
 
     /// <summary>Returns the position in the format shard.leaf.key.</summary>
@@ -52,7 +52,7 @@ internal readonly record struct ScanPosition(int Shard, int Leaf, Key? Key) : IC
 /// <param name="Nonce">The ID of the request, which the response echoes.</param>
 /// <param name="After">The position after which the page starts.</param>
 /// <param name="WithValues">True to include the values, or false to return only versions.</param>
-internal sealed record ScanQuestion(uint Epoch, ulong Nonce, ScanPosition After, bool WithValues);
+internal sealed record ScanRequest(uint Epoch, ulong Nonce, ScanPosition After, bool WithValues);
 
 /// <summary>
 /// A page of a scan. The page is a point-in-time snapshot of all records that one member stores between two positions.
@@ -60,18 +60,18 @@ internal sealed record ScanQuestion(uint Epoch, ulong Nonce, ScanPosition After,
 /// <param name="From">The index of the responding member.</param>
 /// <param name="Epoch">The epoch of the responder's configuration.</param>
 /// <param name="Nonce">The nonce of the request.</param>
-/// <param name="Lives">The responder's crash vector, which contains the latest known incarnation number of each member.</param>
+/// <param name="CrashVector">The responder's crash vector, which contains the latest known incarnation number of each member.</param>
 /// <param name="After">The exclusive start position of the page, copied from the request.</param>
 /// <param name="UpTo">
 /// The inclusive end position of the page. A key within the range that is absent from the page is not stored on the member.
 /// </param>
 /// <param name="Promised">The highest ballot that the member has promised in any shard that the page covers.</param>
 /// <param name="Entries">The stored records in scan order, including tombstones.</param>
-internal sealed record ScanAnswer(
+internal sealed record ScanResponse(
     int From,
     uint Epoch,
     ulong Nonce,
-    Lives Lives,
+    CrashVector CrashVector,
     ScanPosition After,
     ScanPosition UpTo,
     Ballot Promised,
@@ -84,7 +84,7 @@ internal sealed record ScanAnswer(
 /// <param name="Modified">
 /// The version of the last write that a client requested. Internal rewrites do not change this version.
 /// </param>
-/// <param name="Heard">
+/// <param name="IsUnaccepted">
 /// True if the record was copied rather than received in an Accept request. Such a record does not count towards a quorum.
 /// </param>
 /// <param name="IsTombstone">True if the record marks the key as deleted.</param>
@@ -94,7 +94,7 @@ internal readonly record struct ScanEntry(
     Key Key,
     EntryVersion Version,
     EntryVersion Modified,
-    bool Heard,
+    bool IsUnaccepted,
     bool IsTombstone,
     long ExpiresAt,
     byte[]? Value
@@ -108,9 +108,9 @@ internal readonly record struct ScanEntry(
 /// <param name="Cursor">The cursor from the previous response, or 0 for the first page.</param>
 /// <param name="Count">The approximate number of keys to examine.</param>
 /// <param name="Prefix">The prefix that returned keys must have, or an empty array to list all keys.</param>
-internal sealed record KeysQuestion(long Cursor, int Count, byte[] Prefix);
+internal sealed record KeysRequest(long Cursor, int Count, byte[] Prefix);
 
 /// <summary>A page of keys that a node returns to a client.</summary>
 /// <param name="Cursor">The cursor for the next request, or 0 if the listing is complete.</param>
 /// <param name="Keys">The keys, in unspecified order.</param>
-internal sealed record KeysAnswer(long Cursor, IReadOnlyList<Key> Keys);
+internal sealed record KeysResponse(long Cursor, IReadOnlyList<Key> Keys);

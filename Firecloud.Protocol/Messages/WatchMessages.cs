@@ -9,33 +9,33 @@ namespace Firecloud.Protocol;
 /// </summary>
 /// <param name="From">The index of the polling member.</param>
 /// <param name="Epoch">The epoch of the requester's configuration.</param>
-/// <param name="Log">The ID of the change log that the requester is polling, or 0 in the first request.</param>
+/// <param name="LogId">The ID of the change log that the requester is polling, or 0 in the first request.</param>
 /// <param name="After">The log position of the first requested entry.</param>
 /// <param name="Nonce">A number that increases with each request of the polling member. The response echoes the number.</param>
-/// <param name="AtOnce">True if the member must respond immediately, even if it has no new entries.</param>
-internal sealed record ChangesQuestion(int From, uint Epoch, ulong Log, long After, ulong Nonce, bool AtOnce);
+/// <param name="RespondImmediately">True if the member must respond immediately, even if it has no new entries.</param>
+internal sealed record ChangesRequest(int From, uint Epoch, ulong LogId, long After, ulong Nonce, bool RespondImmediately);
 
 /// <summary>Contains consecutive entries of a member's change log.</summary>
 /// <param name="From">The index of the responding member.</param>
 /// <param name="Epoch">The epoch of the responder's configuration.</param>
 /// <param name="Nonce">The nonce of the request.</param>
-/// <param name="Log">The random ID of the change log, which changes whenever the member restarts.</param>
+/// <param name="LogId">The random ID of the change log, which changes whenever the member restarts.</param>
 /// <param name="AgeMs">The time since the change log was created, in milliseconds.</param>
 /// <param name="After">
 /// The log position of the first returned entry. The position differs from the requested one if the log no longer contains the
 /// requested entry.
 /// </param>
 /// <param name="Changes">The entries, in log order.</param>
-/// <param name="IsAll">True if the log had no further entries when the response was sent.</param>
-internal sealed record ChangesAnswer(
+/// <param name="IsCaughtUp">True if the log had no further entries when the response was sent.</param>
+internal sealed record ChangesResponse(
     int From,
     uint Epoch,
     ulong Nonce,
-    ulong Log,
+    ulong LogId,
     long AgeMs,
     long After,
     IReadOnlyList<Change> Changes,
-    bool IsAll
+    bool IsCaughtUp
 );
 
 /// <summary>A change log entry for a write that one member has stored. The write has not necessarily been chosen.</summary>
@@ -49,23 +49,23 @@ internal readonly record struct Change(Key Key, EntryVersion Version);
 /// </summary>
 /// <param name="Prefix">The prefix of the watched keys, or an empty array to watch all keys.</param>
 /// <param name="Channel">The channel ID from the previous response, or 0 in the first request to a node.</param>
-/// <param name="After">The <see cref="WatchAnswer.UpTo"/> value of the previous response.</param>
+/// <param name="After">The <see cref="WatchResponse.UpTo"/> value of the previous response.</param>
 /// <param name="Token">The latest resume token that the caller received from any node, or null for a new watch.</param>
-internal sealed record WatchQuestion(byte[] Prefix, ulong Channel, long After, WatchToken? Token)
+internal sealed record WatchRequest(byte[] Prefix, ulong Channel, long After, WatchToken? Token)
 {
     /// <summary>
     /// Gets a value indicating whether only the key that equals the prefix is watched. If true, longer keys are not reported.
     /// </summary>
-    public bool IsOneKey { get; init; }
+    public bool IsExactKey { get; init; }
 }
 
 /// <summary>Contains the changes to the watched keys since the previous request.</summary>
 /// <param name="Channel">The channel ID to send in the next request.</param>
-/// <param name="UpTo">The position to send as <see cref="WatchQuestion.After"/> in the next request.</param>
+/// <param name="UpTo">The position to send as <see cref="WatchRequest.After"/> in the next request.</param>
 /// <param name="Token">
 /// A resume token that covers all changes reported so far, or null if the previous token remains the latest one.
 /// </param>
-/// <param name="Begins">
+/// <param name="IsNewChannel">
 /// True if the node cannot continue from the requested channel and position. Only later changes are then reported, and
 /// <paramref name="Missed"/> describes the earlier ones.
 /// </param>
@@ -74,11 +74,11 @@ internal sealed record WatchQuestion(byte[] Prefix, ulong Channel, long After, W
 /// changed.
 /// </param>
 /// <param name="States">The latest state of each changed key, in the order in which the node observed the changes.</param>
-internal sealed record WatchAnswer(
+internal sealed record WatchResponse(
     ulong Channel,
     long UpTo,
     WatchToken? Token,
-    bool Begins,
+    bool IsNewChannel,
     IReadOnlyList<Key>? Missed,
     IReadOnlyList<WatchedState> States
 );
@@ -86,28 +86,28 @@ internal sealed record WatchAnswer(
 /// <summary>The state of a watched key at some point after a change.</summary>
 /// <param name="Key">The key that changed.</param>
 /// <param name="Version">The version of the value or of the deletion, or none if the version is no longer known.</param>
-/// <param name="IsThere">True if the key has a value.</param>
+/// <param name="Exists">True if the key has a value.</param>
 /// <param name="Value">The value, or null if the key has no value or the value is too large and must be read separately.</param>
 /// <param name="ExpiresAt">The expiration time of the value in Unix milliseconds, or 0 if the value never expires.</param>
-internal readonly record struct WatchedState(Key Key, EntryVersion Version, bool IsThere, byte[]? Value, long ExpiresAt)
+internal readonly record struct WatchedState(Key Key, EntryVersion Version, bool Exists, byte[]? Value, long ExpiresAt)
 {
     /// <summary>
     /// The maximum size of a value that is included in a notification, in bytes. The client must read larger values separately.
     /// </summary>
-    public const int MostValue = 4096;
+    public const int MaxInlineValueBytes = 4096;
 
     /// <summary>Gets the approximate memory usage of this state, in bytes.</summary>
-    public long BytesHeld => 200 + Key.Length + (Value?.Length ?? 0);
+    public long SizeInBytes => 200 + Key.Length + (Value?.Length ?? 0);
 }
 
 /// <summary>
 /// A resume token that records how far a watcher has processed the change log of each member. Any node accepts the token.
 /// </summary>
-/// <param name="Places">The log positions, with at most one entry per member.</param>
-internal sealed record WatchToken(IReadOnlyList<LogPlace> Places);
+/// <param name="Positions">The log positions, with at most one entry per member.</param>
+internal sealed record WatchToken(IReadOnlyList<LogPosition> Positions);
 
 /// <summary>A position in a member's change log.</summary>
 /// <param name="Member">The index of the member that owns the log.</param>
-/// <param name="Log">The random ID of the log.</param>
+/// <param name="LogId">The random ID of the log.</param>
 /// <param name="Next">The position of the first entry that has not been processed.</param>
-internal readonly record struct LogPlace(int Member, ulong Log, long Next);
+internal readonly record struct LogPosition(int Member, ulong LogId, long Next);

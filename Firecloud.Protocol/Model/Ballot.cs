@@ -9,7 +9,7 @@ namespace Firecloud.Protocol;
 /// <param name="Epoch">
 /// The epoch of the configuration that the ballot belongs to. The epoch is 0 only in <see cref="None"/>.
 /// </param>
-/// <param name="Round">A number that increases with every takeover of the shard, up to <see cref="LastRound"/>.</param>
+/// <param name="Round">A number that increases with every takeover of the shard, up to <see cref="MaxRound"/>.</param>
 /// <param name="Node">The member index of the coordinator that created the ballot.</param>
 /// <param name="Boot">
 /// A random ID that a coordinator generates at every start, so that a restarted node never reuses a ballot.
@@ -24,13 +24,13 @@ public readonly record struct Ballot(uint Epoch, ulong Round, int Node, ulong Bo
     /// <summary>
     /// The maximum round number, which has 62 bits. At one million takeovers per second, the range lasts 146,000 years.
     /// </summary>
-    public const ulong LastRound = (1UL << 62) - 1;
+    public const ulong MaxRound = (1UL << 62) - 1;
 
     /// <summary>
     /// The maximum number of rounds by which one client request may raise a shard's ballot. At one million such requests per
     /// second, the range of rounds lasts 142 years.
     /// </summary>
-    public const ulong MostLifted = 1024;
+    public const ulong MaxRoundJump = 1024;
 
     /// <summary>Gets the empty ballot, which is lower than every real ballot.</summary>
     public static Ballot None => default;

@@ -6,25 +6,25 @@ namespace Firecloud.Protocol;
 public sealed record Member(string Host, int Port)
 {
     /// <summary>The placeholder for a vacant member slot.</summary>
-    internal static readonly Member Nobody = new("", 0);
+    internal static readonly Member Vacant = new("", 0);
 
     /// <summary>
     /// Gets the epoch in which the member took its slot. An earlier occupant of the slot is a different member, even if it had
     /// the same address, and its store must no longer vote.
     /// </summary>
-    internal uint Since { get; init; } = Configuration.FirstEpoch;
+    internal uint JoinedInEpoch { get; init; } = Configuration.FirstEpoch;
 
     /// <summary>Returns the address in the format host:port.</summary>
     public override string ToString() => $"{Host}:{Port}";
 
     /// <summary>Returns true if both members have the same host and port, regardless of when they joined.</summary>
-    internal bool IsAt(Member other) => Host == other.Host && Port == other.Port;
+    internal bool HasSameAddress(Member other) => Host == other.Host && Port == other.Port;
 
     /// <summary>
     /// Returns true if this member is the same as the given earlier occupant of its slot, and therefore has the same store. The
     /// address may have changed.
     /// </summary>
-    internal bool HasMemoryOf(Member before) => this != Nobody && before != Nobody && Since == before.Since;
+    internal bool HasSameStore(Member previous) => this != Vacant && previous != Vacant && JoinedInEpoch == previous.JoinedInEpoch;
 }
 
 /// <summary>
@@ -54,9 +54,9 @@ public sealed class Configuration
                 $"The configuration has {members.Count} members but {votes.Members} vote counts. Specify one vote count per member."
             );
         }
-        var twice = members.Where(m => m != Member.Nobody).GroupBy(m => m.ToString()).FirstOrDefault(g => g.Count() > 1);
-        if (twice is not null)
-            throw new ArgumentException($"Two members have the address {twice.Key}. Each member needs a unique address.");
+        var duplicate = members.Where(m => m != Member.Vacant).GroupBy(m => m.ToString()).FirstOrDefault(g => g.Count() > 1);
+        if (duplicate is not null)
+            throw new ArgumentException($"Two members have the address {duplicate.Key}. Each member needs a unique address.");
         if (shards is < 1 or > 65536)
             throw new ArgumentException($"The shard count is {shards}, but it must be between 1 and 65536.");
         Members = members;
@@ -65,7 +65,7 @@ public sealed class Configuration
         Epoch = epoch;
     }
 
-    /// <summary>Gets the members by member index. The slot of a removed member contains <see cref="Member.Nobody"/>.</summary>
+    /// <summary>Gets the members by member index. The slot of a removed member contains <see cref="Member.Vacant"/>.</summary>
     public IReadOnlyList<Member> Members { get; }
 
     /// <summary>Gets the votes of the members.</summary>
@@ -90,21 +90,21 @@ public sealed class Configuration
         if (member == master)
             return 0;
         var others = Members.Count - (master < 0 ? 0 : 1);
-        var place = master >= 0 && member > master ? member - 1 : member;
-        return (master < 0 ? 0 : 1) + (place + shard) % others;
+        var position = master >= 0 && member > master ? member - 1 : member;
+        return (master < 0 ? 0 : 1) + (position + shard) % others;
     }
 
     /// <summary>
     /// Returns the index of the most preferred owner of a shard among the candidates, or -1 if there are no candidates.
     /// </summary>
     /// <param name="shard">The shard index.</param>
-    /// <param name="among">The candidates, as a bit mask in which bit i represents member i.</param>
-    public int Preferred(int shard, uint among)
+    /// <param name="candidates">The candidates, as a bit mask in which bit i represents member i.</param>
+    public int GetPreferredOwner(int shard, uint candidates)
     {
         var best = -1;
         for (var i = 0; i < Members.Count; i++)
         {
-            if ((among >> i & 1) != 0 && (best < 0 || Rank(shard, i) < Rank(shard, best)))
+            if ((candidates >> i & 1) != 0 && (best < 0 || Rank(shard, i) < Rank(shard, best)))
                 best = i;
         }
         return best;
@@ -116,37 +116,37 @@ public sealed class Configuration
     /// </summary>
     /// <param name="shard">The shard index.</param>
     /// <param name="highest">The highest ballot that has been seen for the shard.</param>
-    /// <param name="among">The candidates for the next owner, as a bit mask in which bit i represents member i.</param>
-    internal int Holder(int shard, Ballot highest, uint among) => highest.Epoch == Epoch ? highest.Node : Preferred(shard, among);
+    /// <param name="candidates">The candidates for the next owner, as a bit mask in which bit i represents member i.</param>
+    internal int GetOwner(int shard, Ballot highest, uint candidates) => highest.Epoch == Epoch ? highest.Node : GetPreferredOwner(shard, candidates);
 
     /// <summary>
     /// Returns true if the given slot is occupied by a member with the given address, regardless of when that member joined.
     /// </summary>
-    internal bool Has(Member member, int place) => place < Members.Count && Members[place].IsAt(member);
+    internal bool IsInSlot(Member member, int slot) => slot < Members.Count && Members[slot].HasSameAddress(member);
 
     /// <summary>Creates a configuration for another epoch of the same cluster.</summary>
     /// <param name="members">The members, indexed by slot. At most 8 slots are allowed.</param>
     /// <param name="votes">The number of votes of each slot.</param>
     /// <param name="epoch">The epoch of the new configuration.</param>
     internal Configuration With(IReadOnlyList<Member> members, IReadOnlyList<int> votes, uint epoch) =>
-        Of(members, votes, Shards, epoch);
+        Create(members, votes, Shards, epoch);
 
     /// <summary>Creates a configuration that may contain vacant slots.</summary>
     /// <exception cref="ArgumentException">The members, votes or shard count are invalid, or a vacant slot has votes.</exception>
-    internal static Configuration Of(IReadOnlyList<Member> members, IReadOnlyList<int> votes, int shards, uint epoch)
+    internal static Configuration Create(IReadOnlyList<Member> members, IReadOnlyList<int> votes, int shards, uint epoch)
     {
-        var there = 0u;
+        var occupiedSlots = 0u;
         for (var i = 0; i < members.Count; i++)
         {
-            if (members[i] != Member.Nobody)
-                there |= 1u << i;
+            if (members[i] != Member.Vacant)
+                occupiedSlots |= 1u << i;
             else if (i < votes.Count && votes[i] != 0)
                 throw new ArgumentException($"Member slot {i} is vacant but has {votes[i]} votes. A vacant slot must have no votes.");
         }
-        return new Configuration(members, new Votes(votes, there), shards, epoch);
+        return new Configuration(members, new Votes(votes, occupiedSlots), shards, epoch);
     }
 
     /// <summary>Returns a description such as "epoch 3: a:1=2, b:1=1, vacant".</summary>
     public override string ToString() =>
-        $"epoch {Epoch}: " + string.Join(", ", Members.Select((m, i) => m == Member.Nobody ? "vacant" : $"{m}={Votes[i]}"));
+        $"epoch {Epoch}: " + string.Join(", ", Members.Select((m, i) => m == Member.Vacant ? "vacant" : $"{m}={Votes[i]}"));
 }

@@ -28,7 +28,7 @@ internal sealed record ConfigurationRecord(Configuration Configuration)
     public Configuration? Goal { get; init; }
 
     /// <summary>Gets a value indicating whether a membership change step or a re-replication is still pending.</summary>
-    public bool IsUnderWay => Goal is not null || Unsettled.Count > 0;
+    public bool IsChangeInProgress => Goal is not null || Unsettled.Count > 0;
 
     /// <summary>Returns true if this record was committed later than <paramref name="other"/>.</summary>
     /// <param name="other">Another record of the same cluster. Null is treated as older than any record.</param>
@@ -44,12 +44,12 @@ internal sealed record ConfigurationRecord(Configuration Configuration)
     public ConfigurationRecord Next(IReadOnlyList<Member> members, IReadOnlyList<int> votes)
     {
         var next = Configuration.With(members, votes, Configuration.Epoch + 1);
-        var isKnown = Configuration.Votes.Equal(next.Votes) || Unsettled.Any(v => v.Equal(Configuration.Votes));
+        var isAlreadyCovered = Configuration.Votes.HasSameVotes(next.Votes) || Unsettled.Any(v => v.HasSameVotes(Configuration.Votes));
         return this with
         {
             Configuration = next,
             Revision = 0,
-            Unsettled = isKnown ? Unsettled : [.. Unsettled, Configuration.Votes],
+            Unsettled = isAlreadyCovered ? Unsettled : [.. Unsettled, Configuration.Votes],
         };
     }
 
@@ -57,7 +57,7 @@ internal sealed record ConfigurationRecord(Configuration Configuration)
     /// Creates a record with the same members and votes in a later epoch, so that new versions are higher than all earlier ones.
     /// The quorums do not change, so any number of epochs may be skipped.
     /// </summary>
-    public ConfigurationRecord In(uint epoch) =>
+    public ConfigurationRecord WithEpoch(uint epoch) =>
         this with
         {
             Configuration = Configuration.With(Configuration.Members, Configuration.Votes.ToArray(), epoch),
@@ -68,5 +68,5 @@ internal sealed record ConfigurationRecord(Configuration Configuration)
     /// Returns true if the next epoch can safely use the given votes. Each of their quorums must intersect every quorum of the
     /// current and the unsettled votes.
     /// </summary>
-    public bool MayBecome(Votes votes) => votes.Meets(Configuration.Votes) && Unsettled.All(votes.Meets);
+    public bool CanTransitionTo(Votes votes) => votes.QuorumsIntersect(Configuration.Votes) && Unsettled.All(votes.QuorumsIntersect);
 }

@@ -12,8 +12,8 @@ namespace Firecloud.Protocol;
 /// <summary>Parses and adds decimal numbers that are stored as ASCII text, within the range of -10^28 to 10^28.</summary>
 internal static class Decimals
 {
-    private const decimal Most = 1e28m;
-    private const int Behind = 17;
+    private const decimal MaxMagnitude = 1e28m;
+    private const int DecimalPlaces = 17;
     private const NumberStyles Style =
         NumberStyles.AllowLeadingSign | NumberStyles.AllowDecimalPoint | NumberStyles.AllowExponent;
 
@@ -25,13 +25,13 @@ internal static class Decimals
     public static bool TryAdd(byte[]? value, byte[] addend, out byte[] sum)
     {
         sum = [];
-        var old = 0m;
-        if ((value is not null && !TryRead(value, out old)) || !TryRead(addend, out var more))
+        var current = 0m;
+        if ((value is not null && !TryRead(value, out current)) || !TryRead(addend, out var delta))
             return false;
-        var exact = decimal.Round(old + more, Behind);
-        if (Math.Abs(exact) > Most)
+        var rounded = decimal.Round(current + delta, DecimalPlaces);
+        if (Math.Abs(rounded) > MaxMagnitude)
             return false;
-        sum = Encoding.ASCII.GetBytes(exact == 0 ? "0" : exact.ToString("0.#################", CultureInfo.InvariantCulture));
+        sum = Encoding.ASCII.GetBytes(rounded == 0 ? "0" : rounded.ToString("0.#################", CultureInfo.InvariantCulture));
         return true;
     }
 
@@ -40,6 +40,6 @@ internal static class Decimals
     /// </summary>
     public static bool TryRead(ReadOnlySpan<byte> text, out decimal number) =>
         decimal.TryParse(text, Style, CultureInfo.InvariantCulture, out number)
-        && Math.Abs(number) <= Most
+        && Math.Abs(number) <= MaxMagnitude
         && !text.Contains((byte)0); // decimal.TryParse would otherwise accept trailing NUL bytes.
 }

@@ -22,13 +22,13 @@ public readonly record struct EntryVersion(Ballot Ballot, ulong Sequence) : ICom
     /// Gets a well-formed version that no record can have, because no coordinator uses the maximum boot ID. Decoders substitute
     /// it for an invalid version, so that the request can still be forwarded.
     /// </summary>
-    internal static EntryVersion Never => new(new Ballot(1, Ballot.LastRound, 0, ulong.MaxValue), ulong.MaxValue);
+    internal static EntryVersion Unmatchable => new(new Ballot(1, Ballot.MaxRound, 0, ulong.MaxValue), ulong.MaxValue);
 
     /// <summary>Gets a value indicating whether this version is <see cref="None"/>.</summary>
     public bool IsNone => Ballot.IsNone;
 
     /// <summary>Gets the version that immediately precedes this version under the same ballot.</summary>
-    internal EntryVersion Before => this with { Sequence = Sequence - 1 };
+    internal EntryVersion Predecessor => this with { Sequence = Sequence - 1 };
 
     /// <inheritdoc/>
     public int CompareTo(EntryVersion other)
@@ -68,12 +68,12 @@ public readonly record struct EntryVersion(Ballot Ballot, ulong Sequence) : ICom
     /// Gets the reason why no record of any cluster can have this version, or null if the version is valid. Unknown members and
     /// epochs are allowed, because the requester may have a newer configuration.
     /// </summary>
-    internal string? Wrong =>
+    internal string? ValidationError =>
         IsNone ? null
         : Ballot.Node is < 0 or >= Votes.MaxMembers
             ? $"The version {this} refers to member {Ballot.Node}, but member indexes range from 0 to {Votes.MaxMembers - 1}."
-        : Ballot.Round > Ballot.LastRound
-            ? $"The version {this} has round {Ballot.Round}, but the maximum is {Ballot.LastRound}."
+        : Ballot.Round > Ballot.MaxRound
+            ? $"The version {this} has round {Ballot.Round}, but the maximum is {Ballot.MaxRound}."
         : null;
 
     /// <summary>Parses a version in the format that <see cref="ToString"/> returns.</summary>

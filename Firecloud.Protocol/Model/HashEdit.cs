@@ -11,27 +11,27 @@ namespace Firecloud.Protocol;
 internal static class HashEdit
 {
     /// <summary>Returns true if the change modifies the fields of a hash.</summary>
-    public static bool Is(UpdateChange change) => change is >= UpdateChange.HashSet and <= UpdateChange.HashAddDecimal;
+    public static bool IsHashChange(UpdateChange change) => change is >= UpdateChange.HashSet and <= UpdateChange.HashAddDecimal;
 
     /// <summary>Validates the fields of a hash change. Returns an error message, or null if the fields are valid.</summary>
     /// <param name="change">The kind of hash change.</param>
     /// <param name="fields">The fields to change, encoded as a hash value.</param>
-    public static string? Wrong(UpdateChange change, ReadOnlySpan<byte> fields)
+    public static string? Validate(UpdateChange change, ReadOnlySpan<byte> fields)
     {
         if (!HashValue.IsHash(fields))
             return $"{change} requires at least one field.";
         if (change is UpdateChange.HashSet or UpdateChange.HashRemove)
             return null;
-        var each = new HashFields(fields);
-        each.Next();
+        var reader = new HashFields(fields);
+        reader.MoveNext();
         var isNumber = change switch
         {
-            UpdateChange.HashAdd => Operation.TryReadNumber(each.Value, out _),
-            UpdateChange.HashAddDecimal => Decimals.TryRead(each.Value, out _),
+            UpdateChange.HashAdd => Operation.TryReadNumber(reader.Value, out _),
+            UpdateChange.HashAddDecimal => Decimals.TryRead(reader.Value, out _),
             _ => true,
         };
         return !isNumber ? $"{change} requires a numeric field value."
-            : each.Next() ? $"{change} accepts only one field."
+            : reader.MoveNext() ? $"{change} accepts only one field."
             : null;
     }
 
@@ -46,44 +46,44 @@ internal static class HashEdit
     {
         (after, number) = (null, 0);
         var output = new ArrayBufferWriter<byte>((before?.Length ?? 0) + fields.Length);
-        output.Write(HashValue.Mark);
+        output.Write(HashValue.Marker);
         var old = new HashFields(before);
         var edits = new HashFields(fields);
-        var hasOld = old.Next();
-        while (edits.Next())
+        var hasOld = old.MoveNext();
+        while (edits.MoveNext())
         {
-            for (; hasOld && old.Name.SequenceCompareTo(edits.Name) < 0; hasOld = old.Next())
-                HashValue.Write(output, old.Name, old.Value);
-            var isThere = hasOld && old.Name.SequenceEqual(edits.Name);
+            for (; hasOld && old.Name.SequenceCompareTo(edits.Name) < 0; hasOld = old.MoveNext())
+                HashValue.WriteField(output, old.Name, old.Value);
+            var fieldExists = hasOld && old.Name.SequenceEqual(edits.Name);
             switch (change)
             {
                 case UpdateChange.HashSet:
-                    number += isThere ? 0 : 1;
-                    HashValue.Write(output, edits.Name, edits.Value);
+                    number += fieldExists ? 0 : 1;
+                    HashValue.WriteField(output, edits.Name, edits.Value);
                     break;
-                case UpdateChange.HashSetAbsent when isThere:
+                case UpdateChange.HashSetAbsent when fieldExists:
                     return Outcome.NotMatched;
                 case UpdateChange.HashSetAbsent:
                     number = 1;
-                    HashValue.Write(output, edits.Name, edits.Value);
+                    HashValue.WriteField(output, edits.Name, edits.Value);
                     break;
                 case UpdateChange.HashRemove:
-                    number += isThere ? 1 : 0;
+                    number += fieldExists ? 1 : 0;
                     break;
                 default:
-                    if (Sum(change, isThere ? old.Value.ToArray() : null, edits.Value.ToArray(), out number) is not { } sum)
+                    if (Sum(change, fieldExists ? old.Value.ToArray() : null, edits.Value.ToArray(), out number) is not { } sum)
                         return Outcome.NotANumber;
-                    HashValue.Write(output, edits.Name, sum);
+                    HashValue.WriteField(output, edits.Name, sum);
                     break;
             }
-            if (isThere)
-                hasOld = old.Next();
+            if (fieldExists)
+                hasOld = old.MoveNext();
         }
-        for (; hasOld; hasOld = old.Next())
-            HashValue.Write(output, old.Name, old.Value);
+        for (; hasOld; hasOld = old.MoveNext())
+            HashValue.WriteField(output, old.Name, old.Value);
         if (change == UpdateChange.HashRemove && number == 0)
             return Outcome.NotMatched;
-        after = output.WrittenCount > HashValue.Mark.Length ? output.WrittenSpan.ToArray() : null;
+        after = output.WrittenCount > HashValue.Marker.Length ? output.WrittenSpan.ToArray() : null;
         return Outcome.Applied;
     }
 

@@ -18,7 +18,7 @@ internal static class HashValue
     private const int LengthBytes = 4;
 
     /// <summary>Gets the 8-byte marker with which every encoded hash starts.</summary>
-    public static ReadOnlySpan<byte> Mark => "\0FCHASH\u0001"u8;
+    public static ReadOnlySpan<byte> Marker => "\0FCHASH\u0001"u8;
 
     /// <summary>Gets a comparer that sorts field names in ascending byte order.</summary>
     public static IComparer<byte[]> ByName { get; } = Comparer<byte[]>.Create((a, b) => a.AsSpan().SequenceCompareTo(b));
@@ -27,15 +27,15 @@ internal static class HashValue
     /// <param name="value">The value to test. An empty span represents an absent value.</param>
     public static bool IsHash(ReadOnlySpan<byte> value)
     {
-        if (!value.StartsWith(Mark) || value.Length == Mark.Length)
+        if (!value.StartsWith(Marker) || value.Length == Marker.Length)
             return false;
-        var rest = value[Mark.Length..];
-        for (ReadOnlySpan<byte> before = default, name; !rest.IsEmpty; before = name)
+        var remaining = value[Marker.Length..];
+        for (ReadOnlySpan<byte> previousName = default, name; !remaining.IsEmpty; previousName = name)
         {
-            var isFirst = rest.Length == value.Length - Mark.Length;
-            if (!TryTake(ref rest, out name) || !TryTake(ref rest, out _))
+            var isFirst = remaining.Length == value.Length - Marker.Length;
+            if (!TryReadLengthPrefixed(ref remaining, out name) || !TryReadLengthPrefixed(ref remaining, out _))
                 return false;
-            if (!isFirst && before.SequenceCompareTo(name) >= 0)
+            if (!isFirst && previousName.SequenceCompareTo(name) >= 0)
                 return false;
         }
         return true;
@@ -43,44 +43,44 @@ internal static class HashValue
 
     /// <summary>Encodes the given fields as a hash value.</summary>
     /// <param name="fields">One or more fields in any order. If a name occurs more than once, the last value is used.</param>
-    public static byte[] Of(IEnumerable<(byte[] Name, byte[] Value)> fields)
+    public static byte[] Encode(IEnumerable<(byte[] Name, byte[] Value)> fields)
     {
         var sorted = new SortedDictionary<byte[], byte[]>(ByName);
         foreach (var (name, value) in fields)
             sorted[name] = value;
         Invariant.That(sorted.Count > 0);
         var output = new ArrayBufferWriter<byte>();
-        output.Write(Mark);
+        output.Write(Marker);
         foreach (var (name, value) in sorted)
-            Write(output, name, value);
+            WriteField(output, name, value);
         return output.WrittenSpan.ToArray();
     }
 
     /// <summary>Appends a field to an encoded hash. Fields must be appended in ascending name order.</summary>
-    /// <param name="output">The buffer to append to, which must already start with <see cref="Mark"/>.</param>
+    /// <param name="output">The buffer to append to, which must already start with <see cref="Marker"/>.</param>
     /// <param name="name">The field name.</param>
     /// <param name="value">The field value.</param>
-    public static void Write(ArrayBufferWriter<byte> output, ReadOnlySpan<byte> name, ReadOnlySpan<byte> value)
+    public static void WriteField(ArrayBufferWriter<byte> output, ReadOnlySpan<byte> name, ReadOnlySpan<byte> value)
     {
-        Put(output, name);
-        Put(output, value);
+        WriteLengthPrefixed(output, name);
+        WriteLengthPrefixed(output, value);
     }
 
     /// <summary>
-    /// Reads a length-prefixed byte sequence and advances <paramref name="rest"/> past it. Returns false if the input is
+    /// Reads a length-prefixed byte sequence and advances <paramref name="remaining"/> past it. Returns false if the input is
     /// truncated.
     /// </summary>
-    internal static bool TryTake(scoped ref ReadOnlySpan<byte> rest, out ReadOnlySpan<byte> bytes)
+    internal static bool TryReadLengthPrefixed(scoped ref ReadOnlySpan<byte> remaining, out ReadOnlySpan<byte> bytes)
     {
         bytes = default;
-        if (!BinaryPrimitives.TryReadUInt32LittleEndian(rest, out var length) || length > rest.Length - LengthBytes)
+        if (!BinaryPrimitives.TryReadUInt32LittleEndian(remaining, out var length) || length > remaining.Length - LengthBytes)
             return false;
-        bytes = rest.Slice(LengthBytes, (int)length);
-        rest = rest[(LengthBytes + (int)length)..];
+        bytes = remaining.Slice(LengthBytes, (int)length);
+        remaining = remaining[(LengthBytes + (int)length)..];
         return true;
     }
 
-    private static void Put(ArrayBufferWriter<byte> output, ReadOnlySpan<byte> bytes)
+    private static void WriteLengthPrefixed(ArrayBufferWriter<byte> output, ReadOnlySpan<byte> bytes)
     {
         BinaryPrimitives.WriteInt32LittleEndian(output.GetSpan(LengthBytes), bytes.Length);
         output.Advance(LengthBytes);
@@ -94,7 +94,7 @@ internal static class HashValue
 /// </param>
 internal ref struct HashFields(ReadOnlySpan<byte> hash)
 {
-    private ReadOnlySpan<byte> _rest = hash.IsEmpty ? default : hash[HashValue.Mark.Length..];
+    private ReadOnlySpan<byte> _remaining = hash.IsEmpty ? default : hash[HashValue.Marker.Length..];
     private ReadOnlySpan<byte> _name;
     private ReadOnlySpan<byte> _value;
     private bool _isAtField;
@@ -107,14 +107,14 @@ internal ref struct HashFields(ReadOnlySpan<byte> hash)
 
     /// <summary>Advances to the next field. The first call advances to the first field.</summary>
     /// <returns>False if there are no more fields.</returns>
-    public bool Next() => _isAtField = HashValue.TryTake(ref _rest, out _name) && HashValue.TryTake(ref _rest, out _value);
+    public bool MoveNext() => _isAtField = HashValue.TryReadLengthPrefixed(ref _remaining, out _name) && HashValue.TryReadLengthPrefixed(ref _remaining, out _value);
 
     /// <summary>Advances to the field with the given name, unless that field is already the current one.</summary>
     /// <param name="name">The name of the field to find.</param>
     /// <returns>False if the field does not exist or precedes the current position.</returns>
     public bool Find(ReadOnlySpan<byte> name)
     {
-        while (_isAtField || Next())
+        while (_isAtField || MoveNext())
         {
             var order = _name.SequenceCompareTo(name);
             if (order >= 0)

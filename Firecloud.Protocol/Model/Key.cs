@@ -49,7 +49,7 @@ public readonly struct Key : IEquatable<Key>
     public int Shard(int shards) => (int)((_hash >> 32) % (uint)shards);
 
     /// <summary>Gets the index of the leaf that contains this key in its shard's Merkle tree.</summary>
-    public int Leaf => (int)(_hash >> 8 & (HashTree.Leaves - 1));
+    public int Leaf => (int)(_hash >> 8 & (MerkleTree.LeafCount - 1));
 
     /// <summary>Gets the XXH3 hash from which <see cref="Shard"/> and <see cref="Leaf"/> are derived.</summary>
     internal ulong Hash => _hash;
@@ -65,7 +65,7 @@ public readonly struct Key : IEquatable<Key>
     /// The hash code is randomized per process to resist hash flooding. <see cref="Hash"/> is unsuitable here, because an
     /// attacker can predict it.
     /// </remarks>
-    public override int GetHashCode() => FloodProof.HashOf(Span);
+    public override int GetHashCode() => KeyedHash.Compute(Span);
 
     /// <summary>Gets a comparer that sorts keys in ascending byte order.</summary>
     internal static IComparer<Key> ByBytes { get; } =

@@ -10,34 +10,34 @@ namespace Firecloud.Protocol;
 /// </summary>
 internal sealed class KeyTransaction
 {
-    private readonly OperationResult _seen;
+    private readonly OperationResult _initial;
     private Record _record;
-    private bool _writes;
+    private bool _hasWrites;
 
     // The expiration as set by the last operation that changed it. A relative expiration counts from the time at which the owner
     // applies the write.
     private ExpiryRule _expiry = ExpiryRule.Keep;
-    private Operation _expires = Operation.Get;
+    private Operation _expiryOperation = Operation.Get;
 
-    /// <param name="seen">
-    /// The current state of the key, including its value and expiration. This is the result of a get or of a <see cref="Write"/>
+    /// <param name="initial">
+    /// The current state of the key, including its value and expiration. This is the result of a get or of a <see cref="CommitOperation"/>
     /// whose condition failed.
     /// </param>
-    public KeyTransaction(in OperationResult seen)
+    public KeyTransaction(in OperationResult initial)
     {
-        _seen = seen;
-        _record = RecordOf(seen.Value, seen.ExpiresAt);
+        _initial = initial;
+        _record = CreateRecord(initial.Value, initial.ExpiresAt);
     }
 
     /// <summary>
     /// Gets the conditional update that commits the transaction, or null if nothing changes. If the condition fails, the result
     /// of the update is the starting state for the next attempt.
     /// </summary>
-    public Operation? Write
+    public Operation? CommitOperation
     {
         get
         {
-            if (!_writes || (_record.Value is null && _seen.Value is null))
+            if (!_hasWrites || (_record.Value is null && _initial.Value is null))
                 return null;
             var update = new Update
             {
@@ -45,11 +45,11 @@ internal sealed class KeyTransaction
                 Change = _record.Value is null ? UpdateChange.Delete : UpdateChange.Set,
                 Expiry = _record.Value is null ? ExpiryRule.Keep : _expiry,
             };
-            return Operation.Of(update, _record.Value) with
+            return Operation.FromUpdate(update, _record.Value) with
             {
-                ExpectedVersion = _seen.Version,
-                ExpiresAt = update.Expiry == ExpiryRule.At ? _expires.ExpiresAt : 0,
-                ExpiresFromNow = update.Expiry == ExpiryRule.At && _expires.ExpiresFromNow,
+                ExpectedVersion = _initial.Version,
+                ExpiresAt = update.Expiry == ExpiryRule.At ? _expiryOperation.ExpiresAt : 0,
+                ExpiresFromNow = update.Expiry == ExpiryRule.At && _expiryOperation.ExpiresFromNow,
                 ReturnsExpiry = true,
             };
         }
@@ -59,40 +59,40 @@ internal sealed class KeyTransaction
     /// <param name="operation">
     /// The operation to evaluate. It must not refer to a version or a lease, because intermediate states have no version.
     /// </param>
-    /// <param name="mostValue">The maximum length of the resulting value, in bytes.</param>
+    /// <param name="maxValueBytes">The maximum length of the resulting value, in bytes.</param>
     /// <param name="wallMs">
     /// The local wall-clock time in Unix milliseconds, which is used to evaluate expirations that the transaction itself sets.
     /// </param>
     /// <returns>The result that the operation would have returned outside a transaction, but without a version.</returns>
-    public OperationResult Run(Operation operation, int mostValue, long wallMs)
+    public OperationResult Run(Operation operation, int maxValueBytes, long wallMs)
     {
         // Treat the value as absent if an earlier operation of this transaction set an expiration time that has already passed.
-        if (_writes && _expiry == ExpiryRule.At && _record.Expires != 0 && _record.Expires <= wallMs)
-            (_record, _expiry) = (RecordOf(null, 0), ExpiryRule.None);
+        if (_hasWrites && _expiry == ExpiryRule.At && _record.EffectiveExpiresAt != 0 && _record.EffectiveExpiresAt <= wallMs)
+            (_record, _expiry) = (CreateRecord(null, 0), ExpiryRule.None);
         var before = _record;
-        var decision = operation.IsGet ? Decision.No(Outcome.Applied) : operation.Decide(before, mostValue, wallMs);
+        var decision = operation.IsGet ? Decision.NoChange(Outcome.Applied) : operation.Decide(before, maxValueBytes, wallMs);
         if (decision.Writes)
         {
-            _writes = true;
-            _record = RecordOf(decision.Value, decision.ExpiresAt);
-            NoteExpiry(operation);
+            _hasWrites = true;
+            _record = CreateRecord(decision.Value, decision.ExpiresAt);
+            UpdateExpiry(operation);
         }
         var returnsNew = !decision.Writes || operation.Update is { ReturnsNew: true };
-        var isKnown = returnsNew || decision.KeepsPrevious;
+        var isValueKnown = returnsNew || decision.KeepsPrevious;
         return new OperationResult(ResultKind.Done)
         {
             Outcome = decision.Outcome,
             Value =
-                !isKnown ? null
+                !isValueKnown ? null
                 : returnsNew ? _record.Value
                 : before.Value,
-            ValueKnown = isKnown,
+            ValueKnown = isValueKnown,
             Number = decision.Number,
             ExpiresAt = operation.ReturnsExpiry ? _record.ExpiresAt : 0,
         };
     }
 
-    private void NoteExpiry(Operation operation)
+    private void UpdateExpiry(Operation operation)
     {
         var rule = operation.Kind switch
         {
@@ -104,9 +104,9 @@ internal sealed class KeyTransaction
         if (_record.Value is null)
             _expiry = ExpiryRule.None;
         else if (rule != ExpiryRule.Keep)
-            (_expiry, _expires) = (rule, operation);
+            (_expiry, _expiryOperation) = (rule, operation);
     }
 
-    private static Record RecordOf(byte[]? value, long expiresAt) =>
+    private static Record CreateRecord(byte[]? value, long expiresAt) =>
         new() { Value = value, ExpiresAt = value is null ? 0 : expiresAt };
 }

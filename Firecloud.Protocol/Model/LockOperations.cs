@@ -6,7 +6,7 @@ namespace Firecloud.Protocol;
 /// </summary>
 internal static class LockOperations
 {
-    private static readonly Update TakeUpdate = new()
+    private static readonly Update AcquireUpdate = new()
     {
         If = UpdateCondition.Absent,
         Change = UpdateChange.Set,
@@ -20,12 +20,12 @@ internal static class LockOperations
     };
 
     /// <summary>Creates an operation that acquires the lock if it is free. The caller must set the lease duration.</summary>
-    public static Operation Take(byte[] holder) => Operation.Of(TakeUpdate, holder) with { IsLease = true };
+    public static Operation Acquire(byte[] holder) => Operation.FromUpdate(AcquireUpdate, holder) with { IsLease = true };
 
     /// <summary>
     /// Creates an operation that extends the lease if the given holder has the lock. The caller must set the lease duration.
     /// </summary>
-    public static Operation Renew(byte[] holder) => Operation.Of(RenewUpdate) with { Expected = holder, IsLease = true };
+    public static Operation Renew(byte[] holder) => Operation.FromUpdate(RenewUpdate) with { Expected = holder, IsLease = true };
 
     /// <summary>Creates an operation that releases the lock if the given holder has it.</summary>
     public static Operation Release(byte[] holder) => Operation.CompareAndSet(holder, null);

@@ -49,7 +49,7 @@ public sealed record Operation
     /// <summary>
     /// Gets the approximate memory usage of the operation while it is in flight, in bytes, including bookkeeping overhead.
     /// </summary>
-    internal long BytesHeld => 500 + (Value?.Length ?? 0) + (Expected?.Length ?? 0);
+    internal long SizeInBytes => 500 + (Value?.Length ?? 0) + (Expected?.Length ?? 0);
 
     /// <summary>
     /// Gets the version that a version-based compare-and-set or update expects. <see cref="EntryVersion.None"/> requires the key
@@ -99,7 +99,7 @@ public sealed record Operation
     public bool IsBlind => Kind is OperationKind.Put or OperationKind.Delete && !ReturnsOld;
 
     /// <summary>Gets a value indicating whether the operation always deletes the key when it is applied.</summary>
-    public bool Removes =>
+    public bool DeletesKey =>
         Kind switch
         {
             OperationKind.Get or OperationKind.Increment => false,
@@ -108,23 +108,23 @@ public sealed record Operation
         };
 
     /// <summary>Gets a value indicating whether the operation may store a value and therefore requires free disk space.</summary>
-    public bool NeedsRoom => !IsGet && !Removes;
+    public bool RequiresDiskSpace => !IsGet && !DeletesKey;
 
     /// <summary>Gets a value indicating whether the operation is a get, which never changes the value.</summary>
     public bool IsGet => Kind == OperationKind.Get;
 
     /// <summary>Gets the reason why the operation is invalid, or null if it is valid.</summary>
-    internal string? Wrong => Update?.Wrong(this) ?? ExpectedVersion.Wrong ?? WrongExpiry;
+    internal string? ValidationError => Update?.Validate(this) ?? ExpectedVersion.ValidationError ?? ExpiryValidationError;
 
     /// <summary>Gets the reason why the operation's expiration is invalid, or null if it is valid.</summary>
-    internal string? WrongExpiry =>
+    internal string? ExpiryValidationError =>
         ExpiresAt < 0 ? $"The expiration time is {ExpiresAt}, but it must be at least 1."
         : IsLease && (!ExpiresFromNow || ExpiresAt == 0) ? "A lease requires a positive duration instead of an absolute expiration time."
-        : LeaseMs > MostLeaseMs ? $"The lease duration is {LeaseMs} ms, but the maximum is {MostLeaseMs} ms (one year)."
+        : LeaseMs > MaxLeaseMs ? $"The lease duration is {LeaseMs} ms, but the maximum is {MaxLeaseMs} ms (one year)."
         : null;
 
     /// <summary>The maximum lease duration, in milliseconds (366 days).</summary>
-    public const long MostLeaseMs = 366L * 24 * 60 * 60 * 1000;
+    public const long MaxLeaseMs = 366L * 24 * 60 * 60 * 1000;
 
     /// <summary>Returns this write with the expiration of another record. A lease restarts with its full duration.</summary>
     /// <param name="expiresAt">The <see cref="Record.ExpiresAt"/> of that record.</param>
@@ -185,7 +185,7 @@ public sealed record Operation
     /// <param name="expiresAt">
     /// The new expiration time in Unix milliseconds. It must be at least 1 if the update uses <see cref="ExpiryRule.At"/>.
     /// </param>
-    public static Operation Of(Update update, byte[]? value = null, long expiresAt = 0) =>
+    public static Operation FromUpdate(Update update, byte[]? value = null, long expiresAt = 0) =>
         new()
         {
             Kind = OperationKind.Update,
@@ -196,28 +196,28 @@ public sealed record Operation
 
     /// <summary>Evaluates this operation against a record without modifying the record.</summary>
     /// <param name="record">
-    /// The key's latest record. If the value has expired, the caller must pass <see cref="Record.Over"/> instead.
+    /// The key's latest record. If the value has expired, the caller must pass <see cref="Record.AsExpired"/> instead.
     /// </param>
-    /// <param name="mostValue">The maximum length of the value that an update may produce, in bytes.</param>
+    /// <param name="maxValueBytes">The maximum length of the value that an update may produce, in bytes.</param>
     /// <param name="wallMs">The shard owner's wall-clock time, in Unix milliseconds.</param>
     /// <returns>The outcome of the operation and the value to write, if any.</returns>
-    public Decision Decide(Record record, int mostValue = int.MaxValue, long wallMs = 0)
+    public Decision Decide(Record record, int maxValueBytes = int.MaxValue, long wallMs = 0)
     {
         switch (Kind)
         {
             case OperationKind.Put:
-                return Decision.Write(Value, Expiry(wallMs), ReturnsOld) with { LeaseMs = LeaseMs };
+                return Decision.Write(Value, ResolveExpiry(wallMs), ReturnsOld) with { LeaseMs = LeaseMs };
             case OperationKind.Delete:
                 // If the key is already absent, the delete only reports that and writes no tombstone.
-                return ReturnsOld && record.Value is null ? Decision.No(Outcome.NotMatched) : Decision.Write(null, 0, ReturnsOld);
+                return ReturnsOld && record.Value is null ? Decision.NoChange(Outcome.NotMatched) : Decision.Write(null, 0, ReturnsOld);
             case OperationKind.CompareAndSet:
-                return SameValue(record.Value, Expected) ? Decision.Write(Value, 0, false) : Decision.No(Outcome.NotMatched);
+                return ValuesEqual(record.Value, Expected) ? Decision.Write(Value, 0, false) : Decision.NoChange(Outcome.NotMatched);
             case OperationKind.CompareVersionAndSet:
-                return record.Visible == ExpectedVersion ? Decision.Write(Value, 0, false) : Decision.No(Outcome.NotMatched);
+                return record.VisibleVersion == ExpectedVersion ? Decision.Write(Value, 0, false) : Decision.NoChange(Outcome.NotMatched);
             case OperationKind.Increment:
-                return Add(record);
+                return DecideIncrement(record);
             case OperationKind.Update:
-                return Update!.Decide(this, record, mostValue, Update.Expiry == ExpiryRule.Renew ? wallMs : Expiry(wallMs));
+                return Update!.Decide(this, record, maxValueBytes, Update.Expiry == ExpiryRule.Renew ? wallMs : ResolveExpiry(wallMs));
             default:
                 throw new InvariantViolationException(
                     $"Cannot evaluate an operation of kind {Kind}. Only write operations that the decoder has validated are expected here."
@@ -226,15 +226,15 @@ public sealed record Operation
     }
 
     // Converts a relative expiration to an absolute time. The sum saturates at long.MaxValue instead of overflowing.
-    private long Expiry(long wallMs) =>
+    private long ResolveExpiry(long wallMs) =>
         !ExpiresFromNow || ExpiresAt == 0 ? ExpiresAt
         : ExpiresAt > long.MaxValue - wallMs ? long.MaxValue
         : wallMs + ExpiresAt;
 
-    private Decision Add(Record record)
+    private Decision DecideIncrement(Record record)
     {
         if (!TryAdd(record.Value, Delta, out var sum))
-            return Decision.No(Outcome.NotANumber);
+            return Decision.NoChange(Outcome.NotANumber);
         var text = Encoding.ASCII.GetBytes(sum.ToString(CultureInfo.InvariantCulture));
         return Decision.Write(text, record.ExpiresAt, false) with { Number = sum, LeaseMs = record.LeaseMs };
     }
@@ -258,7 +258,7 @@ public sealed record Operation
     internal static bool TryReadNumber(ReadOnlySpan<byte> text, out long number) =>
         long.TryParse(text, NumberStyles.AllowLeadingSign, CultureInfo.InvariantCulture, out number);
 
-    private static bool SameValue(byte[]? left, byte[]? right) =>
+    private static bool ValuesEqual(byte[]? left, byte[]? right) =>
         left is null || right is null ? left is null && right is null : left.AsSpan().SequenceEqual(right);
 }
 
@@ -286,5 +286,5 @@ public readonly record struct Decision(
         new(true, value, expiresAt, Outcome.Applied, 0, keepsPrevious);
 
     /// <summary>Creates a decision that leaves the record unchanged and reports the given outcome.</summary>
-    public static Decision No(Outcome outcome) => new(false, null, 0, outcome, 0, false);
+    public static Decision NoChange(Outcome outcome) => new(false, null, 0, outcome, 0, false);
 }

@@ -98,13 +98,13 @@ public readonly record struct OperationResult(ResultKind Kind)
     public int VotesNeeded { get; init; }
 
     /// <summary>Creates a result from a coordinator's reply to a completed operation.</summary>
-    internal static OperationResult Of(Reply reply) =>
+    internal static OperationResult FromReply(Reply reply) =>
         new(ResultKind.Done)
         {
             Outcome = reply.Outcome,
             Value = reply.Value,
             ValueKnown = reply.ValueKnown,
-            Version = reply.Visible,
+            Version = reply.VisibleVersion,
             Chosen = reply.Chosen,
             Number = reply.Number,
             ExpiresAt = reply.ExpiresAt,

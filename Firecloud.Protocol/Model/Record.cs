@@ -10,7 +10,7 @@ namespace Firecloud.Protocol;
 public readonly record struct RequestId(ulong Client, ulong Number)
 {
     /// <inheritdoc/>
-    public override int GetHashCode() => FloodProof.HashOf(Client, Number);
+    public override int GetHashCode() => KeyedHash.Compute(Client, Number);
 
     /// <summary>Returns the ID in the format client:number, with both parts in hexadecimal.</summary>
     public override string ToString() => $"{Client:x}:{Number:x}";
@@ -42,7 +42,7 @@ public enum Outcome : byte
 /// <param name="Number">
 /// The numeric result, such as the sum of an increment or the value's length after an update, or 0 if there is none.
 /// </param>
-public readonly record struct Writer(RequestId Id, EntryVersion Version, Outcome Outcome, long Number);
+public readonly record struct DedupEntry(RequestId Id, EntryVersion Version, Outcome Outcome, long Number);
 
 /// <summary>
 /// The immutable stored state of a key, including its version, value, expiration and deduplication list. <see cref="None"/>
@@ -51,12 +51,12 @@ public readonly record struct Writer(RequestId Id, EntryVersion Version, Outcome
 public sealed class Record
 {
     /// <summary>The maximum number of entries in a record's deduplication list.</summary>
-    public const int WritersKept = 4;
+    public const int MaxRecentRequests = 4;
 
     /// <summary>The record that represents a key that is not stored.</summary>
     public static readonly Record None = new();
 
-    private readonly Rest? _rest; // Null for most records, which use none of the optional fields.
+    private readonly OptionalFields? _optional; // Null for most records, which use none of the optional fields.
 
     /// <summary>
     /// Gets the version of the record. Object initializers must set this property first, because other setters depend on it.
@@ -69,11 +69,11 @@ public sealed class Record
     /// </summary>
     public EntryVersion Modified
     {
-        get => _rest?.Modified ?? Version;
+        get => _optional?.Modified ?? Version;
         init
         {
             if (value != Version)
-                (_rest ??= new Rest()).Modified = value;
+                (_optional ??= new OptionalFields()).Modified = value;
         }
     }
 
@@ -85,11 +85,11 @@ public sealed class Record
     /// </summary>
     public long ExpiresAt
     {
-        get => _rest?.ExpiresAt ?? 0;
+        get => _optional?.ExpiresAt ?? 0;
         init
         {
             if (value != 0)
-                (_rest ??= new Rest()).ExpiresAt = value;
+                (_optional ??= new OptionalFields()).ExpiresAt = value;
         }
     }
 
@@ -99,36 +99,36 @@ public sealed class Record
     /// </summary>
     public long LeaseMs
     {
-        get => _rest?.LeaseMs ?? 0;
+        get => _optional?.LeaseMs ?? 0;
         init
         {
             if (value != 0)
-                (_rest ??= new Rest()).LeaseMs = value;
+                (_optional ??= new OptionalFields()).LeaseMs = value;
         }
     }
 
     /// <summary>
-    /// Gets the deduplication list, which contains up to <see cref="WritersKept"/> of the most recently decided requests, oldest
+    /// Gets the deduplication list, which contains up to <see cref="MaxRecentRequests"/> of the most recently decided requests, oldest
     /// first.
     /// </summary>
-    public IReadOnlyList<Writer> Writers
+    public IReadOnlyList<DedupEntry> RecentRequests
     {
-        get => PackedWriters.Unpack(Version.Ballot, stackalloc Writer[WritersKept]).ToArray();
-        init => PackedWriters = PackedWriters.Of(Version.Ballot, Forgotten, [.. value]);
+        get => PackedDedupList.Unpack(Version.Ballot, stackalloc DedupEntry[MaxRecentRequests]).ToArray();
+        init => PackedDedupList = PackedDedupList.Pack(Version.Ballot, DedupWatermark, [.. value]);
     }
 
     /// <summary>
     /// Gets the deduplication watermark, which is the highest version whose request may have been evicted from
-    /// <see cref="Writers"/>.
+    /// <see cref="RecentRequests"/>.
     /// </summary>
-    public EntryVersion Forgotten
+    public EntryVersion DedupWatermark
     {
-        get => PackedWriters.Forgotten;
-        init => PackedWriters = PackedWriters.Of(Version.Ballot, value, [.. Writers]);
+        get => PackedDedupList.DedupWatermark;
+        init => PackedDedupList = PackedDedupList.Pack(Version.Ballot, value, [.. RecentRequests]);
     }
 
     /// <summary>Gets the deduplication list and its watermark in their compact stored form.</summary>
-    internal PackedWriters PackedWriters { get; init; }
+    internal PackedDedupList PackedDedupList { get; init; }
 
     /// <summary>
     /// Gets a value indicating whether <see cref="Previous"/> holds the value before the latest request, so that a retry of that
@@ -136,53 +136,53 @@ public sealed class Record
     /// </summary>
     public bool KeepsPrevious
     {
-        get => _rest is { KeepsPrevious: true };
+        get => _optional is { KeepsPrevious: true };
         init
         {
             if (value)
-                (_rest ??= new Rest()).KeepsPrevious = true;
+                (_optional ??= new OptionalFields()).KeepsPrevious = true;
         }
     }
 
     /// <summary>Gets the value before the latest request, or null if there was none or it is not retained.</summary>
     public byte[]? Previous
     {
-        get => _rest?.Previous;
+        get => _optional?.Previous;
         init
         {
             if (value is not null)
-                (_rest ??= new Rest()).Previous = value;
+                (_optional ??= new OptionalFields()).Previous = value;
         }
     }
 
     /// <summary>Gets a value indicating whether the key has a stored record, which may be a tombstone.</summary>
-    public bool Held => !Version.IsNone;
+    public bool Exists => !Version.IsNone;
 
     /// <summary>Gets a value indicating whether the record marks the key as deleted.</summary>
-    public bool IsTombstone => Held && Value is null;
+    public bool IsTombstone => Exists && Value is null;
 
     /// <summary>Gets the expiration time in Unix milliseconds, or 0 if there is no value or the value never expires.</summary>
-    public long Expires => Value is null ? 0 : ExpiresAt;
+    public long EffectiveExpiresAt => Value is null ? 0 : ExpiresAt;
 
     /// <summary>Gets the version that clients see, which is <see cref="EntryVersion.None"/> if the key has no value.</summary>
-    public EntryVersion Visible => Value is null ? EntryVersion.None : Modified;
+    public EntryVersion VisibleVersion => Value is null ? EntryVersion.None : Modified;
 
     /// <summary>Gets the approximate memory usage of the record, in bytes.</summary>
-    internal long BytesHeld => 130 + PackedWriters.Length + (_rest?.BytesHeld ?? 0) + (Value?.Length ?? 0);
+    internal long SizeInBytes => 130 + PackedDedupList.Length + (_optional?.SizeInBytes ?? 0) + (Value?.Length ?? 0);
 
     /// <summary>
     /// Computes the hash that anti-entropy uses to compare records across replicas. The hash covers the key, version, value and
     /// expiration, but not the unaccepted flag.
     /// </summary>
     /// <param name="key">The key of the record.</param>
-    internal ulong Digest(Key key) => HashTree.DigestOf(key, Version, Value, Value is null, ExpiresAt);
+    internal ulong ComputeDigest(Key key) => MerkleTree.ComputeDigest(key, Version, Value, Value is null, ExpiresAt);
 
     /// <summary>
     /// Returns the record of an absent key, with the purge watermark as its deduplication watermark. A purged tombstone may have
     /// contained requests up to that version.
     /// </summary>
-    /// <param name="dropped">The highest purge watermark among the replica responses.</param>
-    public static Record Absent(EntryVersion dropped) => dropped.IsNone ? None : new Record { Forgotten = dropped };
+    /// <param name="purgeWatermark">The highest purge watermark among the replica responses.</param>
+    public static Record Absent(EntryVersion purgeWatermark) => purgeWatermark.IsNone ? None : new Record { DedupWatermark = purgeWatermark };
 
     /// <summary>
     /// Returns a copy of this record under a new version. The shard owner uses the copy for internal rewrites that no client
@@ -190,7 +190,7 @@ public sealed class Record
     /// </summary>
     /// <param name="version">The new version, assigned under the owner's ballot.</param>
     /// <param name="expiresAt">A new time at which to check the lease, or null to keep the current expiration time.</param>
-    public Record Rewritten(EntryVersion version, long? expiresAt = null) =>
+    public Record WithVersion(EntryVersion version, long? expiresAt = null) =>
         new()
         {
             Version = version,
@@ -198,7 +198,7 @@ public sealed class Record
             Value = Value,
             ExpiresAt = expiresAt ?? ExpiresAt,
             LeaseMs = LeaseMs,
-            PackedWriters = WritersUnder(version.Ballot),
+            PackedDedupList = RepackDedupList(version.Ballot),
             KeepsPrevious = KeepsPrevious,
             Previous = Previous,
         };
@@ -207,44 +207,44 @@ public sealed class Record
     /// Gets a copy of this record without its value but with its deduplication list. A write to an expired key is evaluated
     /// against this copy, which is never returned to a client.
     /// </summary>
-    public Record Over =>
+    public Record AsExpired =>
         new()
         {
             Version = Version,
             Modified = Modified,
-            PackedWriters = PackedWriters,
+            PackedDedupList = PackedDedupList,
         };
 
     /// <summary>
     /// Creates the tombstone that the shard owner writes when the value has expired. The tombstone adds no deduplication entry.
     /// </summary>
     /// <param name="version">The version of the tombstone, assigned under the owner's ballot.</param>
-    public Record Expired(EntryVersion version) =>
+    public Record CreateExpiryTombstone(EntryVersion version) =>
         new()
         {
             Version = version,
             Modified = version,
-            PackedWriters = WritersUnder(version.Ballot),
+            PackedDedupList = RepackDedupList(version.Ballot),
         };
 
     /// <summary>
     /// Returns true if the value has not changed since the given request. An expiration changes the value without adding a
     /// deduplication entry, so <see cref="Modified"/> is then newer than every entry.
     /// </summary>
-    /// <param name="writer">The latest entry of <see cref="Writers"/>.</param>
-    public bool IsAsLeftBy(in Writer writer) => Modified <= writer.Version;
+    /// <param name="entry">The latest entry of <see cref="RecentRequests"/>.</param>
+    public bool IsUnchangedSince(in DedupEntry entry) => Modified <= entry.Version;
 
     /// <summary>Looks up a request in the deduplication list. Returns false if the list does not contain the request.</summary>
-    internal bool TryFindWriter(RequestId request, out Writer writer)
+    internal bool TryFindRequest(RequestId request, out DedupEntry entry)
     {
-        var writers = PackedWriters.Unpack(Version.Ballot, stackalloc Writer[WritersKept]);
-        for (var i = writers.Length - 1; i >= 0; i--)
+        var entries = PackedDedupList.Unpack(Version.Ballot, stackalloc DedupEntry[MaxRecentRequests]);
+        for (var i = entries.Length - 1; i >= 0; i--)
         {
-            writer = writers[i];
-            if (writer.Id == request)
+            entry = entries[i];
+            if (entry.Id == request)
                 return true;
         }
-        writer = default;
+        entry = default;
         return false;
     }
 
@@ -254,16 +254,16 @@ public sealed class Record
     /// <param name="version">The version of the new record.</param>
     /// <param name="request">The ID of the request.</param>
     /// <param name="decision">The result of evaluating the request's operation.</param>
-    public Record After(EntryVersion version, RequestId request, in Decision decision)
+    public Record Apply(EntryVersion version, RequestId request, in Decision decision)
     {
-        Span<Writer> writers = stackalloc Writer[WritersKept + 1];
-        writers = writers[..(PackedWriters.Unpack(Version.Ballot, writers).Length + 1)];
-        writers[^1] = new Writer(request, version, decision.Outcome, decision.Number);
-        var forgotten = Forgotten;
-        if (writers.Length > WritersKept)
+        Span<DedupEntry> entries = stackalloc DedupEntry[MaxRecentRequests + 1];
+        entries = entries[..(PackedDedupList.Unpack(Version.Ballot, entries).Length + 1)];
+        entries[^1] = new DedupEntry(request, version, decision.Outcome, decision.Number);
+        var dedupWatermark = DedupWatermark;
+        if (entries.Length > MaxRecentRequests)
         {
-            forgotten = EntryVersion.Max(forgotten, writers[0].Version);
-            writers = writers[1..];
+            dedupWatermark = EntryVersion.Max(dedupWatermark, entries[0].Version);
+            entries = entries[1..];
         }
         return new Record
         {
@@ -272,7 +272,7 @@ public sealed class Record
             Value = decision.Writes ? decision.Value : Value,
             ExpiresAt = decision.Writes ? decision.ExpiresAt : ExpiresAt,
             LeaseMs = decision.Writes ? decision.LeaseMs : LeaseMs,
-            PackedWriters = PackedWriters.Of(version.Ballot, forgotten, writers),
+            PackedDedupList = PackedDedupList.Pack(version.Ballot, dedupWatermark, entries),
             KeepsPrevious = decision.KeepsPrevious,
             Previous = decision.KeepsPrevious ? Value : null,
         };
@@ -285,7 +285,7 @@ public sealed class Record
     /// <param name="version">The version of the new record.</param>
     /// <param name="request">The ID of the request.</param>
     /// <param name="decision">The result of evaluating the request's operation.</param>
-    public static Record Blind(EntryVersion version, RequestId request, in Decision decision) =>
+    public static Record ForBlindWrite(EntryVersion version, RequestId request, in Decision decision) =>
         new()
         {
             Version = version,
@@ -293,10 +293,10 @@ public sealed class Record
             Value = decision.Value,
             ExpiresAt = decision.ExpiresAt,
             LeaseMs = decision.LeaseMs,
-            PackedWriters = PackedWriters.Of(
+            PackedDedupList = PackedDedupList.Pack(
                 version.Ballot,
-                version.Before,
-                [new Writer(request, version, decision.Outcome, decision.Number)]
+                version.Predecessor,
+                [new DedupEntry(request, version, decision.Outcome, decision.Number)]
             ),
         };
 
@@ -304,25 +304,25 @@ public sealed class Record
     /// <param name="version">The version of the new record.</param>
     /// <param name="request">The ID of the request.</param>
     /// <param name="value">The value to store.</param>
-    internal static Record OfBlindPut(EntryVersion version, RequestId request, byte[] value) =>
-        Blind(version, request, Decision.Write(value, expiresAt: 0, keepsPrevious: false));
+    internal static Record ForBlindPut(EntryVersion version, RequestId request, byte[] value) =>
+        ForBlindWrite(version, request, Decision.Write(value, expiresAt: 0, keepsPrevious: false));
 
-    /// <summary>Returns true if this record has exactly the form that <see cref="OfBlindPut"/> creates.</summary>
+    /// <summary>Returns true if this record has exactly the form that <see cref="ForBlindPut"/> creates.</summary>
     /// <param name="request">The ID of the request that wrote the record, if the method returns true.</param>
-    internal bool IsOfBlindPut(out RequestId request)
+    internal bool IsBlindPut(out RequestId request)
     {
         request = default;
-        if (Value is null || _rest is not null || !PackedWriters.TryUnpackOnly(Version.Ballot, out var only))
+        if (Value is null || _optional is not null || !PackedDedupList.TryUnpackSingle(Version.Ballot, out var onlyEntry))
             return false;
-        request = only.Id;
-        return only == new Writer(request, Version, Outcome.Applied, 0) && Forgotten == Version.Before;
+        request = onlyEntry.Id;
+        return onlyEntry == new DedupEntry(request, Version, Outcome.Applied, 0) && DedupWatermark == Version.Predecessor;
     }
 
-    private PackedWriters WritersUnder(Ballot ballot) =>
-        PackedWriters.Of(ballot, Forgotten, PackedWriters.Unpack(Version.Ballot, stackalloc Writer[WritersKept]));
+    private PackedDedupList RepackDedupList(Ballot ballot) =>
+        PackedDedupList.Pack(ballot, DedupWatermark, PackedDedupList.Unpack(Version.Ballot, stackalloc DedupEntry[MaxRecentRequests]));
 
     /// <summary>Holds the fields that a plain put does not use, so that most records stay small.</summary>
-    private sealed class Rest
+    private sealed class OptionalFields
     {
         public EntryVersion? Modified { get; set; }
         public long ExpiresAt { get; set; }
@@ -330,26 +330,26 @@ public sealed class Record
         public bool KeepsPrevious { get; set; }
         public byte[]? Previous { get; set; }
 
-        public long BytesHeld => 90 + (Previous?.Length ?? 0);
+        public long SizeInBytes => 90 + (Previous?.Length ?? 0);
     }
 }
 
 /// <summary>A record as stored on one replica.</summary>
 /// <param name="Record">The stored record.</param>
-/// <param name="Heard">
+/// <param name="IsUnaccepted">
 /// True if the record was copied by recovery, anti-entropy or read repair rather than received in an Accept request. An
 /// unaccepted record can be the latest version, but never counts towards a quorum.
 /// </param>
-internal readonly record struct StoredRecord(Record Record, bool Heard)
+internal readonly record struct StoredRecord(Record Record, bool IsUnaccepted)
 {
     /// <summary>
     /// Gets a value indicating whether the value was omitted from a Read response because it is large. The record then contains
     /// only the version.
     /// </summary>
-    public bool Withheld { get; private init; }
+    public bool IsValueOmitted { get; private init; }
 
     /// <summary>Returns a copy that contains only the version and is marked as having its value omitted.</summary>
-    public StoredRecord WithoutValue() => new(new Record { Version = Record.Version }, Heard) { Withheld = true };
+    public StoredRecord WithoutValue() => new(new Record { Version = Record.Version }, IsUnaccepted) { IsValueOmitted = true };
 
     /// <summary>Gets the stored record that represents a key that is not stored.</summary>
     public static StoredRecord None => new(Record.None, false);

@@ -180,29 +180,29 @@ public sealed record Update
     /// Gets a value indicating whether the update fails with <see cref="Outcome.NotANumber"/> if the current value is a hash.
     /// Partial changes such as <see cref="UpdateChange.Append"/> always fail on a hash.
     /// </summary>
-    public bool SparesHashes { get; init; }
+    public bool FailsOnHash { get; init; }
 
     /// <summary>Gets a value indicating whether the update's condition uses <see cref="Operation.Expected"/>.</summary>
-    internal bool Compares => ComparesWith(If);
+    internal bool UsesExpectedValue => ConditionUsesExpectedValue(If);
 
     /// <summary>Returns true if the given condition uses <see cref="Operation.Expected"/>.</summary>
-    internal static bool ComparesWith(UpdateCondition condition) =>
+    internal static bool ConditionUsesExpectedValue(UpdateCondition condition) =>
         condition is UpdateCondition.ValueEquals or >= UpdateCondition.ValueDiffers;
 
     private bool ComparesDigests => If is UpdateCondition.DigestEquals or UpdateCondition.DigestDiffers;
 
     /// <summary>Validates this update and its operands. Returns an error message, or null if they are valid.</summary>
     /// <param name="operation">The operation that contains this update and its operands.</param>
-    internal string? Wrong(Operation operation)
+    internal string? Validate(Operation operation)
     {
         var takesValue = Change is not (UpdateChange.Keep or UpdateChange.Delete);
         return takesValue != (operation.Value is not null) ? $"{Change} {(takesValue ? "requires" : "does not accept")} a value."
-            : Compares != (operation.Expected is not null) ? $"The condition {If} {(Compares ? "requires" : "does not accept")} an expected value."
+            : UsesExpectedValue != (operation.Expected is not null) ? $"The condition {If} {(UsesExpectedValue ? "requires" : "does not accept")} an expected value."
             : ComparesDigests && operation.Expected!.Length != DigestBytes ? $"The digest has {operation.Expected!.Length} bytes, but it must have {DigestBytes}."
             : Offset < 0 ? $"The offset is {Offset}, but it must not be negative."
             : Change == UpdateChange.SetRange && operation.Value!.Length == 0 ? "SetRange requires at least one byte."
             : Change == UpdateChange.SetBit && operation.Value is not [0 or 1] ? "SetBit requires a value of 0 or 1."
-            : HashEdit.Is(Change) && HashEdit.Wrong(Change, operation.Value!) is { } wrong ? wrong
+            : HashEdit.IsHashChange(Change) && HashEdit.Validate(Change, operation.Value!) is { } error ? error
             : Expiry == ExpiryRule.At && operation.ExpiresAt < 1 ? $"The expiration time is {operation.ExpiresAt}, but it must be at least 1."
             : (byte)ExpiryIf > 15 ? $"The expiration conditions {(byte)ExpiryIf} contain unknown flags."
             : null;
@@ -211,31 +211,31 @@ public sealed record Update
     /// <summary>Evaluates this update against a record without modifying the record.</summary>
     /// <param name="operation">The operation that contains this update and its operands.</param>
     /// <param name="record">The key's latest record, whose value must not have expired.</param>
-    /// <param name="mostValue">The maximum length of the resulting value, in bytes.</param>
+    /// <param name="maxValueBytes">The maximum length of the resulting value, in bytes.</param>
     /// <param name="expiresAt">
     /// The new expiration time for <see cref="ExpiryRule.At"/>, or the current time for <see cref="ExpiryRule.Renew"/>, in Unix
     /// milliseconds.
     /// </param>
-    internal Decision Decide(Operation operation, Record record, int mostValue, long expiresAt)
+    internal Decision Decide(Operation operation, Record record, int maxValueBytes, long expiresAt)
     {
-        if ((SparesHashes || ChangesPart) && HashValue.IsHash(record.Value))
-            return Decision.No(Outcome.NotANumber);
-        if (!Holds(operation, record, expiresAt) || (Expiry == ExpiryRule.Renew && record.LeaseMs == 0))
-            return Decision.No(Outcome.NotMatched);
-        if (HashEdit.Is(Change))
-            return EditHash(operation, record, mostValue, expiresAt);
+        if ((FailsOnHash || IsPartialChange) && HashValue.IsHash(record.Value))
+            return Decision.NoChange(Outcome.NotANumber);
+        if (!AreConditionsMet(operation, record, expiresAt) || (Expiry == ExpiryRule.Renew && record.LeaseMs == 0))
+            return Decision.NoChange(Outcome.NotMatched);
+        if (HashEdit.IsHashChange(Change))
+            return EditHash(operation, record, maxValueBytes, expiresAt);
         switch (Change)
         {
             case UpdateChange.Keep:
-                return record.Value is { } same ? Write(operation, record, same, expiresAt) : Decision.No(Outcome.NotMatched);
+                return record.Value is { } currentValue ? CreateWriteDecision(operation, record, currentValue, expiresAt) : Decision.NoChange(Outcome.NotMatched);
             case UpdateChange.Delete:
-                return record.Value is null ? Decision.No(Outcome.NotMatched) : Decision.Write(null, 0, operation.ReturnsOld);
+                return record.Value is null ? Decision.NoChange(Outcome.NotMatched) : Decision.Write(null, 0, operation.ReturnsOld);
             case UpdateChange.AddDecimal:
                 return Decimals.TryAdd(record.Value, operation.Value!, out var sum)
-                    ? Write(operation, record, sum, expiresAt)
-                    : Decision.No(Outcome.NotANumber);
+                    ? CreateWriteDecision(operation, record, sum, expiresAt)
+                    : Decision.NoChange(Outcome.NotANumber);
         }
-        var (old, part) = (record.Value ?? [], operation.Value!);
+        var (old, operand) = (record.Value ?? [], operation.Value!);
         var start = Change switch
         {
             UpdateChange.Append => old.Length,
@@ -246,76 +246,76 @@ public sealed record Update
         var (bit, number) = (0x80 >> (Offset % 8), default(long?));
         if (Change == UpdateChange.SetBit)
         {
-            var at = start < old.Length ? old[start] : 0;
-            number = (at & bit) == 0 ? 0 : 1;
-            part = [(byte)(part[0] == 0 ? at & ~bit : at | bit)];
+            var currentByte = start < old.Length ? old[start] : 0;
+            number = (currentByte & bit) == 0 ? 0 : 1;
+            operand = [(byte)(operand[0] == 0 ? currentByte & ~bit : currentByte | bit)];
         }
-        var length = Change == UpdateChange.Set ? part.Length : Math.Max(old.Length, start + part.Length);
-        if (length > mostValue)
-            return Decision.No(Outcome.TooLarge);
+        var length = Change == UpdateChange.Set ? operand.Length : Math.Max(old.Length, start + operand.Length);
+        if (length > maxValueBytes)
+            return Decision.NoChange(Outcome.TooLarge);
         if (Change == UpdateChange.Set)
-            return Write(operation, record, part, expiresAt);
+            return CreateWriteDecision(operation, record, operand, expiresAt);
         var value = new byte[length];
         old.CopyTo(value, 0);
-        part.CopyTo(value, start);
-        return Write(operation, record, value, expiresAt) with { Number = number ?? length };
+        operand.CopyTo(value, start);
+        return CreateWriteDecision(operation, record, value, expiresAt) with { Number = number ?? length };
     }
 
-    private bool ChangesPart =>
+    private bool IsPartialChange =>
         Change is UpdateChange.Append or UpdateChange.SetRange or UpdateChange.SetBit or UpdateChange.AddDecimal;
 
-    private Decision EditHash(Operation operation, Record record, int mostValue, long expiresAt)
+    private Decision EditHash(Operation operation, Record record, int maxValueBytes, long expiresAt)
     {
         if (record.Value is not null && !HashValue.IsHash(record.Value))
-            return Decision.No(Outcome.NotANumber);
+            return Decision.NoChange(Outcome.NotANumber);
         var outcome = HashEdit.Apply(Change, record.Value, operation.Value!, out var hash, out var number);
         if (outcome != Outcome.Applied)
-            return Decision.No(outcome);
+            return Decision.NoChange(outcome);
         if (hash is null)
             return Decision.Write(null, 0, operation.ReturnsOld) with { Number = number };
-        return hash.Length > mostValue
-            ? Decision.No(Outcome.TooLarge)
-            : Write(operation, record, hash, expiresAt) with
+        return hash.Length > maxValueBytes
+            ? Decision.NoChange(Outcome.TooLarge)
+            : CreateWriteDecision(operation, record, hash, expiresAt) with
             {
                 Number = number,
             };
     }
 
-    private Decision Write(Operation operation, Record record, byte[] value, long at)
+    private Decision CreateWriteDecision(Operation operation, Record record, byte[] value, long timeMs)
     {
         var (expiresAt, leaseMs) = Expiry switch
         {
-            ExpiryRule.Keep => (record.Expires, record.Expires == 0 ? 0 : record.LeaseMs),
-            ExpiryRule.At => (at, operation.LeaseMs),
-            ExpiryRule.Renew => (at + record.LeaseMs, record.LeaseMs),
+            ExpiryRule.Keep => (record.EffectiveExpiresAt, record.EffectiveExpiresAt == 0 ? 0 : record.LeaseMs),
+            ExpiryRule.At => (timeMs, operation.LeaseMs),
+            ExpiryRule.Renew => (timeMs + record.LeaseMs, record.LeaseMs),
             _ => (0, 0),
         };
         return Decision.Write(value, expiresAt, operation.ReturnsOld) with { Number = value.Length, LeaseMs = leaseMs };
     }
 
-    private bool Holds(Operation operation, Record record, long expiresAt)
+    private bool AreConditionsMet(Operation operation, Record record, long expiresAt)
     {
-        var holds = If switch
+        var isConditionMet = If switch
         {
             UpdateCondition.None => true,
             UpdateCondition.Absent => record.Value is null,
             UpdateCondition.Present => record.Value is not null,
             UpdateCondition.ValueEquals => IsExpected(operation, record.Value),
-            UpdateCondition.VersionEquals => record.Visible == operation.ExpectedVersion,
+            UpdateCondition.VersionEquals => record.VisibleVersion == operation.ExpectedVersion,
             UpdateCondition.ValueDiffers => !IsExpected(operation, record.Value),
-            UpdateCondition.DigestEquals => IsExpected(operation, DigestOf(record.Value)),
-            UpdateCondition.DigestDiffers => !IsExpected(operation, DigestOf(record.Value)),
+            UpdateCondition.DigestEquals => IsExpected(operation, ComputeDigest(record.Value)),
+            UpdateCondition.DigestDiffers => !IsExpected(operation, ComputeDigest(record.Value)),
             _ => throw new InvariantViolationException($"Unknown update condition {If}. The decoder should have rejected it."),
         };
         // Subtracting 1 in unsigned arithmetic maps 0 (no expiration) to the maximum, so that it compares as later than every
         // real time.
-        var now = unchecked((ulong)record.Expires - 1);
-        var then = Expiry == ExpiryRule.At ? unchecked((ulong)expiresAt - 1) : ulong.MaxValue;
-        return holds
-            && (!ExpiryIf.HasFlag(ExpiryConditions.Unset) || record.Expires == 0)
-            && (!ExpiryIf.HasFlag(ExpiryConditions.Set) || record.Expires != 0)
-            && (!ExpiryIf.HasFlag(ExpiryConditions.Later) || then > now)
-            && (!ExpiryIf.HasFlag(ExpiryConditions.Earlier) || then < now);
+        var currentExpiry = unchecked((ulong)record.EffectiveExpiresAt - 1);
+        var newExpiry = Expiry == ExpiryRule.At ? unchecked((ulong)expiresAt - 1) : ulong.MaxValue;
+        return isConditionMet
+            && (!ExpiryIf.HasFlag(ExpiryConditions.Unset) || record.EffectiveExpiresAt == 0)
+            && (!ExpiryIf.HasFlag(ExpiryConditions.Set) || record.EffectiveExpiresAt != 0)
+            && (!ExpiryIf.HasFlag(ExpiryConditions.Later) || newExpiry > currentExpiry)
+            && (!ExpiryIf.HasFlag(ExpiryConditions.Earlier) || newExpiry < currentExpiry);
     }
 
     private static bool IsExpected(Operation operation, byte[]? value) =>
@@ -323,5 +323,5 @@ public sealed record Update
 
     /// <summary>Computes the digest of a value in the same way as the Redis DIGEST command.</summary>
     /// <param name="value">The value to hash. If it is null, the method returns null.</param>
-    internal static byte[]? DigestOf(byte[]? value) => value is null ? null : XxHash3.Hash(value);
+    internal static byte[]? ComputeDigest(byte[]? value) => value is null ? null : XxHash3.Hash(value);
 }

@@ -36,10 +36,10 @@ public sealed class Votes
         {
             throw new ArgumentException($"The replica group has {votes.Count} members, but it must have between 1 and {MaxMembers}.");
         }
-        foreach (var each in votes)
+        foreach (var voteCount in votes)
         {
-            if (each is < 0 or > 100)
-                throw new ArgumentException($"A member has {each} votes, but the number must be between 0 and 100.");
+            if (voteCount is < 0 or > 100)
+                throw new ArgumentException($"A member has {voteCount} votes, but the number must be between 0 and 100.");
         }
         _votes = [.. votes];
         Total = _votes.Sum();
@@ -47,9 +47,9 @@ public sealed class Votes
             throw new ArgumentException("All members have 0 votes, so no quorum exists. Give at least one member a vote.");
         Quorum = Total / 2 + 1;
         AllMembers = members & ((1u << _votes.Length) - 1);
-        Invariant.That(Of(~AllMembers) == 0);
-        var most = _votes.Max();
-        Master = _votes.Count(v => v == most) == 1 ? Array.IndexOf(_votes, most) : -1;
+        Invariant.That(CountVotes(~AllMembers) == 0);
+        var maxVotes = _votes.Max();
+        Master = _votes.Count(v => v == maxVotes) == 1 ? Array.IndexOf(_votes, maxVotes) : -1;
     }
 
     /// <summary>Gets the number of member slots, including slots that are vacant because their member was removed.</summary>
@@ -70,7 +70,7 @@ public sealed class Votes
 
     /// <summary>Returns the sum of the votes of a set of members.</summary>
     /// <param name="members">The members, as a bit mask in which bit i represents member i.</param>
-    public int Of(uint members)
+    public int CountVotes(uint members)
     {
         var sum = 0;
         for (var i = 0; i < _votes.Length; i++)
@@ -83,7 +83,7 @@ public sealed class Votes
 
     /// <summary>Returns true if the given members form a quorum.</summary>
     /// <param name="members">The members, as a bit mask in which bit i represents member i.</param>
-    public bool IsQuorum(uint members) => Of(members) >= Quorum;
+    public bool IsQuorum(uint members) => CountVotes(members) >= Quorum;
 
     /// <summary>
     /// Gets the index of the master, or -1 if there is none. The master is the member with more votes than any other, and it
@@ -95,7 +95,7 @@ public sealed class Votes
     /// Returns true if every quorum of this vote distribution shares a member with every quorum of another distribution.
     /// </summary>
     /// <param name="other">The vote distribution of another epoch.</param>
-    internal bool Meets(Votes other)
+    internal bool QuorumsIntersect(Votes other)
     {
         for (var members = 0u; members < 1u << MaxMembers; members++)
         {
@@ -109,7 +109,7 @@ public sealed class Votes
     /// Returns the number of distinct quorums that the given members can form. Members without votes are ignored.
     /// </summary>
     /// <param name="members">The members, as a bit mask in which bit i represents member i.</param>
-    internal int Quorums(uint members)
+    internal int CountQuorums(uint members)
     {
         for (var i = 0; i < _votes.Length; i++)
             members &= _votes[i] > 0 ? ~0u : ~(1u << i);
@@ -120,7 +120,7 @@ public sealed class Votes
     internal int[] ToArray() => [.. _votes];
 
     /// <summary>Returns true if both distributions assign the same number of votes to every slot.</summary>
-    internal bool Equal(Votes other)
+    internal bool HasSameVotes(Votes other)
     {
         for (var i = 0; i < MaxMembers; i++)
         {

@@ -8,19 +8,19 @@ namespace Firecloud.Protocol;
 /// <summary>Checks requests from remote gateways, and either passes them to the proposer or rejects them.</summary>
 internal sealed class Admission(Proposer proposer)
 {
-    private const int MostDoubted = 1024;
+    private const int MaxPendingVerifications = 1024;
 
     /// <summary>
     /// The minimum time between two client-triggered takeovers of a shard, in milliseconds. The interval lets in-flight
     /// operations complete.
     /// </summary>
-    private const int MovesEveryMs = 500;
+    private const int MinTakeoverIntervalMs = 500;
 
     private readonly ProposerContext _context = proposer.Context;
-    private readonly List<Doubt> _doubts = [];
+    private readonly List<BallotVerification> _verifications = [];
 
     // The time of the last client-triggered ballot change per shard, tracked separately for this node and for a remote owner.
-    private readonly Dictionary<(ShardOwner, bool IsAnothers), long> _movedMs = [];
+    private readonly Dictionary<(ShardOwner, bool IsRemoteOwner), long> _lastTakeoverMs = [];
 
     /// <summary>
     /// Admits or rejects a request. A request with an implausibly high ballot receives its reply only after a quorum has been
@@ -30,38 +30,38 @@ internal sealed class Admission(Proposer proposer)
     /// <param name="gateway">The gateway that sent the request.</param>
     public void Submit(Request request, GatewayPeer gateway)
     {
-        if (!Admits(request, gateway))
+        if (!TryAdmit(request, gateway))
             return;
-        var owner = OwnerOf(request);
+        var owner = GetOwner(request);
         var (ballot, seen) = (owner.Ballot, owner.HighestSeen);
-        proposer.Submit(request, MayPassOn(request) ? new Passable(gateway, request) : gateway);
+        proposer.Submit(request, CanForward(request) ? new ForwardableRequest(gateway, request) : gateway);
         if (gateway.From.IsTrusted)
             return;
         // Only requests that actually changed the ballot count towards the rate limit, so that unsuccessful requests cannot block
         // other clients.
         if (owner.Ballot != ballot)
-            _movedMs[(owner, false)] = _context.NowMs;
-        if (!owner.Holds && owner.HighestSeen != seen && MayPassOn(request))
-            _movedMs[(owner, true)] = _context.NowMs;
+            _lastTakeoverMs[(owner, false)] = _context.NowMs;
+        if (!owner.IsOwner && owner.HighestSeen != seen && CanForward(request))
+            _lastTakeoverMs[(owner, true)] = _context.NowMs;
     }
 
-    private bool Admits(Request request, GatewayPeer gateway)
+    private bool TryAdmit(Request request, GatewayPeer gateway)
     {
-        if (request.Invalid is { } wrong)
+        if (request.ValidationError is { } error)
         {
-            Refuse(request, gateway, wrong);
+            Refuse(request, gateway, error);
             return false;
         }
-        var owner = OwnerOf(request);
-        var least = _context.Rules.LeastBallot(request);
-        if (!_context.Rules.IsInReach(least, owner.HighestSeen, gateway.From.IsTrusted) && _context.Reach.HasQuorum)
+        var owner = GetOwner(request);
+        var minBallot = _context.Rules.GetMinBallot(request);
+        if (!_context.Rules.IsWithinJumpLimit(minBallot, owner.HighestSeen, gateway.From.IsTrusted) && _context.Reachability.HasQuorum)
         {
-            AskQuorum(request, gateway, owner, least);
+            VerifyBallot(request, gateway, owner, minBallot);
             return false;
         }
-        if (!gateway.From.IsTrusted && MovesTooSoon(request, owner, least))
+        if (!gateway.From.IsTrusted && ExceedsTakeoverRate(request, owner, minBallot))
         {
-            _context.Outbox.Reply(gateway, Reply(request, ReplyStatus.Busy)); // The gateway retries the same attempt.
+            _context.Outbox.Reply(gateway, CreateReply(request, ReplyStatus.Busy)); // The gateway retries the same attempt.
             return false;
         }
         // A request whose floor is above the current ballot needs no check here, because the owner first takes a higher ballot
@@ -69,94 +69,94 @@ internal sealed class Admission(Proposer proposer)
         var isFirstWrite =
             request.Attempt == 1
             && !request.Operation.IsGet
-            && owner.Holds
-            && request.Named == owner.Ballot
+            && owner.IsOwner
+            && request.FirstAttemptBallot == owner.Ballot
             && request.Floor.Ballot <= owner.Ballot;
-        if (!isFirstWrite || _context.Rules.IsSentSince(request, gateway.KnownFrom))
+        if (!isFirstWrite || _context.Rules.WasSentSince(request, gateway.TrackedSinceSequence))
             return true;
         // Return a new, unused version as the floor. The gateway immediately resends the attempt with that floor, which proves
         // that the attempt is recent.
-        var reply = Reply(request, ReplyStatus.OtherBallot) with { Ballot = owner.Ballot, Chosen = owner.NextVersion() };
+        var reply = CreateReply(request, ReplyStatus.BallotMismatch) with { Ballot = owner.Ballot, Chosen = owner.NextVersion() };
         _context.Outbox.Reply(gateway, reply);
         return false;
     }
 
     /// <summary>Replies to the requests whose ballot verification has completed or become obsolete.</summary>
-    public void Settle()
+    public void CompleteVerifications()
     {
-        if (_doubts.Count == 0)
+        if (_verifications.Count == 0)
             return;
-        foreach (var doubt in _doubts.Where(d => d.Question.Done))
+        foreach (var verification in _verifications.Where(d => d.ConfirmCall.IsDone))
         {
             Refuse(
-                doubt.Request,
-                doubt.Gateway,
-                $"The request refers to ballot round {doubt.Named.Round} of its shard, "
-                    + $"but a quorum knows of no round above {doubt.Asked.Round}. "
+                verification.Request,
+                verification.Gateway,
+                $"The request refers to ballot round {verification.RequestedBallot.Round} of its shard, "
+                    + $"but a quorum knows of no round above {verification.ProbeBallot.Round}. "
                     + "The client's cached cluster state is invalid. Restart the client."
             );
         }
         // If the ballot has been superseded or the quorum is lost, the verification is inconclusive and the gateway must retry
         // the same attempt.
-        foreach (var doubt in _doubts.Where(IsVoid))
+        foreach (var verification in _verifications.Where(IsObsolete))
         {
-            _context.Rounds.Remove(doubt.Question);
-            proposer.Refuse(doubt.Request, doubt.Gateway);
+            _context.Calls.Remove(verification.ConfirmCall);
+            proposer.Refuse(verification.Request, verification.Gateway);
         }
-        _doubts.RemoveAll(d => d.Question.Done || IsVoid(d));
+        _verifications.RemoveAll(d => d.ConfirmCall.IsDone || IsObsolete(d));
     }
 
     // Enforces the takeover rate limit. Every ballot change leaves in-flight writes undecided, so a client that forced one every
     // millisecond would starve all other writers. Forwarded requests are limited too, because the remote owner trusts this node
     // and would adopt their ballot.
-    private bool MovesTooSoon(Request request, ShardOwner owner, Ballot least)
+    private bool ExceedsTakeoverRate(Request request, ShardOwner owner, Ballot minBallot)
     {
-        if (Proposer.MayRead(request, owner))
+        if (Proposer.CanUseQuorumRead(request, owner))
             return false;
         // An attempt that specifies the current ballot does not need a higher one, so only its floor can force a ballot change.
-        var asked = request.Named == owner.Ballot ? request.Floor.Ballot : least;
-        var (isHigher, isAnothers) = (asked > owner.HighestSeen, _context.Reach.ShouldAskHolder(owner, request, asked));
-        return ((owner.Holds ? isHigher : !isAnothers) && !MayMove(owner, isAnothers: false))
-            || (isHigher && isAnothers && MayPassOn(request) && !MayMove(owner, isAnothers: true));
+        var requiredBallot = request.FirstAttemptBallot == owner.Ballot ? request.Floor.Ballot : minBallot;
+        var (isHigher, isRemoteOwner) = (requiredBallot > owner.HighestSeen, _context.Reachability.ShouldRedirect(owner, request, requiredBallot));
+        return ((owner.IsOwner ? isHigher : !isRemoteOwner) && !CanTakeOver(owner, isRemoteOwner: false))
+            || (isHigher && isRemoteOwner && CanForward(request) && !CanTakeOver(owner, isRemoteOwner: true));
     }
 
-    private bool MayMove(ShardOwner owner, bool isAnothers) =>
-        !_movedMs.TryGetValue((owner, isAnothers), out var movedMs) || _context.NowMs - movedMs >= MovesEveryMs;
+    private bool CanTakeOver(ShardOwner owner, bool isRemoteOwner) =>
+        !_lastTakeoverMs.TryGetValue((owner, isRemoteOwner), out var lastTakeoverMs) || _context.NowMs - lastTakeoverMs >= MinTakeoverIntervalMs;
 
-    private static bool MayPassOn(Request request) => (request.Mode & RequestMode.PassOn) != 0;
+    private static bool CanForward(Request request) => (request.Mode & RequestMode.Forward) != 0;
 
     // Checks whether a request's unusually high ballot is real, because the locally known ballot may be outdated. This node sends
     // a Confirm for its own next ballot, which fails if a quorum has promised a higher one.
-    private void AskQuorum(Request request, GatewayPeer gateway, ShardOwner owner, Ballot named)
+    private void VerifyBallot(Request request, GatewayPeer gateway, ShardOwner owner, Ballot requestedBallot)
     {
-        if (!owner.Holds && _context.Reach.ShouldAskHolder(owner, request))
+        if (!owner.IsOwner && _context.Reachability.ShouldRedirect(owner, request))
         {
             // Redirect instead of forwarding, because the owner would trust the ballot in a request that this node forwards.
-            _context.Outbox.Reply(gateway, Reply(request, ReplyStatus.AskHolder) with { Ballot = owner.HighestSeen });
+            _context.Outbox.Reply(gateway, CreateReply(request, ReplyStatus.Redirect) with { Ballot = owner.HighestSeen });
             return;
         }
         // The verification takes over the shard regardless of its result, so the takeover rate limit applies.
-        if (_doubts.Count >= MostDoubted || (!gateway.From.IsTrusted && !owner.Holds && !MayMove(owner, isAnothers: false)))
+        if (_verifications.Count >= MaxPendingVerifications || (!gateway.From.IsTrusted && !owner.IsOwner && !CanTakeOver(owner, isRemoteOwner: false)))
         {
-            _context.Outbox.Reply(gateway, Reply(request, ReplyStatus.Busy));
+            _context.Outbox.Reply(gateway, CreateReply(request, ReplyStatus.Busy));
             return;
         }
-        if (!gateway.From.IsTrusted && !owner.Holds)
-            _movedMs[(owner, false)] = _context.NowMs;
-        owner.TakeBallot();
-        _doubts.Add(new Doubt(request, gateway, owner, named, owner.HighestSeen, _context.Rounds.Confirm(owner)));
+        if (!gateway.From.IsTrusted && !owner.IsOwner)
+            _lastTakeoverMs[(owner, false)] = _context.NowMs;
+        owner.BecomeOwner();
+        _verifications.Add(new BallotVerification(request, gateway, owner, requestedBallot, owner.HighestSeen, _context.Calls.StartConfirm(owner)));
     }
 
-    private bool IsVoid(Doubt doubt) =>
-        !doubt.Question.Done
-        && (doubt.Owner.HighestSeen > doubt.Asked || !_context.Rounds.Contains(doubt.Question) || !_context.Reach.HasQuorum);
+    private bool IsObsolete(BallotVerification verification) =>
+        !verification.ConfirmCall.IsDone
+        && (verification.Owner.HighestSeen > verification.ProbeBallot || !_context.Calls.Contains(verification.ConfirmCall) || !_context.Reachability.HasQuorum);
 
-    private ShardOwner OwnerOf(Request request) => proposer.Owner(request.Key.Shard(_context.Configuration.Shards));
+    private ShardOwner GetOwner(Request request) => proposer.GetOwner(request.Key.Shard(_context.Configuration.Shards));
 
-    private void Refuse(Request request, GatewayPeer gateway, string why) =>
-        _context.Outbox.Reply(gateway, Reply(request, ReplyStatus.Invalid) with { Why = why });
+    private void Refuse(Request request, GatewayPeer gateway, string reason) =>
+        _context.Outbox.Reply(gateway, CreateReply(request, ReplyStatus.Invalid) with { Reason = reason });
 
-    private Reply Reply(Request request, ReplyStatus status) =>
+    private Reply CreateReply(Request request, ReplyStatus status) =>
         new()
         {
             Id = request.Id,
@@ -165,12 +165,12 @@ internal sealed class Admission(Proposer proposer)
             Shard = request.Key.Shard(_context.Configuration.Shards),
         };
 
-    private sealed record Doubt(
+    private sealed record BallotVerification(
         Request Request,
         GatewayPeer Gateway,
         ShardOwner Owner,
-        Ballot Named,
-        Ballot Asked,
-        ConfirmRound Question
+        Ballot RequestedBallot,
+        Ballot ProbeBallot,
+        ConfirmCall ConfirmCall
     );
 }

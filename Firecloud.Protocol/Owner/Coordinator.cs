@@ -34,38 +34,38 @@ internal sealed record CoordinatorLimits(GatewayLimits Gateway, ProposerLimits P
     public int TickMs { get; init; }
 
     /// <summary>Gets the interval between announcements of ballots and chosen versions, in milliseconds.</summary>
-    public int AnnounceMs { get; init; }
+    public int AnnounceIntervalMs { get; init; }
 }
 
 /// <summary>The state machine that executes or forwards the requests that arrive at one node.</summary>
 internal sealed class Coordinator
 {
-    private const int MaxAnnouncedTo = 256;
+    private const int MaxAnnouncementRecipients = 256;
 
     /// <summary>The delay of a tick, in milliseconds, above which the process is considered to have been paused.</summary>
-    private const int AsleepMs = 500;
+    private const int PauseThresholdMs = 500;
 
     /// <summary>
     /// The time after its last request for which a gateway receives announcements, in milliseconds. The announcement interval
     /// applies instead if it is longer.
     /// </summary>
-    private const int RecentMs = 1000;
+    private const int RecentGatewayWindowMs = 1000;
 
-    private static readonly object OwnGateway = new();
+    private static readonly object LocalGatewayOrigin = new();
 
     private readonly CoordinatorLimits _limits;
     private readonly int _self;
     private readonly Rules _rules;
     private readonly ulong _boot;
-    private readonly ulong _gateway;
+    private readonly ulong _gatewayId;
     private readonly GatewayTable _gateways;
-    private readonly HashSet<GatewayPeer> _toAnswer = [];
-    private readonly PassedOn _passedOn;
+    private readonly HashSet<GatewayPeer> _gatewaysWithReplies = [];
+    private readonly ForwardedRequests _forwardedRequests;
     private Configuration _configuration;
     private ProposerContext _context;
     private Admission _admission;
     private ulong _serial;
-    private long _awakeMs = long.MaxValue;
+    private long _lastInputMs = long.MaxValue;
 
     /// <summary>Creates the coordinator of one member.</summary>
     /// <param name="configuration">The initial cluster configuration.</param>
@@ -76,7 +76,7 @@ internal sealed class Coordinator
     /// <param name="limits">The capacity limits and intervals.</param>
     /// <param name="jitter">The random number generator for retry jitter.</param>
     /// <param name="rules">The protocol rules, or null for the standard rules. Tests pass mutants here.</param>
-    /// <param name="gateway">
+    /// <param name="gatewayId">
     /// The ID of the local gateway, or null in tests to use the boot ID. The ID must be disclosed only to members, because a
     /// client that knew it could forge a deduplication entry for one of this node's requests.
     /// </param>
@@ -87,17 +87,17 @@ internal sealed class Coordinator
         CoordinatorLimits limits,
         Random jitter,
         Rules? rules = null,
-        ulong? gateway = null
+        ulong? gatewayId = null
     )
     {
         _rules = rules ?? Rules.Protocol;
-        (_configuration, _self, _boot, _limits, _gateway) = (configuration, self, boot, limits, gateway ?? boot);
+        (_configuration, _self, _boot, _limits, _gatewayId) = (configuration, self, boot, limits, gatewayId ?? boot);
         Proposer = new Proposer(configuration, self, boot, limits.Proposer, _rules);
         _context = Proposer.Context;
         _admission = new Admission(Proposer);
-        Gateway = new Gateway(configuration, self, _gateway, limits.Gateway, jitter, _rules);
+        Gateway = new Gateway(configuration, self, _gatewayId, limits.Gateway, jitter, _rules);
         _gateways = new GatewayTable(limits.MaxGateways);
-        _passedOn = new PassedOn(limits.Proposer.MaxRounds);
+        _forwardedRequests = new ForwardedRequests(limits.Proposer.MaxInFlightCalls);
     }
 
     /// <summary>Gets the epoch of the coordinator's current configuration.</summary>
@@ -123,13 +123,13 @@ internal sealed class Coordinator
         if (configuration.Epoch <= _configuration.Epoch)
             return;
         _configuration = configuration;
-        Proposer.GiveUpAll();
-        _admission.Settle();
-        Proposer = Proposer.Next(configuration);
+        Proposer.StepDownAll();
+        _admission.CompleteVerifications();
+        Proposer = Proposer.CreateForNextEpoch(configuration);
         (_context, _admission) = (Proposer.Context, new Admission(Proposer));
         Gateway.Adopt(configuration);
-        foreach (var lost in _passedOn.TakeLost(reachable: 0))
-            Answer(lost.Gateway, LeftUndecided(lost.Request));
+        foreach (var lost in _forwardedRequests.TakeLost(reachable: 0))
+            QueueReply(lost.Gateway, CreateUndecidedReply(lost.Request));
     }
 
     /// <summary>Submits a request from a local client to the node's gateway.</summary>
@@ -141,8 +141,8 @@ internal sealed class Coordinator
     /// <param name="from">The authenticated identity of the sender.</param>
     public void OnRequests(RequestBatch batch, object replyTo, Requester from = default)
     {
-        var peer = _gateways.Use(batch.Gateway, from, replyTo, _context.LastSequence);
-        if (!_rules.InOrder(peer, batch.Serial))
+        var peer = _gateways.GetOrAdd(batch.Gateway, from, replyTo, _context.LastSequence);
+        if (!_rules.IsInOrder(peer, batch.Serial))
             return;
         peer.LastSerial = batch.Serial;
         peer.LastUsedMs = _context.NowMs;
@@ -162,8 +162,8 @@ internal sealed class Coordinator
     {
         foreach (var reply in batch.Replies)
         {
-            if (_passedOn.TryTake(reply, out var peer))
-                Answer(peer, reply);
+            if (_forwardedRequests.TryTake(reply, out var peer))
+                QueueReply(peer, reply);
             else
                 Gateway.OnReply(batch.From, reply);
         }
@@ -178,17 +178,17 @@ internal sealed class Coordinator
         for (var shard = 0; shard < promised.Count; shard++)
         {
             if (!promised[shard].IsNone)
-                Proposer.Saw(shard, promised[shard]);
+                Proposer.ObserveBallot(shard, promised[shard]);
         }
     }
 
     /// <summary>Handles the ballots and chosen versions that another shard owner has announced.</summary>
     public void OnAnnouncements(AnnouncementBatch batch)
     {
-        foreach (var each in batch.Announcements)
+        foreach (var announcement in batch.Announcements)
         {
-            Gateway.OnAnnouncement(batch.From, each);
-            Proposer.Saw(each.Shard, each.Ballot);
+            Gateway.OnAnnouncement(batch.From, announcement);
+            Proposer.ObserveBallot(announcement.Shard, announcement.Ballot);
         }
     }
 
@@ -219,14 +219,14 @@ internal sealed class Coordinator
         Gateway.SetReachable(members, suspected);
         // Notify the gateways of requests that were forwarded to a lost owner. Those gateways cannot observe the owner's failure
         // and would otherwise wait for a timeout.
-        foreach (var lost in _passedOn.TakeLost(members & ~suspected))
-            Answer(lost.Gateway, LeftUndecided(lost.Request));
+        foreach (var lost in _forwardedRequests.TakeLost(members & ~suspected))
+            QueueReply(lost.Gateway, CreateUndecidedReply(lost.Request));
     }
 
     /// <summary>
     /// Sets the bit mask of the members whose disks have no space for new values. Safety does not depend on this hint.
     /// </summary>
-    public void SetFull(uint members) => _context.Reach.Full = members;
+    public void SetDiskFullMembers(uint members) => _context.Reachability.DiskFullMembers = members;
 
     /// <summary>Sets the wall-clock time in Unix milliseconds. The time is used only to evaluate expirations.</summary>
     public long WallMs
@@ -241,16 +241,16 @@ internal sealed class Coordinator
     /// <param name="nowMs">The current monotonic time, in milliseconds.</param>
     public void Wake(long nowMs)
     {
-        if (nowMs > _awakeMs && nowMs - _awakeMs > _limits.TickMs + AsleepMs)
-            Proposer.GiveUpAll();
-        _awakeMs = _context.Rounds.NowMs = nowMs;
+        if (nowMs > _lastInputMs && nowMs - _lastInputMs > _limits.TickMs + PauseThresholdMs)
+            Proposer.StepDownAll();
+        _lastInputMs = _context.Calls.NowMs = nowMs;
     }
 
     /// <summary>
     /// Gets a value indicating whether requests are in flight to only some replicas and may need hedging. If true, the hosting
     /// actor must call <see cref="Flush"/> within a few milliseconds, even if no input arrives.
     /// </summary>
-    public bool MayBeLate => _context.Rounds.Questions.MayBeLate;
+    public bool MayNeedHedging => _context.Calls.HedgedReads.MayNeedHedging;
 
     /// <summary>Advances the clock and handles timeouts and retransmissions.</summary>
     /// <param name="nowMs">The current monotonic time, in milliseconds.</param>
@@ -264,20 +264,20 @@ internal sealed class Coordinator
     /// Returns the reply addresses of the recently active gateways, which receive announcements so that their floors stay
     /// current.
     /// </summary>
-    public IEnumerable<object> RecentGateways() =>
-        _gateways.Recent(_context.NowMs - Math.Max(RecentMs, _limits.AnnounceMs), MaxAnnouncedTo).Select(g => g.ReplyTo);
+    public IEnumerable<object> GetRecentGateways() =>
+        _gateways.GetRecent(_context.NowMs - Math.Max(RecentGatewayWindowMs, _limits.AnnounceIntervalMs), MaxAnnouncementRecipients).Select(g => g.ReplyTo);
 
     /// <summary>
     /// Removes and returns the pending announcements for the shards that this node owns, or null if there are none.
     /// </summary>
     public AnnouncementBatch? TakeAnnouncements()
     {
-        var news = Proposer.Outbox.TakeAnnouncements();
+        var announcements = Proposer.Outbox.TakeAnnouncements();
         // Inform the local gateway too, because it otherwise learns floors only from its own requests. With an outdated floor,
         // the retry of a request that started on another node could end as unknown.
-        foreach (var announcement in news)
+        foreach (var announcement in announcements)
             Gateway.OnAnnouncement(_self, announcement);
-        return news.Count == 0 ? null : new AnnouncementBatch(_self, news);
+        return announcements.Count == 0 ? null : new AnnouncementBatch(_self, announcements);
     }
 
     /// <summary>Completes a batch of inputs and collects the resulting messages.</summary>
@@ -285,41 +285,41 @@ internal sealed class Coordinator
     public CoordinatorOutput Flush()
     {
         var output = new CoordinatorOutput();
-        _admission.Settle();
+        _admission.CompleteVerifications();
         RunLocally();
         Proposer.Flush();
-        ToReplicas(_configuration.Votes.AllMembers, Proposer.Outbox.TakeToAll(_context.NowMs));
-        var (asked, questions) = _context.Rounds.Questions.Take(_context.NowMs, _context.Reach.Responsive);
-        ToReplicas(asked, questions);
+        SendToReplicas(_configuration.Votes.AllMembers, Proposer.Outbox.TakeToAll(_context.NowMs));
+        var (recipients, reads) = _context.Calls.HedgedReads.TakeBatch(_context.NowMs, _context.Reachability.Responsive);
+        SendToReplicas(recipients, reads);
         for (var member = 0; member < _configuration.Members.Count; member++)
         {
-            ToReplicas(1u << member, Taken(Proposer.Outbox.ToMember[member]));
+            SendToReplicas(1u << member, Drain(Proposer.Outbox.ToMember[member]));
             if (member == _self)
                 continue;
-            foreach (var part in Batching.Cut(Gateway.Take(member), _limits.FrameSize))
+            foreach (var part in Batching.Split(Gateway.TakeBatch(member), _limits.FrameSize))
             {
-                output.ToCoordinator.Add((member, new RequestBatch(_gateway, ++_serial, part)));
+                output.ToCoordinator.Add((member, new RequestBatch(_gatewayId, ++_serial, part)));
             }
         }
-        foreach (var peer in _toAnswer)
+        foreach (var peer in _gatewaysWithReplies)
         {
             var parts = Batching
-                .Cut(Taken(peer.Replies), _limits.FrameSize)
-                .Concat(Batching.Cut(Taken(peer.Refusals), _limits.FrameSize));
+                .Split(Drain(peer.Replies), _limits.FrameSize)
+                .Concat(Batching.Split(Drain(peer.InvalidReplies), _limits.FrameSize));
             foreach (var part in parts)
             {
                 output.ToGateway.Add((peer.ReplyTo, new ReplyBatch(_self, part)));
             }
         }
-        _toAnswer.Clear();
+        _gatewaysWithReplies.Clear();
         return output;
 
-        void ToReplicas(uint members, ReplicaItem[] items)
+        void SendToReplicas(uint members, ReplicaItem[] items)
         {
             if (items.Length == 0)
                 return;
             var request = new ReplicaRequest(_self, _configuration.Epoch, _boot, items);
-            foreach (var part in Batching.Cut(request, _limits.FrameSize))
+            foreach (var part in Batching.Split(request, _limits.FrameSize))
                 output.ToReplicas.Add((members, part));
         }
     }
@@ -331,61 +331,61 @@ internal sealed class Coordinator
         var replies = Proposer.Outbox.Replies;
         while (requests.Count > 0 || replies.Count > 0)
         {
-            foreach (var request in Taken(requests))
-                Proposer.Submit(request, OwnGateway);
-            foreach (var (origin, reply) in Taken(replies))
+            foreach (var request in Drain(requests))
+                Proposer.Submit(request, LocalGatewayOrigin);
+            foreach (var (origin, reply) in Drain(replies))
             {
-                if (ReferenceEquals(origin, OwnGateway))
+                if (ReferenceEquals(origin, LocalGatewayOrigin))
                     Gateway.OnReply(_self, reply);
-                else if (origin is Passable passable)
-                    AnswerOrPassOn(passable, reply);
+                else if (origin is ForwardableRequest forwardable)
+                    ReplyOrForward(forwardable, reply);
                 else
-                    Answer((GatewayPeer)origin, reply);
+                    QueueReply((GatewayPeer)origin, reply);
             }
         }
     }
 
     // Forwards a redirected request to the shard owner on behalf of a gateway that may be unable to reach the owner. Other
     // replies go back to the gateway. A forwarded request is ordered with this node's batches instead of the gateway's.
-    private void AnswerOrPassOn(Passable passable, Reply reply)
+    private void ReplyOrForward(ForwardableRequest forwardable, Reply reply)
     {
-        var holder = _configuration.Holder(reply.Shard, reply.Ballot, _context.Reach.Responsive);
-        if (reply.Status != ReplyStatus.AskHolder || holder < 0 || (_context.Reach.Responsive >> holder & 1) == 0)
+        var owner = _configuration.GetOwner(reply.Shard, reply.Ballot, _context.Reachability.Responsive);
+        if (reply.Status != ReplyStatus.Redirect || owner < 0 || (_context.Reachability.Responsive >> owner & 1) == 0)
         {
-            Answer(passable.Gateway, reply);
+            QueueReply(forwardable.Gateway, reply);
             return;
         }
-        var request = passable.Request with { Mode = (passable.Request.Mode | RequestMode.AsOwner) & ~RequestMode.PassOn };
+        var request = forwardable.Request with { Mode = (forwardable.Request.Mode | RequestMode.AsOwner) & ~RequestMode.Forward };
         // Clear the ballot and floor of a get, which needs neither. This node has not validated them, and the owner would trust
         // them.
         if (request.Operation.IsGet)
-            request = request with { Named = Ballot.None, Floor = EntryVersion.None };
-        if (holder == _self)
+            request = request with { FirstAttemptBallot = Ballot.None, Floor = EntryVersion.None };
+        if (owner == _self)
         {
-            Proposer.Submit(request, passable.Gateway);
+            Proposer.Submit(request, forwardable.Gateway);
             return;
         }
-        _passedOn.Add(passable, holder);
-        Gateway.Outbox[holder].Add(request);
+        _forwardedRequests.Add(forwardable, owner);
+        Gateway.Outbox[owner].Add(request);
     }
 
-    private Reply LeftUndecided(Request request) =>
+    private Reply CreateUndecidedReply(Request request) =>
         new()
         {
             Id = request.Id,
             Attempt = request.Attempt,
             Status = ReplyStatus.Deposed,
             Shard = request.Key.Shard(_configuration.Shards),
-            VotesReachable = _context.Reach.Votes,
+            VotesReachable = _context.Reachability.Votes,
         };
 
-    private void Answer(GatewayPeer peer, Reply reply)
+    private void QueueReply(GatewayPeer peer, Reply reply)
     {
-        (reply.Status == ReplyStatus.Invalid ? peer.Refusals : peer.Replies).Add(reply);
-        _toAnswer.Add(peer);
+        (reply.Status == ReplyStatus.Invalid ? peer.InvalidReplies : peer.Replies).Add(reply);
+        _gatewaysWithReplies.Add(peer);
     }
 
-    private static T[] Taken<T>(List<T> list)
+    private static T[] Drain<T>(List<T> list)
     {
         var items = list.ToArray();
         list.Clear();

@@ -15,11 +15,11 @@ internal readonly record struct Requester(object? Address, string? Host, bool Is
 /// <summary>The state that a coordinator keeps for a remote gateway, which belongs to another node or to a client.</summary>
 /// <param name="id">The random ID of the gateway.</param>
 /// <param name="from">The authenticated peer that runs the gateway.</param>
-/// <param name="reply">The opaque address to which the hosting actor sends replies.</param>
-/// <param name="knownFrom">
+/// <param name="replyTo">The opaque address to which the hosting actor sends replies.</param>
+/// <param name="trackedSinceSequence">
 /// The coordinator's version sequence number when this entry was created, or 0 if no gateway had been evicted by then.
 /// </param>
-internal sealed class GatewayPeer(ulong id, Requester from, object reply, ulong knownFrom)
+internal sealed class GatewayPeer(ulong id, Requester from, object replyTo, ulong trackedSinceSequence)
 {
     public ulong Id { get; } = id;
 
@@ -29,10 +29,10 @@ internal sealed class GatewayPeer(ulong id, Requester from, object reply, ulong 
     /// Gets the coordinator's version sequence number when this entry was created, or 0 if no gateway had been evicted by then.
     /// Requests that the gateway sent before that point may be out of order, because an earlier entry may have been evicted.
     /// </summary>
-    public ulong KnownFrom { get; } = knownFrom;
+    public ulong TrackedSinceSequence { get; } = trackedSinceSequence;
 
     /// <summary>Gets or sets the reply address from the gateway's latest batch.</summary>
-    public object ReplyTo { get; set; } = reply;
+    public object ReplyTo { get; set; } = replyTo;
 
     /// <summary>
     /// Gets or sets the sequence number of the last processed batch. Batches with the same or a lower number are discarded to
@@ -48,7 +48,7 @@ internal sealed class GatewayPeer(ulong id, Requester from, object reply, ulong 
     /// Gets the pending replies with the status <see cref="ReplyStatus.Invalid"/>. They are sent separately, because older
     /// gateways discard any frame that contains this status.
     /// </summary>
-    public List<Reply> Refusals { get; } = [];
+    public List<Reply> InvalidReplies { get; } = [];
 }
 
 /// <summary>
@@ -58,10 +58,10 @@ internal sealed class GatewayPeer(ulong id, Requester from, object reply, ulong 
 /// <param name="limit">The maximum number of tracked gateways.</param>
 internal sealed class GatewayTable(int limit)
 {
-    private readonly Dictionary<Name, LinkedListNode<GatewayPeer>> _byId = [];
+    private readonly Dictionary<GatewayKey, LinkedListNode<GatewayPeer>> _byId = [];
     // Each list is ordered from least to most recently used.
     private readonly Dictionary<string, LinkedList<GatewayPeer>> _byHost = [];
-    private bool _hasForgotten;
+    private bool _hasEvicted;
 
     public int Count => _byId.Count;
 
@@ -70,14 +70,14 @@ internal sealed class GatewayTable(int limit)
     /// gateways are ordered most recent first.
     /// </summary>
     /// <param name="sinceMs">The earliest time of last use, in monotonic milliseconds.</param>
-    /// <param name="most">The maximum number of gateways to return.</param>
-    public IEnumerable<GatewayPeer> Recent(long sinceMs, int most)
+    /// <param name="maxCount">The maximum number of gateways to return.</param>
+    public IEnumerable<GatewayPeer> GetRecent(long sinceMs, int maxCount)
     {
         foreach (var gateways in _byHost.Values.OrderBy(g => g.Count))
         {
             for (
                 var node = gateways.Last;
-                node is not null && node.Value.LastUsedMs >= sinceMs && most-- > 0;
+                node is not null && node.Value.LastUsedMs >= sinceMs && maxCount-- > 0;
                 node = node.Previous
             )
             {
@@ -89,45 +89,45 @@ internal sealed class GatewayTable(int limit)
     /// <summary>Finds or adds the entry of a gateway and marks it as most recently used.</summary>
     /// <param name="id">The ID of the gateway.</param>
     /// <param name="from">The authenticated peer that runs the gateway.</param>
-    /// <param name="reply">The opaque address to which replies are sent.</param>
+    /// <param name="replyTo">The opaque address to which replies are sent.</param>
     /// <param name="sequence">The highest sequence number that this coordinator has assigned to a version.</param>
-    public GatewayPeer Use(ulong id, Requester from, object reply, ulong sequence)
+    public GatewayPeer GetOrAdd(ulong id, Requester from, object replyTo, ulong sequence)
     {
-        if (_byId.TryGetValue(new Name(from.Address, id), out var node))
+        if (_byId.TryGetValue(new GatewayKey(from.Address, id), out var node))
         {
             var gateways = node.List!;
             gateways.Remove(node);
             gateways.AddLast(node);
-            node.Value.ReplyTo = reply;
+            node.Value.ReplyTo = replyTo;
             return node.Value;
         }
         if (_byId.Count >= limit)
-            ForgetOne();
+            EvictOne();
         // Use at least 1, because 0 disables the check and queued requests may not have versions yet.
-        var peer = new GatewayPeer(id, from, reply, _hasForgotten ? Math.Max(1, sequence) : 0);
-        var share = ShareOf(from);
-        if (!_byHost.TryGetValue(share, out var own))
-            _byHost.Add(share, own = new LinkedList<GatewayPeer>());
-        _byId.Add(new Name(from.Address, id), own.AddLast(peer));
+        var peer = new GatewayPeer(id, from, replyTo, _hasEvicted ? Math.Max(1, sequence) : 0);
+        var group = GetGroup(from);
+        if (!_byHost.TryGetValue(group, out var groupEntries))
+            _byHost.Add(group, groupEntries = new LinkedList<GatewayPeer>());
+        _byId.Add(new GatewayKey(from.Address, id), groupEntries.AddLast(peer));
         return peer;
     }
 
-    private void ForgetOne()
+    private void EvictOne()
     {
         var largest = _byHost.Values.MaxBy(g => g.Count)!;
         var oldest = largest.First!.Value;
         largest.RemoveFirst();
-        _byId.Remove(new Name(oldest.From.Address, oldest.Id));
+        _byId.Remove(new GatewayKey(oldest.From.Address, oldest.Id));
         if (largest.Count == 0)
-            _byHost.Remove(ShareOf(oldest.From));
-        _hasForgotten = true;
+            _byHost.Remove(GetGroup(oldest.From));
+        _hasEvicted = true;
     }
 
     // Members have their own group, so that a client on the same host cannot evict their entries.
-    private static string ShareOf(Requester from) => from.IsTrusted ? "" : from.Host ?? "?";
+    private static string GetGroup(Requester from) => from.IsTrusted ? "" : from.Host ?? "?";
 
-    private readonly record struct Name(object? Address, ulong Id)
+    private readonly record struct GatewayKey(object? Address, ulong Id)
     {
-        public override int GetHashCode() => FloodProof.HashOf(Id, 0) ^ (Address?.GetHashCode() ?? 0);
+        public override int GetHashCode() => KeyedHash.Compute(Id, 0) ^ (Address?.GetHashCode() ?? 0);
     }
 }

@@ -16,7 +16,7 @@ internal sealed class KeyState(Key key, KeyCache cache)
         get;
         set
         {
-            cache.Replace(field, value);
+            cache.OnRecordReplaced(field, value);
             field = value;
         }
     }
@@ -32,53 +32,53 @@ internal sealed class KeyState(Key key, KeyCache cache)
     public EntryVersion ChosenUpTo { get; set; }
 
     // Allocated lazily, because the cache can hold 100,000 keys and few of them have waiting requests.
-    private List<Job>? _waiting;
+    private List<PendingOperation>? _waiting;
 
-    public RecordRound? Lookup { get; set; }
+    public RecordCall? PendingPrepare { get; set; }
 
     /// <summary>Gets the requests that are waiting for the Prepare call, in arrival order.</summary>
-    public List<Job> Waiting => _waiting ??= [];
+    public List<PendingOperation> Waiting => _waiting ??= [];
 
     /// <summary>The Accept calls that are not yet decided, in version order.</summary>
-    public SmallList<AcceptRound> InFlight;
+    public SmallList<AcceptCall> InFlight;
 
     /// <summary>
     /// Gets or sets the latest Accept call under the current ballot. It is cleared when the call needs no further responses and
     /// no purge is pending.
     /// </summary>
-    public AcceptRound? LastAccept { get; set; }
+    public AcceptCall? LastAccept { get; set; }
 
     /// <summary>The replies that are waiting for a Confirm call or for their version to be chosen.</summary>
-    public SmallList<PendingAnswer> Answers;
+    public SmallList<DeferredReply> DeferredReplies;
 
     /// <summary>
     /// Gets or sets a value indicating whether the record must be rewritten once it has been read, because a replica cannot store
     /// it under its old version.
     /// </summary>
-    public bool Refresh { get; set; }
+    public bool NeedsRewrite { get; set; }
 
     /// <summary>
     /// Gets or sets a value indicating whether the expiration must be checked once the record has been read, because a replica
     /// reported the value as expired.
     /// </summary>
-    public bool IsReported { get; set; }
+    public bool NeedsExpiryCheck { get; set; }
 
     /// <summary>Gets or sets the number of accesses since the last eviction pass, capped at 2.</summary>
-    public int Uses { get; set; }
+    public int AccessCount { get; set; }
 
     /// <summary>
     /// Gets a value indicating whether the key can be evicted from the cache. No call or reply may be pending, and no tombstone
     /// may be awaiting its purge, because only an owner that knows the latest record can purge it.
     /// </summary>
     public bool IsIdle =>
-        Lookup is null
+        PendingPrepare is null
         && InFlight.Count == 0
         && _waiting is not { Count: > 0 }
-        && Answers.Count == 0
+        && DeferredReplies.Count == 0
         && LastAccept is not { Record.IsTombstone: true };
 
     /// <summary>Removes and returns the requests that were waiting for the Prepare call.</summary>
-    public List<Job> TakeWaiting()
+    public List<PendingOperation> TakeWaiting()
     {
         var waiting = Waiting;
         _waiting = null;
@@ -86,11 +86,11 @@ internal sealed class KeyState(Key key, KeyCache cache)
     }
 
     /// <summary>Returns the undecided Accept call of the given request, or null if there is none.</summary>
-    public AcceptRound? InFlightOf(RequestId request)
+    public AcceptCall? FindInFlight(RequestId request)
     {
         for (var i = 0; i < InFlight.Count; i++)
         {
-            if (InFlight[i].Job?.Request.Id == request)
+            if (InFlight[i].PendingOperation?.Request.Id == request)
                 return InFlight[i];
         }
         return null;
@@ -100,9 +100,9 @@ internal sealed class KeyState(Key key, KeyCache cache)
     /// Releases the reference to a finished Accept call and its request, unless the call's tombstone is still waiting to be
     /// purged.
     /// </summary>
-    public void Forget(AcceptRound round)
+    public void Release(AcceptCall call)
     {
-        if (LastAccept == round && !round.AwaitsDrop)
+        if (LastAccept == call && !call.AwaitsPurge)
             LastAccept = null;
     }
 }

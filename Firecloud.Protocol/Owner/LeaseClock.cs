@@ -6,34 +6,34 @@ namespace Firecloud.Protocol;
 /// </summary>
 internal sealed class LeaseClock
 {
-    private const int MostMarks = 64;
-    private const int EveryMs = 1000;
+    private const int MaxCheckpoints = 64;
+    private const int CheckpointIntervalMs = 1000;
 
     // Each checkpoint states that all sequence numbers up to Sequence were assigned by the time Ms. Older checkpoints are thinned
     // out, which can only lengthen a lease.
-    private readonly List<(ulong Sequence, long Ms)> _marks = [];
+    private readonly List<(ulong Sequence, long Ms)> _checkpoints = [];
 
     /// <summary>Adds a checkpoint if new versions have been assigned and the previous checkpoint is old enough.</summary>
     /// <param name="sequence">The latest sequence number that the coordinator has assigned.</param>
     /// <param name="nowMs">The current monotonic time, in milliseconds.</param>
-    public void Note(ulong sequence, long nowMs)
+    public void AddCheckpoint(ulong sequence, long nowMs)
     {
-        if (_marks is [.., var last] && (last.Sequence == sequence || nowMs - last.Ms < EveryMs))
+        if (_checkpoints is [.., var last] && (last.Sequence == sequence || nowMs - last.Ms < CheckpointIntervalMs))
             return;
-        _marks.Add((sequence, nowMs));
-        if (_marks.Count <= MostMarks)
+        _checkpoints.Add((sequence, nowMs));
+        if (_checkpoints.Count <= MaxCheckpoints)
             return;
-        for (var i = MostMarks / 2; i > 0; i -= 2)
-            _marks.RemoveAt(i);
+        for (var i = MaxCheckpoints / 2; i > 0; i -= 2)
+            _checkpoints.RemoveAt(i);
     }
 
     /// <summary>Returns a close upper bound on the time at which the given sequence number was assigned.</summary>
-    public long After(ulong sequence, long nowMs)
+    public long GetAssignedByMs(ulong sequence, long nowMs)
     {
-        foreach (var mark in _marks)
+        foreach (var checkpoint in _checkpoints)
         {
-            if (mark.Sequence >= sequence)
-                return mark.Ms;
+            if (checkpoint.Sequence >= sequence)
+                return checkpoint.Ms;
         }
         return nowMs;
     }

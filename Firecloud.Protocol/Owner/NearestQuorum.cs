@@ -12,39 +12,39 @@ internal sealed class NearestQuorum(Votes votes, int self)
     /// The tolerance, in milliseconds, that is added to twice the fastest quorum's latency. Members within the resulting limit
     /// are eligible.
     /// </summary>
-    private const float MostLaterMs = 2;
+    private const float LatencyToleranceMs = 2;
 
     /// <summary>
     /// The number of selections after which all members are queried once, to detect slow members that have become fast again.
     /// </summary>
-    private const int LooksEvery = 64;
+    private const int ProbeAllInterval = 64;
 
     // The latency estimates per member, smoothed like TCP round-trip times (RFC 6298).
-    private readonly float[] _answerMs = new float[votes.Members];
+    private readonly float[] _latencyMs = new float[votes.Members];
     private readonly float[] _deviationMs = new float[votes.Members];
     private int _turn;
 
     /// <summary>Adds a latency sample for a member.</summary>
     /// <param name="member">The member index.</param>
-    /// <param name="tookMs">
+    /// <param name="latencyMs">
     /// The measured response time in milliseconds, or an estimate if the member has not responded yet.
     /// </param>
-    public void Note(int member, long tookMs)
+    public void RecordLatency(int member, long latencyMs)
     {
-        _deviationMs[member] += (Math.Abs(tookMs - _answerMs[member]) - _deviationMs[member]) / 4;
-        _answerMs[member] += (tookMs - _answerMs[member]) / 8;
+        _deviationMs[member] += (Math.Abs(latencyMs - _latencyMs[member]) - _deviationMs[member]) / 4;
+        _latencyMs[member] += (latencyMs - _latencyMs[member]) / 8;
     }
 
     /// <summary>
     /// Returns the time in milliseconds after which a response from any of the given members is unusually late.
     /// </summary>
-    public float UsualMs(uint members)
+    public float GetHedgeDelayMs(uint members)
     {
         var longest = 0f;
         for (var i = 0; i < votes.Members; i++)
         {
             if ((members >> i & 1) != 0)
-                longest = Math.Max(longest, _answerMs[i] + 4 * _deviationMs[i]);
+                longest = Math.Max(longest, _latencyMs[i] + 4 * _deviationMs[i]);
         }
         return longest;
     }
@@ -54,12 +54,12 @@ internal sealed class NearestQuorum(Votes votes, int self)
     /// The members that are reachable and not suspected, as a bit mask in which bit i represents member i.
     /// </param>
     /// <returns>The bit mask of a quorum. All members are returned periodically, and whenever no quorum is responsive.</returns>
-    public uint Next(uint responsive)
+    public uint SelectNext(uint responsive)
     {
         var turn = ++_turn & int.MaxValue;
-        if (turn % LooksEvery == 0)
+        if (turn % ProbeAllInterval == 0)
             return votes.AllMembers;
-        var mostMs = 2 * FastestMs(responsive) + MostLaterMs;
+        var maxLatencyMs = 2 * GetFastestQuorumLatencyMs(responsive) + LatencyToleranceMs;
         var chosen = responsive & 1u << self;
         while (!votes.IsQuorum(chosen))
         {
@@ -68,8 +68,8 @@ internal sealed class NearestQuorum(Votes votes, int self)
             for (var k = 0; k < votes.Members; k++)
             {
                 var i = (turn + k) % votes.Members;
-                var isThere = ((responsive & ~chosen) >> i & 1) != 0 && _answerMs[i] <= mostMs;
-                if (isThere && votes[i] > (best < 0 ? 0 : votes[best]))
+                var isEligible = ((responsive & ~chosen) >> i & 1) != 0 && _latencyMs[i] <= maxLatencyMs;
+                if (isEligible && votes[i] > (best < 0 ? 0 : votes[best]))
                     best = i;
             }
             if (best < 0)
@@ -80,7 +80,7 @@ internal sealed class NearestQuorum(Votes votes, int self)
     }
 
     // Returns the latency of the slowest member of the fastest quorum, or 0 if no quorum is responsive.
-    private float FastestMs(uint responsive)
+    private float GetFastestQuorumLatencyMs(uint responsive)
     {
         var (chosen, slowestMs) = (responsive & 1u << self, 0f);
         while (!votes.IsQuorum(chosen))
@@ -88,14 +88,14 @@ internal sealed class NearestQuorum(Votes votes, int self)
             var best = -1;
             for (var i = 0; i < votes.Members; i++)
             {
-                var isThere = ((responsive & ~chosen) >> i & 1) != 0 && votes[i] > 0;
-                if (isThere && (best < 0 || _answerMs[i] < _answerMs[best]))
+                var isEligible = ((responsive & ~chosen) >> i & 1) != 0 && votes[i] > 0;
+                if (isEligible && (best < 0 || _latencyMs[i] < _latencyMs[best]))
                     best = i;
             }
             if (best < 0)
                 return 0;
             chosen |= 1u << best;
-            slowestMs = _answerMs[best];
+            slowestMs = _latencyMs[best];
         }
         return slowestMs;
     }

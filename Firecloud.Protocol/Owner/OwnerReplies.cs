@@ -3,7 +3,7 @@ namespace Firecloud.Protocol;
 /// <summary>Builds the replies that a shard owner sends to gateways.</summary>
 internal sealed class OwnerReplies(ProposerContext context, ShardOwner owner)
 {
-    public Reply NotRun(Request request, ReplyStatus status) =>
+    public Reply NotExecuted(Request request, ReplyStatus status) =>
         new()
         {
             Id = request.Id,
@@ -12,30 +12,30 @@ internal sealed class OwnerReplies(ProposerContext context, ShardOwner owner)
             Shard = owner.Shard,
             Ballot = owner.HighestSeen,
             Chosen = owner.NewestChosen,
-            VotesReachable = context.Reach.Votes,
+            VotesReachable = context.Reachability.Votes,
         };
 
-    public Reply Read(Request request, Record record) => Seen(request, record, Outcome.Applied);
+    public Reply ForRead(Request request, Record record) => FromCurrentRecord(request, record, Outcome.Applied);
 
     /// <summary>
     /// Creates the reply for a failed condition. The reply includes the current value, so that the client can retry a
     /// compare-and-set without another read.
     /// </summary>
-    public Reply Refusal(Request request, Record record, in Decision decision) => Seen(request, record, decision.Outcome);
+    public Reply ForFailedCondition(Request request, Record record, in Decision decision) => FromCurrentRecord(request, record, decision.Outcome);
 
     /// <summary>Creates the reply for a write that was chosen under the current ballot.</summary>
-    public Reply Written(Request request, AcceptRound round)
+    public Reply ForWrite(Request request, AcceptCall call)
     {
-        var (record, decision) = (round.Record, round.Decision);
-        var now = !decision.Writes || ReturnsNew(request);
-        return Done(
+        var (record, decision) = (call.Record, call.Decision);
+        var returnsCurrentValue = !decision.Writes || ReturnsNew(request);
+        return CreateDoneReply(
             request,
             record.Version,
             decision.Outcome,
-            kept: true,
-            visible: record.Visible,
-            value: now ? record.Value : record.Previous,
-            valueKnown: now || decision.KeepsPrevious,
+            isOutcomeRecorded: true,
+            visibleVersion: record.VisibleVersion,
+            value: returnsCurrentValue ? record.Value : record.Previous,
+            valueKnown: returnsCurrentValue || decision.KeepsPrevious,
             number: decision.Number,
             expiry: ExpiryFor(request, record)
         );
@@ -45,50 +45,50 @@ internal sealed class OwnerReplies(ProposerContext context, ShardOwner owner)
     /// Creates the reply for a retry that was found in the record's deduplication list. The outcome is always known, but the
     /// value is known only if the record has not changed since.
     /// </summary>
-    public Reply Remembered(Request request, Record record, Writer writer)
+    public Reply ForDuplicate(Request request, Record record, DedupEntry entry)
     {
         // An expiration can also have changed the record, although it adds no deduplication entry.
-        var last = record.Writers[^1].Id == writer.Id && context.Rules.IsAsLeftBy(record, writer);
-        var said = writer.Outcome != Outcome.Applied;
-        var now = said || ReturnsNew(request);
-        return Done(
+        var isLatest = record.RecentRequests[^1].Id == entry.Id && context.Rules.IsUnchangedSince(record, entry);
+        var isConditionFailed = entry.Outcome != Outcome.Applied;
+        var returnsCurrentValue = isConditionFailed || ReturnsNew(request);
+        return CreateDoneReply(
             request,
             record.Version,
-            writer.Outcome,
-            kept: true,
+            entry.Outcome,
+            isOutcomeRecorded: true,
             // A failed condition returns the version that it was evaluated against, which is no longer known once the record has
             // changed.
-            visible: said ? (last ? record.Visible : EntryVersion.None)
-                : request.Operation.Removes ? EntryVersion.None
-                : writer.Version,
-            value: !last ? null
-                : now ? record.Value
+            visibleVersion: isConditionFailed ? (isLatest ? record.VisibleVersion : EntryVersion.None)
+                : request.Operation.DeletesKey ? EntryVersion.None
+                : entry.Version,
+            value: !isLatest ? null
+                : returnsCurrentValue ? record.Value
                 : record.Previous,
-            valueKnown: last && (now || record.KeepsPrevious),
-            number: writer.Number,
-            expiry: last ? ExpiryFor(request, record) : default
+            valueKnown: isLatest && (returnsCurrentValue || record.KeepsPrevious),
+            number: entry.Number,
+            expiry: isLatest ? ExpiryFor(request, record) : default
         );
     }
 
-    private Reply Seen(Request request, Record record, Outcome outcome) =>
-        Done(
+    private Reply FromCurrentRecord(Request request, Record record, Outcome outcome) =>
+        CreateDoneReply(
             request,
             record.Version,
             outcome,
-            kept: false,
-            visible: record.Visible,
+            isOutcomeRecorded: false,
+            visibleVersion: record.VisibleVersion,
             value: record.Value,
             valueKnown: true,
             number: 0,
             expiry: ExpiryFor(request, record)
         );
 
-    private Reply Done(
+    private Reply CreateDoneReply(
         Request request,
         EntryVersion chosen,
         Outcome outcome,
-        bool kept,
-        EntryVersion visible,
+        bool isOutcomeRecorded,
+        EntryVersion visibleVersion,
         byte[]? value,
         bool valueKnown,
         long number,
@@ -103,8 +103,8 @@ internal sealed class OwnerReplies(ProposerContext context, ShardOwner owner)
             Ballot = owner.Ballot,
             Chosen = chosen,
             Outcome = outcome,
-            Kept = kept,
-            Visible = visible,
+            IsOutcomeRecorded = isOutcomeRecorded,
+            VisibleVersion = visibleVersion,
             Value = value,
             ValueKnown = valueKnown,
             Number = number,
@@ -115,5 +115,5 @@ internal sealed class OwnerReplies(ProposerContext context, ShardOwner owner)
     private static bool ReturnsNew(Request request) => request.Operation.Update is { ReturnsNew: true };
 
     private static (long At, long LeaseMs) ExpiryFor(Request request, Record record) =>
-        request.Operation.ReturnsExpiry ? (record.Expires, record.LeaseMs) : default;
+        request.Operation.ReturnsExpiry ? (record.EffectiveExpiresAt, record.LeaseMs) : default;
 }

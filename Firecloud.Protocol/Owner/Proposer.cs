@@ -16,37 +16,37 @@ namespace Firecloud.Protocol;
 internal sealed class Proposer
 {
     private readonly ShardOwner?[] _shards;
-    private readonly InternedLives _lives;
-    private readonly Drops _drops;
+    private readonly CrashVectorInterner _crashVectors;
+    private readonly TombstonePurger _purger;
 
     public Proposer(Configuration configuration, int self, ulong boot, ProposerLimits limits, Rules? rules = null)
-        : this(new ProposerContext(configuration, self, boot, limits, rules ?? Rules.Protocol, before: null)) { }
+        : this(new ProposerContext(configuration, self, boot, limits, rules ?? Rules.Protocol, previous: null)) { }
 
     private Proposer(ProposerContext context)
     {
         Context = context;
         _shards = new ShardOwner?[Configuration.Shards];
-        _drops = new Drops(Context);
-        _lives = new InternedLives(Configuration.Members.Count);
+        _purger = new TombstonePurger(Context);
+        _crashVectors = new CrashVectorInterner(Configuration.Members.Count);
     }
 
     public ProposerContext Context { get; }
 
     public ProposerOutbox Outbox => Context.Outbox;
 
-    public int DropsWaiting => _drops.Waiting;
+    public int PendingPurgeCount => _purger.PendingCount;
 
-    public int ShardsHeld => _shards.Count(s => s is { Holds: true });
+    public int OwnedShardCount => _shards.Count(s => s is { IsOwner: true });
 
-    public int KeysCached => _shards.Sum(s => s?.CachedKeys ?? 0);
+    public int CachedKeyCount => _shards.Sum(s => s?.CachedKeyCount ?? 0);
 
     private Configuration Configuration => Context.Configuration;
 
     private Rules Rules => Context.Rules;
 
-    private RoundTable Rounds => Context.Rounds;
+    private QuorumCallTable Calls => Context.Calls;
 
-    private Reach Reach => Context.Reach;
+    private Reachability Reachability => Context.Reachability;
 
     /// <summary>
     /// Updates the sets of reachable and suspected members. If no quorum remains, the proposer gives up all shards and
@@ -58,19 +58,19 @@ internal sealed class Proposer
     /// </param>
     public void SetReachable(uint members, uint suspected = 0)
     {
-        var back = Reach.Set(members, suspected);
+        var reconnected = Reachability.Update(members, suspected);
         Outbox.Window.Clear();
-        Rounds.Questions.Window.Clear();
-        if (!Reach.HasQuorum)
+        Calls.HedgedReads.Window.Clear();
+        if (!Reachability.HasQuorum)
             OnQuorumLost();
-        Rounds.Questions.AskOthers();
-        if (back == 0)
+        Calls.HedgedReads.Hedge();
+        if (reconnected == 0)
             return;
-        Rounds.Resend(back, sentUntilMs: long.MaxValue);
+        Calls.Retransmit(reconnected, sentUntilMs: long.MaxValue);
         // Announce all owned shards, because a reconnected member has outdated floors, which make its retries more likely to end
         // as unknown.
         foreach (var owner in _shards)
-            if (owner is { Holds: true })
+            if (owner is { IsOwner: true })
                 Outbox.Announce(owner);
     }
 
@@ -78,27 +78,27 @@ internal sealed class Proposer
     public void Submit(Request request, object origin)
     {
         var shard = request.Key.Shard(Configuration.Shards);
-        if (WhyNot(request) is { } status)
+        if (GetRejectionReason(request) is { } status)
         {
-            Outbox.Reply(origin, NotRun(request, shard, status));
+            Outbox.Reply(origin, NotExecuted(request, shard, status));
             return;
         }
-        var owner = Owner(shard);
-        if (MayRead(request, owner))
-            Rounds.Read(shard, new Job(request, origin, Fresh: false));
+        var owner = GetOwner(shard);
+        if (CanUseQuorumRead(request, owner))
+            Calls.StartRead(shard, new PendingOperation(request, origin, IsFirstAttempt: false));
         else
             owner.Submit(request, origin);
     }
 
     /// <summary>Rejects a request with the status <see cref="ReplyStatus.NotReady"/>.</summary>
     public void Refuse(Request request, object origin) =>
-        Outbox.Reply(origin, NotRun(request, request.Key.Shard(Configuration.Shards), ReplyStatus.NotReady));
+        Outbox.Reply(origin, NotExecuted(request, request.Key.Shard(Configuration.Shards), ReplyStatus.NotReady));
 
     /// <summary>Gives up the ownership of every shard. The next request for a shard then requires a higher ballot.</summary>
-    public void GiveUpAll()
+    public void StepDownAll()
     {
         foreach (var owner in _shards)
-            owner?.GiveUp();
+            owner?.StepDown();
     }
 
     /// <summary>
@@ -106,11 +106,11 @@ internal sealed class Proposer
     /// </summary>
     /// <param name="configuration">The configuration of the new epoch.</param>
     /// <returns>The new proposer, which inherits the unsent replies of this proposer.</returns>
-    public Proposer Next(Configuration configuration)
+    public Proposer CreateForNextEpoch(Configuration configuration)
     {
-        GiveUpAll();
-        foreach (var read in Rounds.Reads)
-            End(read, ReplyStatus.OtherBallot); // This status makes the gateway resend the same attempt immediately.
+        StepDownAll();
+        foreach (var read in Calls.PendingReads)
+            AbortRead(read, ReplyStatus.BallotMismatch); // This status makes the gateway resend the same attempt immediately.
         var next = new Proposer(new ProposerContext(configuration, Context.Self, Context.Boot, Context.Limits, Rules, Context));
         next.Outbox.Replies.AddRange(Outbox.Replies);
         for (var shard = 0; shard < _shards.Length; shard++)
@@ -118,28 +118,28 @@ internal sealed class Proposer
             // Carry over the last ballot so that blind writes are delayed. The previous owner may have left requests undecided,
             // and their deduplication entries must survive until the retries arrive.
             if (_shards[shard] is { HighestSeen.IsNone: false } owner)
-                next.Saw(shard, owner.HighestSeen);
+                next.ObserveBallot(shard, owner.HighestSeen);
         }
         return next;
     }
 
     /// <summary>Handles a replica's response to a batch of operations.</summary>
-    public void OnAnswer(ReplicaAnswer answer)
+    public void OnResponse(ReplicaResponse response)
     {
-        if (answer.Boot != Context.Boot || !Rules.SameEpoch(answer.Epoch, Configuration.Epoch))
+        if (response.Boot != Context.Boot || !Rules.IsSameEpoch(response.Epoch, Configuration.Epoch))
             return;
-        var from = Rules.Origin(answer);
-        var lives = _lives.Interned(from, answer.Lives);
-        NoteTime(from, answer);
-        foreach (var item in answer.Items)
-            OnAnswer(from, lives, item);
+        var from = Rules.GetSender(response);
+        var crashVector = _crashVectors.Intern(from, response.CrashVector);
+        RecordLatency(from, response);
+        foreach (var item in response.Items)
+            OnResponse(from, crashVector, item);
     }
 
     /// <summary>Completes a batch of inputs. Afterwards, the outbox contains all messages that need to be sent.</summary>
     public void Flush()
     {
-        Rounds.Flush();
-        Rounds.Questions.OnTime(Context.NowMs);
+        Calls.Flush();
+        Calls.HedgedReads.HedgeOverdue(Context.NowMs);
         Context.Cache.Evict();
     }
 
@@ -149,18 +149,18 @@ internal sealed class Proposer
     /// </summary>
     public void OnTick(long nowMs)
     {
-        Rounds.NowMs = nowMs;
-        Context.Leases.Note(Context.LastSequence, nowMs);
+        Calls.NowMs = nowMs;
+        Context.Leases.AddCheckpoint(Context.LastSequence, nowMs);
         Outbox.Window.OnTick(nowMs);
-        Rounds.Questions.Window.OnTick(nowMs);
-        Rounds.Questions.OnTime(nowMs);
-        _drops.OnTick();
-        Rounds.Resend(Reach.Members, sentUntilMs: nowMs - Context.Limits.ResendAfterMs);
-        foreach (var read in Rounds.Reads)
+        Calls.HedgedReads.Window.OnTick(nowMs);
+        Calls.HedgedReads.HedgeOverdue(nowMs);
+        _purger.OnTick();
+        Calls.Retransmit(Reachability.Members, sentUntilMs: nowMs - Context.Limits.RetransmitAfterMs);
+        foreach (var read in Calls.PendingReads)
         {
-            var isOverdue = read.SentMs <= nowMs - Context.Limits.ReadPatienceMs;
+            var isOverdue = read.SentMs <= nowMs - Context.Limits.ReadQuorumTimeoutMs;
             if (isOverdue && read.Tally.IsQuorum(Configuration.Votes, Rules))
-                HandToOwner(read);
+                RedirectToOwner(read);
         }
     }
 
@@ -175,175 +175,175 @@ internal sealed class Proposer
     /// </param>
     public void Refresh(Key key, bool isTombstone)
     {
-        var pointless = isTombstone && !Reach.IsEverybody;
-        if (!pointless && IsMine(key, out var owner))
+        var isPurgeImpossible = isTombstone && !Reachability.AreAllReachable;
+        if (!isPurgeImpossible && ShouldHandleMaintenance(key, out var owner))
             owner.Refresh(key);
     }
 
     /// <summary>Handles a replica's report that a value has expired according to the replica's clock.</summary>
     public void Expire(Key key)
     {
-        if (IsMine(key, out var owner))
+        if (ShouldHandleMaintenance(key, out var owner))
             owner.Expire(key);
     }
 
     /// <summary>Records a ballot that another owner has announced or that the local replica has promised.</summary>
-    public void Saw(int shard, Ballot ballot) => Owner(shard).Saw(ballot);
+    public void ObserveBallot(int shard, Ballot ballot) => GetOwner(shard).ObserveBallot(ballot);
 
     /// <summary>
     /// Returns true if the request is a get that this node can serve with a quorum read, without owning the shard.
     /// </summary>
-    public static bool MayRead(Request request, ShardOwner owner) =>
-        request.Operation.IsGet && !owner.AnswersGets && (request.Mode & (RequestMode.AsOwner | RequestMode.MustOwn)) == 0;
+    public static bool CanUseQuorumRead(Request request, ShardOwner owner) =>
+        request.Operation.IsGet && !owner.ServesGets && (request.Mode & (RequestMode.AsOwner | RequestMode.MustOwn)) == 0;
 
     /// <summary>
     /// Returns this node's state for a shard, creating it if necessary. The node does not necessarily own the shard.
     /// </summary>
-    public ShardOwner Owner(int shard) => _shards[shard] ??= new ShardOwner(Context, shard);
+    public ShardOwner GetOwner(int shard) => _shards[shard] ??= new ShardOwner(Context, shard);
 
     /// <summary>Returns true if this node currently holds a ballot for the shard.</summary>
-    public bool Owns(int shard) => _shards[shard] is { Holds: true };
+    public bool Owns(int shard) => _shards[shard] is { IsOwner: true };
 
     // Returns true if this node should handle a replica's maintenance request for the key. The node must be the current or
     // preferred owner, and must have a quorum and spare capacity.
-    private bool IsMine(Key key, out ShardOwner owner)
+    private bool ShouldHandleMaintenance(Key key, out ShardOwner owner)
     {
-        owner = Owner(key.Shard(Configuration.Shards));
-        return Reach.IsMine(owner) && Reach.HasQuorum && !Rounds.IsHalfFull;
+        owner = GetOwner(key.Shard(Configuration.Shards));
+        return Reachability.IsCurrentOrPreferredOwner(owner) && Reachability.HasQuorum && !Calls.IsHalfFull;
     }
 
-    private void OnAnswer(int from, Lives lives, in ReplicaAnswerItem item)
+    private void OnResponse(int from, CrashVector crashVector, in ReplicaResponseItem item)
     {
         // A rejection, or a response to an abandoned call, also acknowledges the batch, so that the batch window does not wait
         // for further responses.
-        var isKnown = Rounds.TryGetValue(item.Round, out var round);
-        if (!isKnown || item.Verdict is ReplicaVerdict.Refused or ReplicaVerdict.TooOld)
-            Rounds.HasArrived(item.Round);
-        if (round is null)
+        var isKnown = Calls.TryGetValue(item.CallId, out var call);
+        if (!isKnown || item.Status is ReplicaStatus.Refused or ReplicaStatus.TooOld)
+            Calls.Acknowledge(item.CallId);
+        if (call is null)
             return;
-        switch (item.Verdict)
+        switch (item.Status)
         {
-            case ReplicaVerdict.Refused:
-                round.Owner?.Saw(item.Promised);
+            case ReplicaStatus.Refused:
+                call.Owner?.ObserveBallot(item.Promised);
                 return;
-            case ReplicaVerdict.TooOld when round is AcceptRound tooOld:
+            case ReplicaStatus.TooOld when call is AcceptCall tooOld:
                 tooOld.Owner!.OnTooOld(tooOld);
                 return;
-            case ReplicaVerdict.Held when round is RecordRound asked && (asked.Owner is null || !item.Stored.Withheld):
-                asked.Add(from, lives, item);
-                Rounds.Answered(asked, item.Stored.Record);
+            case ReplicaStatus.RecordReturned when call is RecordCall readCall && (readCall.Owner is null || !item.Stored.IsValueOmitted):
+                readCall.Add(from, crashVector, item);
+                Calls.OnRecordReceived(readCall, item.Stored.Record);
                 break;
-            case ReplicaVerdict.Ok when round is not RecordRound:
-                round.Tally.Add(from, lives);
+            case ReplicaStatus.Ok when call is not RecordCall:
+                call.Tally.Add(from, crashVector);
                 break;
             default:
                 return; // Ignore a response whose status does not match the kind of call.
         }
-        if (!round.Done && round.Tally.IsQuorum(Configuration.Votes, Rules))
+        if (!call.IsDone && call.Tally.IsQuorum(Configuration.Votes, Rules))
         {
-            Rounds.HasArrived(item.Round);
-            AtQuorum(round);
+            Calls.Acknowledge(item.CallId);
+            OnQuorumReached(call);
         }
-        if (!round.Done)
+        if (!call.IsDone)
             return;
-        if (round is AcceptRound { Record.IsTombstone: true } tombstone)
-            _drops.OnAnswer(tombstone);
-        Rounds.Retire(round);
+        if (call is AcceptCall { Record.IsTombstone: true } tombstone)
+            _purger.OnResponse(tombstone);
+        Calls.Retire(call);
     }
 
     // Takes one latency sample per response message, because all of its items were requested together.
-    private void NoteTime(int from, ReplicaAnswer answer)
+    private void RecordLatency(int from, ReplicaResponse response)
     {
-        foreach (var item in answer.Items)
+        foreach (var item in response.Items)
         {
-            if (!RoundTable.IsQuestion(item.Round))
+            if (!QuorumCallTable.IsReadCall(item.CallId))
                 continue;
-            if (Rounds.TryGetValue(item.Round, out var round))
-                Rounds.Questions.Answered(round!, from, Context.NowMs);
+            if (Calls.TryGetValue(item.CallId, out var call))
+                Calls.HedgedReads.OnResponse(call!, from, Context.NowMs);
             return;
         }
     }
 
-    private void AtQuorum(Round round)
+    private void OnQuorumReached(QuorumCall call)
     {
-        switch (round)
+        switch (call)
         {
-            case AcceptRound accept:
+            case AcceptCall accept:
                 accept.Owner!.OnAccepted(accept);
                 break;
-            case ConfirmRound confirm:
+            case ConfirmCall confirm:
                 confirm.Owner!.OnConfirmed(confirm);
                 break;
-            case RecordRound { Owner: { } owner } lookup:
-                owner.OnLookedUp(lookup);
+            case RecordCall { Owner: { } owner } prepare:
+                owner.OnPrepared(prepare);
                 break;
-            case RecordRound read:
+            case RecordCall read:
                 OnRead(read);
                 break;
         }
     }
 
     // Evaluates a quorum read. The latest version is known to be chosen only if the members that have accepted it form a quorum.
-    private void OnRead(RecordRound round)
+    private void OnRead(RecordCall call)
     {
-        var stored = round.Newest(Configuration.Votes, Rules);
-        var (newest, isKnown) = (stored.Record, Rules.KnowsValue(stored));
-        var owner = Owner(round.Shard);
-        if (owner.Holds && Rules.HasLost(newest.Version, owner.Ballot))
-            owner.Saw(newest.Version.Ballot);
-        if (isKnown && Rules.ReadDecides(round, Configuration.Votes, newest.Version))
+        var stored = call.GetNewest(Configuration.Votes, Rules);
+        var (newest, isKnown) = (stored.Record, Rules.IncludesValue(stored));
+        var owner = GetOwner(call.Shard);
+        if (owner.IsOwner && Rules.HasLostOwnership(newest.Version, owner.Ballot))
+            owner.ObserveBallot(newest.Version.Ballot);
+        if (isKnown && Rules.ReadProvesChosen(call, Configuration.Votes, newest.Version))
         {
             // Redirect the get if the value may have expired, because only the shard owner decides expirations.
-            if (Rules.ReadTells(newest, Context.WallMs) is not { } told)
+            if (Rules.GetQuorumReadResult(newest, Context.WallMs) is not { } result)
             {
-                HandToOwner(round);
+                RedirectToOwner(call);
                 return;
             }
-            round.Done = true;
-            Outbox.Reply(round.Reader.Origin, round.Told(told));
-            foreach (var member in round.Behind(newest.Version))
+            call.IsDone = true;
+            Outbox.Reply(call.ReadOperation.Origin, call.CreateReply(result));
+            foreach (var member in call.GetStaleMembers(newest.Version))
             {
-                Outbox.ToMember[member].Add(new ReplicaItem(ReplicaAsk.Repair, 0, round.Shard, default, round.Key, newest));
+                Outbox.ToMember[member].Add(new ReplicaItem(ReplicaOperation.Repair, 0, call.Shard, default, call.Key, newest));
             }
-            owner.OnRead(newest.Version, round.HasWithheld);
+            owner.OnRead(newest.Version, call.HasOmittedValue);
         }
         else
         {
             // Only the local replica returns large values, so no other response can supply an omitted value.
-            var telling = isKnown ? ~0u : 1u << Context.Self;
+            var usefulMembers = isKnown ? ~0u : 1u << Context.Self;
             if (isKnown)
-                Rounds.Questions.AskOthers(round);
-            if ((Reach.Responsive & ~round.Tally.Answered & telling) == 0)
-                HandToOwner(round);
+                Calls.HedgedReads.Hedge(call);
+            if ((Reachability.Responsive & ~call.Tally.Responded & usefulMembers) == 0)
+                RedirectToOwner(call);
         }
     }
 
-    private void HandToOwner(RecordRound round) => End(round, ReplyStatus.AskHolder);
+    private void RedirectToOwner(RecordCall call) => AbortRead(call, ReplyStatus.Redirect);
 
-    private void End(RecordRound read, ReplyStatus status)
+    private void AbortRead(RecordCall read, ReplyStatus status)
     {
-        read.Done = true;
-        Rounds.Remove(read);
-        Outbox.Reply(read.Reader.Origin, NotRun(read.Reader.Request, read.Shard, status));
+        read.IsDone = true;
+        Calls.Remove(read);
+        Outbox.Reply(read.ReadOperation.Origin, NotExecuted(read.ReadOperation.Request, read.Shard, status));
     }
 
     // Returns the reason to reject a request, or null to admit it. Retries are admitted even when disks are full, because an
     // earlier attempt may have been applied and the client needs that result.
-    private ReplyStatus? WhyNot(Request request) =>
-        !Reach.HasQuorum ? ReplyStatus.NoQuorum
-        : Rounds.IsFull ? ReplyStatus.Busy
-        : request is { Attempt: 1, Operation.NeedsRoom: true } && !Reach.HasRoom ? ReplyStatus.NoRoom
+    private ReplyStatus? GetRejectionReason(Request request) =>
+        !Reachability.HasQuorum ? ReplyStatus.NoQuorum
+        : Calls.IsFull ? ReplyStatus.Busy
+        : request is { Attempt: 1, Operation.RequiresDiskSpace: true } && !Reachability.HasDiskSpace ? ReplyStatus.DiskFull
         : null;
 
     private void OnQuorumLost()
     {
         foreach (var owner in _shards)
             owner?.OnQuorumLost();
-        foreach (var read in Rounds.Reads)
-            End(read, ReplyStatus.NoQuorum);
+        foreach (var read in Calls.PendingReads)
+            AbortRead(read, ReplyStatus.NoQuorum);
     }
 
-    private Reply NotRun(Request request, int shard, ReplyStatus status) =>
+    private Reply NotExecuted(Request request, int shard, ReplyStatus status) =>
         new()
         {
             Id = request.Id,
@@ -352,6 +352,6 @@ internal sealed class Proposer
             Shard = shard,
             Ballot = _shards[shard]?.HighestSeen ?? Ballot.None,
             Chosen = _shards[shard]?.NewestChosen ?? EntryVersion.None,
-            VotesReachable = status == ReplyStatus.NoRoom ? Reach.VotesWithRoom : Reach.Votes,
+            VotesReachable = status == ReplyStatus.DiskFull ? Reachability.VotesWithDiskSpace : Reachability.Votes,
         };
 }

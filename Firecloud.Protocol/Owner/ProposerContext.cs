@@ -11,16 +11,16 @@ internal sealed class ProposerContext
         ulong boot,
         ProposerLimits limits,
         Rules rules,
-        ProposerContext? before
+        ProposerContext? previous
     )
     {
         (Configuration, Self, Boot, Limits, Rules) = (configuration, self, boot, limits, rules);
-        Cache = new KeyCache(limits.MaxCachedKeys, limits.Memory / 4);
+        Cache = new KeyCache(limits.MaxCachedKeys, limits.MaxMemoryBytes / 4);
         Outbox = new ProposerOutbox(configuration.Members.Count, limits.MaxBatches);
-        Rounds = new RoundTable(configuration, self, limits, Outbox, before?.Rounds);
-        Reach = new Reach(configuration, self);
-        (LastSequence, WallMs) = (before?.LastSequence ?? 0, before?.WallMs ?? 0);
-        Leases = before?.Leases ?? new LeaseClock();
+        Calls = new QuorumCallTable(configuration, self, limits, Outbox, previous?.Calls);
+        Reachability = new Reachability(configuration, self);
+        (LastSequence, WallMs) = (previous?.LastSequence ?? 0, previous?.WallMs ?? 0);
+        Leases = previous?.Leases ?? new LeaseClock();
     }
 
     public Configuration Configuration { get; }
@@ -34,17 +34,17 @@ internal sealed class ProposerContext
 
     public Rules Rules { get; }
 
-    public Reach Reach { get; }
+    public Reachability Reachability { get; }
 
-    public RoundTable Rounds { get; }
+    public QuorumCallTable Calls { get; }
 
     public ProposerOutbox Outbox { get; }
 
     /// <summary>Gets the record cache that all shards share.</summary>
     public KeyCache Cache { get; }
 
-    /// <inheritdoc cref="RoundTable.NowMs"/>
-    public long NowMs => Rounds.NowMs;
+    /// <inheritdoc cref="QuorumCallTable.NowMs"/>
+    public long NowMs => Calls.NowMs;
 
     /// <summary>
     /// Gets or sets the wall-clock time in Unix milliseconds, which is used only for expirations. While the time is 0, no value

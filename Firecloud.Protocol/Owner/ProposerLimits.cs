@@ -1,41 +1,41 @@
 namespace Firecloud.Protocol;
 
 /// <summary>The capacity limits and timeouts of a coordinator's proposer.</summary>
-/// <param name="MaxRounds">The maximum number of in-flight quorum calls. Further requests are refused as busy.</param>
+/// <param name="MaxInFlightCalls">The maximum number of in-flight quorum calls. Further requests are refused as busy.</param>
 /// <param name="MaxCachedKeys">The maximum number of keys whose latest record is cached.</param>
-/// <param name="MaxLingering">
+/// <param name="MaxRetransmitBacklog">
 /// The maximum number of chosen Accept calls that are kept for retransmission to members that have not responded.
 /// </param>
-/// <param name="ResendAfterMs">
+/// <param name="RetransmitAfterMs">
 /// The time after which a request is retransmitted to a reachable member that has not responded, in milliseconds.
 /// </param>
-/// <param name="ReadPatienceMs">
+/// <param name="ReadQuorumTimeoutMs">
 /// The time that an inconclusive quorum read waits for further responses before the get is redirected to the shard owner, in
 /// milliseconds.
 /// </param>
-/// <param name="BlindAfterMs">
+/// <param name="BlindWriteDelayMs">
 /// The time after a takeover from another owner during which blind writes are disabled, in milliseconds.
 /// </param>
-/// <param name="DropAfterMs">The delay before a tombstone that every member has accepted is purged, in milliseconds.</param>
+/// <param name="TombstonePurgeDelayMs">The delay before a tombstone that every member has accepted is purged, in milliseconds.</param>
 public sealed record ProposerLimits(
-    int MaxRounds,
+    int MaxInFlightCalls,
     int MaxCachedKeys,
-    int MaxLingering,
-    int ResendAfterMs,
-    int ReadPatienceMs,
-    int BlindAfterMs,
-    int DropAfterMs
+    int MaxRetransmitBacklog,
+    int RetransmitAfterMs,
+    int ReadQuorumTimeoutMs,
+    int BlindWriteDelayMs,
+    int TombstonePurgeDelayMs
 )
 {
     /// <summary>Gets the maximum length of the value that an update may produce, in bytes.</summary>
-    public int MaxValue { get; init; } = int.MaxValue;
+    public int MaxValueBytes { get; init; } = int.MaxValue;
 
     /// <summary>
     /// Gets the approximate memory budget for records and requests, in bytes. Half is for in-flight calls, and requests beyond
     /// that are refused as busy. A quarter is for the key cache, and a quarter for chosen Accept calls that await retransmission
     /// or purging.
     /// </summary>
-    public long Memory { get; init; } = long.MaxValue;
+    public long MaxMemoryBytes { get; init; } = long.MaxValue;
 
     /// <summary>
     /// Gets the minimum time that a Prepare, Read or Confirm call waits for its initial quorum before it is sent to the other

@@ -3,12 +3,12 @@ namespace Firecloud.Protocol;
 /// <summary>
 /// The outgoing messages of a coordinator. The proposer adds messages, and the hosting actor removes and sends them.
 /// </summary>
-internal sealed class ProposerOutbox(int members, int mostBatches)
+internal sealed class ProposerOutbox(int members, int maxBatches)
 {
     private readonly HashSet<ShardOwner> _toAnnounce = [];
 
-    /// <summary>Gets the batch window for writes. Reads use the separate window in <see cref="Questions"/>.</summary>
-    public BatchWindow Window { get; } = new(mostBatches);
+    /// <summary>Gets the batch window for writes. Reads use the separate window in <see cref="HedgedReads"/>.</summary>
+    public BatchWindow Window { get; } = new(maxBatches);
 
     /// <summary>Gets the queued Accept and Purge operations, which are sent to all replicas.</summary>
     public List<ReplicaItem> ToAll { get; } = [];
@@ -27,7 +27,7 @@ internal sealed class ProposerOutbox(int members, int mostBatches)
     /// </summary>
     public List<Announcement> TakeAnnouncements()
     {
-        var list = _toAnnounce.Where(o => o.Holds).Select(o => new Announcement(o.Shard, o.Ballot, o.NewestChosen)).ToList();
+        var list = _toAnnounce.Where(o => o.IsOwner).Select(o => new Announcement(o.Shard, o.Ballot, o.NewestChosen)).ToList();
         _toAnnounce.Clear();
         return list;
     }
@@ -40,9 +40,9 @@ internal sealed class ProposerOutbox(int members, int mostBatches)
         if (ToAll.Count == 0 || !Window.IsOpen)
             return [];
         // Purge operations have call ID 0 and receive no response, so they do not count for the batch window.
-        var asked = ToAll.FindIndex(i => i.Round != 0);
-        if (asked >= 0)
-            Window.Sent(ToAll[asked].Round, nowMs);
+        var firstCallIndex = ToAll.FindIndex(i => i.CallId != 0);
+        if (firstCallIndex >= 0)
+            Window.OnSent(ToAll[firstCallIndex].CallId, nowMs);
         ReplicaItem[] items = [.. ToAll];
         ToAll.Clear();
         return items;

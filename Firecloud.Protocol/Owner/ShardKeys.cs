@@ -38,7 +38,7 @@ internal sealed class ShardKeys(KeyCache cache, Rules rules)
     {
         if (!Contains(state))
             return true;
-        if (!rules.MayEvict(state))
+        if (!rules.CanEvict(state))
             return false;
         Remove(state);
         return true;

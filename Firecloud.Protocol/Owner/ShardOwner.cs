@@ -9,7 +9,7 @@ namespace Firecloud.Protocol;
 internal sealed class ShardOwner(ProposerContext context, int shard)
 {
     private readonly ShardKeys _keys = new(context.Cache, context.Rules);
-    private readonly Overtaken _overtaken = new();
+    private readonly ReorderedAttempts _reorderedAttempts = new();
     private readonly ShardBallot _ballot = new(context);
     // The time at which a quorum had promised the current ballot. No write of an earlier ballot can be chosen afterwards.
     private long? _confirmedMs;
@@ -17,9 +17,9 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
     // The last time at which this owner adopted a leased record that was written under an earlier ballot and was not known to be
     // chosen.
     private long _adoptedMs;
-    private int _reads; // The number of consecutive quorum reads that count towards reclaiming the shard.
+    private int _consecutiveReads; // The number of consecutive quorum reads that count towards reclaiming the shard.
     // The Confirm call for the current ballot, if that ballot was taken to reclaim the shard for reads.
-    private ConfirmRound? _reclaim;
+    private ConfirmCall? _reclaimCall;
 
     public int Shard { get; } = shard;
 
@@ -27,29 +27,29 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
     public Ballot HighestSeen => _ballot.HighestSeen;
 
     /// <summary>Gets the coordinator's current ballot, or none if it does not own the shard.</summary>
-    public Ballot Ballot => _ballot.Held;
+    public Ballot Ballot => _ballot.Current;
 
-    public bool Holds => _ballot.Holds;
+    public bool IsOwner => _ballot.IsOwner;
 
     /// <summary>
     /// Gets a value indicating whether gets are served by this owner. While a reclaimed ballot is unconfirmed, gets remain quorum
     /// reads, which do not wait for a disk sync.
     /// </summary>
-    public bool AnswersGets => Holds && _reclaim is not { Done: false };
+    public bool ServesGets => IsOwner && _reclaimCall is not { IsDone: false };
 
     /// <summary>Gets the latest version of the shard that is known to be chosen.</summary>
     public EntryVersion NewestChosen { get; private set; }
 
-    public int CachedKeys => _keys.Count;
+    public int CachedKeyCount => _keys.Count;
 
     /// <summary>
-    /// Gets or sets the tail of the linked list of this owner's calls, which <see cref="RoundTable"/> maintains.
+    /// Gets or sets the tail of the linked list of this owner's calls, which <see cref="QuorumCallTable"/> maintains.
     /// </summary>
-    public Round? LastRound { get; set; }
+    public QuorumCall? LastCall { get; set; }
 
     private OwnerReplies Replies => field ??= new OwnerReplies(context, this);
 
-    private PendingAnswers Answers => field ??= new PendingAnswers(context, this);
+    private DeferredReplyQueue DeferredReplies => field ??= new DeferredReplyQueue(context, this);
 
     /// <summary>
     /// Executes a request if it satisfies the first-attempt and retry ballot rules. Otherwise, rejects the request, redirects it,
@@ -57,54 +57,54 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
     /// </summary>
     public void Submit(Request request, object origin)
     {
-        var least = context.Rules.LeastBallot(_overtaken.Note(request, Ballot));
-        if (least.Epoch > context.Configuration.Epoch)
+        var minBallot = context.Rules.GetMinBallot(_reorderedAttempts.Track(request, Ballot));
+        if (minBallot.Epoch > context.Configuration.Epoch)
         {
-            context.Outbox.Reply(origin, Replies.NotRun(request, ReplyStatus.NotReady));
+            context.Outbox.Reply(origin, Replies.NotExecuted(request, ReplyStatus.NotReady));
             return;
         }
-        Saw(least);
-        if (!Holds && context.Reach.ShouldAskHolder(this, request))
+        ObserveBallot(minBallot);
+        if (!IsOwner && context.Reachability.ShouldRedirect(this, request))
         {
-            context.Outbox.Reply(origin, Replies.NotRun(request, ReplyStatus.AskHolder));
+            context.Outbox.Reply(origin, Replies.NotExecuted(request, ReplyStatus.Redirect));
             return;
         }
-        TakeBallot();
-        var isOvertaken = _overtaken.Contains(request.Id);
-        var fresh = context.Rules.IsFresh(request, Ballot, isOvertaken);
-        if (request.Attempt == 1 && !fresh && !isOvertaken && !request.Operation.IsGet)
+        BecomeOwner();
+        var isReordered = _reorderedAttempts.Contains(request.Id);
+        var isFirstAttempt = context.Rules.IsFirstAttempt(request, Ballot, isReordered);
+        if (request.Attempt == 1 && !isFirstAttempt && !isReordered && !request.Operation.IsGet)
         {
-            context.Outbox.Reply(origin, Replies.NotRun(request, ReplyStatus.OtherBallot));
+            context.Outbox.Reply(origin, Replies.NotExecuted(request, ReplyStatus.BallotMismatch));
             return;
         }
-        Run(new Job(request, origin, fresh));
+        Execute(new PendingOperation(request, origin, isFirstAttempt));
     }
 
     /// <summary>
     /// Records a ballot that was seen for the shard, and steps down if that ballot is higher than the current one.
     /// </summary>
-    public void Saw(Ballot ballot)
+    public void ObserveBallot(Ballot ballot)
     {
-        if (_ballot.Note(ballot))
-            GiveUp();
+        if (_ballot.Observe(ballot))
+            StepDown();
     }
 
     /// <summary>
     /// Gives up the ownership of the shard. Requests that have written nothing are redirected, and in-flight writes are reported
     /// as undecided.
     /// </summary>
-    public void GiveUp() => GiveUp(ReplyStatus.AskHolder);
+    public void StepDown() => StepDown(ReplyStatus.Redirect);
 
-    private void GiveUp(ReplyStatus ofUnsent)
+    private void StepDown(ReplyStatus unsentStatus)
     {
-        if (!_ballot.GiveUp())
+        if (!_ballot.TryRelease())
             return;
-        Answers.Clear();
-        context.Rounds.RemoveAll(this);
+        DeferredReplies.Clear();
+        context.Calls.RemoveAll(this);
         foreach (var state in _keys.States)
-            Abandon(state, ofUnsent);
+            Abandon(state, unsentStatus);
         _keys.Clear();
-        _overtaken.Clear();
+        _reorderedAttempts.Clear();
     }
 
     /// <summary>
@@ -113,85 +113,85 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
     /// the quorum returns. A write under the old ballot could then be partially accepted, whereas a rejected Prepare under a new
     /// ballot writes nothing.
     /// </summary>
-    public void OnQuorumLost() => GiveUp(ReplyStatus.NoQuorum);
+    public void OnQuorumLost() => StepDown(ReplyStatus.NoQuorum);
 
-    public void OnLookedUp(RecordRound round)
+    public void OnPrepared(RecordCall call)
     {
-        round.Done = true;
+        call.IsDone = true;
         _confirmedMs ??= context.NowMs;
-        if (_keys.Find(round.Key) is not { } state || state.Lookup != round)
+        if (_keys.Find(call.Key) is not { } state || state.PendingPrepare != call)
             return;
-        state.Lookup = null;
-        var newest = round.Newest(context.Configuration.Votes, context.Rules).Record;
-        if (context.Rules.HasLost(newest.Version, Ballot))
+        state.PendingPrepare = null;
+        var newest = call.GetNewest(context.Configuration.Votes, context.Rules).Record;
+        if (context.Rules.HasLostOwnership(newest.Version, Ballot))
         {
             // A later owner wrote this record, so the waiting requests must restart under a higher ballot or on another node.
-            Saw(newest.Version.Ballot);
-            GiveUp();
+            ObserveBallot(newest.Version.Ballot);
+            StepDown();
             return;
         }
-        if (!context.Rules.IsVoid(state))
-            Learn(state, round, newest);
-        if (state.Refresh)
-            RefreshKnown(state);
-        if (state.IsReported)
-            ExpireKnown(state);
+        if (!context.Rules.IsPrepareObsolete(state))
+            ApplyPrepareResult(state, call, newest);
+        if (state.NeedsRewrite)
+            RefreshCached(state);
+        if (state.NeedsExpiryCheck)
+            CheckReportedExpiry(state);
         // The Prepare call also serves as the Confirm for the request that caused it, because a quorum promised the ballot after
         // that request arrived.
-        foreach (var job in state.TakeWaiting())
-            RunKnown(state, job, confirmed: ReferenceEquals(job.Request, round.Starter));
+        foreach (var pendingOperation in state.TakeWaiting())
+            ExecuteCached(state, pendingOperation, confirmed: ReferenceEquals(pendingOperation.Request, call.Initiator));
     }
 
-    public void OnConfirmed(ConfirmRound round) => Answers.OnConfirmed(round);
+    public void OnConfirmed(ConfirmCall call) => DeferredReplies.OnConfirmed(call);
 
     /// <summary>
     /// Handles an Accept call that has reached a quorum. All earlier in-flight versions of the same key are decided with it.
     /// </summary>
-    public void OnAccepted(AcceptRound round)
+    public void OnAccepted(AcceptCall call)
     {
-        var state = round.State;
-        var version = round.Record.Version;
-        NoteChosen(version);
+        var state = call.State;
+        var version = call.Record.Version;
+        UpdateNewestChosen(version);
         state.ChosenUpTo = EntryVersion.Max(state.ChosenUpTo, version);
         var decided = 0;
         while (decided < state.InFlight.Count && state.InFlight[decided].Record.Version <= version)
         {
-            var each = state.InFlight[decided++];
-            each.Done = true;
-            if (each.Job is { } job)
-                context.Outbox.Reply(job.Origin, Replies.Written(job.Request, each));
+            var accept = state.InFlight[decided++];
+            accept.IsDone = true;
+            if (accept.PendingOperation is { } pendingOperation)
+                context.Outbox.Reply(pendingOperation.Origin, Replies.ForWrite(pendingOperation.Request, accept));
         }
         state.InFlight.RemoveFirst(decided);
-        Answers.Tell(state);
+        DeferredReplies.SendReady(state);
     }
 
     /// <summary>
     /// Handles a replica's rejection of a version that is not above its purge watermark. The record is rewritten under a new
     /// version if it is still the latest.
     /// </summary>
-    public void OnTooOld(AcceptRound round)
+    public void OnTooOld(AcceptCall call)
     {
         // Stop retransmitting a chosen call, because the replica would reject it again. If the key is no longer cached, the
         // replica requests a rewrite during its next anti-entropy comparison.
-        if (round.Done)
-            context.Rounds.Remove(round);
-        var isNewest = _keys.Contains(round.State) && round.State.Latest!.Version == round.Record.Version;
-        if (isNewest || !context.Rules.RewritesNewest)
-            Rewrite(round.State, round.Record);
+        if (call.IsDone)
+            context.Calls.Remove(call);
+        var isNewest = _keys.Contains(call.State) && call.State.Latest!.Version == call.Record.Version;
+        if (isNewest || !context.Rules.RewritesOnlyNewest)
+            Rewrite(call.State, call.Record);
     }
 
     /// <summary>Rewrites the latest record of a key under the current ballot, so that every member can store it.</summary>
     public void Refresh(Key key)
     {
-        TakeBallot();
+        BecomeOwner();
         var state = _keys.GetOrAdd(key);
         if (!state.IsIdle)
             return;
-        state.Refresh = true;
+        state.NeedsRewrite = true;
         if (state.Latest is null)
-            StartLookup(state);
+            StartPrepare(state);
         else
-            RefreshKnown(state);
+            RefreshCached(state);
     }
 
     /// <summary>
@@ -200,15 +200,15 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
     /// </summary>
     public void Expire(Key key)
     {
-        TakeBallot();
+        BecomeOwner();
         var state = _keys.GetOrAdd(key);
-        if (state.Lookup is not null || state.InFlight.Count > 0)
+        if (state.PendingPrepare is not null || state.InFlight.Count > 0)
             return; // The replica will report the key again.
-        state.IsReported = true;
+        state.NeedsExpiryCheck = true;
         if (state.Latest is null)
-            StartLookup(state);
+            StartPrepare(state);
         else
-            ExpireKnown(state);
+            CheckReportedExpiry(state);
     }
 
     /// <summary>
@@ -216,12 +216,12 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
     /// the cache unless it is in use.
     /// </summary>
     /// <returns>True if the tombstone can be purged.</returns>
-    public bool ForgetTombstone(AcceptRound round)
+    public bool TryReleaseTombstone(AcceptCall call)
     {
-        var isOurs = Holds && round.Record.Version.Ballot == Ballot;
-        var isNewest = isOurs && _keys.Contains(round.State) && round.State.Latest == round.Record;
-        if (isNewest && round.State.IsIdle)
-            _keys.Remove(round.State);
+        var isCurrentBallot = IsOwner && call.Record.Version.Ballot == Ballot;
+        var isNewest = isCurrentBallot && _keys.Contains(call.State) && call.State.Latest == call.Record;
+        if (isNewest && call.State.IsIdle)
+            _keys.Remove(call.State);
         return isNewest;
     }
 
@@ -229,12 +229,12 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
     /// Takes ownership of the shard under a ballot higher than any seen so far. Does nothing if this coordinator is already the
     /// owner.
     /// </summary>
-    public void TakeBallot()
+    public void BecomeOwner()
     {
-        if (!_ballot.Take())
+        if (!_ballot.TryAcquire())
             return;
         Invariant.That(_keys.Count == 0);
-        (_confirmedMs, _reads, _reclaim) = (null, 0, null);
+        (_confirmedMs, _consecutiveReads, _reclaimCall) = (null, 0, null);
     }
 
     /// <summary>
@@ -248,64 +248,64 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
     /// </param>
     public void OnRead(EntryVersion version, bool isLarge)
     {
-        if (Holds || context.Limits.ReclaimAfterGets == 0)
+        if (IsOwner || context.Limits.ReclaimAfterGets == 0)
             return;
-        Saw(version.Ballot); // The announcement from the ballot's owner may not have arrived.
-        _reads = isLarge || !context.Reach.MayReclaim(this) ? 0 : _reads + 1;
-        if (_reads < context.Limits.ReclaimAfterGets)
+        ObserveBallot(version.Ballot); // The announcement from the ballot's owner may not have arrived.
+        _consecutiveReads = isLarge || !context.Reachability.CanReclaim(this) ? 0 : _consecutiveReads + 1;
+        if (_consecutiveReads < context.Limits.ReclaimAfterGets)
             return;
-        TakeBallot();
-        _reclaim = context.Rounds.Confirm(this);
+        BecomeOwner();
+        _reclaimCall = context.Calls.StartConfirm(this);
     }
 
-    private void Run(Job job)
+    private void Execute(PendingOperation pendingOperation)
     {
-        var state = _keys.GetOrAdd(job.Request.Key);
-        state.Uses = Math.Min(state.Uses + 1, 2);
+        var state = _keys.GetOrAdd(pendingOperation.Request.Key);
+        state.AccessCount = Math.Min(state.AccessCount + 1, 2);
         // A request must not overtake requests that are waiting for a Prepare call, because writes to one key execute in arrival
         // order.
-        if (state.Latest is not null && state.Lookup is null)
-            RunKnown(state, job);
-        else if (_ballot.MayWriteBlindly && context.Rules.MayGoBlind(state, job))
-            AcceptBlind(state, job);
+        if (state.Latest is not null && state.PendingPrepare is null)
+            ExecuteCached(state, pendingOperation);
+        else if (_ballot.AllowsBlindWrites && context.Rules.CanWriteBlindly(state, pendingOperation))
+            AcceptBlind(state, pendingOperation);
         else
-            LookUp(state, job);
+            WaitForPrepare(state, pendingOperation);
     }
 
-    private void LookUp(KeyState state, Job job)
+    private void WaitForPrepare(KeyState state, PendingOperation pendingOperation)
     {
-        state.Waiting.Add(job);
-        if (state.Lookup is null)
-            StartLookup(state, job.Request);
-        context.Rounds.Hold(state.Lookup!, job.Request);
+        state.Waiting.Add(pendingOperation);
+        if (state.PendingPrepare is null)
+            StartPrepare(state, pendingOperation.Request);
+        context.Calls.ReserveMemory(state.PendingPrepare!, pendingOperation.Request);
     }
 
-    private void RefreshKnown(KeyState state)
+    private void RefreshCached(KeyState state)
     {
-        state.Refresh = false;
+        state.NeedsRewrite = false;
         // No rewrite is needed if the latest record is already in flight or is still being retransmitted.
-        var underWay = state.LastAccept?.Record == state.Latest;
+        var isInFlight = state.LastAccept?.Record == state.Latest;
         // If the quorum has no record, some member still stores a record that the others have purged. Writing and purging a newer
         // tombstone removes that record.
-        if (!underWay)
+        if (!isInFlight)
             Rewrite(state, state.Latest!);
     }
 
-    private void StartLookup(KeyState state, Request? starter = null) =>
-        state.Lookup = context.Rounds.LookUp(this, state.Key, starter);
+    private void StartPrepare(KeyState state, Request? initiator = null) =>
+        state.PendingPrepare = context.Calls.StartPrepare(this, state.Key, initiator);
 
-    private void Learn(KeyState state, RecordRound round, Record newest)
+    private void ApplyPrepareResult(KeyState state, RecordCall call, Record newest)
     {
         var (votes, rules) = (context.Configuration.Votes, context.Rules);
-        state.Latest = newest.Held ? newest : rules.Absent(round.Dropped(votes, rules));
-        var isDecided = rules.LookupDecides(round, votes, newest.Version);
+        state.Latest = newest.Exists ? newest : rules.CreateAbsentRecord(call.PurgeWatermark(votes, rules));
+        var isDecided = rules.PrepareProvesChosen(call, votes, newest.Version);
         if (!isDecided && newest.LeaseMs > 0 && newest.Version.Ballot != Ballot && rules.TracksAdoptedLeases)
             _adoptedMs = context.NowMs;
-        state.KnownSinceMs = WrittenByMs(newest, isDecided);
+        state.KnownSinceMs = GetLeaseStartMs(newest, isDecided);
         if (isDecided)
         {
             state.ChosenUpTo = newest.Version;
-            NoteChosen(newest.Version);
+            UpdateNewestChosen(newest.Version);
         }
         else
         {
@@ -317,10 +317,10 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
 
     // Returns an upper bound on the time at which the value was written. The value's lease is measured from this bound, so that
     // it never expires early.
-    private long WrittenByMs(Record record, bool isDecided)
+    private long GetLeaseStartMs(Record record, bool isDecided)
     {
         if (record.Modified.Ballot == Ballot)
-            return context.Leases.After(record.Modified.Sequence, context.NowMs);
+            return context.Leases.GetAssignedByMs(record.Modified.Sequence, context.NowMs);
         // The record was written under an earlier ballot. If it is known to be chosen, a member of the promising quorum accepted
         // it before promising this ballot, so it existed when the promises were complete. Otherwise a deposed owner may have
         // written it just now, and the current time is the only safe bound.
@@ -330,128 +330,128 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
         // original write time: the time of the rewrite, and the last time at which this owner inherited any lease. Use the
         // smaller one, because the first alone would restart the lease at every rewrite.
         var inheritedMs = Math.Max(_confirmedMs!.Value, _adoptedMs);
-        return Math.Min(inheritedMs, context.Leases.After(record.Version.Sequence, context.NowMs));
+        return Math.Min(inheritedMs, context.Leases.GetAssignedByMs(record.Version.Sequence, context.NowMs));
     }
 
-    private void RunKnown(KeyState state, Job job, bool confirmed = false)
+    private void ExecuteCached(KeyState state, PendingOperation pendingOperation, bool confirmed = false)
     {
-        var request = job.Request;
+        var request = pendingOperation.Request;
         var latest = state.Latest!;
         if (request.Operation.IsGet)
         {
-            Answers.Add(state, job, Replies.Read(request, WithoutExpired(state)), confirmed);
+            DeferredReplies.Add(state, pendingOperation, Replies.ForRead(request, ExpireIfDue(state)), confirmed);
             return;
         }
-        if (!job.Fresh && state.InFlightOf(request.Id) is { } underWay)
+        if (!pendingOperation.IsFirstAttempt && state.FindInFlight(request.Id) is { } inFlight)
         {
             // An earlier attempt of this request is still in flight. Its result also applies to this attempt once it is chosen,
             // regardless of later writes.
-            var written = Replies.Written(request, underWay);
-            state.Answers.Add(new PendingAnswer(job, state, underWay.Record, written) { Confirmed = true });
+            var written = Replies.ForWrite(request, inFlight);
+            state.DeferredReplies.Add(new DeferredReply(pendingOperation, state, inFlight.Record, written) { IsConfirmed = true });
             return;
         }
-        if (latest.TryFindWriter(request.Id, out var writer))
+        if (latest.TryFindRequest(request.Id, out var entry))
         {
-            Answers.Add(state, job, Replies.Remembered(request, latest, writer), confirmed);
+            DeferredReplies.Add(state, pendingOperation, Replies.ForDuplicate(request, latest, entry), confirmed);
             return;
         }
-        if (!job.Fresh && context.Rules.MayBeForgotten(latest, request))
+        if (!pendingOperation.IsFirstAttempt && context.Rules.MayHaveBeenEvicted(latest, request))
         {
             // The outcome is unknown, because an earlier attempt may have been applied and then evicted from the deduplication
             // list.
-            context.Outbox.Reply(job.Origin, Replies.NotRun(request, ReplyStatus.Unknown));
+            context.Outbox.Reply(pendingOperation.Origin, Replies.NotExecuted(request, ReplyStatus.Unknown));
             return;
         }
         // A write to an expired key also commits the expiration. A failed condition that is not stored needs a separate tombstone
         // instead.
-        var found = context.Rules.IsOver(latest, ClockFor(state)) ? context.Rules.Over(latest) : latest;
-        var decision = Decide(request.Operation, found);
+        var effective = context.Rules.IsExpired(latest, GetExpiryClockMs(state)) ? context.Rules.AsExpired(latest) : latest;
+        var decision = Decide(request.Operation, effective);
         // The failed condition of a retry is stored, so that it supersedes any partial write from an earlier attempt.
-        if (!decision.Writes && !context.Rules.WritesNo(job.Fresh))
+        if (!decision.Writes && !context.Rules.RecordsFailedCondition(pendingOperation.IsFirstAttempt))
         {
-            Answers.Add(state, job, Replies.Refusal(request, WithoutExpired(state), decision), confirmed);
+            DeferredReplies.Add(state, pendingOperation, Replies.ForFailedCondition(request, ExpireIfDue(state), decision), confirmed);
         }
         else
         {
-            Accept(state, found.After(NextVersion(), request.Id, decision), job, decision);
+            Accept(state, effective.Apply(NextVersion(), request.Id, decision), pendingOperation, decision);
         }
     }
 
     // Returns the key's latest record, first replacing an expired value with a tombstone. Replies wait until that tombstone is
     // chosen, so a value that was reported as expired can never reappear.
-    private Record WithoutExpired(KeyState state)
+    private Record ExpireIfDue(KeyState state)
     {
         var latest = state.Latest!;
-        if (!context.Rules.IsOver(latest, ClockFor(state)))
+        if (!context.Rules.IsExpired(latest, GetExpiryClockMs(state)))
             return latest;
         if (!context.Rules.WritesExpiry)
-            return latest.Over;
-        Accept(state, latest.Expired(NextVersion()), null, default);
+            return latest.AsExpired;
+        Accept(state, latest.CreateExpiryTombstone(NextVersion()), null, default);
         return state.Latest!;
     }
 
     // Checks a value that a replica reported as expired. Only the owner's clock determines whether the value has expired.
-    private void ExpireKnown(KeyState state)
+    private void CheckReportedExpiry(KeyState state)
     {
-        state.IsReported = false;
+        state.NeedsExpiryCheck = false;
         var (rules, latest) = (context.Rules, state.Latest!);
-        if (rules.IsOverAsReported(latest, ClockFor(state)))
-            Accept(state, latest.Expired(NextVersion()), null, default);
-        else if (latest.LeaseMs > 0 && latest.Expires <= context.WallMs)
+        if (rules.ConfirmsReportedExpiry(latest, GetExpiryClockMs(state)))
+            Accept(state, latest.CreateExpiryTombstone(NextVersion()), null, default);
+        else if (latest.LeaseMs > 0 && latest.EffectiveExpiresAt <= context.WallMs)
         {
             // The lease is still running on this owner's clock, so move the stored expiration time forward. Otherwise, replicas
             // would keep reporting this key instead of others.
-            var left = latest.LeaseMs - (context.NowMs - state.KnownSinceMs);
-            Accept(state, latest.Rewritten(NextVersion(), context.WallMs + left), null, default);
+            var remainingMs = latest.LeaseMs - (context.NowMs - state.KnownSinceMs);
+            Accept(state, latest.WithVersion(NextVersion(), context.WallMs + remainingMs), null, default);
         }
     }
 
-    private Decision Decide(Operation operation, Record found) =>
-        operation.Decide(found, context.Limits.MaxValue, context.WallMs);
+    private Decision Decide(Operation operation, Record effective) =>
+        operation.Decide(effective, context.Limits.MaxValueBytes, context.WallMs);
 
-    private long ClockFor(KeyState state) =>
-        context.Rules.ClockFor(state.Latest!, context.WallMs, context.NowMs - state.KnownSinceMs);
+    private long GetExpiryClockMs(KeyState state) =>
+        context.Rules.GetExpiryClockMs(state.Latest!, context.WallMs, context.NowMs - state.KnownSinceMs);
 
-    private void AcceptBlind(KeyState state, Job job)
+    private void AcceptBlind(KeyState state, PendingOperation pendingOperation)
     {
-        var decision = Decide(job.Request.Operation, Record.None);
-        Accept(state, context.Rules.Blind(NextVersion(), job.Request.Id, decision), job, decision);
+        var decision = Decide(pendingOperation.Request.Operation, Record.None);
+        Accept(state, context.Rules.CreateBlindWriteRecord(NextVersion(), pendingOperation.Request.Id, decision), pendingOperation, decision);
     }
 
-    private void Rewrite(KeyState state, Record record) => Accept(state, record.Rewritten(NextVersion()), null, default);
+    private void Rewrite(KeyState state, Record record) => Accept(state, record.WithVersion(NextVersion()), null, default);
 
-    private void Accept(KeyState state, Record record, Job? job, Decision decision)
+    private void Accept(KeyState state, Record record, PendingOperation? pendingOperation, Decision decision)
     {
         state.Latest = record;
         if (record.Modified == record.Version)
             state.KnownSinceMs = context.NowMs;
-        var round = context.Rounds.Accept(this, state, record, job, decision);
-        state.InFlight.Add(round);
-        state.LastAccept = round;
+        var call = context.Calls.StartAccept(this, state, record, pendingOperation, decision);
+        state.InFlight.Add(call);
+        state.LastAccept = call;
     }
 
-    private void Abandon(KeyState state, ReplyStatus ofUnsent)
+    private void Abandon(KeyState state, ReplyStatus unsentStatus)
     {
         state.Latest = null;
         if (state.IsIdle)
             return; // Return early for idle keys, which are most of up to 100,000 cached keys.
-        foreach (var job in state.Waiting.Concat(state.Answers.ToArray().Select(a => a.Job)))
+        foreach (var pendingOperation in state.Waiting.Concat(state.DeferredReplies.ToArray().Select(a => a.PendingOperation)))
         {
-            context.Outbox.Reply(job.Origin, Replies.NotRun(job.Request, ofUnsent));
+            context.Outbox.Reply(pendingOperation.Origin, Replies.NotExecuted(pendingOperation.Request, unsentStatus));
         }
-        foreach (var round in state.InFlight.ToArray())
+        foreach (var call in state.InFlight.ToArray())
         {
-            if (round.Job is not { } job)
+            if (call.PendingOperation is not { } pendingOperation)
                 continue;
-            var undecided = Replies.NotRun(job.Request, ReplyStatus.Deposed) with { Given = round.Record.Version };
-            context.Outbox.Reply(job.Origin, undecided);
+            var undecided = Replies.NotExecuted(pendingOperation.Request, ReplyStatus.Deposed) with { AssignedVersion = call.Record.Version };
+            context.Outbox.Reply(pendingOperation.Origin, undecided);
         }
     }
 
     /// <inheritdoc cref="ProposerContext.NextVersion"/>
     public EntryVersion NextVersion() => context.NextVersion(Ballot);
 
-    private void NoteChosen(EntryVersion version)
+    private void UpdateNewestChosen(EntryVersion version)
     {
         if (NewestChosen >= version)
             return;

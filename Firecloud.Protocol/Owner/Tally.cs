@@ -9,16 +9,16 @@ namespace Firecloud.Protocol;
 /// <remarks>This is a mutable struct. Each call stores one instance, which must never be copied.</remarks>
 internal struct Tally
 {
-    private LivesOfMembers _lives;
+    private CrashVectorArray _crashVectors;
 
     /// <summary>Gets the members that have responded, as a bit mask in which bit i represents member i.</summary>
-    public uint Answered { get; private set; }
+    public uint Responded { get; private set; }
 
     /// <summary>Records a member's response. A later response from the same member replaces the earlier one.</summary>
-    public void Add(int member, Lives lives)
+    public void Add(int member, CrashVector crashVector)
     {
-        _lives[member] = lives;
-        Answered |= 1u << member;
+        _crashVectors[member] = crashVector;
+        Responded |= 1u << member;
     }
 
     public void Clear() => this = default;
@@ -27,21 +27,21 @@ internal struct Tally
     /// Returns the bit mask of the members whose responses count. A member is excluded if another response reports a later
     /// incarnation of that member.
     /// </summary>
-    public readonly uint Counted(Votes votes, Rules? rules = null)
+    public readonly uint GetCountedMembers(Votes votes, Rules? rules = null)
     {
         rules ??= Rules.Protocol;
-        var counted = Answered;
+        var counted = Responded;
         for (var i = 0; i < votes.Members; i++)
         {
-            if ((Answered >> i & 1) == 0)
+            if ((Responded >> i & 1) == 0)
                 continue;
-            var own = _lives[i]![i];
+            var incarnation = _crashVectors[i]![i];
             for (var j = 0; j < votes.Members; j++)
             {
                 // Equal crash vectors are interned (see CrashVectorInterner), so a reference comparison handles the common case.
-                if ((Answered >> j & 1) == 0 || ReferenceEquals(_lives[i], _lives[j]))
+                if ((Responded >> j & 1) == 0 || ReferenceEquals(_crashVectors[i], _crashVectors[j]))
                     continue;
-                if (rules.IsOutdated(_lives[j]![i], own))
+                if (rules.IsOutdated(_crashVectors[j]![i], incarnation))
                     counted &= ~(1u << i);
             }
         }
@@ -50,18 +50,18 @@ internal struct Tally
 
     /// <summary>Returns true if the members whose responses count form a quorum.</summary>
     public readonly bool IsQuorum(Votes votes, Rules? rules = null) =>
-        (rules ?? Rules.Protocol).IsQuorum(votes, Counted(votes, rules));
+        (rules ?? Rules.Protocol).IsQuorum(votes, GetCountedMembers(votes, rules));
 
     /// <summary>Returns true if the counted responses from <paramref name="members"/> form a quorum.</summary>
     /// <remarks>
     /// Outdated incarnations are detected using all responses, including those from members outside the given subset.
     /// </remarks>
     public readonly bool IsQuorum(Votes votes, uint members, Rules? rules = null) =>
-        (rules ?? Rules.Protocol).IsQuorum(votes, Counted(votes, rules) & members);
+        (rules ?? Rules.Protocol).IsQuorum(votes, GetCountedMembers(votes, rules) & members);
 
     [InlineArray(Votes.MaxMembers)]
-    private struct LivesOfMembers
+    private struct CrashVectorArray
     {
-        private Lives? _first;
+        private CrashVector? _first;
     }
 }

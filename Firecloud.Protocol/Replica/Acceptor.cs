@@ -17,132 +17,132 @@ internal sealed class Acceptor(IRecordStore store, int self, uint epoch)
     /// Gets the maximum size in bytes of a value that is returned for another member's Read. Larger values are omitted, because
     /// the requester can usually read them from its own replica.
     /// </summary>
-    internal int MostReadElsewhere { get; init; } = 4096;
+    internal int MaxRemoteReadBytes { get; init; } = 4096;
 
     internal Rules Rules { get; init; } = Rules.Protocol;
 
-    /// <summary>Gets the callback that stores a record received through read repair. See <see cref="CatchUp.Hear"/>.</summary>
-    internal Func<Key, Record, bool>? Hear { get; init; }
+    /// <summary>Gets the callback that stores a record received through read repair. See <see cref="AntiEntropy.StoreUnaccepted"/>.</summary>
+    internal Func<Key, Record, bool>? StoreUnaccepted { get; init; }
 
     /// <summary>Gets the callback that is invoked for each newly accepted record. See <see cref="ChangeLog.Add"/>.</summary>
-    internal Action<Key, EntryVersion>? Accepted { get; init; }
+    internal Action<Key, EntryVersion>? OnAccepted { get; init; }
 
     /// <summary>Splits a batch, so that operations that depend only on synced state do not wait for the next sync.</summary>
     /// <param name="request">The batch of replica operations.</param>
     /// <returns>
     /// The operations that can be completed immediately and the operations that must wait for a sync. An empty part is null.
     /// </returns>
-    public (ReplicaRequest? AtOnce, ReplicaRequest? AfterSync) Part(ReplicaRequest request)
+    public (ReplicaRequest? Immediate, ReplicaRequest? AfterSync) SplitBySyncRequirement(ReplicaRequest request)
     {
         var items = request.Items;
-        var atOnce = 0;
+        var immediateCount = 0;
         for (var i = 0; i < items.Count; i++)
-            atOnce += MayAnswerAtOnce(items[i]) ? 1 : 0;
-        if (atOnce == 0)
+            immediateCount += CanRespondImmediately(items[i]) ? 1 : 0;
+        if (immediateCount == 0)
             return (null, request);
-        if (atOnce == items.Count)
+        if (immediateCount == items.Count)
             return (request, null);
         return (
             request with
             {
-                Items = [.. items.Where(MayAnswerAtOnce)],
+                Items = [.. items.Where(CanRespondImmediately)],
             },
             request with
             {
-                Items = [.. items.Where(i => !MayAnswerAtOnce(i))],
+                Items = [.. items.Where(i => !CanRespondImmediately(i))],
             }
         );
     }
 
-    private bool MayAnswerAtOnce(ReplicaItem item) =>
-        item.Ask switch
+    private bool CanRespondImmediately(ReplicaItem item) =>
+        item.Operation switch
         {
-            ReplicaAsk.Read => Rules.IsRecordSynced(store, item),
-            ReplicaAsk.Confirm => Rules.IsPromiseSynced(store, item),
-            ReplicaAsk.Lookup => Rules.IsPromiseSynced(store, item) && Rules.IsRecordSynced(store, item),
+            ReplicaOperation.Read => Rules.IsRecordSynced(store, item),
+            ReplicaOperation.Confirm => Rules.IsPromiseSynced(store, item),
+            ReplicaOperation.Prepare => Rules.IsPromiseSynced(store, item) && Rules.IsRecordSynced(store, item),
             _ => false,
         };
 
     /// <summary>Executes a batch of replica operations.</summary>
     /// <param name="request">The batch of replica operations.</param>
     /// <returns>The response to send after the store has synced, or null if the request belongs to another epoch.</returns>
-    public ReplicaAnswer? Handle(ReplicaRequest request)
+    public ReplicaResponse? Handle(ReplicaRequest request)
     {
         // Requests from another epoch are ignored, because a quorum must never combine responses from different epochs.
-        if (!Rules.SameEpoch(request.Epoch, epoch))
+        if (!Rules.IsSameEpoch(request.Epoch, epoch))
             return null;
-        var items = new List<ReplicaAnswerItem>(request.Items.Count);
+        var items = new List<ReplicaResponseItem>(request.Items.Count);
         foreach (var item in request.Items)
         {
-            if (item.Ask == ReplicaAsk.Drop)
-                Drop(item);
-            else if (item.Ask == ReplicaAsk.Repair)
-                Hear?.Invoke(item.Key, item.Record!);
-            else if (item.Ask == ReplicaAsk.Read)
+            if (item.Operation == ReplicaOperation.Purge)
+                PurgeTombstone(item);
+            else if (item.Operation == ReplicaOperation.Repair)
+                StoreUnaccepted?.Invoke(item.Key, item.Record!);
+            else if (item.Operation == ReplicaOperation.Read)
                 items.Add(Read(item, request.From));
             else
                 items.Add(Handle(item));
         }
-        return new ReplicaAnswer(self, epoch, request.Boot, store.Lives, items);
+        return new ReplicaResponse(self, epoch, request.Boot, store.CrashVector, items);
     }
 
-    private ReplicaAnswerItem Handle(in ReplicaItem item)
+    private ReplicaResponseItem Handle(in ReplicaItem item)
     {
         var promised = store.GetPromised(item.Shard);
         if (item.Ballot < promised)
-            return Refused(item, promised);
-        if (item.Ballot > promised && Rules.Promises(item.Ask))
+            return CreateRejection(item, promised);
+        if (item.Ballot > promised && Rules.MakesPromise(item.Operation))
             store.SetPromised(item.Shard, item.Ballot);
-        return item.Ask switch
+        return item.Operation switch
         {
-            ReplicaAsk.Lookup => Held(item, store.Get(item.Shard, item.Key)),
-            ReplicaAsk.Accept => Accept(item),
-            _ => Ok(item),
+            ReplicaOperation.Prepare => CreateRecordResponse(item, store.Get(item.Shard, item.Key)),
+            ReplicaOperation.Accept => Accept(item),
+            _ => CreateOkResponse(item),
         };
     }
 
-    private ReplicaAnswerItem Accept(in ReplicaItem item)
+    private ReplicaResponseItem Accept(in ReplicaItem item)
     {
         var record = item.Record;
-        Invariant.That(record is { Held: true } && record.Version.Ballot == item.Ballot);
-        var own = store.GetFacts(item.Shard, item.Key);
-        if (Rules.IsTooOld(own, record.Version, store.GetDropped(item.Shard)))
-            return new ReplicaAnswerItem(ReplicaVerdict.TooOld, item.Round);
-        if (Rules.IsBelow(item.Ballot, own))
-            return Refused(item, own.Version.Ballot);
+        Invariant.That(record is { Exists: true } && record.Version.Ballot == item.Ballot);
+        var local = store.GetMetadata(item.Shard, item.Key);
+        if (Rules.IsTooOld(local, record.Version, store.GetPurgeWatermark(item.Shard)))
+            return new ReplicaResponseItem(ReplicaStatus.TooOld, item.CallId);
+        if (Rules.IsBelowStoredBallot(item.Ballot, local))
+            return CreateRejection(item, local.Version.Ballot);
         // An Accept for a version that is stored as unaccepted (copied by recovery or repair) marks that version as accepted.
-        var keeps = own.Version < record.Version || (own.Version == record.Version && own.Heard);
-        if (keeps)
+        var shouldStore = local.Version < record.Version || (local.Version == record.Version && local.IsUnaccepted);
+        if (shouldStore)
         {
-            store.Replace(item.Shard, item.Key, own, new StoredRecord(record, Heard: false));
-            Accepted?.Invoke(item.Key, record.Version);
+            store.Replace(item.Shard, item.Key, local, new StoredRecord(record, IsUnaccepted: false));
+            OnAccepted?.Invoke(item.Key, record.Version);
         }
-        return Ok(item);
+        return CreateOkResponse(item);
     }
 
     // Purges the tombstone only if the stored version matches exactly. See tombstone purging in docs/protocol.md.
-    private void Drop(in ReplicaItem item)
+    private void PurgeTombstone(in ReplicaItem item)
     {
         var version = item.Record!.Version;
-        var own = store.GetFacts(item.Shard, item.Key);
-        if (!own.IsTombstone || own.Version != version)
+        var local = store.GetMetadata(item.Shard, item.Key);
+        if (!local.IsTombstone || local.Version != version)
             return;
-        store.RaiseDropped(item.Shard, version);
-        store.Replace(item.Shard, item.Key, own, StoredRecord.None);
+        store.RaisePurgeWatermark(item.Shard, version);
+        store.Replace(item.Shard, item.Key, local, StoredRecord.None);
     }
 
-    private ReplicaAnswerItem Read(in ReplicaItem item, int from)
+    private ReplicaResponseItem Read(in ReplicaItem item, int from)
     {
         var stored = store.Get(item.Shard, item.Key);
-        var isLarge = stored.Record.Value?.Length > MostReadElsewhere;
-        return Held(item, isLarge && from != self ? stored.WithoutValue() : stored);
+        var isLarge = stored.Record.Value?.Length > MaxRemoteReadBytes;
+        return CreateRecordResponse(item, isLarge && from != self ? stored.WithoutValue() : stored);
     }
 
-    private ReplicaAnswerItem Held(in ReplicaItem item, in StoredRecord stored) =>
-        ReplicaAnswerItem.Held(item.Round, stored, store.GetDropped(item.Shard));
+    private ReplicaResponseItem CreateRecordResponse(in ReplicaItem item, in StoredRecord stored) =>
+        ReplicaResponseItem.WithRecord(item.CallId, stored, store.GetPurgeWatermark(item.Shard));
 
-    private static ReplicaAnswerItem Refused(in ReplicaItem item, Ballot promised) =>
-        ReplicaAnswerItem.Refused(item.Round, promised);
+    private static ReplicaResponseItem CreateRejection(in ReplicaItem item, Ballot promised) =>
+        ReplicaResponseItem.Refused(item.CallId, promised);
 
-    private static ReplicaAnswerItem Ok(in ReplicaItem item) => new(ReplicaVerdict.Ok, item.Round);
+    private static ReplicaResponseItem CreateOkResponse(in ReplicaItem item) => new(ReplicaStatus.Ok, item.CallId);
 }

@@ -36,103 +36,103 @@ internal sealed class ChangeLog(Random random, int self, ChangeLogLimits limits,
     /// </summary>
     public const int LookBack = 4096;
 
-    private const int EachChange = 24; // The estimated size of one entry in bytes, excluding the key.
-    private const long AnswerAfterMs = 1500; // This is half of the polling node's response timeout.
-    private const long FollowedForMs = 60_000;
+    private const int BytesPerEntry = 24; // The estimated size of one entry in bytes, excluding the key.
+    private const long LongPollTimeoutMs = 1500; // This is half of the polling node's response timeout.
+    private const long FullRetentionAfterPollMs = 60_000;
 
-    private readonly Ring<Change> _changes = new();
-    private readonly ChangesQuestion?[] _waiting = new ChangesQuestion?[Votes.MaxMembers];
-    private readonly long[] _askedMs = new long[Votes.MaxMembers];
-    private int _waits; // The number of non-null entries in _pendingRequests.
-    private long _beganMs = -1;
+    private readonly RingBuffer<Change> _changes = new();
+    private readonly ChangesRequest?[] _pendingRequests = new ChangesRequest?[Votes.MaxMembers];
+    private readonly long[] _requestReceivedMs = new long[Votes.MaxMembers];
+    private int _pendingCount; // The number of non-null entries in _pendingRequests.
+    private long _startedMs = -1;
     private long _nowMs;
-    private long _followedMs = -FollowedForMs;
+    private long _lastPolledMs = -FullRetentionAfterPollMs;
 
-    private ulong Number => field != 0 ? field : field = (ulong)random.NextInt64(1, long.MaxValue);
+    private ulong LogId => field != 0 ? field : field = (ulong)random.NextInt64(1, long.MaxValue);
 
     /// <summary>Gets a value indicating whether a pending poll request is ready for a response.</summary>
-    public bool HasAnswers { get; private set; }
+    public bool HasDueResponses { get; private set; }
 
     /// <summary>Logs a version that the replica has accepted or has copied from another member.</summary>
     public void Add(Key key, EntryVersion version)
     {
         _changes.Add(new Change(key, version));
-        var max = _nowMs - _followedMs < FollowedForMs ? limits.MaxEntries : limits.LookBack;
+        var max = _nowMs - _lastPolledMs < FullRetentionAfterPollMs ? limits.MaxEntries : limits.LookBack;
         while (_changes.Count > max)
             _changes.RemoveFirst();
-        HasAnswers |= _waits > 0;
+        HasDueResponses |= _pendingCount > 0;
     }
 
     /// <summary>Registers a member's poll request, which replaces any pending request from that member.</summary>
-    public void OnQuestion(ChangesQuestion question)
+    public void OnRequest(ChangesRequest request)
     {
-        if (_waiting[question.From] is null)
-            _waits++;
-        _waiting[question.From] = question;
-        (_askedMs[question.From], _followedMs) = (_nowMs, _nowMs);
-        HasAnswers |= IsDue(question);
+        if (_pendingRequests[request.From] is null)
+            _pendingCount++;
+        _pendingRequests[request.From] = request;
+        (_requestReceivedMs[request.From], _lastPolledMs) = (_nowMs, _nowMs);
+        HasDueResponses |= IsDue(request);
     }
 
     /// <summary>Advances the clock and checks whether a pending poll request is due for a response.</summary>
     public void OnTick(long nowMs)
     {
-        if (_beganMs < 0)
-            _beganMs = nowMs;
+        if (_startedMs < 0)
+            _startedMs = nowMs;
         _nowMs = nowMs;
-        HasAnswers |= Array.Exists(_waiting, q => q is not null && IsDue(q));
+        HasDueResponses |= Array.Exists(_pendingRequests, q => q is not null && IsDue(q));
     }
 
     /// <summary>
     /// Discards all pending poll requests after an epoch change. The members send new requests in the new epoch.
     /// </summary>
-    public void Forget()
+    public void ClearPendingRequests()
     {
-        Array.Clear(_waiting);
-        (_waits, HasAnswers) = (0, false);
+        Array.Clear(_pendingRequests);
+        (_pendingCount, HasDueResponses) = (0, false);
     }
 
     /// <summary>Adds a response to the outbox for every pending poll request that is due.</summary>
-    public void AnswerTo(ReplicaOutbox outbox, uint epoch)
+    public void SendDueResponses(ReplicaOutbox outbox, uint epoch)
     {
-        HasAnswers = false;
-        for (var member = 0; member < _waiting.Length; member++)
+        HasDueResponses = false;
+        for (var member = 0; member < _pendingRequests.Length; member++)
         {
-            if (_waiting[member] is not { } question || !IsDue(question))
+            if (_pendingRequests[member] is not { } request || !IsDue(request))
                 continue;
-            _waiting[member] = null;
-            _waits--;
-            outbox.Add(ReplicaReceiver.Watcher, member, Answer(question, epoch));
+            _pendingRequests[member] = null;
+            _pendingCount--;
+            outbox.Add(ReplicaReceiver.Watcher, member, CreateResponse(request, epoch));
         }
     }
 
-    private bool IsDue(ChangesQuestion question) =>
-        question.AtOnce
-        || !IsKept(question)
-        || question.After < _changes.Next
-        || _nowMs - _askedMs[question.From] >= AnswerAfterMs;
+    private bool IsDue(ChangesRequest request) =>
+        request.RespondImmediately
+        || !IsPositionRetained(request)
+        || request.After < _changes.Next
+        || _nowMs - _requestReceivedMs[request.From] >= LongPollTimeoutMs;
 
-    private bool IsKept(ChangesQuestion question) =>
-        question.Log == Number && question.After >= _changes.First && question.After <= _changes.Next;
+    private bool IsPositionRetained(ChangesRequest request) =>
+        request.LogId == LogId && request.After >= _changes.First && request.After <= _changes.Next;
 
-    private ChangesAnswer Answer(ChangesQuestion question, uint epoch)
+    private ChangesResponse CreateResponse(ChangesRequest request, uint epoch)
     {
-        var lookBack = Math.Min(limits.LookBack, rules.LookBack);
-        var after = IsKept(question) ? question.After : Math.Max(_changes.First, _changes.Next - lookBack);
+        var lookBack = Math.Min(limits.LookBack, rules.LookBackEntries);
+        var after = IsPositionRetained(request) ? request.After : Math.Max(_changes.First, _changes.Next - lookBack);
         var changes = new List<Change>();
-        for (var (place, bytes) = (after, 0); place < _changes.Next && bytes < limits.MaxPageBytes; place++)
+        for (var (position, bytes) = (after, 0); position < _changes.Next && bytes < limits.MaxPageBytes; position++)
         {
-            changes.Add(_changes[place]);
-            bytes += changes[^1].Key.Length + EachChange;
+            changes.Add(_changes[position]);
+            bytes += changes[^1].Key.Length + BytesPerEntry;
         }
-        return new ChangesAnswer(
+        return new ChangesResponse(
             self,
             epoch,
-            question.Nonce,
-            Number,
-            _nowMs - Math.Max(0, _beganMs),
+            request.Nonce,
+            LogId,
+            _nowMs - Math.Max(0, _startedMs),
             after,
             changes,
-            IsAll: after + changes.Count == _changes.Next
+            IsCaughtUp: after + changes.Count == _changes.Next
         );
     }
 }

@@ -21,7 +21,7 @@ internal interface IRecordStore
     /// <summary>
     /// Gets or sets the crash vector, which holds the latest known incarnation number of each member. The getter is thread-safe.
     /// </summary>
-    Lives Lives { get; set; }
+    CrashVector CrashVector { get; set; }
 
     /// <summary>Gets a value indicating whether anything was written since the last sync started.</summary>
     bool IsDirty { get; }
@@ -34,13 +34,13 @@ internal interface IRecordStore
     /// <summary>Returns the metadata of a key's record without allocating the record or its value.</summary>
     /// <param name="shard">The shard that contains the key.</param>
     /// <param name="key">The key to look up.</param>
-    RecordFacts GetFacts(int shard, Key key);
+    RecordMetadata GetMetadata(int shard, Key key);
 
     /// <summary>Replaces the record of a key, or purges a tombstone that every member has accepted.</summary>
     /// <param name="shard">The shard that contains the key.</param>
     /// <param name="key">The key to write.</param>
     /// <param name="before">
-    /// The key's current metadata from <see cref="GetFacts"/>. The caller passes it in so that the store does not read it again.
+    /// The key's current metadata from <see cref="GetMetadata"/>. The caller passes it in so that the store does not read it again.
     /// </param>
     /// <param name="after">
     /// The new record, or <see cref="StoredRecord.None"/> to purge a tombstone. The record's ballot must not exceed the shard's
@@ -49,7 +49,7 @@ internal interface IRecordStore
     /// <exception cref="InvariantViolationException">
     /// The record's ballot is higher than <see cref="GetPromised"/>, or the call would remove a record that is not a tombstone.
     /// </exception>
-    void Replace(int shard, Key key, in RecordFacts before, in StoredRecord after);
+    void Replace(int shard, Key key, in RecordMetadata before, in StoredRecord after);
 
     /// <summary>
     /// Returns the shard's promised ballot, which is the highest ballot seen in a Prepare, Accept or Confirm request or in a
@@ -74,55 +74,55 @@ internal interface IRecordStore
 
     /// <summary>Returns the shard's purge watermark, which is the highest version of any tombstone that was purged.</summary>
     /// <param name="shard">The shard index.</param>
-    EntryVersion GetDropped(int shard);
+    EntryVersion GetPurgeWatermark(int shard);
 
     /// <summary>Raises the purge watermark of a shard. A version below the current watermark has no effect.</summary>
     /// <param name="shard">The shard index.</param>
     /// <param name="version">The version of a purged tombstone.</param>
-    void RaiseDropped(int shard, EntryVersion version);
+    void RaisePurgeWatermark(int shard, EntryVersion version);
 
     /// <summary>
     /// Removes a key's record, even if it holds a value. This is allowed only while the store is being filled by a recovery.
     /// </summary>
     /// <param name="shard">The shard that contains the key.</param>
     /// <param name="key">The key to remove.</param>
-    void Forget(int shard, Key key);
+    void DiscardRecord(int shard, Key key);
 
     /// <summary>Returns a snapshot of the keys of a shard, ordered by Merkle tree leaf.</summary>
     /// <param name="shard">The shard index.</param>
-    IReadOnlyList<Key> Keys(int shard);
+    IReadOnlyList<Key> GetKeys(int shard);
 
     /// <summary>Returns a snapshot of the keys in one leaf of a shard's Merkle tree.</summary>
     /// <param name="shard">The shard index.</param>
-    /// <param name="leaf">The leaf index, from 0 to <see cref="HashTree.Leaves"/> - 1.</param>
-    IReadOnlyList<Key> Keys(int shard, int leaf);
+    /// <param name="leaf">The leaf index, from 0 to <see cref="MerkleTree.LeafCount"/> - 1.</param>
+    IReadOnlyList<Key> GetKeys(int shard, int leaf);
 
     /// <summary>
     /// Returns one page of the keys in a Merkle tree leaf, in byte order. The cost must not depend on the size of the leaf,
     /// because a client can craft many keys that hash to one leaf.
     /// </summary>
     /// <param name="shard">The shard index.</param>
-    /// <param name="leaf">The leaf index, from 0 to <see cref="HashTree.Leaves"/> - 1.</param>
+    /// <param name="leaf">The leaf index, from 0 to <see cref="MerkleTree.LeafCount"/> - 1.</param>
     /// <param name="after">The key after which the page starts, or null to start at the first key.</param>
-    /// <param name="most">The maximum number of keys to return.</param>
-    IReadOnlyList<Key> Keys(int shard, int leaf, Key? after, int most);
+    /// <param name="maxCount">The maximum number of keys to return.</param>
+    IReadOnlyList<Key> GetKeys(int shard, int leaf, Key? after, int maxCount);
 
     /// <summary>
     /// Returns the hash of all records in a Merkle tree leaf. Replicas with the same keys, versions and values have the same
     /// hash.
     /// </summary>
     /// <param name="shard">The shard index.</param>
-    /// <param name="leaf">The leaf index, from 0 to <see cref="HashTree.Leaves"/> - 1.</param>
-    ulong LeafHash(int shard, int leaf);
+    /// <param name="leaf">The leaf index, from 0 to <see cref="MerkleTree.LeafCount"/> - 1.</param>
+    ulong GetLeafHash(int shard, int leaf);
 
     /// <summary>Returns a sample of the stored tombstones as candidates for purging. See <c>Proposer.Refresh</c>.</summary>
-    /// <param name="most">The maximum number of tombstones to return.</param>
-    IReadOnlyList<(int Shard, Key Key, EntryVersion Version)> Tombstones(int most);
+    /// <param name="maxCount">The maximum number of tombstones to return.</param>
+    IReadOnlyList<(int Shard, Key Key, EntryVersion Version)> GetTombstones(int maxCount);
 
     /// <summary>Returns a sample of the keys whose values have expired by the given time. See <c>Proposer.Expire</c>.</summary>
     /// <param name="untilMs">The cutoff time, in milliseconds since the Unix epoch.</param>
-    /// <param name="most">The maximum number of keys to return.</param>
-    IReadOnlyList<Key> Expired(long untilMs, int most);
+    /// <param name="maxCount">The maximum number of keys to return.</param>
+    IReadOnlyList<Key> GetExpiredKeys(long untilMs, int maxCount);
 
     /// <summary>Returns true if a response that contains only this key's record does not depend on any unsynced state.</summary>
     /// <param name="shard">The shard that contains the key.</param>

@@ -24,35 +24,35 @@ internal sealed class Recovery
     /// The maximum size in bytes of the records that are requested or buffered. An oversized Merkle tree leaf can raise the usage
     /// to twice this limit.
     /// </summary>
-    public const long MostHeld = 8 << 20;
+    public const long MaxBufferedBytes = 8 << 20;
 
-    private const long AskAgainAfterMs = 400;
+    private const long RetryIntervalMs = 400;
     // After this time without a response, other members are used instead, and a forced recovery stops waiting for the member.
-    private const long SilentAfterMs = 2000;
+    private const long UnresponsiveAfterMs = 2000;
     // The maximum number of times that the retry interval for state transfer requests is doubled.
-    private const int MostDoublings = 3;
-    private const int ShardsAtOnce = 16;
+    private const int MaxBackoffDoublings = 3;
+    private const int MaxConcurrentShards = 16;
 
     private readonly Configuration _configuration;
     private readonly int _self;
     private readonly ulong _nonce;
     private readonly IRecordStore _store;
     private readonly Rules _rules;
-    private readonly long _mostHeld;
-    private readonly Lives?[] _answered; // The crash vector that each member returned for the incarnation request.
+    private readonly long _maxBufferedBytes;
+    private readonly CrashVector?[] _incarnationResponses; // The crash vector that each member returned for the incarnation request.
     // For each member that serves as a source of state, the incarnation to which that state belongs.
-    private readonly long?[] _sources;
-    private readonly bool[] _hasSent; // For each member, true if any of its state has been merged.
+    private readonly long?[] _sourceIncarnations;
+    private readonly bool[] _hasMergedStateFrom; // For each member, true if any of its state has been merged.
     // For each member, the last time at which it responded or had no request pending.
-    private readonly long[] _newsMs;
-    private readonly long[] _askedMs; // For each member, the time of the last retry.
-    private readonly int[] _repeats; // For each member, the number of retried state transfer requests.
-    private readonly List<ShardMerge> _open = []; // The shards that are being transferred, in ascending order.
-    private Lives _known; // The highest incarnation of each member that any response has reported.
-    private int _begun; // The number of shards whose transfer has started, which is also the index of the next shard.
-    private ulong _questions;
-    private long _chunkBytes; // The estimated chunk size, computed as a decaying maximum over recent chunks.
-    private long _written;
+    private readonly long[] _lastResponseMs;
+    private readonly long[] _lastRetryMs; // For each member, the time of the last retry.
+    private readonly int[] _retryCounts; // For each member, the number of retried state transfer requests.
+    private readonly List<ShardMerge> _activeShards = []; // The shards that are being transferred, in ascending order.
+    private CrashVector _knownCrashVector; // The highest incarnation of each member that any response has reported.
+    private int _startedShards; // The number of shards whose transfer has started, which is also the index of the next shard.
+    private ulong _nonceCounter;
+    private long _estimatedChunkBytes; // The estimated chunk size, computed as a decaying maximum over recent chunks.
+    private long _recordsInCompletedShards;
     private long _nowMs;
 
     /// <param name="configuration">The cluster configuration.</param>
@@ -62,8 +62,8 @@ internal sealed class Recovery
     /// </param>
     /// <param name="store">The store that receives the recovered state.</param>
     /// <param name="rules">The protocol rules, which tests can override. Null selects the production rules.</param>
-    /// <param name="mostHeld">
-    /// The buffer limit in bytes. Tests use a smaller value than the default, <see cref="MostHeld"/>.
+    /// <param name="maxBufferedBytes">
+    /// The buffer limit in bytes. Tests use a smaller value than the default, <see cref="MaxBufferedBytes"/>.
     /// </param>
     public Recovery(
         Configuration configuration,
@@ -71,45 +71,45 @@ internal sealed class Recovery
         Random random,
         IRecordStore store,
         Rules? rules = null,
-        long mostHeld = MostHeld
+        long maxBufferedBytes = MaxBufferedBytes
     )
     {
-        (_configuration, _self, _store, _mostHeld) = (configuration, self, store, mostHeld);
+        (_configuration, _self, _store, _maxBufferedBytes) = (configuration, self, store, maxBufferedBytes);
         _nonce = unchecked((ulong)random.NextInt64(long.MinValue, long.MaxValue));
         _rules = rules ?? Rules.Protocol;
         var members = configuration.Members.Count;
-        (_answered, _sources, _hasSent) = (new Lives?[members], new long?[members], new bool[members]);
-        (_newsMs, _askedMs, _repeats) = (new long[members], new long[members], new int[members]);
-        _known = new Lives(members);
-        _chunkBytes = mostHeld / 8;
+        (_incarnationResponses, _sourceIncarnations, _hasMergedStateFrom) = (new CrashVector?[members], new long?[members], new bool[members]);
+        (_lastResponseMs, _lastRetryMs, _retryCounts) = (new long[members], new long[members], new int[members]);
+        _knownCrashVector = new CrashVector(members);
+        _estimatedChunkBytes = maxBufferedBytes / 8;
     }
 
     /// <summary>Gets the messages to send to the other members' replicas after the next sync.</summary>
     public List<(int Member, object Message)> Outbox { get; } = [];
 
     /// <summary>Gets the replica's new incarnation number, or 0 if it has not been determined yet.</summary>
-    public long Life { get; private set; }
+    public long Incarnation { get; private set; }
 
     public bool IsDone { get; private set; }
 
     /// <summary>Gets a value indicating whether <see cref="Force"/> was called, in which case data may be lost.</summary>
-    public bool Forced { get; private set; }
+    public bool IsForced { get; private set; }
 
     /// <summary>Gets the number of records written to the store so far.</summary>
-    public long RecordsTaken => _written + _open.Sum(s => s.Written);
+    public long RecordsCopied => _recordsInCompletedShards + _activeShards.Sum(s => s.RecordsWritten);
 
     /// <summary>
     /// Gets the approximate size in bytes of the records that are buffered until other members have sent the same tree leaves.
     /// </summary>
-    public long BytesHeld => _open.Sum(s => s.BytesHeld);
+    public long BufferedBytes => _activeShards.Sum(s => s.BufferedBytes);
 
     /// <summary>Starts the recovery by sending an incarnation request to every other member.</summary>
     /// <param name="nowMs">The current time of a monotonic clock, in milliseconds.</param>
     public void Start(long nowMs)
     {
         _nowMs = nowMs;
-        Array.Fill(_newsMs, nowMs);
-        AskAgain(_ => true);
+        Array.Fill(_lastResponseMs, nowMs);
+        SendRequests(_ => true);
     }
 
     /// <summary>Retries the requests that have timed out and advances the state transfer.</summary>
@@ -118,74 +118,74 @@ internal sealed class Recovery
         _nowMs = nowMs;
         if (IsDone)
             return;
-        for (var member = 0; member < _sources.Length; member++)
+        for (var member = 0; member < _sourceIncarnations.Length; member++)
         {
             // A member that has not responded to a retry remains silent, even if other members have taken over its shards.
-            var isSilent = _newsMs[member] < _askedMs[member];
-            if (_sources[member] is not null && !isSilent && !_open.Exists(s => s.Parts[member].IsAsked))
-                _newsMs[member] = nowMs;
+            var isUnresponsive = _lastResponseMs[member] < _lastRetryMs[member];
+            if (_sourceIncarnations[member] is not null && !isUnresponsive && !_activeShards.Exists(s => s.Transfers[member].IsRequestInFlight))
+                _lastResponseMs[member] = nowMs;
         }
-        AskAgain(member => nowMs - Math.Max(_newsMs[member], _askedMs[member]) >= AskAgainAfterMs << _repeats[member]);
-        if (Life > 0)
-            GoOn();
+        SendRequests(member => nowMs - Math.Max(_lastResponseMs[member], _lastRetryMs[member]) >= RetryIntervalMs << _retryCounts[member]);
+        if (Incarnation > 0)
+            Advance();
     }
 
-    public void OnAnswer(LifeAnswer answer)
+    public void OnResponse(IncarnationResponse response)
     {
-        if (answer.Nonce != _nonce || Life > 0 || answer.From == _self)
+        if (response.Nonce != _nonce || Incarnation > 0 || response.From == _self)
             return;
-        Hear(answer.From, answer.Lives);
-        _answered[answer.From] = answer.Lives;
+        ObserveCrashVector(response.From, response.CrashVector);
+        _incarnationResponses[response.From] = response.CrashVector;
         var tally = new Tally();
-        for (var i = 0; i < _answered.Length; i++)
+        for (var i = 0; i < _incarnationResponses.Length; i++)
         {
-            if (_answered[i] is { } lives)
-                tally.Add(i, lives);
+            if (_incarnationResponses[i] is { } crashVector)
+                tally.Add(i, crashVector);
         }
         if (tally.IsQuorum(_configuration.Votes, _rules))
-            BeginLife();
+            RegisterNewIncarnation();
     }
 
-    public void OnNoted(LifeNoted noted)
+    public void OnIncarnationRegistered(RegisterIncarnationAck ack)
     {
-        if (noted.Nonce != _nonce || IsDone || Life == 0 || noted.From == _self || noted.Promised.Count != _configuration.Shards)
+        if (ack.Nonce != _nonce || IsDone || Incarnation == 0 || ack.From == _self || ack.Promised.Count != _configuration.Shards)
             return;
-        if (Hear(noted.From, noted.Lives))
-            GoOn();
-        if (noted.Lives[_self] < Life || _sources[noted.From] is not null || IsOutdated(noted.From, noted.Lives[noted.From]))
+        if (ObserveCrashVector(ack.From, ack.CrashVector))
+            Advance();
+        if (ack.CrashVector[_self] < Incarnation || _sourceIncarnations[ack.From] is not null || IsOutdated(ack.From, ack.CrashVector[ack.From]))
             return;
-        _sources[noted.From] = noted.Lives[noted.From];
-        for (var shard = 0; shard < noted.Promised.Count; shard++)
-            _store.RaisePromised(shard, noted.Promised[shard]);
-        GoOn();
+        _sourceIncarnations[ack.From] = ack.CrashVector[ack.From];
+        for (var shard = 0; shard < ack.Promised.Count; shard++)
+            _store.RaisePromised(shard, ack.Promised[shard]);
+        Advance();
     }
 
     public void OnChunk(StateChunk chunk)
     {
         // The crash vector of a response to an earlier request is still valid, because incarnation numbers only increase.
-        if (IsDone || Life == 0 || chunk.From == _self)
+        if (IsDone || Incarnation == 0 || chunk.From == _self)
             return;
-        if (Hear(chunk.From, chunk.Lives))
-            GoOn();
-        if (_sources[chunk.From] != chunk.Lives[chunk.From] || _open.Find(s => s.Shard == chunk.Shard) is not { } shard)
+        if (ObserveCrashVector(chunk.From, chunk.CrashVector))
+            Advance();
+        if (_sourceIncarnations[chunk.From] != chunk.CrashVector[chunk.From] || _activeShards.Find(s => s.Shard == chunk.Shard) is not { } shard)
             return;
-        ref var part = ref shard.Parts[chunk.From];
-        if (!part.IsAsked || chunk.Nonce != part.Nonce)
+        ref var progress = ref shard.Transfers[chunk.From];
+        if (!progress.IsRequestInFlight || chunk.Nonce != progress.Nonce)
             return;
-        if (chunk.Position == 0 && part.Position != 0)
+        if (chunk.Position == 0 && progress.Position != 0)
         {
             // The sender has restarted and lost its key list, so the old position is meaningless and the shard is requested from
             // the start.
-            part = default;
+            progress = default;
         }
-        else if (chunk.Position == part.Position && shard.Fits(chunk))
+        else if (chunk.Position == progress.Position && shard.IsValidChunk(chunk))
         {
-            part.IsAsked = false;
-            _hasSent[chunk.From] = true;
-            _chunkBytes = Math.Max(chunk.Records.Sum(r => r.Stored.Record.BytesHeld), _chunkBytes * 7 / 8);
-            shard.Take(chunk, mayHold: BytesHeld < 2 * _mostHeld);
+            progress.IsRequestInFlight = false;
+            _hasMergedStateFrom[chunk.From] = true;
+            _estimatedChunkBytes = Math.Max(chunk.Records.Sum(r => r.Stored.Record.SizeInBytes), _estimatedChunkBytes * 7 / 8);
+            shard.AddChunk(chunk, canBuffer: BufferedBytes < 2 * _maxBufferedBytes);
         }
-        GoOn();
+        Advance();
     }
 
     /// <summary>
@@ -196,38 +196,38 @@ internal sealed class Recovery
     {
         if (IsDone)
             return;
-        Forced = true;
-        if (Life == 0)
-            BeginLife();
-        GoOn();
+        IsForced = true;
+        if (Incarnation == 0)
+            RegisterNewIncarnation();
+        Advance();
     }
 
     /// <summary>Gets a bit mask of the other members that have responded recently. Bit i represents member i.</summary>
-    public uint Answering => Mask(i => _nowMs - _newsMs[i] < SilentAfterMs);
+    public uint RespondingMembers => OtherMembersWhere(i => _nowMs - _lastResponseMs[i] < UnresponsiveAfterMs);
 
     /// <summary>
     /// Returns a human-readable description of the progress and of the members that the recovery is waiting for.
     /// </summary>
-    /// <param name="name">A function that returns the display name of a member index.</param>
-    public string Progress(Func<int, string> name)
+    /// <param name="getMemberName">A function that returns the display name of a member index.</param>
+    public string DescribeProgress(Func<int, string> getMemberName)
     {
-        var ready = Mask(i => Life == 0 ? _answered[i] is not null : _sources[i] is not null);
+        var ready = OtherMembersWhere(i => Incarnation == 0 ? _incarnationResponses[i] is not null : _sourceIncarnations[i] is not null);
         var votes = _configuration.Votes;
-        var silent = string.Join(
+        var missingMembers = string.Join(
             ", ",
-            Enumerable.Range(0, votes.Members).Where(i => i != _self && (ready >> i & 1) == 0).Select(name)
+            Enumerable.Range(0, votes.Members).Where(i => i != _self && (ready >> i & 1) == 0).Select(getMemberName)
         );
-        var state = $"Recovering: {RecordsTaken} records copied, {_begun - _open.Count} of {_configuration.Shards} shards complete.";
-        return Forced || votes.IsQuorum(ready)
+        var state = $"Recovering: {RecordsCopied} records copied, {_startedShards - _activeShards.Count} of {_configuration.Shards} shards complete.";
+        return IsForced || votes.IsQuorum(ready)
             ? state
-            : $"{state} Recovery needs the state of other members with {votes.Quorum} votes. Unresponsive or without state: {silent}. "
+            : $"{state} Recovery needs the state of other members with {votes.Quorum} votes. Unresponsive or without state: {missingMembers}. "
                 + "Restart those members, or discard the data that only they hold with 'firecloud recover --force'.";
     }
 
-    private void BeginLife()
+    private void RegisterNewIncarnation()
     {
-        Life = _rules.LifeAfter(_known[_self], _configuration.Epoch);
-        AskAgain(_ => true);
+        Incarnation = _rules.NextIncarnation(_knownCrashVector[_self], _configuration.Epoch);
+        SendRequests(_ => true);
     }
 
     // Merges a received crash vector and returns true if the state transfer must restart.
@@ -238,139 +238,139 @@ internal sealed class Recovery
     // All received state becomes invalid if an abandoned recovery registered a higher incarnation than this one. A quorum must
     // register the incarnation that votes, because the next recovery could otherwise reuse its number and make the two
     // indistinguishable.
-    private bool Hear(int from, Lives lives)
+    private bool ObserveCrashVector(int from, CrashVector crashVector)
     {
-        _newsMs[from] = _nowMs;
-        _known = _known.Merged(lives);
-        var (isVoid, isPassed) = (false, Life > 0 && _known[_self] > Life);
-        for (var i = 0; i < _sources.Length; i++)
+        _lastResponseMs[from] = _nowMs;
+        _knownCrashVector = _knownCrashVector.Merge(crashVector);
+        var (mustRestart, isSuperseded) = (false, Incarnation > 0 && _knownCrashVector[_self] > Incarnation);
+        for (var i = 0; i < _sourceIncarnations.Length; i++)
         {
-            if (_sources[i] is not { } life || !(isPassed || IsOutdated(i, life)))
+            if (_sourceIncarnations[i] is not { } incarnation || !(isSuperseded || IsOutdated(i, incarnation)))
                 continue;
-            _sources[i] = null;
-            foreach (var shard in _open)
-                shard.Parts[i] = default;
-            isVoid |= _hasSent[i];
+            _sourceIncarnations[i] = null;
+            foreach (var shard in _activeShards)
+                shard.Transfers[i] = default;
+            mustRestart |= _hasMergedStateFrom[i];
         }
-        if (isPassed)
-            BeginLife();
-        if (!isVoid)
+        if (isSuperseded)
+            RegisterNewIncarnation();
+        if (!mustRestart)
             return false;
-        _open.Clear();
-        (_begun, _written) = (0, 0);
-        Array.Clear(_hasSent);
+        _activeShards.Clear();
+        (_startedShards, _recordsInCompletedShards) = (0, 0);
+        Array.Clear(_hasMergedStateFrom);
         return true;
     }
 
-    private bool IsOutdated(int member, long life) => _rules.IsOutdated(_known[member], life);
+    private bool IsOutdated(int member, long incarnation) => _rules.IsOutdated(_knownCrashVector[member], incarnation);
 
-    private void AskAgain(Func<int, bool> whom)
+    private void SendRequests(Func<int, bool> shouldSend)
     {
-        for (var member = 0; member < _sources.Length; member++)
+        for (var member = 0; member < _sourceIncarnations.Length; member++)
         {
-            if (member == _self || !whom(member))
+            if (member == _self || !shouldSend(member))
                 continue;
-            _askedMs[member] = _nowMs;
-            if (Life == 0)
-                Outbox.Add((member, new LifeQuestion(_self, _nonce)));
-            else if (_sources[member] is null)
-                Outbox.Add((member, new LifeAnnouncement(_self, _nonce, Life)));
+            _lastRetryMs[member] = _nowMs;
+            if (Incarnation == 0)
+                Outbox.Add((member, new IncarnationRequest(_self, _nonce)));
+            else if (_sourceIncarnations[member] is null)
+                Outbox.Add((member, new RegisterIncarnation(_self, _nonce, Incarnation)));
             else
-                AskForRecordsAgain(member);
+                RetryStateRequests(member);
         }
     }
 
     // The retry interval grows exponentially. If every interval were shorter than the response time, each response would be
     // superseded by a retry before it arrived.
-    private void AskForRecordsAgain(int member)
+    private void RetryStateRequests(int member)
     {
-        _repeats[member] = Math.Min(_repeats[member] + 1, MostDoublings);
-        foreach (var shard in _open.Where(s => s.Parts[member].IsAsked))
-            Ask(member, shard);
+        _retryCounts[member] = Math.Min(_retryCounts[member] + 1, MaxBackoffDoublings);
+        foreach (var shard in _activeShards.Where(s => s.Transfers[member].IsRequestInFlight))
+            RequestChunk(member, shard);
     }
 
     // Writes the completed tree leaves and requests more data. Several shards are transferred concurrently, because each request
     // waits for a round trip and a sync.
-    private void GoOn()
+    private void Advance()
     {
         do
         {
-            while (_open.Count < ShardsAtOnce && _begun < _configuration.Shards)
-                _open.Add(new ShardMerge(_begun++, _configuration, _store, _rules));
-            foreach (var shard in _open)
-                shard.Decide(IsEnough);
-            _written += _open.Where(s => s.IsWhole).Sum(s => s.Written);
-        } while (_open.RemoveAll(s => s.IsWhole) > 0);
-        if (_open.Count == 0)
+            while (_activeShards.Count < MaxConcurrentShards && _startedShards < _configuration.Shards)
+                _activeShards.Add(new ShardMerge(_startedShards++, _configuration, _store, _rules));
+            foreach (var shard in _activeShards)
+                shard.WriteCompletedLeaves(AreSourcesSufficient);
+            _recordsInCompletedShards += _activeShards.Where(s => s.IsComplete).Sum(s => s.RecordsWritten);
+        } while (_activeShards.RemoveAll(s => s.IsComplete) > 0);
+        if (_activeShards.Count == 0)
             Finish();
         else
-            AskForMore();
+            RequestMoreChunks();
     }
 
     // When the buffer is full, no more data is requested from members that are ahead. The next leaf of the first shard is always
     // requested, so that the recovery cannot stall.
-    private void AskForMore()
+    private void RequestMoreChunks()
     {
-        var bytes = BytesHeld + _open.Sum(s => s.Parts.Count(p => p.IsAsked)) * _chunkBytes;
-        foreach (var shard in _open)
+        var bytes = BufferedBytes + _activeShards.Sum(s => s.Transfers.Count(p => p.IsRequestInFlight)) * _estimatedChunkBytes;
+        foreach (var shard in _activeShards)
         {
-            var senders = Senders(shard.Shard);
-            for (var member = 0; member < _sources.Length; member++)
+            var senders = SelectSenders(shard.Shard);
+            for (var member = 0; member < _sourceIncarnations.Length; member++)
             {
-                ref var part = ref shard.Parts[member];
-                if ((senders >> member & 1) == 0 || part.IsAsked || part.Leaf == HashTree.Leaves)
+                ref var progress = ref shard.Transfers[member];
+                if ((senders >> member & 1) == 0 || progress.IsRequestInFlight || progress.Leaf == MerkleTree.LeafCount)
                     continue;
-                if (bytes + _chunkBytes > _mostHeld && !(shard == _open[0] && shard.Needs(member)))
+                if (bytes + _estimatedChunkBytes > _maxBufferedBytes && !(shard == _activeShards[0] && shard.NeedsDataFrom(member)))
                     continue;
-                part.IsAsked = true;
-                bytes += _chunkBytes;
-                Ask(member, shard);
+                progress.IsRequestInFlight = true;
+                bytes += _estimatedChunkBytes;
+                RequestChunk(member, shard);
             }
         }
     }
 
     // Selects a minimal quorum of senders, which rotates by shard to spread the load. A member that ignores retries is replaced
     // only after a delay, because its replacement must send the shard from the start.
-    private uint Senders(int shard)
+    private uint SelectSenders(int shard)
     {
-        var all = Mask(i => _sources[i] is not null);
-        var chosen = all & Mask(i => _newsMs[i] >= _askedMs[i] || _nowMs - _newsMs[i] < SilentAfterMs);
-        if (!_rules.IsQuorum(_configuration.Votes, chosen))
+        var all = OtherMembersWhere(i => _sourceIncarnations[i] is not null);
+        var selected = all & OtherMembersWhere(i => _lastResponseMs[i] >= _lastRetryMs[i] || _nowMs - _lastResponseMs[i] < UnresponsiveAfterMs);
+        if (!_rules.IsQuorum(_configuration.Votes, selected))
             return all;
-        for (var i = 0; i < _sources.Length; i++)
+        for (var i = 0; i < _sourceIncarnations.Length; i++)
         {
-            var without = chosen & ~(1u << (shard + i) % _sources.Length);
+            var without = selected & ~(1u << (shard + i) % _sourceIncarnations.Length);
             if (_rules.IsQuorum(_configuration.Votes, without))
-                chosen = without;
+                selected = without;
         }
-        return chosen;
+        return selected;
     }
 
     // A request for position 0 makes the sender create a new key list, to which later positions refer. Each such request
     // therefore gets a new nonce.
-    private void Ask(int member, ShardMerge shard)
+    private void RequestChunk(int member, ShardMerge shard)
     {
-        ref var part = ref shard.Parts[member];
-        if (part.Position == 0)
-            part.Nonce = _nonce + ++_questions;
-        Outbox.Add((member, new StateQuestion(_self, part.Nonce, shard.Shard, part.Position)));
+        ref var progress = ref shard.Transfers[member];
+        if (progress.Position == 0)
+            progress.Nonce = _nonce + ++_nonceCounter;
+        Outbox.Add((member, new StateTransferRequest(_self, progress.Nonce, shard.Shard, progress.Position)));
     }
 
-    private bool IsEnough(uint members) =>
-        _rules.IsQuorum(_configuration.Votes, members) || (Forced && (Answering & ~members) == 0);
+    private bool AreSourcesSufficient(uint members) =>
+        _rules.IsQuorum(_configuration.Votes, members) || (IsForced && (RespondingMembers & ~members) == 0);
 
     private void Finish()
     {
-        _store.Lives = _store.Lives.Merged(_known).Raised(_self, Life);
+        _store.CrashVector = _store.CrashVector.Merge(_knownCrashVector).WithIncarnation(_self, Incarnation);
         IsDone = true;
     }
 
-    private uint Mask(Func<int, bool> which)
+    private uint OtherMembersWhere(Func<int, bool> predicate)
     {
         var mask = 0u;
-        for (var i = 0; i < _sources.Length; i++)
+        for (var i = 0; i < _sourceIncarnations.Length; i++)
         {
-            if (i != _self && which(i))
+            if (i != _self && predicate(i))
                 mask |= 1u << i;
         }
         return mask;

@@ -4,25 +4,25 @@ namespace Firecloud.Protocol;
 
 /// <summary>The timing and size limits of a replica.</summary>
 /// <param name="FrameSize">The approximate maximum size of one message, in bytes.</param>
-/// <param name="CatchUp">The limits for anti-entropy with the other members.</param>
-internal sealed record ReplicaLimits(int FrameSize, CatchUpLimits CatchUp)
+/// <param name="AntiEntropy">The limits for anti-entropy with the other members.</param>
+internal sealed record ReplicaLimits(int FrameSize, AntiEntropyLimits AntiEntropy)
 {
     /// <summary>
     /// Gets the number of keys that one scan for old tombstones or expired values returns at most. Tombstone scans can grow to a
     /// multiple of this number.
     /// </summary>
-    public int KeysPerLook { get; init; } = 300;
+    public int KeysPerScan { get; init; } = 300;
 
     /// <summary>
     /// Gets the maximum size in bytes of a value that is returned for another member's Read. See
-    /// <see cref="Acceptor.MostReadElsewhere"/>.
+    /// <see cref="Acceptor.MaxRemoteReadBytes"/>.
     /// </summary>
-    public int MostReadElsewhere { get; init; } = 4096;
+    public int MaxRemoteReadBytes { get; init; } = 4096;
 
     /// <summary>
-    /// Gets the maximum size in bytes of the records that a recovery buffers. See <see cref="Recovery.MostHeld"/>.
+    /// Gets the maximum size in bytes of the records that a recovery buffers. See <see cref="Recovery.MaxBufferedBytes"/>.
     /// </summary>
-    public long MostHeld { get; init; } = Recovery.MostHeld;
+    public long MaxRecoveryBufferBytes { get; init; } = Recovery.MaxBufferedBytes;
 
     /// <summary>Gets the size limits of the change log and of its responses.</summary>
     public ChangeLogLimits ChangeLog { get; init; } = new();
@@ -37,8 +37,8 @@ internal sealed record ReplicaLimits(int FrameSize, CatchUpLimits CatchUp)
 /// <param name="State">The state of the local node.</param>
 /// <param name="Reachable">A bit mask of the reachable members. Bit i represents member i.</param>
 /// <param name="Voting">A bit mask of the members that last reported that they vote.</param>
-/// <param name="Full">A bit mask of the members whose disk is too full to accept new values.</param>
-internal sealed record ReplicaView(NodeState State, uint Reachable, uint Voting, uint Full)
+/// <param name="DiskFull">A bit mask of the members whose disk is too full to accept new values.</param>
+internal sealed record ReplicaView(NodeState State, uint Reachable, uint Voting, uint DiskFull)
 {
     /// <summary>The initial view, in which nothing is known about the cluster.</summary>
     public static readonly ReplicaView None = new(NodeState.Waiting, 0, 0, 0);
@@ -49,7 +49,7 @@ internal sealed record ReplicaView(NodeState State, uint Reachable, uint Voting,
     /// <summary>
     /// Gets the store ID that each member had when the cluster was bootstrapped. The list is empty before the bootstrap.
     /// </summary>
-    public IReadOnlyList<ulong> Founders { get; init; } = [];
+    public IReadOnlyList<ulong> InitialStoreIds { get; init; } = [];
 
     /// <summary>Gets a bit mask of the members that are both reachable and voting.</summary>
     public uint Usable => Reachable & Voting;
@@ -59,7 +59,7 @@ internal sealed record ReplicaView(NodeState State, uint Reachable, uint Voting,
 internal enum ReplicaReceiver : byte
 {
     /// <summary>The actor that hosts the replica.</summary>
-    Driver,
+    Host,
 
     /// <summary>A member's coordinator.</summary>
     Coordinator,
@@ -84,7 +84,7 @@ internal readonly record struct ReplicaMessage(ReplicaReceiver To, int Member, o
 internal sealed class ReplicaOutput
 {
     /// <summary>Gets the messages that can be sent immediately, because they do not depend on unsynced state.</summary>
-    public List<ReplicaMessage> AtOnce { get; } = [];
+    public List<ReplicaMessage> Immediate { get; } = [];
 
     /// <summary>
     /// Gets the messages to send after the requested sync has completed. They must be discarded if the sync fails.
@@ -102,12 +102,12 @@ internal sealed class ReplicaOutput
 /// Queues the outgoing messages of a replica. Responses to coordinators are sent last and are merged into one message per
 /// coordinator where possible.
 /// </summary>
-internal sealed class ReplicaOutbox(int members, int self, int frameSize)
+internal sealed class ReplicaOutbox(int memberCount, int self, int frameSize)
 {
     private readonly List<ReplicaMessage> _messages = [];
 
     // The pending coordinator responses, indexed by member.
-    private readonly List<ReplicaAnswer>[] _answers = [.. Enumerable.Range(0, members).Select(_ => new List<ReplicaAnswer>())];
+    private readonly List<ReplicaResponse>[] _responses = [.. Enumerable.Range(0, memberCount).Select(_ => new List<ReplicaResponse>())];
 
     public bool IsEmpty { get; private set; } = true;
 
@@ -118,16 +118,16 @@ internal sealed class ReplicaOutbox(int members, int self, int frameSize)
     }
 
     /// <summary>Queues a response to a member's coordinator.</summary>
-    public void Add(int member, ReplicaAnswer answer)
+    public void Add(int member, ReplicaResponse response)
     {
-        _answers[member].Add(answer);
+        _responses[member].Add(response);
         IsEmpty = false;
     }
 
     /// <summary>
     /// Returns the queued notifications for the hosting actor, so that they survive when the outbox is discarded.
     /// </summary>
-    public IEnumerable<object> TakeNews() => _messages.Where(m => m.To == ReplicaReceiver.Driver).Select(m => m.Message);
+    public IEnumerable<object> GetHostNotifications() => _messages.Where(m => m.To == ReplicaReceiver.Host).Select(m => m.Message);
 
     public void MoveTo(List<ReplicaMessage> output)
     {
@@ -135,19 +135,19 @@ internal sealed class ReplicaOutbox(int members, int self, int frameSize)
             return;
         output.AddRange(_messages);
         _messages.Clear();
-        for (var member = 0; member < _answers.Length; member++)
+        for (var member = 0; member < _responses.Length; member++)
         {
-            if (_answers[member].Count == 0)
+            if (_responses[member].Count == 0)
                 continue;
-            foreach (var answer in Batching.Merged(_answers[member]))
+            foreach (var response in Batching.Merge(_responses[member]))
             {
                 // A response to the local coordinator is not serialized, so it does not need to be split into frames.
-                foreach (var part in member == self ? [answer] : Batching.Cut(answer, frameSize))
+                foreach (var part in member == self ? [response] : Batching.Split(response, frameSize))
                 {
                     output.Add(new ReplicaMessage(ReplicaReceiver.Coordinator, member, part));
                 }
             }
-            _answers[member].Clear();
+            _responses[member].Clear();
         }
         IsEmpty = true;
     }
@@ -155,21 +155,21 @@ internal sealed class ReplicaOutbox(int members, int self, int frameSize)
 
 /// <summary>Notifies the local coordinator that its replica has started to vote, and reports the replica's promises.</summary>
 /// <param name="ByShard">The promised ballot of each shard.</param>
-internal sealed record Promises(IReadOnlyList<Ballot> ByShard);
+internal sealed record PromisedBallots(IReadOnlyList<Ballot> ByShard);
 
 /// <summary>Notifies the hosting actor that the store has synced the identity of the newly bootstrapped cluster.</summary>
-internal sealed record ClusterKept;
+internal sealed record ClusterIdentitySynced;
 
 /// <summary>Notifies the hosting actor that the recovery has finished and the store is complete and synced.</summary>
 /// <param name="Records">The number of records copied from other members.</param>
-/// <param name="Life">The replica's new incarnation number.</param>
-internal sealed record MemoryRecovered(long Records, long Life);
+/// <param name="Incarnation">The replica's new incarnation number.</param>
+internal sealed record RecoveryCompleted(long Records, long Incarnation);
 
 /// <summary>Notifies the hosting actor that the replica has synced and installed a new configuration.</summary>
 /// <param name="Record">The committed configuration record.</param>
-internal sealed record ConfigurationAdopted(ConfigurationRecord Record);
+internal sealed record ReplicaConfigurationInstalled(ConfigurationRecord Record);
 
 /// <summary>Delivers one page of a scan to the hosting actor.</summary>
-/// <param name="Asker">The opaque requester reference that the hosting actor passed with the request.</param>
+/// <param name="Requester">The opaque requester reference that the hosting actor passed with the request.</param>
 /// <param name="Page">The page, or null if this replica does not vote.</param>
-internal sealed record ScanRead(object Asker, ScanAnswer? Page);
+internal sealed record ScanPageResult(object Requester, ScanResponse? Page);

@@ -7,7 +7,7 @@
 namespace Firecloud.Protocol;
 
 /// <summary>The progress of one member's transfer of a shard.</summary>
-internal struct ShardPart
+internal struct ShardTransferProgress
 {
     /// <summary>
     /// The nonce of the requests since the transfer last started. A response with a different nonce refers to a different key
@@ -22,7 +22,7 @@ internal struct ShardPart
     public int Leaf;
 
     /// <summary>True if a request for the next chunk is in flight.</summary>
-    public bool IsAsked;
+    public bool IsRequestInFlight;
 }
 
 /// <summary>Merges the records of one shard from several members and writes the result to the store.</summary>
@@ -32,150 +32,150 @@ internal struct ShardPart
 /// <param name="rules">The protocol rules, which tests can override.</param>
 internal sealed class ShardMerge(int shard, Configuration configuration, IRecordStore store, Rules rules)
 {
-    private readonly Dictionary<Key, Candidate>?[] _leaves = new Dictionary<Key, Candidate>?[HashTree.Leaves];
-    private readonly bool[] _cleared = new bool[HashTree.Leaves];
+    private readonly Dictionary<Key, Candidate>?[] _leaves = new Dictionary<Key, Candidate>?[MerkleTree.LeafCount];
+    private readonly bool[] _isCleared = new bool[MerkleTree.LeafCount];
     // For each tree leaf, true if records were written to the store before the leaf was complete.
-    private readonly bool[] _begun = new bool[HashTree.Leaves];
-    private int _decided;
+    private readonly bool[] _hasEarlyWrites = new bool[MerkleTree.LeafCount];
+    private int _completedLeaves;
 
     public int Shard { get; } = shard;
 
     /// <summary>Gets the transfer progress of each member.</summary>
-    public ShardPart[] Parts { get; } = new ShardPart[configuration.Members.Count];
+    public ShardTransferProgress[] Transfers { get; } = new ShardTransferProgress[configuration.Members.Count];
 
     /// <summary>Gets the approximate size in bytes of the buffered records.</summary>
-    public long BytesHeld { get; private set; }
+    public long BufferedBytes { get; private set; }
 
     /// <summary>Gets the number of records written to the store.</summary>
-    public long Written { get; private set; }
+    public long RecordsWritten { get; private set; }
 
-    public bool IsWhole => _decided == HashTree.Leaves;
+    public bool IsComplete => _completedLeaves == MerkleTree.LeafCount;
 
     /// <summary>Returns true if the member has not finished sending the next tree leaf to be written.</summary>
-    public bool Needs(int member) => Parts[member].Leaf <= _decided;
+    public bool NeedsDataFrom(int member) => Transfers[member].Leaf <= _completedLeaves;
 
     /// <summary>
     /// Returns true if all records of the chunk belong to this shard and are in tree leaf order, on which the merge depends.
     /// </summary>
-    public bool Fits(StateChunk chunk)
+    public bool IsValidChunk(StateChunk chunk)
     {
-        var leaf = Parts[chunk.From].Leaf;
-        foreach (var each in chunk.Records)
+        var leaf = Transfers[chunk.From].Leaf;
+        foreach (var entry in chunk.Records)
         {
-            if (each.Key.Leaf < leaf || each.Key.Shard(configuration.Shards) != Shard)
+            if (entry.Key.Leaf < leaf || entry.Key.Shard(configuration.Shards) != Shard)
                 return false;
-            leaf = each.Key.Leaf;
+            leaf = entry.Key.Leaf;
         }
         return true;
     }
 
     /// <summary>Merges the next chunk from a member.</summary>
-    /// <param name="chunk">A chunk for which <see cref="Fits"/> has returned true.</param>
-    /// <param name="mayHold">
+    /// <param name="chunk">A chunk for which <see cref="IsValidChunk"/> has returned true.</param>
+    /// <param name="canBuffer">
     /// True if the records may be buffered. If false, they are written to the store immediately as unaccepted.
     /// </param>
-    public void Take(StateChunk chunk, bool mayHold)
+    public void AddChunk(StateChunk chunk, bool canBuffer)
     {
-        foreach (var each in chunk.Records)
+        foreach (var entry in chunk.Records)
         {
-            if (each.Key.Leaf < _decided)
+            if (entry.Key.Leaf < _completedLeaves)
                 continue;
-            if (mayHold)
+            if (canBuffer)
             {
-                Hold(chunk.From, each);
+                BufferRecord(chunk.From, entry);
                 continue;
             }
-            _begun[each.Key.Leaf] = true;
-            Write(each.Key, each.Stored with { Heard = true });
+            _hasEarlyWrites[entry.Key.Leaf] = true;
+            Write(entry.Key, entry.Stored with { IsUnaccepted = true });
         }
-        ref var part = ref Parts[chunk.From];
-        part.Position = chunk.Next;
+        ref var transfer = ref Transfers[chunk.From];
+        transfer.Position = chunk.Next;
         if (chunk.Next < 0)
-            part.Leaf = HashTree.Leaves;
+            transfer.Leaf = MerkleTree.LeafCount;
         else if (chunk.Records.Count > 0)
-            part.Leaf = chunk.Records[^1].Key.Leaf;
+            transfer.Leaf = chunk.Records[^1].Key.Leaf;
         // The sender must read its purge watermark after these records, so that the watermark covers any record purged in
         // between.
-        store.RaiseDropped(Shard, rules.DroppedIn(chunk));
+        store.RaisePurgeWatermark(Shard, rules.GetPurgeWatermark(chunk));
     }
 
     /// <summary>Writes the tree leaves that enough members have sent to the store.</summary>
-    /// <param name="isEnough">
+    /// <param name="areSourcesSufficient">
     /// A function that returns true if the members in a bit mask are sufficient as sources for the recovery.
     /// </param>
-    public void Decide(Func<uint, bool> isEnough)
+    public void WriteCompletedLeaves(Func<uint, bool> areSourcesSufficient)
     {
-        while (!IsWhole && isEnough(SentBy(_decided)))
+        while (!IsComplete && areSourcesSufficient(GetSendersOfLeaf(_completedLeaves)))
         {
-            Clear(_decided);
-            if (_leaves[_decided] is { } leaf)
+            ClearLeafOnce(_completedLeaves);
+            if (_leaves[_completedLeaves] is { } leaf)
             {
                 foreach (var (key, candidate) in leaf)
                 {
-                    BytesHeld -= SizeOf(key, candidate.Stored);
-                    Write(key, candidate.Stored with { Heard = !rules.IsQuorum(configuration.Votes, candidate.Holders) });
+                    BufferedBytes -= SizeOf(key, candidate.Stored);
+                    Write(key, candidate.Stored with { IsUnaccepted = !rules.IsQuorum(configuration.Votes, candidate.AcceptedBy) });
                 }
-                _leaves[_decided] = null;
+                _leaves[_completedLeaves] = null;
             }
-            _decided++;
+            _completedLeaves++;
         }
     }
 
-    private void Hold(int from, in KeyedRecord each)
+    private void BufferRecord(int from, in KeyedRecord entry)
     {
-        var leaf = _leaves[each.Key.Leaf] ??= [];
-        var isKnown = leaf.TryGetValue(each.Key, out var known);
-        var order = isKnown ? each.Stored.Record.Version.CompareTo(known.Stored.Record.Version) : 1;
+        var leaf = _leaves[entry.Key.Leaf] ??= [];
+        var isKnown = leaf.TryGetValue(entry.Key, out var known);
+        var order = isKnown ? entry.Stored.Record.Version.CompareTo(known.Stored.Record.Version) : 1;
         if (order < 0)
             return;
         if (order > 0)
         {
-            BytesHeld += SizeOf(each.Key, each.Stored) - (isKnown ? SizeOf(each.Key, known.Stored) : 0);
-            known = new Candidate(each.Stored, 0);
+            BufferedBytes += SizeOf(entry.Key, entry.Stored) - (isKnown ? SizeOf(entry.Key, known.Stored) : 0);
+            known = new Candidate(entry.Stored, 0);
         }
-        if (rules.CountsAsHeld(each.Stored))
-            known = known with { Holders = known.Holders | 1u << from };
-        leaf[each.Key] = known;
+        if (rules.CountsAsAccepted(entry.Stored))
+            known = known with { AcceptedBy = known.AcceptedBy | 1u << from };
+        leaf[entry.Key] = known;
     }
 
     private void Write(Key key, in StoredRecord stored)
     {
-        Clear(key.Leaf);
+        ClearLeafOnce(key.Leaf);
         // The store lookup is skipped unless the leaf already has early writes. Each key is otherwise written only once, and
         // lookups of absent keys would dominate the cost.
-        var (own, version) = (_begun[key.Leaf] ? store.GetFacts(Shard, key) : default, stored.Record.Version);
-        if (own.Version > version || (own.Version == version && (stored.Heard || !own.Heard)))
+        var (local, version) = (_hasEarlyWrites[key.Leaf] ? store.GetMetadata(Shard, key) : default, stored.Record.Version);
+        if (local.Version > version || (local.Version == version && (stored.IsUnaccepted || !local.IsUnaccepted)))
             return;
-        if (rules.HearingPromises)
+        if (rules.PromisesOnCopy)
             store.RaisePromised(Shard, version.Ballot);
-        store.Replace(Shard, key, own, stored);
-        Written++;
+        store.Replace(Shard, key, local, stored);
+        RecordsWritten++;
     }
 
     // Records from an earlier recovery attempt are removed, because they may have come from a member that has lost its state
     // since.
-    private void Clear(int leaf)
+    private void ClearLeafOnce(int leaf)
     {
-        if (_cleared[leaf])
+        if (_isCleared[leaf])
             return;
-        _cleared[leaf] = true;
-        foreach (var key in store.Keys(Shard, leaf))
-            store.Forget(Shard, key);
+        _isCleared[leaf] = true;
+        foreach (var key in store.GetKeys(Shard, leaf))
+            store.DiscardRecord(Shard, key);
     }
 
-    private uint SentBy(int leaf)
+    private uint GetSendersOfLeaf(int leaf)
     {
         var members = 0u;
-        for (var i = 0; i < Parts.Length; i++)
+        for (var i = 0; i < Transfers.Length; i++)
         {
-            if (Parts[i].Leaf > leaf)
+            if (Transfers[i].Leaf > leaf)
                 members |= 1u << i;
         }
         return members;
     }
 
-    private static long SizeOf(Key key, in StoredRecord stored) => key.Length + stored.Record.BytesHeld;
+    private static long SizeOf(Key key, in StoredRecord stored) => key.Length + stored.Record.SizeInBytes;
 
     // The newest version seen for a key, and the bit mask of the members that have accepted that version.
-    private readonly record struct Candidate(StoredRecord Stored, uint Holders);
+    private readonly record struct Candidate(StoredRecord Stored, uint AcceptedBy);
 }

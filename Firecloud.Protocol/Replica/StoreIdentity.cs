@@ -14,10 +14,10 @@ internal sealed record StoreIdentity(ulong Id)
     /// Gets the store ID that each member had when the cluster was bootstrapped. The list is empty if the store belongs to no
     /// cluster.
     /// </summary>
-    public IReadOnlyList<ulong> Founders { get; init; } = [];
+    public IReadOnlyList<ulong> InitialStoreIds { get; init; } = [];
 
-    /// <summary>Gets the epoch in which the store's member took its slot. See <see cref="Member.Since"/>.</summary>
-    public uint Since { get; init; } = Configuration.FirstEpoch;
+    /// <summary>Gets the epoch in which the store's member took its slot. See <see cref="Member.JoinedInEpoch"/>.</summary>
+    public uint JoinedInEpoch { get; init; } = Configuration.FirstEpoch;
 
     /// <summary>
     /// Gets a value indicating whether the store is still being filled from other members. Such a store counts as lost after a
@@ -29,10 +29,10 @@ internal sealed record StoreIdentity(ulong Id)
     /// Gets a value indicating whether the store replaces a lost store. Its member then does not take part in an automatic
     /// bootstrap.
     /// </summary>
-    public bool ReplacesLost { get; init; }
+    public bool ReplacesLostStore { get; init; }
 
     /// <summary>
     /// Gets a value indicating whether the store holds a member's complete state, which is required for voting.
     /// </summary>
-    public bool IsWhole => ClusterId != 0 && !IsRecovering;
+    public bool IsComplete => ClusterId != 0 && !IsRecovering;
 }

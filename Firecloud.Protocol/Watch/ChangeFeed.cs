@@ -9,7 +9,7 @@ internal sealed class PendingKey(Key key)
     /// Gets or sets the newest version that any member has logged. The key is settled once this version or a newer one has been
     /// read.
     /// </summary>
-    public EntryVersion Newest { get; set; }
+    public EntryVersion NewestVersion { get; set; }
 
     /// <summary>
     /// Gets or sets the time at which the latest log entry for the key arrived from any member, in milliseconds.
@@ -20,15 +20,15 @@ internal sealed class PendingKey(Key key)
     public long ReadStartedMs { get; set; }
 
     /// <summary>Gets or sets a value indicating whether a read of the key is queued or in flight.</summary>
-    public bool IsAsked { get; set; }
+    public bool IsReadPending { get; set; }
 
     /// <summary>Gets or sets a value indicating whether a newer version was logged while the key was being read.</summary>
-    public bool IsRaised { get; set; }
+    public bool HasNewerVersion { get; set; }
 
     public bool IsSettled { get; set; }
 
-    /// <summary>Gets or sets the number of reads that failed or returned a version older than <see cref="Newest"/>.</summary>
-    public int Tries { get; set; }
+    /// <summary>Gets or sets the number of reads that failed or returned a version older than <see cref="NewestVersion"/>.</summary>
+    public int RetryCount { get; set; }
 
     public long RetryAtMs { get; set; }
 }
@@ -36,93 +36,93 @@ internal sealed class PendingKey(Key key)
 /// <summary>The local copy of one member's <see cref="ChangeLog"/>, together with the state for polling that log.</summary>
 internal sealed class ChangeFeed
 {
-    private const int MostKept = 64 * 1024;
+    private const int MaxRetainedEntries = 64 * 1024;
 
-    private readonly Ring<Change> _kept = new();
+    private readonly RingBuffer<Change> _entries = new();
     // The unsettled log entries, ordered by log position.
-    private readonly PriorityQueue<PendingKey, long> _open = new();
+    private readonly PriorityQueue<PendingKey, long> _unsettled = new();
 
     /// <summary>Gets the ID of the member's log, or 0 before the first response.</summary>
-    public ulong Log { get; private set; }
+    public ulong LogId { get; private set; }
 
     /// <summary>
     /// Gets or sets a value indicating whether the hub has missed no log entry of this member since the watchers last read all
     /// their keys. Only such members count towards the watch quorum, which guarantees that watchers miss no change.
     /// </summary>
-    public bool Counts { get; set; }
+    public bool CountsTowardsQuorum { get; set; }
 
     /// <summary>Gets or sets the time of the member's last response, in milliseconds.</summary>
-    public long HeardMs { get; set; } = long.MinValue / 2;
+    public long LastResponseMs { get; set; } = long.MinValue / 2;
 
     /// <summary>Gets or sets the send time of the poll request in flight, in milliseconds, or null if there is none.</summary>
-    public long? AskedMs { get; set; }
+    public long? RequestSentMs { get; set; }
 
     /// <summary>
     /// Gets or sets the earliest time for the next poll, in milliseconds, or null if the member can be polled immediately.
     /// </summary>
-    public long? RestsUntilMs { get; set; }
+    public long? NextPollMs { get; set; }
 
     /// <summary>Gets or sets the nonce of the last poll request whose response reached the end of the member's log.</summary>
-    public ulong AnsweredNonce { get; set; }
+    public ulong CaughtUpNonce { get; set; }
 
     /// <summary>Gets the log position of the next entry.</summary>
-    public long Next => _kept.Next;
+    public long Next => _entries.Next;
 
     /// <summary>
     /// Gets the log position of the first unsettled entry. An entry is settled once the hub has read its version or a newer one.
     /// </summary>
-    public long Settled
+    public long FirstUnsettledPosition
     {
         get
         {
-            while (_open.TryPeek(out var oldest, out _) && oldest.IsSettled)
-                _open.Dequeue();
-            return _open.TryPeek(out _, out var place) ? place : _kept.Next;
+            while (_unsettled.TryPeek(out var oldest, out _) && oldest.IsSettled)
+                _unsettled.Dequeue();
+            return _unsettled.TryPeek(out _, out var position) ? position : _entries.Next;
         }
     }
 
     /// <summary>
     /// Restarts the feed at a log position, because the log is polled for the first time or entries were missed.
     /// </summary>
-    public void Begin(ulong log, long place)
+    public void Reset(ulong logId, long position)
     {
-        Log = log;
-        _kept.BeginAt(place);
-        _open.Clear();
+        LogId = logId;
+        _entries.Reset(position);
+        _unsettled.Clear();
     }
 
     /// <summary>Appends the next log entry.</summary>
     /// <returns>The log position of the entry.</returns>
     public long Add(in Change change)
     {
-        if (_kept.Count == MostKept)
-            _kept.RemoveFirst();
-        _kept.Add(change);
-        return _kept.Next - 1;
+        if (_entries.Count == MaxRetainedEntries)
+            _entries.RemoveFirst();
+        _entries.Add(change);
+        return _entries.Next - 1;
     }
 
     /// <summary>Marks the entry at a log position as unsettled until its key has been settled.</summary>
-    public void Open(long place, PendingKey key) => _open.Enqueue(key, place);
+    public void TrackUnsettled(long position, PendingKey key) => _unsettled.Enqueue(key, position);
 
     /// <summary>
     /// Removes settled entries from the queue, including those behind an entry that stays unsettled for a long time.
     /// </summary>
-    public void Tidy()
+    public void RemoveSettled()
     {
-        if (Settled == Next || _open.Count <= MostKept)
+        if (FirstUnsettledPosition == Next || _unsettled.Count <= MaxRetainedEntries)
             return;
-        var open = _open.UnorderedItems.Where(o => !o.Element.IsSettled).ToArray();
-        _open.Clear();
-        _open.EnqueueRange(open);
+        var unsettled = _unsettled.UnorderedItems.Where(o => !o.Element.IsSettled).ToArray();
+        _unsettled.Clear();
+        _unsettled.EnqueueRange(unsettled);
     }
 
     /// <summary>Returns true if all entries from the given log position onwards are still retained.</summary>
-    public bool HasFrom(long place) => place >= _kept.First && place <= _kept.Next;
+    public bool RetainsFrom(long position) => position >= _entries.First && position <= _entries.Next;
 
     /// <summary>Enumerates the retained entries from the given log position onwards, together with their positions.</summary>
-    public IEnumerable<(long Place, Change Change)> From(long place)
+    public IEnumerable<(long Position, Change Change)> EntriesFrom(long position)
     {
-        for (var at = Math.Max(place, _kept.First); at < _kept.Next; at++)
-            yield return (at, _kept[at]);
+        for (var current = Math.Max(position, _entries.First); current < _entries.Next; current++)
+            yield return (current, _entries[current]);
     }
 }

@@ -5,31 +5,31 @@ namespace Firecloud.Protocol;
 /// skips intermediate states. A watcher that falls behind the buffer must restart from its resume token.
 /// </summary>
 /// <param name="prefix">The prefix of the keys that the channel covers.</param>
-/// <param name="number">A random non-zero channel ID.</param>
-internal sealed class WatchChannel(byte[] prefix, ulong number)
+/// <param name="id">A random non-zero channel ID.</param>
+internal sealed class WatchChannel(byte[] prefix, ulong id)
 {
-    private const int MostInAnswer = 48 * 1024; // The approximate maximum size of the states in one response.
+    private const int MaxResponseBytes = 48 * 1024; // The approximate maximum size of the states in one response.
 
-    private const int MostPlaces = 100_000;
+    private const int MaxEntries = 100_000;
     // The estimated overhead per buffer entry, including cleared entries. It allows for the ring buffer being half empty on
     // average.
-    private const int PlaceBytes = 200;
+    private const int EntryOverheadBytes = 200;
 
     // An entry is null if a newer state of the same key has replaced it.
-    private readonly Ring<WatchedState?> _states = new();
-    private readonly Dictionary<Key, long> _places = [];
+    private readonly RingBuffer<WatchedState?> _states = new();
+    private readonly Dictionary<Key, long> _positionByKey = [];
     public byte[] Prefix => prefix;
 
     /// <summary>
     /// Gets a value indicating whether the channel covers exactly one key instead of a prefix. See
-    /// <see cref="WatchQuestion.IsOneKey"/>.
+    /// <see cref="WatchRequest.IsExactKey"/>.
     /// </summary>
-    public bool IsOneKey { get; init; }
+    public bool IsExactKey { get; init; }
 
     /// <summary>Gets the client that first requested the channel. The channel counts against the quota of that client.</summary>
     public Requester OpenedBy { get; init; }
 
-    public ulong Number { get; private set; } = number;
+    public ulong Id { get; private set; } = id;
 
     /// <summary>Gets the position that the next published state will have.</summary>
     public long Next => _states.Next;
@@ -37,122 +37,122 @@ internal sealed class WatchChannel(byte[] prefix, ulong number)
     public long Bytes { get; private set; }
 
     /// <summary>Gets the watch requests that are waiting for the next state.</summary>
-    public List<(Watcher Asker, WatchQuestion Question, long SinceMs)> Waiting { get; } = [];
+    public List<(Watcher Watcher, WatchRequest Request, long ReceivedMs)> Waiting { get; } = [];
 
     /// <summary>Gets the watchers that are starting or resuming on this channel.</summary>
-    public List<WatchOpening> Openings { get; } = [];
+    public List<PendingWatchStart> PendingStarts { get; } = [];
 
     /// <summary>
     /// Gets or sets a value indicating whether a watcher has started on this channel and relies on no change being missed.
     /// </summary>
-    public bool IsOpen { get; set; }
+    public bool HasStartedWatchers { get; set; }
 
     /// <summary>Gets a value indicating whether the channel has no pending requests.</summary>
-    public bool IsUnused => Waiting.Count + Openings.Count == 0;
+    public bool IsUnused => Waiting.Count + PendingStarts.Count == 0;
 
     /// <summary>Gets or sets the time of the last watch request, in milliseconds.</summary>
-    public long AskedMs { get; set; }
+    public long LastRequestMs { get; set; }
 
     /// <summary>
     /// Gets or sets the earliest time for the next responses, in milliseconds. The delay batches more changes per response when
     /// there are many watchers.
     /// </summary>
-    public long AnswerAtMs { get; set; }
+    public long NextResponseMs { get; set; }
 
     /// <summary>Returns true if changes of the key are published on this channel.</summary>
-    public bool Covers(Key key) => key.Span.StartsWith(prefix) && (!IsOneKey || key.Length == prefix.Length);
+    public bool Covers(Key key) => key.Span.StartsWith(prefix) && (!IsExactKey || key.Length == prefix.Length);
 
     /// <summary>Returns true if a watcher can continue from the given channel ID and position.</summary>
-    public bool Has(ulong channel, long place) => channel == Number && place >= _states.First && place <= Next;
+    public bool CanContinueFrom(ulong channelId, long position) => channelId == Id && position >= _states.First && position <= Next;
 
     /// <summary>Discards all buffered states, because changes may have been missed.</summary>
-    /// <param name="next">The new channel ID.</param>
-    public void BeginAnew(ulong next)
+    /// <param name="newId">The new channel ID.</param>
+    public void Reset(ulong newId)
     {
-        Number = next;
-        _states.BeginAt(_states.Next);
-        _places.Clear();
-        (Bytes, IsOpen) = (0, false);
+        Id = newId;
+        _states.Reset(_states.Next);
+        _positionByKey.Clear();
+        (Bytes, HasStartedWatchers) = (0, false);
     }
 
     /// <summary>Publishes the new state of a key, replacing any earlier buffered state of that key.</summary>
     /// <param name="state">The key's newest state.</param>
-    /// <param name="mostBytes">The channel's size limit in bytes. The oldest states are discarded to stay within it.</param>
-    public void Tell(in WatchedState state, long mostBytes)
+    /// <param name="maxBytes">The channel's size limit in bytes. The oldest states are discarded to stay within it.</param>
+    public void Publish(in WatchedState state, long maxBytes)
     {
-        if (_places.TryGetValue(state.Key, out var old))
+        if (_positionByKey.TryGetValue(state.Key, out var oldPosition))
         {
-            Bytes -= _states[old]!.Value.BytesHeld;
-            _states.Clear(old);
+            Bytes -= _states[oldPosition]!.Value.SizeInBytes;
+            _states.Clear(oldPosition);
         }
-        _places[state.Key] = _states.Next;
+        _positionByKey[state.Key] = _states.Next;
         _states.Add(state);
-        Bytes += state.BytesHeld;
-        Trim(mostBytes);
+        Bytes += state.SizeInBytes;
+        Trim(maxBytes);
     }
 
-    /// <summary>Discards the oldest states until the channel uses at most <paramref name="mostBytes"/> bytes.</summary>
-    public void Trim(long mostBytes)
+    /// <summary>Discards the oldest states until the channel uses at most <paramref name="maxBytes"/> bytes.</summary>
+    public void Trim(long maxBytes)
     {
-        while (Bytes + _states.Count * PlaceBytes > mostBytes || _states.Count > MostPlaces)
+        while (Bytes + _states.Count * EntryOverheadBytes > maxBytes || _states.Count > MaxEntries)
         {
             if (_states[_states.First] is { } oldest)
             {
-                Bytes -= oldest.BytesHeld;
-                _places.Remove(oldest.Key);
+                Bytes -= oldest.SizeInBytes;
+                _positionByKey.Remove(oldest.Key);
             }
             _states.RemoveFirst();
         }
         _states.TrimExcess();
-        if (_places.Capacity > 16 + 4 * _places.Count)
-            _places.TrimExcess();
+        if (_positionByKey.Capacity > 16 + 4 * _positionByKey.Count)
+            _positionByKey.TrimExcess();
     }
 
     /// <summary>Returns the keys that were published at or after the given position.</summary>
-    public HashSet<Key> KeysFrom(long place)
+    public HashSet<Key> KeysFrom(long position)
     {
         var keys = new HashSet<Key>();
-        for (; place < Next; place++)
+        for (; position < Next; position++)
         {
-            if (_states[place] is { } state)
+            if (_states[position] is { } state)
                 keys.Add(state.Key);
         }
         return keys;
     }
 
     /// <summary>Creates a response with as many states from the given position onwards as fit into one message.</summary>
-    /// <param name="place">The position of the first state to return.</param>
+    /// <param name="position">The position of the first state to return.</param>
     /// <param name="token">
     /// The current resume token, which is included only if the response reaches the end of the buffer.
     /// </param>
-    public WatchAnswer Answer(long place, WatchToken token)
+    public WatchResponse CreateResponse(long position, WatchToken token)
     {
-        Invariant.That(Has(Number, place));
+        Invariant.That(CanContinueFrom(Id, position));
         var (states, bytes) = (new List<WatchedState>(), 0L);
-        for (; place < Next && bytes <= MostInAnswer; place++)
+        for (; position < Next && bytes <= MaxResponseBytes; position++)
         {
-            if (_states[place] is not { } state)
+            if (_states[position] is not { } state)
                 continue;
             states.Add(state);
-            bytes += state.BytesHeld;
+            bytes += state.SizeInBytes;
         }
-        return new WatchAnswer(Number, place, place == Next ? token : null, Begins: false, null, states);
+        return new WatchResponse(Id, position, position == Next ? token : null, IsNewChannel: false, null, states);
     }
 }
 
 /// <summary>A pending request from a watcher that is starting, or is resuming after a move from another node.</summary>
-/// <param name="Asker">The watcher that sent the request.</param>
+/// <param name="Watcher">The watcher that sent the request.</param>
 /// <param name="Token">The watcher's resume token, or null if it has none.</param>
 /// <param name="After">The channel's position when the request arrived.</param>
 /// <param name="Nonce">
 /// The first poll nonce issued after the request arrived. A response with this nonce or a later one covers everything that the
 /// member had logged by then.
 /// </param>
-/// <param name="SinceMs">The time at which the request arrived, in milliseconds.</param>
-internal sealed record WatchOpening(Watcher Asker, WatchToken? Token, long After, ulong Nonce, long SinceMs)
+/// <param name="ReceivedMs">The time at which the request arrived, in milliseconds.</param>
+internal sealed record PendingWatchStart(Watcher Watcher, WatchToken? Token, long After, ulong Nonce, long ReceivedMs)
 {
     /// <summary>Gets or sets the keys that were unsettled when the members had responded, or null before that time.</summary>
-    public List<PendingKey>? UnderWay { get; set; }
+    public List<PendingKey>? UnsettledKeys { get; set; }
 }
 
 /// <summary>The sender of a pending watch request.</summary>

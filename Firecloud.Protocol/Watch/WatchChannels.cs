@@ -8,86 +8,86 @@ internal sealed class WatchChannels(WatchLimits limits)
     /// The idle time after which a single-key channel is removed, in milliseconds. It is short, because such channels mostly
     /// serve short-lived locks.
     /// </summary>
-    public const int OneKeyKeptMs = 10_000;
+    public const int SingleKeyIdleTimeoutMs = 10_000;
 
     /// <summary>The idle time after which a prefix channel is removed, in milliseconds.</summary>
-    public const int KeptMs = 60_000;
+    public const int PrefixIdleTimeoutMs = 60_000;
 
     /// <summary>
     /// The idle time after which any channel can be evicted to make space, in milliseconds. An active watcher sends a request
     /// every two seconds.
     /// </summary>
-    public const int LeftAfterMs = 3000;
+    public const int EvictableAfterMs = 3000;
 
     private readonly List<WatchChannel> _all = [];
     private readonly Dictionary<byte[], WatchChannel> _byPrefix = new(BytesComparer.Instance);
     private readonly Dictionary<byte[], WatchChannel> _byKey = new(BytesComparer.Instance);
-    private readonly Shares _opened = new(limits.Channels);
-    private readonly Shares _waiting = new(limits.Watchers);
-    private int[] _lengths = []; // The distinct lengths of the watched prefixes.
+    private readonly FairQuota _channelQuota = new(limits.MaxChannels);
+    private readonly FairQuota _requestQuota = new(limits.MaxPendingRequests);
+    private int[] _prefixLengths = []; // The distinct lengths of the watched prefixes.
 
     public IReadOnlyList<WatchChannel> All => _all;
 
-    /// <summary>Gets the responses to send to watchers. See <see cref="WatchHub.Answers"/>.</summary>
-    public List<(object Asker, object Answer)> Answers { get; } = [];
+    /// <summary>Gets the responses to send to watchers. See <see cref="WatchHub.Responses"/>.</summary>
+    public List<(object ReplyTo, object Response)> Responses { get; } = [];
 
-    private long BytesOfEach => limits.Bytes / _all.Count;
+    private long BytesPerChannel => limits.MaxBufferedBytes / _all.Count;
 
-    public WatchChannel? Find(WatchQuestion question) => TableOf(question.IsOneKey).GetValueOrDefault(question.Prefix);
+    public WatchChannel? Find(WatchRequest request) => GetTable(request.IsExactKey).GetValueOrDefault(request.Prefix);
 
     /// <summary>
     /// Admits a watch request and returns true, or queues a rejection and returns false. An admitted request holds quota until
     /// <see cref="Reply"/> is called.
     /// </summary>
-    public bool Admit(WatchQuestion question, Watcher asker, long nowMs)
+    public bool TryAdmit(WatchRequest request, Watcher watcher, long nowMs)
     {
-        var why =
-            question.Prefix.Length > limits.Prefix
-                ? $"The prefix has {question.Prefix.Length} bytes, but the maximum key length is {limits.Prefix} bytes."
-                : _waiting.WhyNot(asker.From, "watches");
-        if (Find(question) is null)
-            why ??= MakeRoom(asker.From, nowMs);
-        if (why is null)
-            _waiting.Take(asker.From);
+        var reason =
+            request.Prefix.Length > limits.MaxPrefixBytes
+                ? $"The prefix has {request.Prefix.Length} bytes, but the maximum key length is {limits.MaxPrefixBytes} bytes."
+                : _requestQuota.GetRejectionReason(watcher.From, "watches");
+        if (Find(request) is null)
+            reason ??= EnsureChannelQuota(watcher.From, nowMs);
+        if (reason is null)
+            _requestQuota.Acquire(watcher.From);
         else
-            Answers.Add((asker.ReplyTo, new Wire.AdminReply(false, why)));
-        return why is null;
+            Responses.Add((watcher.ReplyTo, new Wire.AdminReply(false, reason)));
+        return reason is null;
     }
 
     /// <summary>Queues the response to an admitted request and releases the request's quota.</summary>
-    public void Reply(Watcher asker, object answer)
+    public void Reply(Watcher watcher, object response)
     {
-        _waiting.Give(asker.From);
-        Answers.Add((asker.ReplyTo, answer));
+        _requestQuota.Release(watcher.From);
+        Responses.Add((watcher.ReplyTo, response));
     }
 
     /// <summary>Rejects all pending requests of a channel, so that the watchers move to another node.</summary>
-    public void Refuse(WatchChannel channel, string why)
+    public void RejectAll(WatchChannel channel, string reason)
     {
-        var refusal = new Wire.AdminReply(false, why);
-        foreach (var asker in channel.Waiting.Select(w => w.Asker).Concat(channel.Openings.Select(o => o.Asker)))
-            Reply(asker, refusal);
+        var rejection = new Wire.AdminReply(false, reason);
+        foreach (var watcher in channel.Waiting.Select(w => w.Watcher).Concat(channel.PendingStarts.Select(o => o.Watcher)))
+            Reply(watcher, rejection);
         channel.Waiting.Clear();
-        channel.Openings.Clear();
+        channel.PendingStarts.Clear();
     }
 
     public void Add(WatchChannel channel)
     {
-        TableOf(channel.IsOneKey).Add(channel.Prefix, channel);
+        GetTable(channel.IsExactKey).Add(channel.Prefix, channel);
         _all.Add(channel);
-        _opened.Take(channel.OpenedBy);
-        foreach (var each in _all)
-            each.Trim(BytesOfEach);
-        FindLengths();
+        _channelQuota.Acquire(channel.OpenedBy);
+        foreach (var existing in _all)
+            existing.Trim(BytesPerChannel);
+        UpdatePrefixLengths();
     }
 
     /// <summary>Removes the channels that have not been requested recently.</summary>
-    public void ForgetUnused(long nowMs) => Forget(c => nowMs - c.AskedMs >= (c.IsOneKey ? OneKeyKeptMs : KeptMs));
+    public void RemoveIdle(long nowMs) => RemoveWhere(c => nowMs - c.LastRequestMs >= (c.IsExactKey ? SingleKeyIdleTimeoutMs : PrefixIdleTimeoutMs));
 
-    public bool Has(Key key)
+    public bool IsWatched(Key key)
     {
         var byPrefix = _byPrefix.GetAlternateLookup<ReadOnlySpan<byte>>();
-        foreach (var length in _lengths)
+        foreach (var length in _prefixLengths)
         {
             if (length <= key.Length && byPrefix.ContainsKey(key.Span[..length]))
                 return true;
@@ -96,40 +96,40 @@ internal sealed class WatchChannels(WatchLimits limits)
     }
 
     /// <summary>Publishes a key's state on every channel that covers the key.</summary>
-    public void Tell(in WatchedState state)
+    public void Publish(in WatchedState state)
     {
         var byPrefix = _byPrefix.GetAlternateLookup<ReadOnlySpan<byte>>();
-        foreach (var length in _lengths)
+        foreach (var length in _prefixLengths)
         {
             if (length <= state.Key.Length && byPrefix.TryGetValue(state.Key.Span[..length], out var channel))
-                channel.Tell(state, BytesOfEach);
+                channel.Publish(state, BytesPerChannel);
         }
-        _byKey.GetValueOrDefault(state.Key.Bytes)?.Tell(state, BytesOfEach);
+        _byKey.GetValueOrDefault(state.Key.Bytes)?.Publish(state, BytesPerChannel);
     }
 
     // Returns null if the client may open another channel, otherwise an error message. Idle channels are evicted first, so that
     // they do not block new watches.
-    private string? MakeRoom(Requester who, long nowMs)
+    private string? EnsureChannelQuota(Requester client, long nowMs)
     {
-        const string what = "distinct watched keys and prefixes";
-        if (_opened.WhyNot(who, what) is not null)
-            Forget(c => c.IsUnused && nowMs - c.AskedMs >= LeftAfterMs);
-        return _opened.WhyNot(who, what);
+        const string resourceName = "distinct watched keys and prefixes";
+        if (_channelQuota.GetRejectionReason(client, resourceName) is not null)
+            RemoveWhere(c => c.IsUnused && nowMs - c.LastRequestMs >= EvictableAfterMs);
+        return _channelQuota.GetRejectionReason(client, resourceName);
     }
 
-    private void Forget(Predicate<WatchChannel> which)
+    private void RemoveWhere(Predicate<WatchChannel> predicate)
     {
-        foreach (var channel in _all.FindAll(which))
+        foreach (var channel in _all.FindAll(predicate))
         {
-            Refuse(channel, "This node could not respond to the watch request in time. Use another node.");
-            TableOf(channel.IsOneKey).Remove(channel.Prefix);
-            _opened.Give(channel.OpenedBy);
+            RejectAll(channel, "This node could not respond to the watch request in time. Use another node.");
+            GetTable(channel.IsExactKey).Remove(channel.Prefix);
+            _channelQuota.Release(channel.OpenedBy);
         }
-        if (_all.RemoveAll(which) > 0)
-            FindLengths();
+        if (_all.RemoveAll(predicate) > 0)
+            UpdatePrefixLengths();
     }
 
-    private Dictionary<byte[], WatchChannel> TableOf(bool isOneKey) => isOneKey ? _byKey : _byPrefix;
+    private Dictionary<byte[], WatchChannel> GetTable(bool isExactKey) => isExactKey ? _byKey : _byPrefix;
 
-    private void FindLengths() => _lengths = [.. _byPrefix.Keys.Select(p => p.Length).Distinct()];
+    private void UpdatePrefixLengths() => _prefixLengths = [.. _byPrefix.Keys.Select(p => p.Length).Distinct()];
 }

@@ -14,26 +14,26 @@
 namespace Firecloud.Protocol;
 
 /// <summary>The limits for the watches on one node.</summary>
-/// <param name="Bytes">The maximum total size of the key states that are buffered for watchers, in bytes.</param>
-internal sealed record WatchLimits(long Bytes)
+/// <param name="MaxBufferedBytes">The maximum total size of the key states that are buffered for watchers, in bytes.</param>
+internal sealed record WatchLimits(long MaxBufferedBytes)
 {
     /// <summary>Gets the maximum length of a prefix in bytes, which equals the maximum key length.</summary>
-    public int Prefix { get; init; } = 1024;
+    public int MaxPrefixBytes { get; init; } = 1024;
 
     /// <summary>Gets the maximum number of concurrently pending watch requests.</summary>
-    public int Watchers { get; init; } = 16 * 1024;
+    public int MaxPendingRequests { get; init; } = 16 * 1024;
 
     /// <summary>Gets the maximum number of distinct keys and prefixes that can be watched concurrently.</summary>
-    public int Channels { get; init; } = 1024;
+    public int MaxChannels { get; init; } = 1024;
 
     /// <summary>
     /// Gets the maximum number of changed keys that are waiting to be read. If the limit is exceeded, watchers receive a gap
     /// event.
     /// </summary>
-    public int Pending { get; init; } = 128 * 1024;
+    public int MaxPendingKeys { get; init; } = 128 * 1024;
 
     /// <summary>Gets the maximum number of concurrent reads of changed keys.</summary>
-    public int Gets { get; init; } = 512;
+    public int MaxConcurrentReads { get; init; } = 512;
 }
 
 /// <summary>Polls the members' change logs and notifies watchers, for as long as the node has any watchers.</summary>
@@ -44,83 +44,83 @@ internal sealed record WatchLimits(long Bytes)
 /// <param name="rules">The protocol rules, which tests can override. Null selects the production rules.</param>
 internal sealed class WatchHub(Configuration configuration, int self, WatchLimits limits, Random random, Rules? rules = null)
 {
-    private const long SilentMs = 3000; // A healthy member responds to a poll within half of this time.
-    private const long AnswerAfterMs = 2000;
+    private const long UnresponsiveAfterMs = 3000; // A healthy member responds to a poll within half of this time.
+    private const long LongPollTimeoutMs = 2000;
     // The delay before the next poll of a member whose last response contained only unwatched keys.
-    private const long RestMs = 20;
+    private const long IdlePollDelayMs = 20;
     // The number of reads of one key that use a short exponential backoff. Later retries run on the regular tick.
-    private const int QuickTries = 8;
-    private const long PauseMs = 5; // The minimum interval between two responses to one watcher.
+    private const int MaxFastRetries = 8;
+    private const long MinResponseIntervalMs = 5; // The minimum interval between two responses to one watcher.
     // The interval between responses grows by 1 ms for this many waiting watchers.
     private const int WatchersPerMs = 20;
     // The time that a starting watcher waits for all reachable members before it continues with only a quorum.
-    private const long AnswerMs = 200;
-    private const long SettleMs = 1000;
+    private const long StartWaitForMembersMs = 200;
+    private const long StartWaitForKeysMs = 1000;
 
     // The time for which the hub keeps polling a key that has no record, measured from the key's latest log entry.
     private const long PollAbsentMs = 5000;
-    private const int MostTold = 64 * 1024;
-    private const int MostMissed = 1 << 20; // The maximum total size of the missed keys in one response.
+    private const int MaxPublishedKeys = 64 * 1024;
+    private const int MaxMissedKeyBytes = 1 << 20; // The maximum total size of the missed keys in one response.
 
     private readonly Rules _rules = rules ?? Rules.Protocol;
     private readonly ChangeFeed[] _feeds = [.. Enumerable.Range(0, Votes.MaxMembers).Select(_ => new ChangeFeed())];
     private readonly WatchChannels _channels = new(limits);
     private readonly Dictionary<Key, PendingKey> _pending = [];
-    private readonly Queue<PendingKey> _toGet = new();
-    private readonly Dictionary<Key, Told> _told = [];
-    private readonly Ring<Key> _toldOrder = new();
+    private readonly Queue<PendingKey> _readQueue = new();
+    private readonly Dictionary<Key, PublishedState> _published = [];
+    private readonly RingBuffer<Key> _publishedOrder = new();
     private Configuration _configuration = configuration;
     // The first watcher's resume token, which gives the start position for each log that has not been polled yet.
     private WatchToken? _firstToken;
     private uint _reachable;
     private ulong _nonce;
-    private int _getting;
-    private long _beganMs = -1;
-    private long? _refusedMs; // The time since which every read has failed, or null if the last read succeeded.
+    private int _readsInFlight;
+    private long _startedMs = -1;
+    private long? _readsFailingSinceMs; // The time since which every read has failed, or null if the last read succeeded.
 
     /// <summary>Gets the change log poll requests to send to members.</summary>
-    public List<(int Member, ChangesQuestion Question)> Questions { get; } = [];
+    public List<(int Member, ChangesRequest Request)> PollRequests { get; } = [];
 
-    /// <summary>Gets the keys that the hosting actor must read. Each result must be passed to <see cref="OnGot"/>.</summary>
-    public List<Key> Gets { get; } = [];
+    /// <summary>Gets the keys that the hosting actor must read. Each result must be passed to <see cref="OnReadCompleted"/>.</summary>
+    public List<Key> KeysToRead { get; } = [];
 
     /// <summary>
-    /// Gets the responses to send to watchers. Each is a <see cref="WatchAnswer"/> or a rejection. Watchers at the same position
+    /// Gets the responses to send to watchers. Each is a <see cref="WatchResponse"/> or a rejection. Watchers at the same position
     /// share one response object.
     /// </summary>
-    public List<(object Asker, object Answer)> Answers => _channels.Answers;
+    public List<(object ReplyTo, object Response)> Responses => _channels.Responses;
 
     /// <summary>Gets a value indicating whether the node has no watchers.</summary>
-    public bool IsIdle => _beganMs < 0;
+    public bool IsIdle => _startedMs < 0;
 
     /// <summary>
     /// Gets a value indicating whether work is due within milliseconds, so that the hosting actor should tick more often.
     /// </summary>
     public bool IsBusy =>
-        _pending.Values.Any(p => p.Tries <= QuickTries)
-        || Members(f => f.RestsUntilMs is not null) != 0
-        || _channels.All.Any(c => c.Openings.Count > 0 || c.Waiting.Exists(w => w.Question.After < c.Next));
+        _pending.Values.Any(p => p.RetryCount <= MaxFastRetries)
+        || MembersWhere(f => f.NextPollMs is not null) != 0
+        || _channels.All.Any(c => c.PendingStarts.Count > 0 || c.Waiting.Exists(w => w.Request.After < c.Next));
 
     private Votes Votes => _configuration.Votes;
 
-    private uint Counting => Members(f => f.Counts);
+    private uint WatchQuorumMembers => MembersWhere(f => f.CountsTowardsQuorum);
 
-    private bool HasWatchers => _channels.All.Any(c => c.IsOpen);
+    private bool HasWatchers => _channels.All.Any(c => c.HasStartedWatchers);
 
     /// <summary>Switches to a new cluster configuration and resets the feeds of the member slots that have changed.</summary>
-    public void Adopt(Configuration next, long nowMs)
+    public void SetConfiguration(Configuration next, long nowMs)
     {
         for (var i = 0; i < _feeds.Length; i++)
         {
-            var stays =
+            var isUnchanged =
                 i < next.Members.Count && i < _configuration.Members.Count && next.Members[i] == _configuration.Members[i];
-            if (!stays)
+            if (!isUnchanged)
                 _feeds[i] = new ChangeFeed();
-            _feeds[i].AskedMs = null;
+            _feeds[i].RequestSentMs = null;
         }
         _configuration = next;
         if (!IsIdle)
-            Check(nowMs);
+            CheckWatchQuorum(nowMs);
     }
 
     /// <summary>Sets the bit mask of the reachable members. Bit i represents member i.</summary>
@@ -130,103 +130,103 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
         {
             if (((members & ~_reachable) >> i & 1) != 0)
                 // A request that was sent before the member became reachable may have been lost.
-                _feeds[i].AskedMs = null;
+                _feeds[i].RequestSentMs = null;
         }
         _reachable = members;
     }
 
     /// <summary>Handles a request that starts or continues a watch.</summary>
-    public void OnQuestion(WatchQuestion question, object replyTo, long nowMs, Requester from = default)
+    public void OnRequest(WatchRequest request, object replyTo, long nowMs, Requester from = default)
     {
-        var asker = new Watcher(replyTo, from);
-        if (!_channels.Admit(question, asker, nowMs))
+        var watcher = new Watcher(replyTo, from);
+        if (!_channels.TryAdmit(request, watcher, nowMs))
             return;
-        var channel = _channels.Find(question);
+        var channel = _channels.Find(request);
         if (IsIdle)
-            (_beganMs, _firstToken) = (nowMs, question.Token);
+            (_startedMs, _firstToken) = (nowMs, request.Token);
         if (channel is null)
         {
-            channel = new WatchChannel(question.Prefix, DrawNumber()) { IsOneKey = question.IsOneKey, OpenedBy = from };
+            channel = new WatchChannel(request.Prefix, NewChannelId()) { IsExactKey = request.IsExactKey, OpenedBy = from };
             _channels.Add(channel);
-            LookBack(channel);
+            ReplayRecentEntries(channel);
         }
-        channel.AskedMs = nowMs;
-        if (channel.Has(question.Channel, question.After))
-            channel.Waiting.Add((asker, question, nowMs));
+        channel.LastRequestMs = nowMs;
+        if (channel.CanContinueFrom(request.Channel, request.After))
+            channel.Waiting.Add((watcher, request, nowMs));
         else
-            Open(channel, asker, question.Token, nowMs);
+            QueueStart(channel, watcher, request.Token, nowMs);
     }
 
     /// <summary>Handles a page of a member's change log.</summary>
-    public void OnChanges(ChangesAnswer answer, long nowMs)
+    public void OnChangesResponse(ChangesResponse response, long nowMs)
     {
-        if (IsIdle || answer.From >= _configuration.Members.Count)
+        if (IsIdle || response.From >= _configuration.Members.Count)
             return;
-        var feed = _feeds[answer.From];
-        (feed.AskedMs, feed.HeardMs) = (null, nowMs);
-        var known = feed.Next - answer.After;
-        if (feed.Log != answer.Log || known < 0)
+        var feed = _feeds[response.From];
+        (feed.RequestSentMs, feed.LastResponseMs) = (null, nowMs);
+        var knownEntries = feed.Next - response.After;
+        if (feed.LogId != response.LogId || knownEntries < 0)
         {
-            feed.Counts = _rules.CountsAfterHole(!HasWatchers || CoversWatch(answer, nowMs), Votes, Counting);
-            feed.Begin(answer.Log, answer.After);
-            known = 0;
-            Check(nowMs);
+            feed.CountsTowardsQuorum = _rules.CountsAfterMissingEntries(!HasWatchers || CoversWatch(response, nowMs), Votes, WatchQuorumMembers);
+            feed.Reset(response.LogId, response.After);
+            knownEntries = 0;
+            CheckWatchQuorum(nowMs);
         }
-        foreach (var change in answer.Changes.Skip((int)Math.Min(known, int.MaxValue)))
-            Consider(feed, feed.Add(change), change);
+        foreach (var change in response.Changes.Skip((int)Math.Min(knownEntries, int.MaxValue)))
+            ProcessLogEntry(feed, feed.Add(change), change);
         // The next poll is delayed, because an idle watcher would otherwise add eight messages to every batch of unrelated
         // writes.
-        if (answer is { IsAll: true, Changes.Count: > 0 } && !answer.Changes.Any(c => _channels.Has(c.Key)))
-            feed.RestsUntilMs = nowMs + RestMs;
-        if (answer.IsAll)
-            feed.AnsweredNonce = Math.Max(feed.AnsweredNonce, answer.Nonce);
-        if (_pending.Count <= limits.Pending)
+        if (response is { IsCaughtUp: true, Changes.Count: > 0 } && !response.Changes.Any(c => _channels.IsWatched(c.Key)))
+            feed.NextPollMs = nowMs + IdlePollDelayMs;
+        if (response.IsCaughtUp)
+            feed.CaughtUpNonce = Math.Max(feed.CaughtUpNonce, response.Nonce);
+        if (_pending.Count <= limits.MaxPendingKeys)
             return;
         foreach (var pending in _pending.Values)
             pending.IsSettled = true;
         _pending.Clear();
-        _toGet.Clear();
-        BeginAnew(nowMs);
+        _readQueue.Clear();
+        RestartWatchers(nowMs);
     }
 
     // Returns true if a member's first log page reaches back to the time at which the watchers started. The first page can arrive
     // after that time, and the member counts towards the watch quorum only if no entry in between is missing.
-    private bool CoversWatch(ChangesAnswer page, long nowMs) =>
-        (page.After == 0 && nowMs - page.AgeMs <= _beganMs)
-        || _firstToken?.Places.Contains(new LogPlace(page.From, page.Log, page.After)) == true;
+    private bool CoversWatch(ChangesResponse page, long nowMs) =>
+        (page.After == 0 && nowMs - page.AgeMs <= _startedMs)
+        || _firstToken?.Positions.Contains(new LogPosition(page.From, page.LogId, page.After)) == true;
 
     /// <summary>Handles the result of a read of a changed key, whether the read succeeded or failed.</summary>
-    public void OnGot(Key key, in OperationResult result, long nowMs)
+    public void OnReadCompleted(Key key, in OperationResult result, long nowMs)
     {
-        _getting--;
+        _readsInFlight--;
         if (!_pending.TryGetValue(key, out var pending))
             return;
-        pending.IsAsked = false;
-        _refusedMs = result.Kind == ResultKind.Done ? null : _refusedMs ?? nowMs;
+        pending.IsReadPending = false;
+        _readsFailingSinceMs = result.Kind == ResultKind.Done ? null : _readsFailingSinceMs ?? nowMs;
         if (result.Kind == ResultKind.Done)
         {
             // If a logged key has no record, either its tombstone was purged or its first write is not chosen yet. The hub cannot
             // distinguish these cases, so it stops polling the key after PollAbsentMs. No change is lost: if the write is chosen
             // later, another member logs it, and that entry makes the hub read the key again.
-            var isGone = result.Chosen.IsNone && pending.ReadStartedMs - pending.LastEntryMs >= PollAbsentMs;
-            var isSettled = isGone || _rules.IsSettled(result.Chosen, pending.Newest);
-            Tell(key, _rules.WatchTells(result, pending.Newest), isGone);
+            var isAbandoned = result.Chosen.IsNone && pending.ReadStartedMs - pending.LastEntryMs >= PollAbsentMs;
+            var isSettled = isAbandoned || _rules.IsSettled(result.Chosen, pending.NewestVersion);
+            Publish(key, _rules.GetReportedState(result, pending.NewestVersion), isAbandoned);
             if (isSettled)
             {
                 pending.IsSettled = true;
                 _pending.Remove(key);
-                var told = _told[key];
-                _told[key] = isGone ? told with { Abandoned = pending.Newest } : told with { Chosen = result.Chosen };
+                var published = _published[key];
+                _published[key] = isAbandoned ? published with { Abandoned = pending.NewestVersion } : published with { Chosen = result.Chosen };
                 return;
             }
         }
-        if (pending.IsRaised)
+        if (pending.HasNewerVersion)
         {
-            pending.IsRaised = false;
-            Get(pending);
+            pending.HasNewerVersion = false;
+            QueueRead(pending);
         }
         else
-            pending.RetryAtMs = nowMs + Math.Min(500, 2L << Math.Min(pending.Tries++, QuickTries));
+            pending.RetryAtMs = nowMs + Math.Min(500, 2L << Math.Min(pending.RetryCount++, MaxFastRetries));
     }
 
     /// <summary>Removes idle channels and retries the reads that are due.</summary>
@@ -234,18 +234,18 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
     {
         if (IsIdle)
             return;
-        _channels.ForgetUnused(nowMs);
+        _channels.RemoveIdle(nowMs);
         if (_channels.All.Count == 0)
         {
-            End();
+            ResetToIdle();
             return;
         }
         foreach (var feed in _feeds)
-            feed.Tidy();
+            feed.RemoveSettled();
         foreach (var pending in _pending.Values)
         {
-            if (!pending.IsAsked && pending.RetryAtMs <= nowMs)
-                Get(pending);
+            if (!pending.IsReadPending && pending.RetryAtMs <= nowMs)
+                QueueRead(pending);
         }
     }
 
@@ -254,249 +254,249 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
     {
         if (IsIdle)
             return;
-        while (_getting < limits.Gets && _toGet.TryDequeue(out var pending))
+        while (_readsInFlight < limits.MaxConcurrentReads && _readQueue.TryDequeue(out var pending))
         {
-            _getting++;
+            _readsInFlight++;
             pending.ReadStartedMs = nowMs;
-            Gets.Add(pending.Key);
+            KeysToRead.Add(pending.Key);
         }
-        Ask(nowMs);
-        var heard = Members(f => nowMs - f.HeardMs < SilentMs);
+        PollMembers(nowMs);
+        var responding = MembersWhere(f => nowMs - f.LastResponseMs < UnresponsiveAfterMs);
         // Watchers must restart if the responding members without missing entries are no longer a quorum. A restarted member
         // counts only for watchers that started after it, and an unresponsive member does not count at all.
-        if (Votes.IsQuorum(heard) && !_rules.MayGoOn(Votes, Counting & heard))
-            BeginAnew(nowMs);
-        var isCutOff = (nowMs - _beganMs >= SilentMs && !Votes.IsQuorum(heard)) || nowMs - _refusedMs >= SilentMs;
+        if (Votes.IsQuorum(responding) && !_rules.CanContinueWithoutGap(Votes, WatchQuorumMembers & responding))
+            RestartWatchers(nowMs);
+        var isUnavailable = (nowMs - _startedMs >= UnresponsiveAfterMs && !Votes.IsQuorum(responding)) || nowMs - _readsFailingSinceMs >= UnresponsiveAfterMs;
         foreach (var channel in _channels.All)
         {
-            if (isCutOff)
-                Refuse(channel, heard);
+            if (isUnavailable)
+                RejectWatchers(channel, responding);
             else
-                Answer(channel, nowMs);
+                RespondToWatchers(channel, nowMs);
         }
     }
 
-    private void Ask(long nowMs)
+    private void PollMembers(long nowMs)
     {
         for (var i = 0; i < _configuration.Members.Count; i++)
         {
             var feed = _feeds[i];
-            if (nowMs < feed.RestsUntilMs)
+            if (nowMs < feed.NextPollMs)
                 continue;
-            feed.RestsUntilMs = null;
-            if ((_reachable >> i & 1) == 0 || nowMs - feed.AskedMs < SilentMs)
+            feed.NextPollMs = null;
+            if ((_reachable >> i & 1) == 0 || nowMs - feed.RequestSentMs < UnresponsiveAfterMs)
                 continue;
-            feed.AskedMs = nowMs;
-            var begin = _firstToken?.Places.FirstOrDefault(p => p.Member == i) ?? default;
-            var (log, next) = feed.Log == 0 ? (begin.Log, begin.Next) : (feed.Log, feed.Next);
-            var isWaitedFor = _channels.All.Any(c => c.Openings.Exists(o => o.Nonce > feed.AnsweredNonce));
-            Questions.Add((i, new ChangesQuestion(self, _configuration.Epoch, log, next, ++_nonce, isWaitedFor)));
+            feed.RequestSentMs = nowMs;
+            var startPosition = _firstToken?.Positions.FirstOrDefault(p => p.Member == i) ?? default;
+            var (log, next) = feed.LogId == 0 ? (startPosition.LogId, startPosition.Next) : (feed.LogId, feed.Next);
+            var hasWaitingStart = _channels.All.Any(c => c.PendingStarts.Exists(o => o.Nonce > feed.CaughtUpNonce));
+            PollRequests.Add((i, new ChangesRequest(self, _configuration.Epoch, log, next, ++_nonce, hasWaitingStart)));
         }
     }
 
     // A new channel replays the recent log entries, because a write that is in flight may be chosen after the watcher has
     // started.
-    private void LookBack(WatchChannel channel)
+    private void ReplayRecentEntries(WatchChannel channel)
     {
         foreach (var feed in _feeds)
         {
-            foreach (var (place, change) in feed.From(feed.Next - _rules.LookBack))
+            foreach (var (position, change) in feed.EntriesFrom(feed.Next - _rules.LookBackEntries))
             {
-                if (channel.Covers(change.Key) && change.Version > _told.GetValueOrDefault(change.Key).Abandoned)
-                    Consider(feed, place, change);
+                if (channel.Covers(change.Key) && change.Version > _published.GetValueOrDefault(change.Key).Abandoned)
+                    ProcessLogEntry(feed, position, change);
             }
         }
     }
 
-    private void Open(WatchChannel channel, Watcher asker, WatchToken? token, long nowMs)
+    private void QueueStart(WatchChannel channel, Watcher watcher, WatchToken? token, long nowMs)
     {
-        channel.Openings.Add(new WatchOpening(asker, token, channel.Next, _nonce + 1, nowMs));
+        channel.PendingStarts.Add(new PendingWatchStart(watcher, token, channel.Next, _nonce + 1, nowMs));
         foreach (var feed in _feeds)
-            feed.AskedMs = null; // Force a new poll, which requests an immediate response.
+            feed.RequestSentMs = null; // Force a new poll, which requests an immediate response.
     }
 
-    private void Consider(ChangeFeed feed, long place, in Change change)
+    private void ProcessLogEntry(ChangeFeed feed, long position, in Change change)
     {
         // Entries from members outside the watch quorum are ignored. The members in the quorum together log every change, and the
         // log of a restarted member would only add old changes copied by anti-entropy.
-        if (!feed.Counts || ReservedKeys.Contains(change.Key) || !_channels.Has(change.Key))
+        if (!feed.CountsTowardsQuorum || ReservedKeys.Contains(change.Key) || !_channels.IsWatched(change.Key))
             return;
-        if (_told.TryGetValue(change.Key, out var told) && _rules.ReportedUpTo(told.Chosen, told.Abandoned) >= change.Version)
+        if (_published.TryGetValue(change.Key, out var published) && _rules.ReportedUpTo(published.Chosen, published.Abandoned) >= change.Version)
             return;
         if (!_pending.TryGetValue(change.Key, out var pending))
             _pending[change.Key] = pending = new PendingKey(change.Key);
-        if (change.Version > pending.Newest)
-            (pending.Newest, pending.IsRaised, pending.Tries) = (change.Version, pending.IsAsked, 0);
-        pending.LastEntryMs = Math.Max(pending.LastEntryMs, feed.HeardMs);
-        feed.Open(place, pending);
-        if (!pending.IsAsked)
-            Get(pending);
+        if (change.Version > pending.NewestVersion)
+            (pending.NewestVersion, pending.HasNewerVersion, pending.RetryCount) = (change.Version, pending.IsReadPending, 0);
+        pending.LastEntryMs = Math.Max(pending.LastEntryMs, feed.LastResponseMs);
+        feed.TrackUnsettled(position, pending);
+        if (!pending.IsReadPending)
+            QueueRead(pending);
     }
 
-    private void Get(PendingKey pending)
+    private void QueueRead(PendingKey pending)
     {
-        pending.IsAsked = true;
-        _toGet.Enqueue(pending);
+        pending.IsReadPending = true;
+        _readQueue.Enqueue(pending);
     }
 
-    private void Tell(Key key, in OperationResult result, bool isGone)
+    private void Publish(Key key, in OperationResult result, bool isAbandoned)
     {
-        var isThere = result.Value is not null;
-        var version = isThere ? result.Version : result.Chosen;
-        var isKnown = _told.TryGetValue(key, out var told);
-        if (isKnown && told.IsThere == isThere && told.Version == version && !isGone)
+        var exists = result.Value is not null;
+        var version = exists ? result.Version : result.Chosen;
+        var isKnown = _published.TryGetValue(key, out var published);
+        if (isKnown && published.Exists == exists && published.Version == version && !isAbandoned)
             return;
-        if (!version.IsNone && version < told.Version)
+        if (!version.IsNone && version < published.Version)
             return;
         if (!isKnown)
         {
-            _toldOrder.Add(key);
-            if (_toldOrder.Count > MostTold)
+            _publishedOrder.Add(key);
+            if (_publishedOrder.Count > MaxPublishedKeys)
             {
-                _told.Remove(_toldOrder[_toldOrder.First]);
-                _toldOrder.RemoveFirst();
+                _published.Remove(_publishedOrder[_publishedOrder.First]);
+                _publishedOrder.RemoveFirst();
             }
         }
-        _told[key] = told with { Version = version, IsThere = isThere };
-        var value = result.Value?.Length <= WatchedState.MostValue ? result.Value : null;
-        var state = new WatchedState(key, version, isThere, value, result.ExpiresAt);
-        _channels.Tell(state);
+        _published[key] = published with { Version = version, Exists = exists };
+        var value = result.Value?.Length <= WatchedState.MaxInlineValueBytes ? result.Value : null;
+        var state = new WatchedState(key, version, exists, value, result.ExpiresAt);
+        _channels.Publish(state);
     }
 
     // Restarts all watchers if the members without missing log entries no longer form a quorum.
-    private void Check(long nowMs)
+    private void CheckWatchQuorum(long nowMs)
     {
-        if (HasWatchers && !_rules.MayGoOn(Votes, Counting))
-            BeginAnew(nowMs);
+        if (HasWatchers && !_rules.CanContinueWithoutGap(Votes, WatchQuorumMembers))
+            RestartWatchers(nowMs);
     }
 
     // Restarts all watchers, because changes may have been missed. Every member whose log is being polled counts towards the
     // watch quorum again.
-    private void BeginAnew(long nowMs)
+    private void RestartWatchers(long nowMs)
     {
-        _beganMs = nowMs;
+        _startedMs = nowMs;
         foreach (var feed in _feeds)
-            feed.Counts = feed.Log != 0;
+            feed.CountsTowardsQuorum = feed.LogId != 0;
         foreach (var channel in _channels.All)
         {
-            channel.BeginAnew(DrawNumber());
-            foreach (var (asker, question, _) in channel.Waiting)
-                Open(channel, asker, question.Token, nowMs);
+            channel.Reset(NewChannelId());
+            foreach (var (watcher, request, _) in channel.Waiting)
+                QueueStart(channel, watcher, request.Token, nowMs);
             channel.Waiting.Clear();
         }
     }
 
-    private void Answer(WatchChannel channel, long nowMs)
+    private void RespondToWatchers(WatchChannel channel, long nowMs)
     {
-        Begin(channel, nowMs);
-        if (nowMs < channel.AnswerAtMs)
+        CompleteStarts(channel, nowMs);
+        if (nowMs < channel.NextResponseMs)
             return;
-        Dictionary<long, WatchAnswer>? answers = null;
+        Dictionary<long, WatchResponse>? responses = null;
         var (waiting, kept) = (channel.Waiting, 0);
         for (var i = 0; i < waiting.Count; i++)
         {
-            var (asker, question, since) = waiting[i];
-            if (question.After == channel.Next && nowMs - since < AnswerAfterMs)
+            var (watcher, request, receivedMs) = waiting[i];
+            if (request.After == channel.Next && nowMs - receivedMs < LongPollTimeoutMs)
                 waiting[kept++] = waiting[i];
-            else if (!channel.Has(question.Channel, question.After))
+            else if (!channel.CanContinueFrom(request.Channel, request.After))
                 // The watcher's position is no longer buffered, so the watcher must restart from its token.
-                Open(channel, asker, question.Token, nowMs);
+                QueueStart(channel, watcher, request.Token, nowMs);
             else
             {
-                if (!(answers ??= []).TryGetValue(question.After, out var answer))
-                    answers[question.After] = answer = channel.Answer(question.After, Token());
-                _channels.Reply(asker, answer);
+                if (!(responses ??= []).TryGetValue(request.After, out var response))
+                    responses[request.After] = response = channel.CreateResponse(request.After, CreateToken());
+                _channels.Reply(watcher, response);
             }
         }
-        if (answers is not null)
-            channel.AnswerAtMs = nowMs + PauseMs + waiting.Count / WatchersPerMs;
+        if (responses is not null)
+            channel.NextResponseMs = nowMs + MinResponseIntervalMs + waiting.Count / WatchersPerMs;
         waiting.RemoveRange(kept, waiting.Count - kept);
     }
 
-    private void Begin(WatchChannel channel, long nowMs)
+    private void CompleteStarts(WatchChannel channel, long nowMs)
     {
-        foreach (var opening in channel.Openings.ToArray())
+        foreach (var start in channel.PendingStarts.ToArray())
         {
-            var answered = Members(f => f.AnsweredNonce >= opening.Nonce && nowMs - f.HeardMs < SilentMs);
-            if (!_rules.MayGoOn(Votes, answered & Counting))
+            var responded = MembersWhere(f => f.CaughtUpNonce >= start.Nonce && nowMs - f.LastResponseMs < UnresponsiveAfterMs);
+            if (!_rules.CanContinueWithoutGap(Votes, responded & WatchQuorumMembers))
                 continue;
             // The hub waits briefly for all reachable members, because a token that covers more members survives more failures.
-            var waitedMs = nowMs - opening.SinceMs;
-            if ((_reachable & ~answered) != 0 && waitedMs < AnswerMs)
+            var waitedMs = nowMs - start.ReceivedMs;
+            if ((_reachable & ~responded) != 0 && waitedMs < StartWaitForMembersMs)
                 continue;
             // Earlier writes are published before the watcher starts, so that the watcher does not mistake them for new changes.
-            opening.UnderWay ??= [.. _pending.Values.Where(p => channel.Covers(p.Key))];
-            if (opening.UnderWay.Exists(p => !p.IsSettled) && waitedMs < SettleMs)
+            start.UnsettledKeys ??= [.. _pending.Values.Where(p => channel.Covers(p.Key))];
+            if (start.UnsettledKeys.Exists(p => !p.IsSettled) && waitedMs < StartWaitForKeysMs)
                 continue;
-            channel.IsOpen = true;
-            channel.Openings.Remove(opening);
-            var missed = opening.Token is null ? null : Missed(channel, opening, answered & Counting);
-            _channels.Reply(opening.Asker, new WatchAnswer(channel.Number, channel.Next, Token(), Begins: true, missed, []));
+            channel.HasStartedWatchers = true;
+            channel.PendingStarts.Remove(start);
+            var missed = start.Token is null ? null : FindMissedKeys(channel, start, responded & WatchQuorumMembers);
+            _channels.Reply(start.Watcher, new WatchResponse(channel.Id, channel.Next, CreateToken(), IsNewChannel: true, missed, []));
         }
     }
 
     // Returns the keys that may have changed since the watcher's resume token, or null if they cannot be determined. The result
     // combines the logs of a quorum with the keys published since the request arrived, which may have come from other members.
-    private List<Key>? Missed(WatchChannel channel, WatchOpening opening, uint answered)
+    private List<Key>? FindMissedKeys(WatchChannel channel, PendingWatchStart start, uint responded)
     {
-        var (covered, keys) = (0u, channel.Has(channel.Number, opening.After) ? channel.KeysFrom(opening.After) : null);
+        var (covered, keys) = (0u, channel.CanContinueFrom(channel.Id, start.After) ? channel.KeysFrom(start.After) : null);
         if (keys is null)
             return null;
         // Unsettled keys are included, because a read that started before the watcher arrived may publish an older state than the
         // watcher has seen. The watcher can detect that only if it reads the key itself.
-        keys.UnionWith(opening.UnderWay!.Where(p => !p.IsSettled).Select(p => p.Key));
-        foreach (var place in opening.Token!.Places.Where(p => (answered >> p.Member & 1) != 0))
+        keys.UnionWith(start.UnsettledKeys!.Where(p => !p.IsSettled).Select(p => p.Key));
+        foreach (var position in start.Token!.Positions.Where(p => (responded >> p.Member & 1) != 0))
         {
-            var feed = _feeds[place.Member];
-            if (!_rules.IsSameLog(place.Log, feed.Log) || !feed.HasFrom(place.Next))
+            var feed = _feeds[position.Member];
+            if (!_rules.IsSameLog(position.LogId, feed.LogId) || !feed.RetainsFrom(position.Next))
                 continue;
-            covered |= 1u << place.Member;
-            foreach (var (_, change) in feed.From(place.Next))
+            covered |= 1u << position.Member;
+            foreach (var (_, change) in feed.EntriesFrom(position.Next))
             {
                 if (channel.Covers(change.Key) && !ReservedKeys.Contains(change.Key))
                     keys.Add(change.Key);
             }
         }
-        return Votes.IsQuorum(covered) && keys.Sum(k => k.Length + 20L) <= MostMissed ? [.. keys] : null;
+        return Votes.IsQuorum(covered) && keys.Sum(k => k.Length + 20L) <= MaxMissedKeyBytes ? [.. keys] : null;
     }
 
-    private void Refuse(WatchChannel channel, uint heard) =>
-        _channels.Refuse(
+    private void RejectWatchers(WatchChannel channel, uint responding) =>
+        _channels.RejectAll(
             channel,
-            $"This node cannot track changes. It receives change logs from members with {Votes.Of(heard)} votes ({Votes.Quorum} are required), or its reads are failing. Use another node."
+            $"This node cannot track changes. It receives change logs from members with {Votes.CountVotes(responding)} votes ({Votes.Quorum} are required), or its reads are failing. Use another node."
         );
 
-    private WatchToken Token()
+    private WatchToken CreateToken()
     {
-        var places = new List<LogPlace>();
+        var positions = new List<LogPosition>();
         for (var i = 0; i < _configuration.Members.Count; i++)
         {
-            if (_feeds[i] is { Counts: true } feed)
-                places.Add(new LogPlace(i, feed.Log, _rules.Known(feed)));
+            if (_feeds[i] is { CountsTowardsQuorum: true } feed)
+                positions.Add(new LogPosition(i, feed.LogId, _rules.GetTokenPosition(feed)));
         }
-        return new WatchToken(places);
+        return new WatchToken(positions);
     }
 
-    private void End()
+    private void ResetToIdle()
     {
         for (var i = 0; i < _feeds.Length; i++)
             _feeds[i] = new ChangeFeed();
         _pending.Clear();
-        _toGet.Clear();
-        _told.Clear();
-        _toldOrder.BeginAt(0);
-        (_beganMs, _firstToken, _refusedMs) = (-1, null, null);
+        _readQueue.Clear();
+        _published.Clear();
+        _publishedOrder.Reset(0);
+        (_startedMs, _firstToken, _readsFailingSinceMs) = (-1, null, null);
     }
 
-    private uint Members(Predicate<ChangeFeed> which)
+    private uint MembersWhere(Predicate<ChangeFeed> predicate)
     {
         var members = 0u;
         for (var i = 0; i < _configuration.Members.Count; i++)
-            members |= which(_feeds[i]) ? 1u << i : 0;
+            members |= predicate(_feeds[i]) ? 1u << i : 0;
         return members;
     }
 
-    private ulong DrawNumber() => (ulong)random.NextInt64(1, long.MaxValue);
+    private ulong NewChannelId() => (ulong)random.NextInt64(1, long.MaxValue);
 
     /// <summary>The state of a key that was last published to watchers.</summary>
     /// <param name="Chosen">The version of the last record read. Log entries up to this version are settled.</param>
@@ -504,6 +504,6 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
     /// The newest logged version for which the hub stopped polling. That version may still be chosen.
     /// </param>
     /// <param name="Version">The version of the value, or of the write that deleted the value.</param>
-    /// <param name="IsThere">True if the key had a value.</param>
-    private readonly record struct Told(EntryVersion Chosen, EntryVersion Abandoned, EntryVersion Version, bool IsThere);
+    /// <param name="Exists">True if the key had a value.</param>
+    private readonly record struct PublishedState(EntryVersion Chosen, EntryVersion Abandoned, EntryVersion Version, bool Exists);
 }

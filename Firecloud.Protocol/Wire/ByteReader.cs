@@ -29,162 +29,162 @@ internal sealed class MalformedBytesException : Exception
 /// Reads the encoding that <see cref="ByteWriter"/> produces. Every length is checked against the remaining input before anything
 /// is allocated.
 /// </summary>
-internal ref struct ByteReader(ReadOnlySpan<byte> bytes, int members, int shards)
+internal ref struct ByteReader(ReadOnlySpan<byte> bytes, int memberCount, int shardCount)
 {
-    private ReadOnlySpan<byte> _rest = bytes;
+    private ReadOnlySpan<byte> _remaining = bytes;
 
-    public readonly int Members => members;
+    public readonly int MemberCount => memberCount;
 
-    public readonly int Shards => shards;
+    public readonly int ShardCount => shardCount;
 
-    public readonly bool AtEnd => _rest.IsEmpty;
+    public readonly bool AtEnd => _remaining.IsEmpty;
 
     /// <summary>Gets the next byte without consuming it. The input must not be at its end.</summary>
-    public readonly byte Next => _rest[0];
+    public readonly byte NextByte => _remaining[0];
 
     /// <summary>Gets the bytes that have not been read yet.</summary>
-    public readonly ReadOnlySpan<byte> Rest => _rest;
+    public readonly ReadOnlySpan<byte> Remaining => _remaining;
 
-    public byte Byte()
+    public byte ReadByte()
     {
-        if (_rest.IsEmpty)
-            throw EndsEarly();
-        var value = _rest[0];
-        _rest = _rest[1..];
+        if (_remaining.IsEmpty)
+            throw UnexpectedEnd();
+        var value = _remaining[0];
+        _remaining = _remaining[1..];
         return value;
     }
 
     [MethodImpl(MethodImplOptions.AggressiveInlining)]
-    public ulong Varint() => _rest is [< 0x80, ..] ? Byte() : LongVarint();
+    public ulong ReadVarint() => _remaining is [< 0x80, ..] ? ReadByte() : ReadMultiByteVarint();
 
-    private ulong LongVarint()
+    private ulong ReadMultiByteVarint()
     {
-        const int last = 9; // The tenth byte of a varint holds only one bit of a 64-bit number.
-        var rest = _rest;
+        const int lastByteIndex = 9; // The tenth byte of a varint holds only one bit of a 64-bit number.
+        var remaining = _remaining;
         var value = 0UL;
-        for (var i = 0; i < rest.Length; i++)
+        for (var i = 0; i < remaining.Length; i++)
         {
-            var next = rest[i];
-            if (i == last && next > 1)
+            var next = remaining[i];
+            if (i == lastByteIndex && next > 1)
                 throw new MalformedBytesException("A varint is longer than 64 bits.");
             value |= (ulong)(next & 0x7f) << 7 * i;
             if (next >= 0x80)
                 continue;
-            _rest = rest[(i + 1)..];
+            _remaining = remaining[(i + 1)..];
             return value;
         }
-        throw EndsEarly();
+        throw UnexpectedEnd();
     }
 
-    public long Signed()
+    public long ReadSigned()
     {
-        var value = Varint();
+        var value = ReadVarint();
         return (long)(value >> 1) ^ -(long)(value & 1);
     }
 
     /// <summary>Reads an expiration time and a lease duration, both in milliseconds. The value 0 means none.</summary>
-    public long Expiry(out long leaseMs)
+    public long ReadExpiry(out long leaseMs)
     {
-        var at = Signed();
-        leaseMs = at < 0 ? (long)Varint() : 0;
-        return at == long.MinValue || (at < 0 && leaseMs <= 0)
+        var expiresAt = ReadSigned();
+        leaseMs = expiresAt < 0 ? (long)ReadVarint() : 0;
+        return expiresAt == long.MinValue || (expiresAt < 0 && leaseMs <= 0)
             ? throw new MalformedBytesException($"The lease duration of {leaseMs} ms or its expiration time is invalid.")
-            : Math.Abs(at);
+            : Math.Abs(expiresAt);
     }
 
-    public ulong Fixed64()
+    public ulong ReadFixed64()
     {
-        if (_rest.Length < 8)
-            throw EndsEarly();
-        var value = BinaryPrimitives.ReadUInt64LittleEndian(_rest);
-        _rest = _rest[8..];
+        if (_remaining.Length < 8)
+            throw UnexpectedEnd();
+        var value = BinaryPrimitives.ReadUInt64LittleEndian(_remaining);
+        _remaining = _remaining[8..];
         return value;
     }
 
-    public byte[] Bytes() => Span().ToArray();
+    public byte[] ReadBytes() => ReadSpan().ToArray();
 
     /// <summary>Reads a length-prefixed byte sequence without copying it.</summary>
-    public ReadOnlySpan<byte> Span() => Take(Varint());
+    public ReadOnlySpan<byte> ReadSpan() => Consume(ReadVarint());
 
-    public byte[]? Optional()
+    public byte[]? ReadOptionalBytes()
     {
-        var length = Varint();
-        return length == 0 ? null : Take(length - 1).ToArray();
+        var length = ReadVarint();
+        return length == 0 ? null : Consume(length - 1).ToArray();
     }
 
-    public string Text() => Encoding.UTF8.GetString(Bytes());
+    public string ReadString() => Encoding.UTF8.GetString(ReadBytes());
 
     /// <summary>
-    /// Reads an item count and checks that the remaining input can hold that many items of at least <paramref name="size"/> bytes
+    /// Reads an item count and checks that the remaining input can hold that many items of at least <paramref name="minItemBytes"/> bytes
     /// each.
     /// </summary>
-    public int Count(int size)
+    public int ReadCount(int minItemBytes)
     {
-        var count = Varint();
-        if (count > (ulong)(_rest.Length / size))
-            throw new MalformedBytesException($"The item count {count} is too large for the remaining {_rest.Length} bytes.");
+        var count = ReadVarint();
+        if (count > (ulong)(_remaining.Length / minItemBytes))
+            throw new MalformedBytesException($"The item count {count} is too large for the remaining {_remaining.Length} bytes.");
         return (int)count;
     }
 
-    public int Member()
+    public int ReadMember()
     {
-        var member = Byte();
-        return member < members ? member : throw new MalformedBytesException($"Member index {member} is out of range for {members} members.");
+        var member = ReadByte();
+        return member < memberCount ? member : throw new MalformedBytesException($"Member index {member} is out of range for {memberCount} members.");
     }
 
-    public int Shard()
+    public int ReadShard()
     {
-        var shard = Varint();
-        return shard < (ulong)shards ? (int)shard : throw new MalformedBytesException($"Shard {shard} is out of range for {shards} shards.");
+        var shard = ReadVarint();
+        return shard < (ulong)shardCount ? (int)shard : throw new MalformedBytesException($"Shard {shard} is out of range for {shardCount} shards.");
     }
 
-    public Key Key()
+    public Key ReadKey()
     {
-        var bytes = Bytes();
+        var bytes = ReadBytes();
         return bytes.Length > 0 ? new Key(bytes) : throw new MalformedBytesException("A key must not be empty.");
     }
 
     /// <summary>Reads a varint that must fit into a non-negative 32-bit integer.</summary>
-    public int Number()
+    public int ReadInt32()
     {
-        var number = Varint();
+        var number = ReadVarint();
         return number <= int.MaxValue ? (int)number : throw new MalformedBytesException($"The number {number} is out of range for a 32-bit integer.");
     }
 
     /// <summary>Reads a member's incarnation number.</summary>
-    public long Life()
+    public long ReadIncarnation()
     {
-        var life = Varint();
-        return life <= Lives.Last ? (long)life : throw new MalformedBytesException($"Incarnation number {life} is out of range.");
+        var incarnation = ReadVarint();
+        return incarnation <= CrashVector.MaxIncarnation ? (long)incarnation : throw new MalformedBytesException($"Incarnation number {incarnation} is out of range.");
     }
 
-    public uint Epoch()
+    public uint ReadEpoch()
     {
-        var epoch = Varint();
+        var epoch = ReadVarint();
         return epoch <= uint.MaxValue ? (uint)epoch : throw new MalformedBytesException($"Epoch {epoch} is out of range for a 32-bit epoch.");
     }
 
-    public Ballot Ballot()
+    public Ballot ReadBallot()
     {
-        var epoch = Epoch();
-        return epoch == 0 ? Protocol.Ballot.None : new Ballot(epoch, BallotRound(), Member(), Fixed64());
+        var epoch = ReadEpoch();
+        return epoch == 0 ? Protocol.Ballot.None : new Ballot(epoch, ReadBallotRound(), ReadMember(), ReadFixed64());
     }
 
     /// <summary>
-    /// Reads a ballot's round, which must not exceed <see cref="Ballot.LastRound"/>. A correct node never approaches this limit.
+    /// Reads a ballot's round, which must not exceed <see cref="Ballot.MaxRound"/>. A correct node never approaches this limit.
     /// </summary>
-    public ulong BallotRound()
+    public ulong ReadBallotRound()
     {
-        var round = Varint();
-        return round <= Protocol.Ballot.LastRound
+        var round = ReadVarint();
+        return round <= Protocol.Ballot.MaxRound
             ? round
-            : throw new MalformedBytesException($"Ballot round {round} exceeds the maximum of {Protocol.Ballot.LastRound}.");
+            : throw new MalformedBytesException($"Ballot round {round} exceeds the maximum of {Protocol.Ballot.MaxRound}.");
     }
 
-    public EntryVersion Version()
+    public EntryVersion ReadVersion()
     {
-        var ballot = Ballot();
-        return ballot.IsNone ? Protocol.EntryVersion.None : new EntryVersion(ballot, Varint());
+        var ballot = ReadBallot();
+        return ballot.IsNone ? Protocol.EntryVersion.None : new EntryVersion(ballot, ReadVarint());
     }
 
     /// <summary>
@@ -192,62 +192,62 @@ internal ref struct ByteReader(ReadOnlySpan<byte> bytes, int members, int shards
     /// continue.
     /// </summary>
     /// <param name="version">
-    /// The version that was read, or <see cref="Protocol.EntryVersion.Never"/> if any component is out of range.
+    /// The version that was read, or <see cref="Protocol.EntryVersion.Unmatchable"/> if any component is out of range.
     /// </param>
     /// <returns>True if the version is in range.</returns>
-    public bool TryVersion(out EntryVersion version)
+    public bool TryReadVersion(out EntryVersion version)
     {
-        var fits = TryBallot(out var ballot);
-        version = fits && ballot.IsNone ? Protocol.EntryVersion.None : new EntryVersion(ballot, Varint());
-        if (!fits)
-            version = Protocol.EntryVersion.Never;
-        return fits;
+        var isInRange = TryReadBallot(out var ballot);
+        version = isInRange && ballot.IsNone ? Protocol.EntryVersion.None : new EntryVersion(ballot, ReadVarint());
+        if (!isInRange)
+            version = Protocol.EntryVersion.Unmatchable;
+        return isInRange;
     }
 
     /// <summary>
     /// Reads a ballot from an untrusted client. If the ballot is out of range, the method returns false and sets it to
     /// <see cref="Protocol.Ballot.None"/>.
     /// </summary>
-    public bool TryBallot(out Ballot ballot)
+    public bool TryReadBallot(out Ballot ballot)
     {
         ballot = Protocol.Ballot.None;
-        var epoch = Varint();
+        var epoch = ReadVarint();
         if (epoch == 0)
             return true;
-        var (round, member, boot) = (Varint(), Byte(), Fixed64());
-        if (epoch > uint.MaxValue || round > Protocol.Ballot.LastRound || member >= members)
+        var (round, member, boot) = (ReadVarint(), ReadByte(), ReadFixed64());
+        if (epoch > uint.MaxValue || round > Protocol.Ballot.MaxRound || member >= memberCount)
             return false;
         ballot = new Ballot((uint)epoch, round, member, boot);
         return true;
     }
 
-    public RequestId Id() => new(Fixed64(), Varint());
+    public RequestId ReadRequestId() => new(ReadFixed64(), ReadVarint());
 
     /// <summary>
     /// Reads a flags byte. Unknown flags are rejected, because they may signal a meaning that must not be ignored.
     /// </summary>
-    /// <param name="known">A bit mask of all supported flags.</param>
-    public byte Flags(byte known)
+    /// <param name="supportedFlags">A bit mask of all supported flags.</param>
+    public byte ReadFlags(byte supportedFlags)
     {
-        var flags = Byte();
-        return (flags & ~known) == 0 ? flags : throw new MalformedBytesException($"The flags value {flags} has bits outside the supported mask {known}.");
+        var flags = ReadByte();
+        return (flags & ~supportedFlags) == 0 ? flags : throw new MalformedBytesException($"The flags value {flags} has bits outside the supported mask {supportedFlags}.");
     }
 
-    /// <summary>Reads an enumeration value in the range from 1 to <paramref name="last"/>.</summary>
-    public byte Kind(byte last)
+    /// <summary>Reads an enumeration value in the range from 1 to <paramref name="maxValue"/>.</summary>
+    public byte ReadEnum(byte maxValue)
     {
-        var kind = Byte();
-        return kind >= 1 && kind <= last ? kind : throw new MalformedBytesException($"Enumeration value {kind} is outside the supported range of 1 to {last}.");
+        var kind = ReadByte();
+        return kind >= 1 && kind <= maxValue ? kind : throw new MalformedBytesException($"Enumeration value {kind} is outside the supported range of 1 to {maxValue}.");
     }
 
-    private ReadOnlySpan<byte> Take(ulong length)
+    private ReadOnlySpan<byte> Consume(ulong length)
     {
-        if (length > (ulong)_rest.Length)
-            throw new MalformedBytesException($"A length of {length} bytes was declared, but only {_rest.Length} bytes remain.");
-        var bytes = _rest[..(int)length];
-        _rest = _rest[(int)length..];
+        if (length > (ulong)_remaining.Length)
+            throw new MalformedBytesException($"A length of {length} bytes was declared, but only {_remaining.Length} bytes remain.");
+        var bytes = _remaining[..(int)length];
+        _remaining = _remaining[(int)length..];
         return bytes;
     }
 
-    private static MalformedBytesException EndsEarly() => new("The input ended in the middle of a value.");
+    private static MalformedBytesException UnexpectedEnd() => new("The input ended in the middle of a value.");
 }

@@ -12,40 +12,40 @@ namespace Firecloud.Protocol;
 /// The writer enforces the same bounds as <see cref="ByteReader"/>, so that it never produces data that cannot be read back.
 /// Callers validate external input first, so an out-of-range value is an invariant violation.
 /// </remarks>
-internal sealed class ByteWriter(int members, int shards, int capacity = 1024)
+internal sealed class ByteWriter(int memberCount, int shardCount, int capacity = 1024)
 {
     private byte[] _buffer = new byte[capacity];
 
     /// <summary>Gets or sets the number of members, which is the exclusive upper bound for member indexes.</summary>
-    public int Members { get; set; } = members;
+    public int MemberCount { get; set; } = memberCount;
 
-    public int Shards => shards;
+    public int ShardCount => shardCount;
 
     /// <summary>Gets the size of the internal buffer, in bytes.</summary>
     public int Capacity => _buffer.Length;
 
     public int Length { get; private set; }
 
-    public byte[] ToArray() => Written.ToArray();
+    public byte[] ToArray() => WrittenSpan.ToArray();
 
     /// <summary>Gets the bytes written so far. The span is valid only until the next write.</summary>
-    public ReadOnlySpan<byte> Written => _buffer.AsSpan(0, Length);
+    public ReadOnlySpan<byte> WrittenSpan => _buffer.AsSpan(0, Length);
 
     /// <summary>Discards the written bytes and keeps the buffer for reuse.</summary>
     public void Reset() => Length = 0;
 
     /// <summary>Overwrites the first eight bytes, which must already have been written.</summary>
-    public void SetFirst64(ulong value) => BinaryPrimitives.WriteUInt64LittleEndian(_buffer, value);
+    public void OverwriteFirst64(ulong value) => BinaryPrimitives.WriteUInt64LittleEndian(_buffer, value);
 
-    public void Byte(byte value)
+    public void WriteByte(byte value)
     {
-        Room(1)[0] = value;
+        GetSpan(1)[0] = value;
         Length++;
     }
 
-    public void Varint(ulong value)
+    public void WriteVarint(ulong value)
     {
-        var span = Room(10);
+        var span = GetSpan(10);
         var i = 0;
         for (; value >= 0x80; value >>= 7)
             span[i++] = (byte)(value | 0x80);
@@ -53,116 +53,116 @@ internal sealed class ByteWriter(int members, int shards, int capacity = 1024)
         Length += i;
     }
 
-    public void Signed(long value) => Varint((ulong)(value << 1) ^ (ulong)(value >> 63));
+    public void WriteSigned(long value) => WriteVarint((ulong)(value << 1) ^ (ulong)(value >> 63));
 
     /// <summary>Writes an expiration time. For a lease, the time is negated and followed by the lease duration.</summary>
-    public void Expiry(long at, long leaseMs)
+    public void WriteExpiry(long expiresAt, long leaseMs)
     {
-        Signed(leaseMs == 0 ? at : -at);
+        WriteSigned(leaseMs == 0 ? expiresAt : -expiresAt);
         if (leaseMs != 0)
-            Varint((ulong)leaseMs);
+            WriteVarint((ulong)leaseMs);
     }
 
-    public void Fixed64(ulong value)
+    public void WriteFixed64(ulong value)
     {
-        BinaryPrimitives.WriteUInt64LittleEndian(Room(8), value);
+        BinaryPrimitives.WriteUInt64LittleEndian(GetSpan(8), value);
         Length += 8;
     }
 
-    public void Bytes(ReadOnlySpan<byte> value)
+    public void WriteBytes(ReadOnlySpan<byte> value)
     {
-        Varint((ulong)value.Length);
-        Raw(value);
+        WriteVarint((ulong)value.Length);
+        WriteRaw(value);
     }
 
     /// <summary>Writes bytes without a length prefix.</summary>
-    public void Raw(ReadOnlySpan<byte> value)
+    public void WriteRaw(ReadOnlySpan<byte> value)
     {
-        value.CopyTo(Room(value.Length));
+        value.CopyTo(GetSpan(value.Length));
         Length += value.Length;
     }
 
     /// <summary>
     /// Writes a nullable byte array. Null is encoded as 0, and any other array as its length plus one, followed by its bytes.
     /// </summary>
-    public void Optional(byte[]? value)
+    public void WriteOptionalBytes(byte[]? value)
     {
-        Varint(value is null ? 0 : (ulong)value.Length + 1);
+        WriteVarint(value is null ? 0 : (ulong)value.Length + 1);
         if (value is not null)
-            Raw(value);
+            WriteRaw(value);
     }
 
-    public void Text(string value) => Bytes(Encoding.UTF8.GetBytes(value));
+    public void WriteString(string value) => WriteBytes(Encoding.UTF8.GetBytes(value));
 
     /// <summary>Writes a non-negative 32-bit integer, such as a count, as a varint.</summary>
-    public void Number(int value)
+    public void WriteInt32(int value)
     {
         Invariant.That(value >= 0);
-        Varint((ulong)value);
+        WriteVarint((ulong)value);
     }
 
-    /// <summary>Writes a member's incarnation number. See <see cref="Lives"/>.</summary>
-    public void Life(long value)
+    /// <summary>Writes a member's incarnation number. See <see cref="CrashVector"/>.</summary>
+    public void WriteIncarnation(long value)
     {
-        Invariant.That(value is >= 0 and <= Lives.Last);
-        Varint((ulong)value);
+        Invariant.That(value is >= 0 and <= CrashVector.MaxIncarnation);
+        WriteVarint((ulong)value);
     }
 
-    public void Member(int value)
+    public void WriteMember(int value)
     {
-        Invariant.That(value >= 0 && value < Members);
-        Byte((byte)value);
+        Invariant.That(value >= 0 && value < MemberCount);
+        WriteByte((byte)value);
     }
 
-    public void Shard(int value)
+    public void WriteShard(int value)
     {
-        Invariant.That(value >= 0 && value < shards);
-        Varint((ulong)value);
+        Invariant.That(value >= 0 && value < shardCount);
+        WriteVarint((ulong)value);
     }
 
-    public void Leaf(int value)
+    public void WriteLeaf(int value)
     {
-        Invariant.That(value is >= 0 and < HashTree.Leaves);
-        Byte((byte)value);
+        Invariant.That(value is >= 0 and < MerkleTree.LeafCount);
+        WriteByte((byte)value);
     }
 
-    public void Key(Key value)
+    public void WriteKey(Key value)
     {
         Invariant.That(value.Length > 0);
-        Bytes(value.Span);
+        WriteBytes(value.Span);
     }
 
-    public void Ballot(Ballot value)
+    public void WriteBallot(Ballot value)
     {
-        Varint(value.Epoch);
+        WriteVarint(value.Epoch);
         if (value.IsNone)
             return;
-        BallotRound(value.Round);
-        Member(value.Node);
-        Fixed64(value.Boot);
+        WriteBallotRound(value.Round);
+        WriteMember(value.Node);
+        WriteFixed64(value.Boot);
     }
 
-    public void BallotRound(ulong value)
+    public void WriteBallotRound(ulong value)
     {
-        Invariant.That(value <= Protocol.Ballot.LastRound);
-        Varint(value);
+        Invariant.That(value <= Protocol.Ballot.MaxRound);
+        WriteVarint(value);
     }
 
-    public void Version(EntryVersion value)
+    public void WriteVersion(EntryVersion value)
     {
-        Ballot(value.Ballot);
+        WriteBallot(value.Ballot);
         if (!value.IsNone)
-            Varint(value.Sequence);
+            WriteVarint(value.Sequence);
     }
 
-    public void Id(RequestId value)
+    public void WriteRequestId(RequestId value)
     {
-        Fixed64(value.Client);
-        Varint(value.Number);
+        WriteFixed64(value.Client);
+        WriteVarint(value.Number);
     }
 
     [MethodImpl(MethodImplOptions.AggressiveInlining)]
-    private Span<byte> Room(int bytes)
+    private Span<byte> GetSpan(int bytes)
     {
         if (_buffer.Length - Length < bytes)
             Array.Resize(ref _buffer, Math.Max(2 * _buffer.Length, Length + bytes));

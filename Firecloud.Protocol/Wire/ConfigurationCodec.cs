@@ -28,41 +28,41 @@ internal static class ConfigurationCodec
 
     public static void Write(ByteWriter writer, ConfigurationRecord record)
     {
-        writer.Byte(Format);
-        writer.Varint(record.Configuration.Epoch);
-        writer.Varint(record.Revision);
-        writer.Number(record.Configuration.Shards);
+        writer.WriteByte(Format);
+        writer.WriteVarint(record.Configuration.Epoch);
+        writer.WriteVarint(record.Revision);
+        writer.WriteInt32(record.Configuration.Shards);
         WriteMembers(writer, record.Configuration);
-        writer.Number(record.Unsettled.Count);
+        writer.WriteInt32(record.Unsettled.Count);
         foreach (var votes in record.Unsettled)
         {
-            writer.Number(votes.Members);
+            writer.WriteInt32(votes.Members);
             for (var i = 0; i < votes.Members; i++)
-                writer.Number(votes[i]);
+                writer.WriteInt32(votes[i]);
         }
-        writer.Byte(record.Goal is null ? (byte)0 : HasGoal);
+        writer.WriteByte(record.Goal is null ? (byte)0 : HasGoal);
         if (record.Goal is not null)
             WriteMembers(writer, record.Goal);
     }
 
     public static ConfigurationRecord Read(ref ByteReader reader)
     {
-        var format = reader.Byte();
+        var format = reader.ReadByte();
         if (format != Format)
             throw new MalformedBytesException($"Configuration format {format} is not supported. This build supports format {Format}.");
-        var (epoch, revision, shards) = (reader.Epoch(), reader.Epoch(), reader.Number());
+        var (epoch, revision, shards) = (reader.ReadEpoch(), reader.ReadEpoch(), reader.ReadInt32());
         try
         {
             var configuration = ReadMembers(ref reader, shards, epoch);
-            var unsettled = new Votes[reader.Count(2)];
+            var unsettled = new Votes[reader.ReadCount(2)];
             for (var i = 0; i < unsettled.Length; i++)
             {
-                var votes = new int[reader.Count(1)];
+                var votes = new int[reader.ReadCount(1)];
                 for (var k = 0; k < votes.Length; k++)
-                    votes[k] = reader.Number();
+                    votes[k] = reader.ReadInt32();
                 unsettled[i] = new Votes(votes);
             }
-            var hasGoal = reader.Flags(HasGoal) == HasGoal;
+            var hasGoal = reader.ReadFlags(HasGoal) == HasGoal;
             return new ConfigurationRecord(configuration)
             {
                 Revision = revision,
@@ -78,27 +78,27 @@ internal static class ConfigurationCodec
 
     private static void WriteMembers(ByteWriter writer, Configuration configuration)
     {
-        writer.Number(configuration.Members.Count);
+        writer.WriteInt32(configuration.Members.Count);
         for (var i = 0; i < configuration.Members.Count; i++)
         {
             var member = configuration.Members[i];
-            writer.Text(member.Host);
-            writer.Number(member.Port);
-            writer.Varint(member.Since);
-            writer.Number(configuration.Votes[i]);
+            writer.WriteString(member.Host);
+            writer.WriteInt32(member.Port);
+            writer.WriteVarint(member.JoinedInEpoch);
+            writer.WriteInt32(configuration.Votes[i]);
         }
     }
 
     private static Configuration ReadMembers(ref ByteReader reader, int shards, uint epoch)
     {
-        var members = new Member[reader.Count(4)];
+        var members = new Member[reader.ReadCount(4)];
         var votes = new int[members.Length];
         for (var i = 0; i < members.Length; i++)
         {
-            var member = new Member(reader.Text(), reader.Number()) { Since = reader.Epoch() };
-            votes[i] = reader.Number();
-            members[i] = member.IsAt(Member.Nobody) ? Member.Nobody : member;
+            var member = new Member(reader.ReadString(), reader.ReadInt32()) { JoinedInEpoch = reader.ReadEpoch() };
+            votes[i] = reader.ReadInt32();
+            members[i] = member.HasSameAddress(Member.Vacant) ? Member.Vacant : member;
         }
-        return Configuration.Of(members, votes, shards, epoch);
+        return Configuration.Create(members, votes, shards, epoch);
     }
 }

@@ -5,8 +5,8 @@ internal static class GatewayCodec
 {
     private const byte HasValue = 1;
     private const byte ValueKnown = 2;
-    private const byte Kept = 4;
-    private const byte Expires = 8;
+    private const byte IsOutcomeRecorded = 4;
+    private const byte HasExpiry = 8;
 
     // The bits of an operation's flags byte.
     private const byte ReturnsOld = 1;
@@ -14,29 +14,29 @@ internal static class GatewayCodec
     private const byte ReturnsNew = 4;
     private const byte ExpiresFromNow = 8;
     private const byte IsLease = 16;
-    private const byte SparesHashes = 32;
-    private const byte OperationFlags = ReturnsOld | ReturnsExpiry | ReturnsNew | ExpiresFromNow | IsLease | SparesHashes;
+    private const byte FailsOnHash = 32;
+    private const byte OperationFlags = ReturnsOld | ReturnsExpiry | ReturnsNew | ExpiresFromNow | IsLease | FailsOnHash;
 
     // This flag shares a byte with the RequestMode flags.
     private const byte HasTrace = 128;
     // The length of a W3C traceparent of version 00, which is a prefix of all later versions.
-    private const int TraceBytes = 55;
+    private const int MaxTraceParentLength = 55;
 
-    private const byte Modes = (byte)(RequestMode.AsOwner | RequestMode.MustOwn | RequestMode.PassOn | RequestMode.Strictly);
+    private const byte SupportedModes = (byte)(RequestMode.AsOwner | RequestMode.MustOwn | RequestMode.Forward | RequestMode.RequireHigherBallot);
 
     public static void Write(ByteWriter writer, RequestBatch batch)
     {
-        writer.Fixed64(batch.Gateway);
-        writer.Varint(batch.Serial);
-        writer.Number(batch.Requests.Count);
+        writer.WriteFixed64(batch.Gateway);
+        writer.WriteVarint(batch.Serial);
+        writer.WriteInt32(batch.Requests.Count);
         foreach (var request in batch.Requests)
             Write(writer, request);
     }
 
     public static RequestBatch ReadRequests(ref ByteReader reader)
     {
-        var (gateway, serial) = (reader.Fixed64(), reader.Varint());
-        var requests = new Request[reader.Count(14)];
+        var (gateway, serial) = (reader.ReadFixed64(), reader.ReadVarint());
+        var requests = new Request[reader.ReadCount(14)];
         for (var i = 0; i < requests.Length; i++)
             requests[i] = ReadRequest(ref reader);
         return new RequestBatch(gateway, serial, requests);
@@ -44,16 +44,16 @@ internal static class GatewayCodec
 
     public static void Write(ByteWriter writer, ReplyBatch batch)
     {
-        writer.Member(batch.From);
-        writer.Number(batch.Replies.Count);
+        writer.WriteMember(batch.From);
+        writer.WriteInt32(batch.Replies.Count);
         foreach (var reply in batch.Replies)
             Write(writer, reply);
     }
 
     public static ReplyBatch ReadReplies(ref ByteReader reader)
     {
-        var from = reader.Member();
-        var replies = new Reply[reader.Count(12)];
+        var from = reader.ReadMember();
+        var replies = new Reply[reader.ReadCount(12)];
         for (var i = 0; i < replies.Length; i++)
             replies[i] = ReadReply(ref reader);
         return new ReplyBatch(from, replies);
@@ -61,90 +61,90 @@ internal static class GatewayCodec
 
     public static void Write(ByteWriter writer, AnnouncementBatch batch)
     {
-        writer.Member(batch.From);
-        writer.Number(batch.Announcements.Count);
-        foreach (var each in batch.Announcements)
+        writer.WriteMember(batch.From);
+        writer.WriteInt32(batch.Announcements.Count);
+        foreach (var item in batch.Announcements)
         {
-            writer.Shard(each.Shard);
-            writer.Ballot(each.Ballot);
-            writer.Version(each.Chosen);
+            writer.WriteShard(item.Shard);
+            writer.WriteBallot(item.Ballot);
+            writer.WriteVersion(item.Chosen);
         }
     }
 
     public static AnnouncementBatch ReadAnnouncements(ref ByteReader reader)
     {
-        var from = reader.Member();
-        var list = new Announcement[reader.Count(3)];
-        for (var i = 0; i < list.Length; i++)
-            list[i] = new Announcement(reader.Shard(), reader.Ballot(), reader.Version());
-        return new AnnouncementBatch(from, list);
+        var from = reader.ReadMember();
+        var announcements = new Announcement[reader.ReadCount(3)];
+        for (var i = 0; i < announcements.Length; i++)
+            announcements[i] = new Announcement(reader.ReadShard(), reader.ReadBallot(), reader.ReadVersion());
+        return new AnnouncementBatch(from, announcements);
     }
 
     private static void Write(ByteWriter writer, Request request)
     {
-        writer.Id(request.Id);
+        writer.WriteRequestId(request.Id);
         Invariant.That(request.Attempt >= 1);
-        writer.Number(request.Attempt);
-        writer.Byte((byte)((byte)request.Mode | (request.TraceParent is null ? 0 : HasTrace)));
-        writer.Ballot(request.Named);
-        writer.Version(request.Floor);
-        writer.Key(request.Key);
+        writer.WriteInt32(request.Attempt);
+        writer.WriteByte((byte)((byte)request.Mode | (request.TraceParent is null ? 0 : HasTrace)));
+        writer.WriteBallot(request.FirstAttemptBallot);
+        writer.WriteVersion(request.Floor);
+        writer.WriteKey(request.Key);
         Write(writer, request.Operation);
         if (request.TraceParent is not null)
-            writer.Text(request.TraceParent);
+            writer.WriteString(request.TraceParent);
     }
 
     private static Request ReadRequest(ref ByteReader reader)
     {
-        var id = reader.Id();
-        var attempt = reader.Varint();
+        var id = reader.ReadRequestId();
+        var attempt = reader.ReadVarint();
         if (attempt is < 1 or > int.MaxValue)
             throw new MalformedBytesException($"Attempt number {attempt} is out of range.");
-        var mode = reader.Byte();
-        var fits = reader.TryBallot(out var named) & reader.TryVersion(out var floor);
-        var (key, operation) = (reader.Key(), ReadOperation(ref reader, out var wrong));
-        wrong ??= fits ? null : "The request's ballot or floor version is out of range for this cluster.";
-        wrong ??=
-            (mode & ~(Modes | HasTrace)) == 0
+        var mode = reader.ReadByte();
+        var isInRange = reader.TryReadBallot(out var firstAttemptBallot) & reader.TryReadVersion(out var floor);
+        var (key, operation) = (reader.ReadKey(), ReadOperation(ref reader, out var validationError));
+        validationError ??= isInRange ? null : "The request's ballot or floor version is out of range for this cluster.";
+        validationError ??=
+            (mode & ~(SupportedModes | HasTrace)) == 0
                 ? null
                 : $"Request mode {mode} is not supported by this node. The client may be a newer version.";
-        var trace = (mode & HasTrace) != 0 ? reader.Text() : null;
-        if (trace is { Length: > TraceBytes })
-            (wrong, trace) = ($"The request's traceparent has {trace.Length} characters, but the limit is {TraceBytes}.", null);
-        return new Request(id, key, operation, (int)attempt, named, floor, (RequestMode)(mode & Modes))
+        var trace = (mode & HasTrace) != 0 ? reader.ReadString() : null;
+        if (trace is { Length: > MaxTraceParentLength })
+            (validationError, trace) = ($"The request's traceparent has {trace.Length} characters, but the limit is {MaxTraceParentLength}.", null);
+        return new Request(id, key, operation, (int)attempt, firstAttemptBallot, floor, (RequestMode)(mode & SupportedModes))
         {
             TraceParent = trace,
-            Invalid = wrong,
+            ValidationError = validationError,
         };
     }
 
     private static void Write(ByteWriter writer, Operation operation)
     {
-        writer.Byte((byte)operation.Kind);
-        writer.Byte(
+        writer.WriteByte((byte)operation.Kind);
+        writer.WriteByte(
             (byte)(
                 (operation.ReturnsOld ? ReturnsOld : 0)
                 | (operation.ReturnsExpiry ? ReturnsExpiry : 0)
                 | (operation.Update is { ReturnsNew: true } ? ReturnsNew : 0)
                 | (operation.ExpiresFromNow ? ExpiresFromNow : 0)
                 | (operation.IsLease ? IsLease : 0)
-                | (operation.Update is { SparesHashes: true } ? SparesHashes : 0)
+                | (operation.Update is { FailsOnHash: true } ? FailsOnHash : 0)
             )
         );
-        writer.Optional(operation.Value);
+        writer.WriteOptionalBytes(operation.Value);
         switch (operation.Kind)
         {
             case OperationKind.Put:
-                writer.Signed(operation.ExpiresAt);
+                writer.WriteSigned(operation.ExpiresAt);
                 break;
             case OperationKind.CompareAndSet:
-                writer.Optional(operation.Expected);
+                writer.WriteOptionalBytes(operation.Expected);
                 break;
             case OperationKind.CompareVersionAndSet:
-                writer.Version(operation.ExpectedVersion);
+                writer.WriteVersion(operation.ExpectedVersion);
                 break;
             case OperationKind.Increment:
-                writer.Signed(operation.Delta);
+                writer.WriteSigned(operation.Delta);
                 break;
             case OperationKind.Update:
                 Write(writer, operation, operation.Update!);
@@ -154,40 +154,40 @@ internal static class GatewayCodec
 
     private static void Write(ByteWriter writer, Operation operation, Update update)
     {
-        writer.Byte((byte)update.If);
-        if (update.Compares)
-            writer.Bytes(operation.Expected);
+        writer.WriteByte((byte)update.If);
+        if (update.UsesExpectedValue)
+            writer.WriteBytes(operation.Expected);
         if (update.If == UpdateCondition.VersionEquals)
-            writer.Version(operation.ExpectedVersion);
-        writer.Byte((byte)update.Change);
+            writer.WriteVersion(operation.ExpectedVersion);
+        writer.WriteByte((byte)update.Change);
         if (HasOffset(update.Change))
-            writer.Number(update.Offset);
-        writer.Byte((byte)update.Expiry);
+            writer.WriteInt32(update.Offset);
+        writer.WriteByte((byte)update.Expiry);
         if (update.Expiry == ExpiryRule.At)
-            writer.Signed(operation.ExpiresAt);
-        writer.Byte((byte)update.ExpiryIf);
+            writer.WriteSigned(operation.ExpiresAt);
+        writer.WriteByte((byte)update.ExpiryIf);
     }
 
-    private static Operation ReadUpdate(ref ByteReader reader, byte flags, byte[]? value, out string? wrong)
+    private static Operation ReadUpdate(ref ByteReader reader, byte flags, byte[]? value, out string? validationError)
     {
-        var condition = (UpdateCondition)reader.Kind((byte)UpdateCondition.DigestDiffers);
-        var expected = Update.ComparesWith(condition) ? reader.Bytes() : null;
+        var condition = (UpdateCondition)reader.ReadEnum((byte)UpdateCondition.DigestDiffers);
+        var expected = Update.ConditionUsesExpectedValue(condition) ? reader.ReadBytes() : null;
         var version = condition == UpdateCondition.VersionEquals ? ReadExpectedVersion(ref reader) : EntryVersion.None;
-        var change = (UpdateChange)reader.Kind((byte)UpdateChange.HashAddDecimal);
-        var offset = HasOffset(change) ? reader.Number() : 0;
-        var rule = (ExpiryRule)reader.Kind((byte)ExpiryRule.Renew);
-        var expiresAt = rule == ExpiryRule.At ? reader.Signed() : 0;
+        var change = (UpdateChange)reader.ReadEnum((byte)UpdateChange.HashAddDecimal);
+        var offset = HasOffset(change) ? reader.ReadInt32() : 0;
+        var rule = (ExpiryRule)reader.ReadEnum((byte)ExpiryRule.Renew);
+        var expiresAt = rule == ExpiryRule.At ? reader.ReadSigned() : 0;
         var update = new Update
         {
             If = condition,
             Change = change,
             Offset = offset,
             Expiry = rule,
-            ExpiryIf = (ExpiryConditions)reader.Byte(),
+            ExpiryIf = (ExpiryConditions)reader.ReadByte(),
             ReturnsNew = (flags & ReturnsNew) != 0,
-            SparesHashes = (flags & SparesHashes) != 0,
+            FailsOnHash = (flags & FailsOnHash) != 0,
         };
-        var operation = Operation.Of(update, value, expiresAt) with
+        var operation = Operation.FromUpdate(update, value, expiresAt) with
         {
             Expected = expected,
             ExpectedVersion = version,
@@ -196,7 +196,7 @@ internal static class GatewayCodec
             ExpiresFromNow = (flags & ExpiresFromNow) != 0,
             IsLease = (flags & IsLease) != 0,
         };
-        wrong = update.Wrong(operation) ?? operation.WrongExpiry;
+        validationError = update.Validate(operation) ?? operation.ExpiryValidationError;
         return operation;
     }
 
@@ -206,20 +206,20 @@ internal static class GatewayCodec
     // processed.
     private static EntryVersion ReadExpectedVersion(ref ByteReader reader)
     {
-        reader.TryVersion(out var version);
+        reader.TryReadVersion(out var version);
         return version;
     }
 
-    private static Operation ReadOperation(ref ByteReader reader, out string? wrong)
+    private static Operation ReadOperation(ref ByteReader reader, out string? validationError)
     {
-        var kind = (OperationKind)reader.Kind((byte)OperationKind.Update);
-        var (flags, value) = (reader.Byte(), reader.Optional());
+        var kind = (OperationKind)reader.ReadEnum((byte)OperationKind.Update);
+        var (flags, value) = (reader.ReadByte(), reader.ReadOptionalBytes());
         var operation =
             kind == OperationKind.Update
-                ? ReadUpdate(ref reader, flags, value, out wrong)
-                : ReadOperation(ref reader, kind, flags, value, out wrong);
+                ? ReadUpdate(ref reader, flags, value, out validationError)
+                : ReadOperation(ref reader, kind, flags, value, out validationError);
         if ((flags & ~OperationFlags) != 0)
-            wrong = $"The operation flags {flags} are not supported by this node. The client may be a newer version.";
+            validationError = $"The operation flags {flags} are not supported by this node. The client may be a newer version.";
         return operation;
     }
 
@@ -228,7 +228,7 @@ internal static class GatewayCodec
         OperationKind kind,
         byte flags,
         byte[]? value,
-        out string? wrong
+        out string? validationError
     )
     {
         var operation = new Operation
@@ -239,57 +239,57 @@ internal static class GatewayCodec
             Value = kind is OperationKind.Get or OperationKind.Delete or OperationKind.Increment ? null : value,
             ExpiresFromNow = (flags & ExpiresFromNow) != 0 && kind == OperationKind.Put,
             IsLease = (flags & IsLease) != 0 && kind == OperationKind.Put,
-            ExpiresAt = kind == OperationKind.Put ? reader.Signed() : 0,
-            Expected = kind == OperationKind.CompareAndSet ? reader.Optional() : null,
+            ExpiresAt = kind == OperationKind.Put ? reader.ReadSigned() : 0,
+            Expected = kind == OperationKind.CompareAndSet ? reader.ReadOptionalBytes() : null,
             ExpectedVersion = kind == OperationKind.CompareVersionAndSet ? ReadExpectedVersion(ref reader) : EntryVersion.None,
-            Delta = kind == OperationKind.Increment ? reader.Signed() : 0,
+            Delta = kind == OperationKind.Increment ? reader.ReadSigned() : 0,
         };
-        wrong = kind == OperationKind.Put && value is null ? "A put operation requires a value." : operation.WrongExpiry;
+        validationError = kind == OperationKind.Put && value is null ? "A put operation requires a value." : operation.ExpiryValidationError;
         return operation;
     }
 
     private static void Write(ByteWriter writer, Reply reply)
     {
-        writer.Byte((byte)reply.Status);
-        writer.Id(reply.Id);
-        writer.Number(reply.Attempt);
-        writer.Shard(reply.Shard);
-        writer.Ballot(reply.Ballot);
-        writer.Version(reply.Chosen);
-        if (reply.Status is ReplyStatus.NoQuorum or ReplyStatus.NoRoom)
-            writer.Number(reply.VotesReachable);
+        writer.WriteByte((byte)reply.Status);
+        writer.WriteRequestId(reply.Id);
+        writer.WriteInt32(reply.Attempt);
+        writer.WriteShard(reply.Shard);
+        writer.WriteBallot(reply.Ballot);
+        writer.WriteVersion(reply.Chosen);
+        if (reply.Status is ReplyStatus.NoQuorum or ReplyStatus.DiskFull)
+            writer.WriteInt32(reply.VotesReachable);
         if (reply.Status == ReplyStatus.Deposed)
-            writer.Version(reply.Given);
+            writer.WriteVersion(reply.AssignedVersion);
         if (reply.Status == ReplyStatus.Invalid)
-            writer.Text(reply.Why);
+            writer.WriteString(reply.Reason);
         if (reply.Status != ReplyStatus.Done)
             return;
-        writer.Byte((byte)reply.Outcome);
-        writer.Byte(
+        writer.WriteByte((byte)reply.Outcome);
+        writer.WriteByte(
             (byte)(
                 (reply.Value is null ? 0 : HasValue)
                 | (reply.ValueKnown ? ValueKnown : 0)
-                | (reply.Kept ? Kept : 0)
-                | (reply.ExpiresAt == 0 ? 0 : Expires)
+                | (reply.IsOutcomeRecorded ? IsOutcomeRecorded : 0)
+                | (reply.ExpiresAt == 0 ? 0 : HasExpiry)
             )
         );
-        writer.Version(reply.Visible);
+        writer.WriteVersion(reply.VisibleVersion);
         if (reply.Value is not null)
-            writer.Bytes(reply.Value);
-        writer.Signed(reply.Number);
+            writer.WriteBytes(reply.Value);
+        writer.WriteSigned(reply.Number);
         if (reply.ExpiresAt != 0)
-            writer.Expiry(reply.ExpiresAt, reply.LeaseMs);
+            writer.WriteExpiry(reply.ExpiresAt, reply.LeaseMs);
     }
 
     private static Reply ReadReply(ref ByteReader reader)
     {
-        var status = (ReplyStatus)reader.Kind((byte)ReplyStatus.Invalid);
-        var id = reader.Id();
-        var attempt = (int)Math.Min(reader.Varint(), int.MaxValue);
-        var (shard, ballot, chosen) = (reader.Shard(), reader.Ballot(), reader.Version());
+        var status = (ReplyStatus)reader.ReadEnum((byte)ReplyStatus.Invalid);
+        var id = reader.ReadRequestId();
+        var attempt = (int)Math.Min(reader.ReadVarint(), int.MaxValue);
+        var (shard, ballot, chosen) = (reader.ReadShard(), reader.ReadBallot(), reader.ReadVersion());
         var isDone = status == ReplyStatus.Done;
-        var outcome = isDone ? (Outcome)reader.Kind((byte)Outcome.TooLarge) : default;
-        var parts = isDone ? reader.Flags(HasValue | ValueKnown | Kept | Expires) : 0;
+        var outcome = isDone ? (Outcome)reader.ReadEnum((byte)Outcome.TooLarge) : default;
+        var flags = isDone ? reader.ReadFlags(HasValue | ValueKnown | IsOutcomeRecorded | HasExpiry) : 0;
         var leaseMs = 0L;
         return new Reply
         {
@@ -299,18 +299,18 @@ internal static class GatewayCodec
             Shard = shard,
             Ballot = ballot,
             Chosen = chosen,
-            VotesReachable = status is ReplyStatus.NoQuorum or ReplyStatus.NoRoom
-                ? (int)Math.Min(reader.Varint(), int.MaxValue)
+            VotesReachable = status is ReplyStatus.NoQuorum or ReplyStatus.DiskFull
+                ? (int)Math.Min(reader.ReadVarint(), int.MaxValue)
                 : 0,
-            Given = status == ReplyStatus.Deposed ? reader.Version() : EntryVersion.None,
-            Why = status == ReplyStatus.Invalid ? reader.Text() : "",
+            AssignedVersion = status == ReplyStatus.Deposed ? reader.ReadVersion() : EntryVersion.None,
+            Reason = status == ReplyStatus.Invalid ? reader.ReadString() : "",
             Outcome = outcome,
-            ValueKnown = (parts & ValueKnown) != 0,
-            Kept = (parts & Kept) != 0,
-            Visible = isDone ? reader.Version() : EntryVersion.None,
-            Value = (parts & HasValue) != 0 ? reader.Bytes() : null,
-            Number = isDone ? reader.Signed() : 0,
-            ExpiresAt = (parts & Expires) != 0 ? reader.Expiry(out leaseMs) : 0,
+            ValueKnown = (flags & ValueKnown) != 0,
+            IsOutcomeRecorded = (flags & IsOutcomeRecorded) != 0,
+            VisibleVersion = isDone ? reader.ReadVersion() : EntryVersion.None,
+            Value = (flags & HasValue) != 0 ? reader.ReadBytes() : null,
+            Number = isDone ? reader.ReadSigned() : 0,
+            ExpiresAt = (flags & HasExpiry) != 0 ? reader.ReadExpiry(out leaseMs) : 0,
             LeaseMs = leaseMs,
         };
     }

@@ -9,8 +9,8 @@ internal enum MessageKind : byte
     /// <summary>A batch of operations from a coordinator to a replica. See <see cref="Protocol.ReplicaRequest"/>.</summary>
     ReplicaRequest = 1,
 
-    /// <summary>A replica's results for a batch of operations. See <see cref="Protocol.ReplicaAnswer"/>.</summary>
-    ReplicaAnswer = 2,
+    /// <summary>A replica's results for a batch of operations. See <see cref="Protocol.ReplicaResponse"/>.</summary>
+    ReplicaResponse = 2,
 
     /// <summary>A batch of client requests from a gateway to a coordinator. See <see cref="RequestBatch"/>.</summary>
     Requests = 3,
@@ -36,56 +36,56 @@ internal enum MessageKind : byte
     ConfigurationReply = 11,
 
     /// <summary>
-    /// A recovering replica's request for its last known incarnation number. See <see cref="Protocol.LifeQuestion"/>.
+    /// A recovering replica's request for its last known incarnation number. See <see cref="Protocol.IncarnationRequest"/>.
     /// </summary>
-    LifeQuestion = 12,
+    IncarnationRequest = 12,
 
     /// <summary>
-    /// A member's known incarnation numbers, sent to a recovering replica. See <see cref="Protocol.LifeAnswer"/>.
+    /// A member's known incarnation numbers, sent to a recovering replica. See <see cref="Protocol.IncarnationResponse"/>.
     /// </summary>
-    LifeAnswer = 13,
+    IncarnationResponse = 13,
 
     /// <summary>
-    /// A recovering replica's request to register its new incarnation. See <see cref="Protocol.LifeAnnouncement"/>.
+    /// A recovering replica's request to register its new incarnation. See <see cref="Protocol.RegisterIncarnation"/>.
     /// </summary>
-    LifeAnnouncement = 14,
+    RegisterIncarnation = 14,
 
     /// <summary>
-    /// The acknowledgement that a member has registered a new incarnation. See <see cref="Protocol.LifeNoted"/>.
+    /// The acknowledgement that a member has registered a new incarnation. See <see cref="Protocol.RegisterIncarnationAck"/>.
     /// </summary>
-    LifeNoted = 15,
+    RegisterIncarnationAck = 15,
 
-    /// <summary>A recovering replica's request for the next chunk of a shard. See <see cref="Protocol.StateQuestion"/>.</summary>
-    StateQuestion = 16,
+    /// <summary>A recovering replica's request for the next chunk of a shard. See <see cref="Protocol.StateTransferRequest"/>.</summary>
+    StateTransferRequest = 16,
 
     /// <summary>A chunk of a shard's records, sent to a recovering replica. See <see cref="Protocol.StateChunk"/>.</summary>
     StateChunk = 17,
 
     /// <summary>
-    /// An anti-entropy request that contains the root hash of each shard. See <see cref="Protocol.TreeQuestion"/>.
+    /// An anti-entropy request that contains the root hash of each shard. See <see cref="Protocol.TreeRequest"/>.
     /// </summary>
-    TreeQuestion = 18,
+    TreeRequest = 18,
 
     /// <summary>
-    /// An anti-entropy response that contains the leaf hashes of differing shards. See <see cref="Protocol.TreeAnswer"/>.
+    /// An anti-entropy response that contains the leaf hashes of differing shards. See <see cref="Protocol.TreeResponse"/>.
     /// </summary>
-    TreeAnswer = 19,
+    TreeResponse = 19,
 
     /// <summary>
-    /// An anti-entropy request for the key versions in differing tree leaves. See <see cref="Protocol.VersionsQuestion"/>.
+    /// An anti-entropy request for the key versions in differing tree leaves. See <see cref="Protocol.VersionsRequest"/>.
     /// </summary>
-    VersionsQuestion = 20,
+    VersionsRequest = 20,
 
     /// <summary>
-    /// An anti-entropy response that contains keys and their versions. See <see cref="Protocol.VersionsAnswer"/>.
+    /// An anti-entropy response that contains keys and their versions. See <see cref="Protocol.VersionsResponse"/>.
     /// </summary>
-    VersionsAnswer = 21,
+    VersionsResponse = 21,
 
-    /// <summary>An anti-entropy request for the records of specific keys. See <see cref="Protocol.RecordsQuestion"/>.</summary>
-    RecordsQuestion = 22,
+    /// <summary>An anti-entropy request for the records of specific keys. See <see cref="Protocol.RecordsRequest"/>.</summary>
+    RecordsRequest = 22,
 
-    /// <summary>An anti-entropy response that contains the requested records. See <see cref="Protocol.RecordsAnswer"/>.</summary>
-    RecordsAnswer = 23,
+    /// <summary>An anti-entropy response that contains the requested records. See <see cref="Protocol.RecordsResponse"/>.</summary>
+    RecordsResponse = 23,
 
     /// <summary>An operator's admin command. See <see cref="AdminRequest"/>.</summary>
     AdminRequest = 25,
@@ -93,49 +93,49 @@ internal enum MessageKind : byte
     /// <summary>The result of an admin command, or the rejection of another request. See <see cref="AdminReply"/>.</summary>
     AdminReply = 26,
 
-    /// <summary>A request for one page of a replica's records. See <see cref="Protocol.ScanQuestion"/>.</summary>
-    ScanQuestion = 27,
+    /// <summary>A request for one page of a replica's records. See <see cref="Protocol.ScanRequest"/>.</summary>
+    ScanRequest = 27,
 
-    /// <summary>One page of a replica's records. See <see cref="Protocol.ScanAnswer"/>.</summary>
-    ScanAnswer = 28,
+    /// <summary>One page of a replica's records. See <see cref="Protocol.ScanResponse"/>.</summary>
+    ScanResponse = 28,
 
     /// <summary>
     /// A replica's request that a shard owner rewrite, purge or expire keys. See <see cref="Protocol.RefreshRequest"/>.
     /// </summary>
     RefreshRequest = 29,
 
-    /// <summary>A heartbeat between members. See <see cref="Protocol.Hello"/>.</summary>
-    Hello = 30,
+    /// <summary>A heartbeat between members. See <see cref="Protocol.Heartbeat"/>.</summary>
+    Heartbeat = 30,
 
-    /// <summary>A member's response to a heartbeat. See <see cref="Protocol.Welcome"/>.</summary>
-    Welcome = 31,
+    /// <summary>A member's response to a heartbeat. See <see cref="Protocol.HeartbeatResponse"/>.</summary>
+    HeartbeatResponse = 31,
 
-    /// <summary>A committed configuration record, sent to other nodes. See <see cref="Protocol.ConfigurationNews"/>.</summary>
-    ConfigurationNews = 32,
+    /// <summary>A committed configuration record, sent to other nodes. See <see cref="Protocol.ConfigurationUpdate"/>.</summary>
+    ConfigurationUpdate = 32,
 
     /// <summary>
-    /// A request for a newer configuration record than the sender has. See <see cref="Protocol.ConfigurationQuestion"/>.
+    /// A request for a newer configuration record than the sender has. See <see cref="Protocol.ConfigurationUpdateRequest"/>.
     /// </summary>
-    ConfigurationQuestion = 33,
+    ConfigurationUpdateRequest = 33,
 
     /// <summary>An operator's membership command. See <see cref="MemberRequest"/>.</summary>
     MemberRequest = 34,
 
-    /// <summary>A request for one page of the keys with a prefix. See <see cref="Protocol.KeysQuestion"/>.</summary>
-    KeysQuestion = 35,
+    /// <summary>A request for one page of the keys with a prefix. See <see cref="Protocol.KeysRequest"/>.</summary>
+    KeysRequest = 35,
 
-    /// <summary>One page of the keys with a prefix. See <see cref="Protocol.KeysAnswer"/>.</summary>
-    KeysAnswer = 36,
+    /// <summary>One page of the keys with a prefix. See <see cref="Protocol.KeysResponse"/>.</summary>
+    KeysResponse = 36,
 
-    /// <summary>A poll of a member's change log. See <see cref="Protocol.ChangesQuestion"/>.</summary>
-    ChangesQuestion = 37,
+    /// <summary>A poll of a member's change log. See <see cref="Protocol.ChangesRequest"/>.</summary>
+    ChangesRequest = 37,
 
-    /// <summary>One page of a member's change log. See <see cref="Protocol.ChangesAnswer"/>.</summary>
-    ChangesAnswer = 38,
+    /// <summary>One page of a member's change log. See <see cref="Protocol.ChangesResponse"/>.</summary>
+    ChangesResponse = 38,
 
-    /// <summary>A watcher's request for changes of a key or prefix. See <see cref="Protocol.WatchQuestion"/>.</summary>
-    WatchQuestion = 39,
+    /// <summary>A watcher's request for changes of a key or prefix. See <see cref="Protocol.WatchRequest"/>.</summary>
+    WatchRequest = 39,
 
-    /// <summary>The changes that a node reports to a watcher. See <see cref="Protocol.WatchAnswer"/>.</summary>
-    WatchAnswer = 40,
+    /// <summary>The changes that a node reports to a watcher. See <see cref="Protocol.WatchResponse"/>.</summary>
+    WatchResponse = 40,
 }

@@ -3,100 +3,100 @@ namespace Firecloud.Protocol.Wire;
 /// <summary>Encodes and decodes the recovery messages between replicas.</summary>
 internal static class RecoveryCodec
 {
-    public static void Write(ByteWriter writer, LifeQuestion m) => Head(writer, m.From, m.Nonce);
+    public static void Write(ByteWriter writer, IncarnationRequest message) => WriteHeader(writer, message.From, message.Nonce);
 
-    public static LifeQuestion ReadLifeQuestion(ref ByteReader reader) => new(reader.Member(), reader.Fixed64());
+    public static IncarnationRequest ReadIncarnationRequest(ref ByteReader reader) => new(reader.ReadMember(), reader.ReadFixed64());
 
-    public static void Write(ByteWriter writer, LifeAnswer m)
+    public static void Write(ByteWriter writer, IncarnationResponse message)
     {
-        Head(writer, m.From, m.Nonce);
-        ReplicaCodec.Write(writer, m.Lives);
+        WriteHeader(writer, message.From, message.Nonce);
+        ReplicaCodec.Write(writer, message.CrashVector);
     }
 
-    public static LifeAnswer ReadLifeAnswer(ref ByteReader reader) =>
-        new(reader.Member(), reader.Fixed64(), ReplicaCodec.ReadLives(ref reader));
+    public static IncarnationResponse ReadIncarnationResponse(ref ByteReader reader) =>
+        new(reader.ReadMember(), reader.ReadFixed64(), ReplicaCodec.ReadCrashVector(ref reader));
 
-    public static void Write(ByteWriter writer, LifeAnnouncement m)
+    public static void Write(ByteWriter writer, RegisterIncarnation message)
     {
-        Head(writer, m.From, m.Nonce);
-        writer.Life(m.Life);
+        WriteHeader(writer, message.From, message.Nonce);
+        writer.WriteIncarnation(message.Incarnation);
     }
 
-    public static LifeAnnouncement ReadLifeAnnouncement(ref ByteReader reader) =>
-        new(reader.Member(), reader.Fixed64(), reader.Life());
+    public static RegisterIncarnation ReadRegisterIncarnation(ref ByteReader reader) =>
+        new(reader.ReadMember(), reader.ReadFixed64(), reader.ReadIncarnation());
 
-    public static void Write(ByteWriter writer, LifeNoted m)
+    public static void Write(ByteWriter writer, RegisterIncarnationAck message)
     {
-        Head(writer, m.From, m.Nonce);
-        ReplicaCodec.Write(writer, m.Lives);
-        writer.Number(m.Promised.Count);
-        foreach (var ballot in m.Promised)
-            writer.Ballot(ballot);
+        WriteHeader(writer, message.From, message.Nonce);
+        ReplicaCodec.Write(writer, message.CrashVector);
+        writer.WriteInt32(message.Promised.Count);
+        foreach (var ballot in message.Promised)
+            writer.WriteBallot(ballot);
     }
 
-    public static LifeNoted ReadLifeNoted(ref ByteReader reader)
+    public static RegisterIncarnationAck ReadRegisterIncarnationAck(ref ByteReader reader)
     {
-        var (from, nonce, lives) = (reader.Member(), reader.Fixed64(), ReplicaCodec.ReadLives(ref reader));
-        var promised = new Ballot[reader.Count(1)];
+        var (from, nonce, crashVector) = (reader.ReadMember(), reader.ReadFixed64(), ReplicaCodec.ReadCrashVector(ref reader));
+        var promised = new Ballot[reader.ReadCount(1)];
         for (var i = 0; i < promised.Length; i++)
-            promised[i] = reader.Ballot();
-        return new LifeNoted(from, nonce, lives, promised);
+            promised[i] = reader.ReadBallot();
+        return new RegisterIncarnationAck(from, nonce, crashVector, promised);
     }
 
-    public static void Write(ByteWriter writer, StateQuestion m)
+    public static void Write(ByteWriter writer, StateTransferRequest message)
     {
-        Head(writer, m.From, m.Nonce);
-        writer.Shard(m.Shard);
-        writer.Number(m.Position);
+        WriteHeader(writer, message.From, message.Nonce);
+        writer.WriteShard(message.Shard);
+        writer.WriteInt32(message.Position);
     }
 
-    public static StateQuestion ReadStateQuestion(ref ByteReader reader) =>
-        new(reader.Member(), reader.Fixed64(), reader.Shard(), reader.Number());
+    public static StateTransferRequest ReadStateTransferRequest(ref ByteReader reader) =>
+        new(reader.ReadMember(), reader.ReadFixed64(), reader.ReadShard(), reader.ReadInt32());
 
-    public static void Write(ByteWriter writer, StateChunk m)
+    public static void Write(ByteWriter writer, StateChunk message)
     {
-        Head(writer, m.From, m.Nonce);
-        ReplicaCodec.Write(writer, m.Lives);
-        writer.Shard(m.Shard);
-        writer.Number(m.Position);
-        writer.Number(m.Next + 1);
-        Write(writer, m.Records);
-        writer.Version(m.Dropped);
+        WriteHeader(writer, message.From, message.Nonce);
+        ReplicaCodec.Write(writer, message.CrashVector);
+        writer.WriteShard(message.Shard);
+        writer.WriteInt32(message.Position);
+        writer.WriteInt32(message.Next + 1);
+        Write(writer, message.Records);
+        writer.WriteVersion(message.PurgeWatermark);
     }
 
     public static StateChunk ReadStateChunk(ref ByteReader reader)
     {
-        var (from, nonce, lives) = (reader.Member(), reader.Fixed64(), ReplicaCodec.ReadLives(ref reader));
-        var (shard, position, next) = (reader.Shard(), reader.Number(), reader.Number() - 1);
+        var (from, nonce, crashVector) = (reader.ReadMember(), reader.ReadFixed64(), ReplicaCodec.ReadCrashVector(ref reader));
+        var (shard, position, next) = (reader.ReadShard(), reader.ReadInt32(), reader.ReadInt32() - 1);
         var records = ReadRecords(ref reader);
-        return new StateChunk(from, nonce, lives, shard, position, next, records, reader.Version());
+        return new StateChunk(from, nonce, crashVector, shard, position, next, records, reader.ReadVersion());
     }
 
     public static void Write(ByteWriter writer, IReadOnlyList<KeyedRecord> records)
     {
-        writer.Number(records.Count);
-        foreach (var each in records)
+        writer.WriteInt32(records.Count);
+        foreach (var item in records)
         {
-            writer.Key(each.Key);
-            ReplicaCodec.Write(writer, each.Stored, ballotKnown: false);
+            writer.WriteKey(item.Key);
+            ReplicaCodec.Write(writer, item.Stored, ballotKnown: false);
         }
     }
 
     public static KeyedRecord[] ReadRecords(ref ByteReader reader)
     {
-        var records = new KeyedRecord[reader.Count(4)];
+        var records = new KeyedRecord[reader.ReadCount(4)];
         for (var i = 0; i < records.Length; i++)
         {
-            records[i] = new KeyedRecord(reader.Key(), ReplicaCodec.ReadRecord(ref reader, Ballot.None));
-            if (!records[i].Stored.Record.Held)
+            records[i] = new KeyedRecord(reader.ReadKey(), ReplicaCodec.ReadRecord(ref reader, Ballot.None));
+            if (!records[i].Stored.Record.Exists)
                 throw new MalformedBytesException("A transferred record has neither a value nor a tombstone.");
         }
         return records;
     }
 
-    private static void Head(ByteWriter writer, int from, ulong nonce)
+    private static void WriteHeader(ByteWriter writer, int from, ulong nonce)
     {
-        writer.Member(from);
-        writer.Fixed64(nonce);
+        writer.WriteMember(from);
+        writer.WriteFixed64(nonce);
     }
 }

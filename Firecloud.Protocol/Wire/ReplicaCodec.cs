@@ -4,7 +4,7 @@ namespace Firecloud.Protocol.Wire;
 internal static class ReplicaCodec
 {
     [Flags]
-    private enum RecordParts : byte
+    private enum RecordFlags : byte
     {
         None = 0,
         Value = 1,
@@ -12,27 +12,27 @@ internal static class ReplicaCodec
         Expires = 4,
         KeepsPrevious = 8,
         Previous = 16,
-        Held = 32,
-        Heard = 64,
+        Exists = 32,
+        Unaccepted = 64,
         Withheld = 128,
     }
 
     public static void Write(ByteWriter writer, ReplicaRequest request)
     {
-        writer.Member(request.From);
-        writer.Varint(request.Epoch);
-        writer.Fixed64(request.Boot);
-        writer.Number(request.Items.Count);
+        writer.WriteMember(request.From);
+        writer.WriteVarint(request.Epoch);
+        writer.WriteFixed64(request.Boot);
+        writer.WriteInt32(request.Items.Count);
         foreach (var item in request.Items)
             Write(writer, request, item);
     }
 
     public static ReplicaRequest ReadRequest(ref ByteReader reader)
     {
-        var (from, epoch, boot) = (reader.Member(), reader.Epoch(), reader.Fixed64());
+        var (from, epoch, boot) = (reader.ReadMember(), reader.ReadEpoch(), reader.ReadFixed64());
         if (epoch == 0)
             throw new MalformedBytesException("A replica request has the invalid epoch 0.");
-        var items = new ReplicaItem[reader.Count(3)];
+        var items = new ReplicaItem[reader.ReadCount(3)];
         for (var i = 0; i < items.Length; i++)
             items[i] = ReadItem(ref reader, from, epoch, boot);
         return new ReplicaRequest(from, epoch, boot, items);
@@ -41,31 +41,31 @@ internal static class ReplicaCodec
     /// <summary>Returns true if a request contains only Confirm operations. Reading stops at the first other operation.</summary>
     public static bool HasOnlyConfirms(ref ByteReader reader)
     {
-        var (from, epoch, boot, _) = (reader.Member(), reader.Epoch(), reader.Fixed64(), reader.Number());
-        while (!reader.AtEnd && reader.Next == (byte)ReplicaAsk.Confirm)
+        var (from, epoch, boot, _) = (reader.ReadMember(), reader.ReadEpoch(), reader.ReadFixed64(), reader.ReadInt32());
+        while (!reader.AtEnd && reader.NextByte == (byte)ReplicaOperation.Confirm)
             ReadItem(ref reader, from, epoch, boot);
         return reader.AtEnd;
     }
 
-    public static void Write(ByteWriter writer, ReplicaAnswer answer)
+    public static void Write(ByteWriter writer, ReplicaResponse response)
     {
-        writer.Member(answer.From);
-        writer.Varint(answer.Epoch);
-        writer.Fixed64(answer.Boot);
-        Write(writer, answer.Lives);
-        writer.Number(answer.Items.Count);
-        foreach (var item in answer.Items)
+        writer.WriteMember(response.From);
+        writer.WriteVarint(response.Epoch);
+        writer.WriteFixed64(response.Boot);
+        Write(writer, response.CrashVector);
+        writer.WriteInt32(response.Items.Count);
+        foreach (var item in response.Items)
             Write(writer, item);
     }
 
-    public static ReplicaAnswer ReadAnswer(ref ByteReader reader)
+    public static ReplicaResponse ReadResponse(ref ByteReader reader)
     {
-        var (from, epoch, boot) = (reader.Member(), reader.Epoch(), reader.Fixed64());
-        var lives = ReadLives(ref reader);
-        var items = new ReplicaAnswerItem[reader.Count(2)];
+        var (from, epoch, boot) = (reader.ReadMember(), reader.ReadEpoch(), reader.ReadFixed64());
+        var crashVector = ReadCrashVector(ref reader);
+        var items = new ReplicaResponseItem[reader.ReadCount(2)];
         for (var i = 0; i < items.Length; i++)
-            items[i] = ReadAnswerItem(ref reader);
-        return new ReplicaAnswer(from, epoch, boot, lives, items);
+            items[i] = ReadResponseItem(ref reader);
+        return new ReplicaResponse(from, epoch, boot, crashVector, items);
     }
 
     /// <summary>
@@ -75,171 +75,171 @@ internal static class ReplicaCodec
     public static void Write(ByteWriter writer, in StoredRecord stored, bool ballotKnown)
     {
         var record = stored.Record;
-        writer.Byte((byte)PartsOf(stored));
-        if (!record.Held)
+        writer.WriteByte((byte)GetFlags(stored));
+        if (!record.Exists)
         {
-            writer.Version(record.Forgotten);
+            writer.WriteVersion(record.DedupWatermark);
             return;
         }
         if (ballotKnown)
-            writer.Varint(record.Version.Sequence);
+            writer.WriteVarint(record.Version.Sequence);
         else
-            writer.Version(record.Version);
-        if (stored.Withheld)
+            writer.WriteVersion(record.Version);
+        if (stored.IsValueOmitted)
             return;
         if (record.Modified != record.Version)
-            writer.Version(record.Modified);
+            writer.WriteVersion(record.Modified);
         if (record.Value is not null)
-            writer.Bytes(record.Value);
+            writer.WriteBytes(record.Value);
         if (record.ExpiresAt != 0)
-            writer.Expiry(record.ExpiresAt, record.LeaseMs);
+            writer.WriteExpiry(record.ExpiresAt, record.LeaseMs);
         if (record.Previous is not null)
-            writer.Bytes(record.Previous);
-        record.PackedWriters.WriteTo(writer);
+            writer.WriteBytes(record.Previous);
+        record.PackedDedupList.WriteTo(writer);
     }
 
     /// <summary>
-    /// Reads a record. <paramref name="known"/> supplies the ballot of the record's version if the encoding omits the ballot.
+    /// Reads a record. <paramref name="knownBallot"/> supplies the ballot of the record's version if the encoding omits the ballot.
     /// </summary>
-    public static StoredRecord ReadRecord(ref ByteReader reader, Ballot known, bool mayWithhold = false)
+    public static StoredRecord ReadRecord(ref ByteReader reader, Ballot knownBallot, bool allowWithheldValue = false)
     {
-        var parts = (RecordParts)reader.Byte();
-        var isWithheld = (parts & RecordParts.Withheld) != 0;
+        var flags = (RecordFlags)reader.ReadByte();
+        var isWithheld = (flags & RecordFlags.Withheld) != 0;
         if (
             isWithheld
-            && (!mayWithhold || (parts | RecordParts.Heard) != (RecordParts.Held | RecordParts.Heard | RecordParts.Withheld))
+            && (!allowWithheldValue || (flags | RecordFlags.Unaccepted) != (RecordFlags.Exists | RecordFlags.Unaccepted | RecordFlags.Withheld))
         )
         {
-            throw new MalformedBytesException($"The record flags {(byte)parts} mark the value as withheld, which is not allowed here.");
+            throw new MalformedBytesException($"The record flags {(byte)flags} mark the value as withheld, which is not allowed here.");
         }
-        if ((parts & RecordParts.Held) == 0)
+        if ((flags & RecordFlags.Exists) == 0)
         {
-            if (parts != RecordParts.None)
-                throw new MalformedBytesException($"An absent record has the unexpected flags {(byte)parts}.");
-            var forgotten = reader.Version();
-            return new StoredRecord(forgotten.IsNone ? Record.None : Record.Absent(forgotten), false);
+            if (flags != RecordFlags.None)
+                throw new MalformedBytesException($"An absent record has the unexpected flags {(byte)flags}.");
+            var dedupWatermark = reader.ReadVersion();
+            return new StoredRecord(dedupWatermark.IsNone ? Record.None : Record.Absent(dedupWatermark), false);
         }
-        var version = known.IsNone ? reader.Version() : new EntryVersion(known, reader.Varint());
+        var version = knownBallot.IsNone ? reader.ReadVersion() : new EntryVersion(knownBallot, reader.ReadVarint());
         if (version.IsNone)
             throw new MalformedBytesException("A record is marked as existing but has no version.");
         if (isWithheld)
-            return new StoredRecord(new Record { Version = version }, (parts & RecordParts.Heard) != 0).WithoutValue();
+            return new StoredRecord(new Record { Version = version }, (flags & RecordFlags.Unaccepted) != 0).WithoutValue();
         var leaseMs = 0L;
         var record = new Record
         {
             Version = version,
-            Modified = (parts & RecordParts.ModifiedDiffers) != 0 ? reader.Version() : version,
-            Value = (parts & RecordParts.Value) != 0 ? reader.Bytes() : null,
-            ExpiresAt = (parts & RecordParts.Expires) != 0 ? reader.Expiry(out leaseMs) : 0,
+            Modified = (flags & RecordFlags.ModifiedDiffers) != 0 ? reader.ReadVersion() : version,
+            Value = (flags & RecordFlags.Value) != 0 ? reader.ReadBytes() : null,
+            ExpiresAt = (flags & RecordFlags.Expires) != 0 ? reader.ReadExpiry(out leaseMs) : 0,
             LeaseMs = leaseMs,
-            KeepsPrevious = (parts & RecordParts.KeepsPrevious) != 0,
-            Previous = (parts & RecordParts.Previous) != 0 ? reader.Bytes() : null,
-            PackedWriters = PackedWriters.Read(ref reader),
+            KeepsPrevious = (flags & RecordFlags.KeepsPrevious) != 0,
+            Previous = (flags & RecordFlags.Previous) != 0 ? reader.ReadBytes() : null,
+            PackedDedupList = PackedDedupList.Read(ref reader),
         };
-        return new StoredRecord(record, (parts & RecordParts.Heard) != 0);
+        return new StoredRecord(record, (flags & RecordFlags.Unaccepted) != 0);
     }
 
     // Only the ballot's round is written, because its epoch, node and boot ID are the same as in the request header.
     private static void Write(ByteWriter writer, ReplicaRequest request, in ReplicaItem item)
     {
-        writer.Byte((byte)item.Ask);
-        writer.Varint(item.Round);
-        writer.Shard(item.Shard);
-        if (HasBallot(item.Ask))
+        writer.WriteByte((byte)item.Operation);
+        writer.WriteVarint(item.CallId);
+        writer.WriteShard(item.Shard);
+        if (HasBallot(item.Operation))
         {
             Invariant.That(item.Ballot == new Ballot(request.Epoch, item.Ballot.Round, request.From, request.Boot));
-            writer.BallotRound(item.Ballot.Round);
+            writer.WriteBallotRound(item.Ballot.Round);
         }
-        if (item.Ask != ReplicaAsk.Confirm)
-            writer.Key(item.Key);
-        if (HasRecord(item.Ask))
-            Write(writer, new StoredRecord(item.Record!, false), ballotKnown: HasBallot(item.Ask));
+        if (item.Operation != ReplicaOperation.Confirm)
+            writer.WriteKey(item.Key);
+        if (HasRecord(item.Operation))
+            Write(writer, new StoredRecord(item.Record!, false), ballotKnown: HasBallot(item.Operation));
     }
 
-    private static bool HasBallot(ReplicaAsk ask) => ask is not (ReplicaAsk.Read or ReplicaAsk.Repair);
+    private static bool HasBallot(ReplicaOperation operation) => operation is not (ReplicaOperation.Read or ReplicaOperation.Repair);
 
-    private static bool HasRecord(ReplicaAsk ask) => ask is ReplicaAsk.Accept or ReplicaAsk.Drop or ReplicaAsk.Repair;
+    private static bool HasRecord(ReplicaOperation operation) => operation is ReplicaOperation.Accept or ReplicaOperation.Purge or ReplicaOperation.Repair;
 
     private static ReplicaItem ReadItem(ref ByteReader reader, int from, uint epoch, ulong boot)
     {
-        var ask = (ReplicaAsk)reader.Kind((byte)ReplicaAsk.Repair);
-        var (round, shard) = (reader.Varint(), reader.Shard());
-        var ballot = HasBallot(ask) ? new Ballot(epoch, reader.BallotRound(), from, boot) : Ballot.None;
-        var key = ask == ReplicaAsk.Confirm ? default : reader.Key();
-        if (key.Length > 0 && key.Shard(reader.Shards) != shard)
-            throw new MalformedBytesException($"The key belongs to shard {key.Shard(reader.Shards)}, but the operation specifies shard {shard}.");
-        if (!HasRecord(ask))
-            return new ReplicaItem(ask, round, shard, ballot, key, null);
+        var operation = (ReplicaOperation)reader.ReadEnum((byte)ReplicaOperation.Repair);
+        var (callId, shard) = (reader.ReadVarint(), reader.ReadShard());
+        var ballot = HasBallot(operation) ? new Ballot(epoch, reader.ReadBallotRound(), from, boot) : Ballot.None;
+        var key = operation == ReplicaOperation.Confirm ? default : reader.ReadKey();
+        if (key.Length > 0 && key.Shard(reader.ShardCount) != shard)
+            throw new MalformedBytesException($"The key belongs to shard {key.Shard(reader.ShardCount)}, but the operation specifies shard {shard}.");
+        if (!HasRecord(operation))
+            return new ReplicaItem(operation, callId, shard, ballot, key, null);
         var record = ReadRecord(ref reader, ballot).Record;
-        return record.Held
-            ? new ReplicaItem(ask, round, shard, ballot, key, record)
-            : throw new MalformedBytesException($"The {ask} operation requires a record but has none.");
+        return record.Exists
+            ? new ReplicaItem(operation, callId, shard, ballot, key, record)
+            : throw new MalformedBytesException($"The {operation} operation requires a record but has none.");
     }
 
-    private static void Write(ByteWriter writer, in ReplicaAnswerItem item)
+    private static void Write(ByteWriter writer, in ReplicaResponseItem item)
     {
-        writer.Byte((byte)item.Verdict);
-        writer.Varint(item.Round);
-        if (item.Verdict == ReplicaVerdict.Refused)
-            writer.Ballot(item.Promised);
-        if (item.Verdict != ReplicaVerdict.Held)
+        writer.WriteByte((byte)item.Status);
+        writer.WriteVarint(item.CallId);
+        if (item.Status == ReplicaStatus.Refused)
+            writer.WriteBallot(item.Promised);
+        if (item.Status != ReplicaStatus.RecordReturned)
             return;
         Write(writer, item.Stored, ballotKnown: false);
-        writer.Version(item.Dropped);
+        writer.WriteVersion(item.PurgeWatermark);
     }
 
-    private static ReplicaAnswerItem ReadAnswerItem(ref ByteReader reader)
+    private static ReplicaResponseItem ReadResponseItem(ref ByteReader reader)
     {
-        var verdict = (ReplicaVerdict)reader.Kind((byte)ReplicaVerdict.TooOld);
-        var round = reader.Varint();
-        return verdict switch
+        var status = (ReplicaStatus)reader.ReadEnum((byte)ReplicaStatus.TooOld);
+        var callId = reader.ReadVarint();
+        return status switch
         {
-            ReplicaVerdict.Refused => ReplicaAnswerItem.Refused(round, reader.Ballot()),
-            ReplicaVerdict.Held => ReplicaAnswerItem.Held(
-                round,
-                ReadRecord(ref reader, Ballot.None, mayWithhold: true),
-                reader.Version()
+            ReplicaStatus.Refused => ReplicaResponseItem.Refused(callId, reader.ReadBallot()),
+            ReplicaStatus.RecordReturned => ReplicaResponseItem.WithRecord(
+                callId,
+                ReadRecord(ref reader, Ballot.None, allowWithheldValue: true),
+                reader.ReadVersion()
             ),
-            _ => new ReplicaAnswerItem(verdict, round),
+            _ => new ReplicaResponseItem(status, callId),
         };
     }
 
-    public static void Write(ByteWriter writer, Lives lives)
+    public static void Write(ByteWriter writer, CrashVector crashVector)
     {
-        Invariant.That(lives.Fit(writer.Members));
-        for (var i = 0; i < writer.Members; i++)
-            writer.Life(lives[i]);
+        Invariant.That(crashVector.FitsWithin(writer.MemberCount));
+        for (var i = 0; i < writer.MemberCount; i++)
+            writer.WriteIncarnation(crashVector[i]);
     }
 
-    public static Lives ReadLives(ref ByteReader reader)
+    public static CrashVector ReadCrashVector(ref ByteReader reader)
     {
-        Span<long> lives = stackalloc long[reader.Members];
-        for (var i = 0; i < lives.Length; i++)
-            lives[i] = reader.Life();
-        return new Lives(lives);
+        Span<long> crashVector = stackalloc long[reader.MemberCount];
+        for (var i = 0; i < crashVector.Length; i++)
+            crashVector[i] = reader.ReadIncarnation();
+        return new CrashVector(crashVector);
     }
 
-    private static RecordParts PartsOf(in StoredRecord stored)
+    private static RecordFlags GetFlags(in StoredRecord stored)
     {
         var record = stored.Record;
-        var parts = RecordParts.None;
-        if (!record.Held)
-            return parts;
-        parts |= RecordParts.Held;
-        if (stored.Heard)
-            parts |= RecordParts.Heard;
-        if (stored.Withheld)
-            return parts | RecordParts.Withheld;
+        var flags = RecordFlags.None;
+        if (!record.Exists)
+            return flags;
+        flags |= RecordFlags.Exists;
+        if (stored.IsUnaccepted)
+            flags |= RecordFlags.Unaccepted;
+        if (stored.IsValueOmitted)
+            return flags | RecordFlags.Withheld;
         if (record.Value is not null)
-            parts |= RecordParts.Value;
+            flags |= RecordFlags.Value;
         if (record.Modified != record.Version)
-            parts |= RecordParts.ModifiedDiffers;
+            flags |= RecordFlags.ModifiedDiffers;
         if (record.ExpiresAt != 0)
-            parts |= RecordParts.Expires;
+            flags |= RecordFlags.Expires;
         if (record.KeepsPrevious)
-            parts |= RecordParts.KeepsPrevious;
+            flags |= RecordFlags.KeepsPrevious;
         if (record.Previous is not null)
-            parts |= RecordParts.Previous;
-        return parts;
+            flags |= RecordFlags.Previous;
+        return flags;
     }
 }

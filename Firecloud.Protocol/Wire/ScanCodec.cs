@@ -4,109 +4,109 @@ namespace Firecloud.Protocol.Wire;
 internal static class ScanCodec
 {
     private const byte HasValue = 1;
-    private const byte Tombstone = 2;
-    private const byte Heard = 4;
+    private const byte IsTombstone = 2;
+    private const byte IsUnaccepted = 4;
     private const byte ModifiedDiffers = 8;
-    private const byte Expires = 16;
+    private const byte HasExpiry = 16;
 
-    public static void Write(ByteWriter writer, ScanQuestion question)
+    public static void Write(ByteWriter writer, ScanRequest request)
     {
-        writer.Varint(question.Epoch);
-        writer.Fixed64(question.Nonce);
-        Write(writer, question.After);
-        writer.Byte(question.WithValues ? (byte)1 : (byte)0);
+        writer.WriteVarint(request.Epoch);
+        writer.WriteFixed64(request.Nonce);
+        Write(writer, request.After);
+        writer.WriteByte(request.WithValues ? (byte)1 : (byte)0);
     }
 
-    public static ScanQuestion ReadQuestion(ref ByteReader reader) =>
-        new(reader.Epoch(), reader.Fixed64(), ReadPosition(ref reader), reader.Flags(1) != 0);
+    public static ScanRequest ReadRequest(ref ByteReader reader) =>
+        new(reader.ReadEpoch(), reader.ReadFixed64(), ReadPosition(ref reader), reader.ReadFlags(1) != 0);
 
-    public static void Write(ByteWriter writer, ScanAnswer answer)
+    public static void Write(ByteWriter writer, ScanResponse response)
     {
-        writer.Member(answer.From);
-        writer.Varint(answer.Epoch);
-        writer.Fixed64(answer.Nonce);
-        ReplicaCodec.Write(writer, answer.Lives);
-        Write(writer, answer.After);
-        Write(writer, answer.UpTo);
-        writer.Ballot(answer.Promised);
-        writer.Number(answer.Entries.Count);
-        foreach (var entry in answer.Entries)
+        writer.WriteMember(response.From);
+        writer.WriteVarint(response.Epoch);
+        writer.WriteFixed64(response.Nonce);
+        ReplicaCodec.Write(writer, response.CrashVector);
+        Write(writer, response.After);
+        Write(writer, response.UpTo);
+        writer.WriteBallot(response.Promised);
+        writer.WriteInt32(response.Entries.Count);
+        foreach (var entry in response.Entries)
             Write(writer, entry);
     }
 
-    public static ScanAnswer ReadAnswer(ref ByteReader reader)
+    public static ScanResponse ReadResponse(ref ByteReader reader)
     {
-        var (from, epoch, nonce, lives) = (reader.Member(), reader.Epoch(), reader.Fixed64(), ReplicaCodec.ReadLives(ref reader));
-        var (after, upTo, promised) = (ReadPosition(ref reader), ReadPosition(ref reader), reader.Ballot());
-        var entries = new ScanEntry[reader.Count(15)];
+        var (from, epoch, nonce, crashVector) = (reader.ReadMember(), reader.ReadEpoch(), reader.ReadFixed64(), ReplicaCodec.ReadCrashVector(ref reader));
+        var (after, upTo, promised) = (ReadPosition(ref reader), ReadPosition(ref reader), reader.ReadBallot());
+        var entries = new ScanEntry[reader.ReadCount(15)];
         for (var i = 0; i < entries.Length; i++)
             entries[i] = ReadEntry(ref reader);
-        return new ScanAnswer(from, epoch, nonce, lives, after, upTo, promised, entries);
+        return new ScanResponse(from, epoch, nonce, crashVector, after, upTo, promised, entries);
     }
 
-    public static void Write(ByteWriter writer, KeysQuestion question)
+    public static void Write(ByteWriter writer, KeysRequest request)
     {
-        writer.Varint((ulong)question.Cursor);
-        writer.Number(question.Count);
-        writer.Bytes(question.Prefix);
+        writer.WriteVarint((ulong)request.Cursor);
+        writer.WriteInt32(request.Count);
+        writer.WriteBytes(request.Prefix);
     }
 
-    public static KeysQuestion ReadKeysQuestion(ref ByteReader reader) =>
-        new((long)(reader.Varint() & long.MaxValue), reader.Number(), reader.Bytes());
+    public static KeysRequest ReadKeysRequest(ref ByteReader reader) =>
+        new((long)(reader.ReadVarint() & long.MaxValue), reader.ReadInt32(), reader.ReadBytes());
 
-    public static void Write(ByteWriter writer, KeysAnswer answer)
+    public static void Write(ByteWriter writer, KeysResponse response)
     {
-        writer.Varint((ulong)answer.Cursor);
-        writer.Number(answer.Keys.Count);
-        foreach (var key in answer.Keys)
-            writer.Key(key);
+        writer.WriteVarint((ulong)response.Cursor);
+        writer.WriteInt32(response.Keys.Count);
+        foreach (var key in response.Keys)
+            writer.WriteKey(key);
     }
 
-    public static KeysAnswer ReadKeysAnswer(ref ByteReader reader)
+    public static KeysResponse ReadKeysResponse(ref ByteReader reader)
     {
-        var cursor = (long)(reader.Varint() & long.MaxValue);
-        var keys = new Key[reader.Count(2)];
+        var cursor = (long)(reader.ReadVarint() & long.MaxValue);
+        var keys = new Key[reader.ReadCount(2)];
         for (var i = 0; i < keys.Length; i++)
-            keys[i] = reader.Key();
-        return new KeysAnswer(cursor, keys);
+            keys[i] = reader.ReadKey();
+        return new KeysResponse(cursor, keys);
     }
 
     private static void Write(ByteWriter writer, in ScanEntry entry)
     {
-        var differs = entry.Modified != entry.Version;
-        var parts =
+        var modifiedDiffers = entry.Modified != entry.Version;
+        var flags =
             (entry.Value is null ? 0 : HasValue)
-            | (entry.IsTombstone ? Tombstone : 0)
-            | (entry.Heard ? Heard : 0)
-            | (differs ? ModifiedDiffers : 0)
-            | (entry.ExpiresAt == 0 ? 0 : Expires);
-        writer.Key(entry.Key);
-        writer.Byte((byte)parts);
-        writer.Version(entry.Version);
-        if (differs)
-            writer.Version(entry.Modified);
+            | (entry.IsTombstone ? IsTombstone : 0)
+            | (entry.IsUnaccepted ? IsUnaccepted : 0)
+            | (modifiedDiffers ? ModifiedDiffers : 0)
+            | (entry.ExpiresAt == 0 ? 0 : HasExpiry);
+        writer.WriteKey(entry.Key);
+        writer.WriteByte((byte)flags);
+        writer.WriteVersion(entry.Version);
+        if (modifiedDiffers)
+            writer.WriteVersion(entry.Modified);
         if (entry.ExpiresAt != 0)
-            writer.Expiry(entry.ExpiresAt, entry.LeaseMs);
+            writer.WriteExpiry(entry.ExpiresAt, entry.LeaseMs);
         if (entry.Value is not null)
-            writer.Bytes(entry.Value);
+            writer.WriteBytes(entry.Value);
     }
 
     private static ScanEntry ReadEntry(ref ByteReader reader)
     {
-        var (key, parts, version) = (
-            reader.Key(),
-            reader.Flags(HasValue | Tombstone | Heard | ModifiedDiffers | Expires),
-            reader.Version()
+        var (key, flags, version) = (
+            reader.ReadKey(),
+            reader.ReadFlags(HasValue | IsTombstone | IsUnaccepted | ModifiedDiffers | HasExpiry),
+            reader.ReadVersion()
         );
         if (version.IsNone)
             throw new MalformedBytesException("A scan page contains an entry without a version.");
-        if ((parts & (HasValue | Tombstone)) == (HasValue | Tombstone))
+        if ((flags & (HasValue | IsTombstone)) == (HasValue | IsTombstone))
             throw new MalformedBytesException("A scan page contains a tombstone that has a value.");
-        var modified = (parts & ModifiedDiffers) != 0 ? reader.Version() : version;
+        var modified = (flags & ModifiedDiffers) != 0 ? reader.ReadVersion() : version;
         var leaseMs = 0L;
-        var expires = (parts & Expires) != 0 ? reader.Expiry(out leaseMs) : 0;
-        var value = (parts & HasValue) != 0 ? reader.Bytes() : null;
-        return new ScanEntry(key, version, modified, (parts & Heard) != 0, (parts & Tombstone) != 0, expires, value)
+        var expiresAt = (flags & HasExpiry) != 0 ? reader.ReadExpiry(out leaseMs) : 0;
+        var value = (flags & HasValue) != 0 ? reader.ReadBytes() : null;
+        return new ScanEntry(key, version, modified, (flags & IsUnaccepted) != 0, (flags & IsTombstone) != 0, expiresAt, value)
         {
             LeaseMs = leaseMs,
         };
@@ -114,17 +114,17 @@ internal static class ScanCodec
 
     private static void Write(ByteWriter writer, ScanPosition position)
     {
-        writer.Number(position.Shard);
-        writer.Leaf(position.Leaf);
-        writer.Optional(position.Key?.Bytes);
+        writer.WriteInt32(position.Shard);
+        writer.WriteLeaf(position.Leaf);
+        writer.WriteOptionalBytes(position.Key?.Bytes);
     }
 
     // The shard index is not range-checked, because an index equal to the shard count marks the end of the scan.
     private static ScanPosition ReadPosition(ref ByteReader reader)
     {
-        var (shard, leaf, key) = (reader.Number(), reader.Byte(), reader.Optional());
-        if (leaf >= HashTree.Leaves)
-            throw new MalformedBytesException($"Leaf index {leaf} is out of range for {HashTree.Leaves} Merkle tree leaves.");
+        var (shard, leaf, key) = (reader.ReadInt32(), reader.ReadByte(), reader.ReadOptionalBytes());
+        if (leaf >= MerkleTree.LeafCount)
+            throw new MalformedBytesException($"Leaf index {leaf} is out of range for {MerkleTree.LeafCount} Merkle tree leaves.");
         if (key is { Length: 0 })
             throw new MalformedBytesException("A scan position contains an empty key.");
         return new ScanPosition(shard, leaf, key is null ? default(Key?) : new Key(key));

@@ -6,11 +6,11 @@ namespace Firecloud.Protocol.Wire;
 internal static class WatchTokens
 {
     /// <summary>Formats a resume token as Base64Url text, which contains only letters, digits, hyphens and underscores.</summary>
-    public static string Print(WatchToken token)
+    public static string Format(WatchToken token)
     {
         var writer = new ByteWriter(Votes.MaxMembers, 1);
         WatchCodec.Write(writer, token);
-        return Base64Url.EncodeToString(writer.Written);
+        return Base64Url.EncodeToString(writer.WrittenSpan);
     }
 
     /// <summary>Parses a resume token, or returns null if <paramref name="text"/> is null.</summary>

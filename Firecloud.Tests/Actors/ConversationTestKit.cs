@@ -27,7 +27,7 @@ public abstract class ConversationTestKit : TestKit
 {
     private protected const int MemberCount = 4;
     private protected const int Master = 0;
-    private protected const ulong Boot = 1;
+    private protected const ulong BootId = 1;
 
     private const ulong ClusterId = 739;
 
@@ -53,20 +53,20 @@ public abstract class ConversationTestKit : TestKit
         : base(Settings, output: output)
     {
         ((SleepingScheduler)Sys.Scheduler).Time = Time;
-        (Replicas, Coordinators, Links, Scans) = (Probes("replica"), Probes("coordinator"), Probes("links"), Probes("scans"));
-        (Parent, Client) = (Probe("parent"), Probe("client"));
+        (Replicas, Coordinators, MembershipActors, Scans) = (CreateProbes("replica"), CreateProbes("coordinator"), CreateProbes("links"), CreateProbes("scans"));
+        (Parent, Client) = (CreateProbe("parent"), CreateProbe("client"));
     }
 
     private protected FakeTimeProvider Time { get; } = new();
 
     private protected MemoryRecordStore Store { get; } =
-        new(shards: 1, MemberCount) { Identity = new StoreIdentity(Boot) { ClusterId = ClusterId } };
+        new(shards: 1, MemberCount) { Identity = new StoreIdentity(BootId) { ClusterId = ClusterId } };
 
     private protected PeerProbe[] Replicas { get; }
 
     private protected PeerProbe[] Coordinators { get; }
 
-    private protected PeerProbe[] Links { get; }
+    private protected PeerProbe[] MembershipActors { get; }
 
     private protected PeerProbe[] Scans { get; }
 
@@ -86,14 +86,14 @@ public abstract class ConversationTestKit : TestKit
         where TActor : ActorBase
     {
         var settings = NodeSettings.From(ConfigurationFactory.ParseString($"firecloud.node = {member}").WithFallback(Settings));
-        _node = new NodeContext(settings, record: null, Boot, Logging.GetLogger(Sys, "node"), Time) { ClusterId = ClusterId };
+        _node = new NodeContext(settings, record: null, BootId, Logging.GetLogger(Sys, "node"), Time) { ClusterId = ClusterId };
         Peer[] peers =
         [
             .. Enumerable
                 .Range(0, MemberCount)
-                .Select(i => new Peer(Replicas[i].Ref, Coordinators[i].Ref, Links[i].Ref, Scans[i].Ref, ActorRefs.Nobody)),
+                .Select(i => new Peer(Replicas[i].Ref, Coordinators[i].Ref, MembershipActors[i].Ref, Scans[i].Ref, ActorRefs.Nobody)),
         ];
-        _node.SetPeers(_ => peers);
+        _node.SetPeerResolver(_ => peers);
         _actor = ActorOfAsTestActorRef<TActor>(props(_node), Parent.Ref);
         SetReachable(0, 1, 2, 3);
     }
@@ -104,7 +104,7 @@ public abstract class ConversationTestKit : TestKit
     /// <summary>Sends a message in the wire format, by default in the node's current epoch.</summary>
     private protected void SendRemote(object message, PeerProbe from, uint? epoch = null)
     {
-        var codec = new Codec(MemberCount, shards: 1, epoch ?? Membership.Configuration.Epoch);
+        var codec = new Codec(MemberCount, shardCount: 1, epoch ?? Membership.Configuration.Epoch);
         _actor.Tell(new Frame(codec.Encode(message, ClusterId)), from.Ref);
     }
 
@@ -116,18 +116,18 @@ public abstract class ConversationTestKit : TestKit
     {
         var mask = members.Aggregate(0u, (all, member) => all | 1u << member);
         var epoch = Membership.Configuration.Epoch;
-        SendLocal(new LinksChanged(mask, Suspected: 0, mask, state, ClusterId, Full: 0, Store.Identity.Id, [], null, epoch));
+        SendLocal(new MembershipViewChanged(mask, Suspected: 0, mask, state, ClusterId, Full: 0, Store.Identity.Id, [], null, epoch));
     }
 
     /// <summary>Installs a membership on the node and notifies the actor under test, as the node's supervisor would.</summary>
     private protected void Install(ConfigurationRecord membership)
     {
         FollowMembership(membership);
-        SendLocal(new RecordAdopted(membership, StoreOpened.Of(Store)));
+        SendLocal(new ConfigurationInstalled(membership, StoreOpened.From(Store)));
     }
 
     /// <summary>Makes the fixture and its probes use a membership without notifying the actor under test.</summary>
-    private protected void FollowMembership(ConfigurationRecord membership) => _node = _node.Next(membership);
+    private protected void FollowMembership(ConfigurationRecord membership) => _node = _node.WithConfiguration(membership);
 
     /// <summary>
     /// Returns a copy of the member list in which a new node, joining in the next epoch, replaces the given member.
@@ -135,7 +135,7 @@ public abstract class ConversationTestKit : TestKit
     private protected Member[] MembersReplacing(int member)
     {
         Member[] members = [.. Membership.Configuration.Members];
-        members[member] = new Member("node4", 1000) { Since = Membership.Configuration.Epoch + 1 };
+        members[member] = new Member("node4", 1000) { JoinedInEpoch = Membership.Configuration.Epoch + 1 };
         return members;
     }
 
@@ -148,9 +148,9 @@ public abstract class ConversationTestKit : TestKit
 
     private protected static void ExpectNoMsgAt(params PeerProbe[] probes) => Array.ForEach(probes, p => p.ExpectNoMsg());
 
-    private PeerProbe[] Probes(string name) => [.. Enumerable.Range(0, MemberCount).Select(i => Probe($"{name}{i}"))];
+    private PeerProbe[] CreateProbes(string name) => [.. Enumerable.Range(0, MemberCount).Select(i => CreateProbe($"{name}{i}"))];
 
-    private PeerProbe Probe(string name) => new(CreateTestProbe(name), Decode);
+    private PeerProbe CreateProbe(string name) => new(CreateTestProbe(name), Decode);
 
     private object Decode(object message) =>
         message is not Frame frame ? message

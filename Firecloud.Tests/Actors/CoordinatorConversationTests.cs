@@ -11,8 +11,8 @@ namespace Firecloud.Tests.Actors;
 public sealed class CoordinatorConversationTests(ITestOutputHelper output) : ConversationTestKit(output)
 {
     private static readonly Ballot MasterBallot = Make.Ballot(round: 5, node: Master);
-    private static readonly Record OldRecord = Make.Written(new EntryVersion(MasterBallot, 1), "old");
-    private static readonly Record NewRecord = Make.Written(new EntryVersion(MasterBallot, 2), "new");
+    private static readonly Record OldRecord = Make.BlindWriteRecord(new EntryVersion(MasterBallot, 1), "old");
+    private static readonly Record NewRecord = Make.BlindWriteRecord(new EntryVersion(MasterBallot, 2), "new");
 
     [Fact]
     public void Write_completes_when_the_master_and_one_other_member_have_accepted()
@@ -20,7 +20,7 @@ public sealed class CoordinatorConversationTests(ITestOutputHelper output) : Con
         StartCoordinator(Master);
 
         Submit(Make.Put("v"));
-        var accept = ExpectRequest(ReplicaAsk.Accept, at: [0, 1, 2, 3]);
+        var accept = ExpectRequest(ReplicaOperation.Accept, at: [0, 1, 2, 3]);
         Assert.Equal("v", Make.Text(accept.Record!.Value));
         Client.ExpectNoMsg();
 
@@ -37,7 +37,7 @@ public sealed class CoordinatorConversationTests(ITestOutputHelper output) : Con
         StartCoordinator(Master);
 
         Submit(Make.Put("v"));
-        var accept = ExpectRequest(ReplicaAsk.Accept, at: [0, 1, 2, 3]);
+        var accept = ExpectRequest(ReplicaOperation.Accept, at: [0, 1, 2, 3]);
 
         RespondOk(accept, from: [1, 2]); // The write now has 2 of the 3 required votes.
         Client.ExpectNoMsg();
@@ -52,7 +52,7 @@ public sealed class CoordinatorConversationTests(ITestOutputHelper output) : Con
         StartCoordinator(Master);
 
         Submit(Make.Put("v"));
-        var accept = ExpectRequest(ReplicaAsk.Accept, at: [0, 1, 2, 3]);
+        var accept = ExpectRequest(ReplicaOperation.Accept, at: [0, 1, 2, 3]);
 
         RespondOk(accept, from: [1, 1, 1]);
         Client.ExpectNoMsg();
@@ -64,7 +64,7 @@ public sealed class CoordinatorConversationTests(ITestOutputHelper output) : Con
         StartCoordinator(1);
 
         Submit(Operation.Get);
-        var read = ExpectRequest(ReplicaAsk.Read, at: [Master, 1]);
+        var read = ExpectRequest(ReplicaOperation.Read, at: [Master, 1]);
 
         RespondWith(NewRecord, read, from: [1]);
         Client.ExpectNoMsg();
@@ -78,11 +78,11 @@ public sealed class CoordinatorConversationTests(ITestOutputHelper output) : Con
     {
         StartCoordinator(1);
         Submit(Operation.Get);
-        var read = ExpectRequest(ReplicaAsk.Read, at: [Master, 1]);
+        var read = ExpectRequest(ReplicaOperation.Read, at: [Master, 1]);
         RespondWith(NewRecord, read, from: [1]);
 
         Advance(milliseconds: 5);
-        Assert.Equal(read, ExpectRequest(ReplicaAsk.Read, at: [2, 3]));
+        Assert.Equal(read, ExpectRequest(ReplicaOperation.Read, at: [2, 3]));
 
         RespondWith(NewRecord, read, from: [2]);
         Client.ExpectNoMsg();
@@ -96,17 +96,17 @@ public sealed class CoordinatorConversationTests(ITestOutputHelper output) : Con
     {
         StartCoordinator(1);
         Submit(Operation.Get);
-        var read = ExpectRequest(ReplicaAsk.Read, at: [Master, 1]);
+        var read = ExpectRequest(ReplicaOperation.Read, at: [Master, 1]);
 
         // A quorum has responded, but the newest version has only two votes and might not be chosen.
         RespondWith(OldRecord, read, from: [1]);
         RespondWith(NewRecord, read, from: [Master]);
         Client.ExpectNoMsg();
-        ExpectRequest(ReplicaAsk.Read, at: [2, 3]);
+        ExpectRequest(ReplicaOperation.Read, at: [2, 3]);
 
         RespondWith(NewRecord, read, from: [2]);
         Assert.Equal("new", Make.Text(ExpectResult(ResultKind.Done).Value));
-        Assert.Equal(NewRecord.Version, ExpectRequest(ReplicaAsk.Repair, at: [1]).Record!.Version);
+        Assert.Equal(NewRecord.Version, ExpectRequest(ReplicaOperation.Repair, at: [1]).Record!.Version);
     }
 
     [Fact]
@@ -114,12 +114,12 @@ public sealed class CoordinatorConversationTests(ITestOutputHelper output) : Con
     {
         StartCoordinator(Master);
         Submit(Make.Put("v"));
-        var accept = ExpectRequest(ReplicaAsk.Accept, at: [0, 1, 2, 3]);
+        var accept = ExpectRequest(ReplicaOperation.Accept, at: [0, 1, 2, 3]);
         RespondOk(accept, from: [0, 1, 2, 3]);
         ExpectResult(ResultKind.Done);
 
         Submit(Operation.Get);
-        var confirm = ExpectRequest(ReplicaAsk.Confirm, at: [Master, 1]);
+        var confirm = ExpectRequest(ReplicaOperation.Confirm, at: [Master, 1]);
         Assert.Equal(accept.Ballot, confirm.Ballot);
 
         RespondOk(confirm, from: [Master]);
@@ -140,12 +140,12 @@ public sealed class CoordinatorConversationTests(ITestOutputHelper output) : Con
 
         // There is no election. A node takes over a shard by sending a request with a higher ballot.
         SetReachable(1, 2, 3);
-        var lookup = ExpectRequest(ReplicaAsk.Lookup, at: [1, 2, 3]);
-        Assert.Equal((MasterBallot.Round + 1, 1), (lookup.Ballot.Round, lookup.Ballot.Node));
+        var prepare = ExpectRequest(ReplicaOperation.Prepare, at: [1, 2, 3]);
+        Assert.Equal((MasterBallot.Round + 1, 1), (prepare.Ballot.Round, prepare.Ballot.Node));
 
-        RespondWith(Record.None, lookup, from: [1, 2, 3]);
-        var accept = ExpectRequest(ReplicaAsk.Accept, at: [0, 1, 2, 3]);
-        Assert.Equal(lookup.Ballot, accept.Ballot);
+        RespondWith(Record.None, prepare, from: [1, 2, 3]);
+        var accept = ExpectRequest(ReplicaOperation.Accept, at: [0, 1, 2, 3]);
+        Assert.Equal(prepare.Ballot, accept.Ballot);
 
         RespondOk(accept, from: [1, 2, 3]);
         ExpectResult(ResultKind.Done);
@@ -160,14 +160,14 @@ public sealed class CoordinatorConversationTests(ITestOutputHelper output) : Con
         var request = ExpectForwardedRequest(at: Master);
 
         // The master applies the increment, and its Accept reaches only member 2 before the master fails.
-        var incremented = Record.None.After(new EntryVersion(MasterBallot, 1), request.Id, request.Operation.Decide(Record.None));
+        var incremented = Record.None.Apply(new EntryVersion(MasterBallot, 1), request.Id, request.Operation.Decide(Record.None));
         SetReachable(1, 2, 3);
-        var lookup = ExpectRequest(ReplicaAsk.Lookup, at: [1, 2, 3]);
-        RespondWith(Record.None, lookup, from: [1, 3]);
-        RespondWith(incremented, lookup, from: [2]);
+        var prepare = ExpectRequest(ReplicaOperation.Prepare, at: [1, 2, 3]);
+        RespondWith(Record.None, prepare, from: [1, 3]);
+        RespondWith(incremented, prepare, from: [2]);
 
-        var accept = ExpectRequest(ReplicaAsk.Accept, at: [0, 1, 2, 3]);
-        Assert.Equal(("1", lookup.Ballot), (Make.Text(accept.Record!.Value), accept.Ballot));
+        var accept = ExpectRequest(ReplicaOperation.Accept, at: [0, 1, 2, 3]);
+        Assert.Equal(("1", prepare.Ballot), (Make.Text(accept.Record!.Value), accept.Ballot));
         Client.ExpectNoMsg();
 
         RespondOk(accept, from: [1, 2, 3]);
@@ -180,12 +180,12 @@ public sealed class CoordinatorConversationTests(ITestOutputHelper output) : Con
     {
         StartCoordinator(Master);
         Submit(Make.Put("v"));
-        var accept = ExpectRequest(ReplicaAsk.Accept, at: [0, 1, 2, 3]);
+        var accept = ExpectRequest(ReplicaOperation.Accept, at: [0, 1, 2, 3]);
 
         var promised = Make.Ballot(round: 7, node: 2);
-        Respond(accept, ReplicaAnswerItem.Refused(accept.Round, promised), from: [1]);
-        var lookup = ExpectRequest(ReplicaAsk.Lookup, at: [Master, 1]);
-        Assert.True(lookup.Ballot > promised);
+        Respond(accept, ReplicaResponseItem.Refused(accept.CallId, promised), from: [1]);
+        var prepare = ExpectRequest(ReplicaOperation.Prepare, at: [Master, 1]);
+        Assert.True(prepare.Ballot > promised);
 
         // The owner has abandoned the first ballot, so late votes for it no longer count.
         RespondOk(accept, from: [Master, 3]);
@@ -197,14 +197,14 @@ public sealed class CoordinatorConversationTests(ITestOutputHelper output) : Con
     {
         StartCoordinator(Master);
         Submit(Make.Put("v"));
-        var accept = ExpectRequest(ReplicaAsk.Accept, at: [0, 1, 2, 3]);
+        var accept = ExpectRequest(ReplicaOperation.Accept, at: [0, 1, 2, 3]);
         RespondOk(accept, from: [Master]);
 
         Advance(milliseconds: 499); // The default of coordinator.retransmit-after is 500 ms.
         ExpectNoMsgAt(Replicas);
 
         Advance(milliseconds: 1);
-        var retransmitted = ExpectRequest(ReplicaAsk.Accept, at: [1, 2, 3]);
+        var retransmitted = ExpectRequest(ReplicaOperation.Accept, at: [1, 2, 3]);
         Assert.Equal(accept.Record!.Version, retransmitted.Record!.Version);
 
         RespondOk(retransmitted, from: [3]);
@@ -245,26 +245,26 @@ public sealed class CoordinatorConversationTests(ITestOutputHelper output) : Con
         // A remote client must include the owner's ballot in its first attempt. The first response returns that ballot.
         var increment = Make.Request(number: 1, Operation.Increment(1));
         SendRemote(new RequestBatch(increment.Id.Client, Serial: 1, [increment]), Client);
-        increment = increment with { Named = ExpectReply(ReplyStatus.OtherBallot).Ballot };
+        increment = increment with { FirstAttemptBallot = ExpectReply(ReplyStatus.BallotMismatch).Ballot };
 
         SendRemote(new RequestBatch(increment.Id.Client, Serial: 2, [increment]), Client);
-        RespondWith(Record.None, ExpectRequest(ReplicaAsk.Lookup, at: [Master, 1]), from: [Master, 1]);
-        RespondOk(ExpectRequest(ReplicaAsk.Accept, at: [0, 1, 2, 3]), from: [0, 1, 2, 3]);
+        RespondWith(Record.None, ExpectRequest(ReplicaOperation.Prepare, at: [Master, 1]), from: [Master, 1]);
+        RespondOk(ExpectRequest(ReplicaOperation.Accept, at: [0, 1, 2, 3]), from: [0, 1, 2, 3]);
         Assert.Equal(1, ExpectReply(ReplyStatus.Done).Number);
 
         // The response is lost and the client retries. The owner only confirms its ballot and sends no second Accept.
         SendRemote(new RequestBatch(increment.Id.Client, Serial: 3, [increment with { Attempt = 2 }]), Client);
-        RespondOk(ExpectRequest(ReplicaAsk.Confirm, at: [Master, 2]), from: [Master, 2]);
+        RespondOk(ExpectRequest(ReplicaOperation.Confirm, at: [Master, 2]), from: [Master, 2]);
         Assert.Equal(1, ExpectReply(ReplyStatus.Done).Number);
         ExpectNoMsgAt(Replicas);
     }
 
     [Fact]
-    public void Timeout_is_unknown_for_a_write_that_was_sent_to_the_replicas()
+    public void Write_that_times_out_after_it_was_sent_to_the_replicas_has_an_unknown_outcome()
     {
         StartCoordinator(Master);
         Submit(Make.Put("v"), timeoutMs: 200);
-        ExpectRequest(ReplicaAsk.Accept, at: [0, 1, 2, 3]);
+        ExpectRequest(ReplicaOperation.Accept, at: [0, 1, 2, 3]);
 
         Advance(milliseconds: 199);
         Client.ExpectNoMsg();
@@ -274,7 +274,7 @@ public sealed class CoordinatorConversationTests(ITestOutputHelper output) : Con
     }
 
     [Fact]
-    public void Timeout_is_refused_for_a_write_that_was_never_sent()
+    public void Write_that_times_out_before_it_was_sent_is_refused()
     {
         StartCoordinator(1);
         SetReachable(1, 2);
@@ -289,11 +289,11 @@ public sealed class CoordinatorConversationTests(ITestOutputHelper output) : Con
     }
 
     [Fact]
-    public void Timeout_is_refused_for_a_read_because_a_read_has_no_effect()
+    public void Read_that_times_out_is_refused_because_it_has_no_effect()
     {
         StartCoordinator(1);
         Submit(Operation.Get, timeoutMs: 200);
-        ExpectRequest(ReplicaAsk.Read, at: [Master, 1]);
+        ExpectRequest(ReplicaOperation.Read, at: [Master, 1]);
 
         Advance(milliseconds: 200);
         Assert.Equal(RefusalReason.TimedOut, ExpectResult(ResultKind.Refused).Reason);
@@ -320,17 +320,17 @@ public sealed class CoordinatorConversationTests(ITestOutputHelper output) : Con
     {
         StartCoordinator(Master);
         Submit(Make.Put("v"));
-        var oldAccept = ExpectRequest(ReplicaAsk.Accept, at: [0, 1, 2, 3]);
+        var oldAccept = ExpectRequest(ReplicaOperation.Accept, at: [0, 1, 2, 3]);
 
         Install(Membership.Next(MembersReplacing(3), [2, 1, 1, 1]));
-        var lookup = ExpectRequest(ReplicaAsk.Lookup, at: [Master, 1]);
-        Assert.Equal((1u, 2u), (oldAccept.Ballot.Epoch, lookup.Ballot.Epoch));
+        var prepare = ExpectRequest(ReplicaOperation.Prepare, at: [Master, 1]);
+        Assert.Equal((1u, 2u), (oldAccept.Ballot.Epoch, prepare.Ballot.Epoch));
 
         RespondOk(oldAccept, from: [0, 1, 2, 3]);
         Client.ExpectNoMsg();
 
         // The Prepare request finds the first attempt on a quorum of the new epoch, so the value is not written again.
-        RespondWith(oldAccept.Record!, lookup, from: [Master, 1]);
+        RespondWith(oldAccept.Record!, prepare, from: [Master, 1]);
         Assert.Equal(oldAccept.Record!.Version, ExpectResult(ResultKind.Done).Version);
         ExpectNoMsgAt(Replicas);
     }
@@ -345,10 +345,10 @@ public sealed class CoordinatorConversationTests(ITestOutputHelper output) : Con
         SendRemote(new AnnouncementBatch(Master, [new Announcement(0, MasterBallot, EntryVersion.None)]), Coordinators[Master]);
 
     // Asserts that exactly the listed replicas received one request each, and that the requests are the same.
-    private ReplicaItem ExpectRequest(ReplicaAsk kind, int[] at)
+    private ReplicaItem ExpectRequest(ReplicaOperation kind, int[] at)
     {
         ReplicaItem[] items = [.. at.Select(member => Assert.Single(Replicas[member].ExpectMsg<ReplicaRequest>().Items))];
-        Assert.All(items, item => Assert.Equal((kind, items[0].Round, items[0].Ballot), (item.Ask, item.Round, item.Ballot)));
+        Assert.All(items, item => Assert.Equal((kind, items[0].CallId, items[0].Ballot), (item.Operation, item.CallId, item.Ballot)));
         ExpectNoMsgAt(Replicas);
         return items[0];
     }
@@ -370,18 +370,18 @@ public sealed class CoordinatorConversationTests(ITestOutputHelper output) : Con
     }
 
     private void RespondOk(ReplicaItem request, int[] from) =>
-        Respond(request, new ReplicaAnswerItem(ReplicaVerdict.Ok, request.Round), from);
+        Respond(request, new ReplicaResponseItem(ReplicaStatus.Ok, request.CallId), from);
 
     private void RespondWith(Record record, ReplicaItem request, int[] from) =>
-        Respond(request, ReplicaAnswerItem.Held(request.Round, new StoredRecord(record, Heard: false), default), from);
+        Respond(request, ReplicaResponseItem.WithRecord(request.CallId, new StoredRecord(record, IsUnaccepted: false), default), from);
 
     // A replica responds in the epoch of the request. A Read has no ballot, so its response uses the current epoch.
-    private void Respond(ReplicaItem request, ReplicaAnswerItem item, int[] from)
+    private void Respond(ReplicaItem request, ReplicaResponseItem item, int[] from)
     {
         var epoch = request.Ballot.IsNone ? Membership.Configuration.Epoch : request.Ballot.Epoch;
         foreach (var member in from)
         {
-            var response = new ReplicaAnswer(member, epoch, Boot, new Lives(MemberCount), [item]);
+            var response = new ReplicaResponse(member, epoch, BootId, new CrashVector(MemberCount), [item]);
             if (member == LocalMember)
                 SendLocal(response);
             else

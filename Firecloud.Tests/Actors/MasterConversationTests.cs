@@ -16,7 +16,7 @@ namespace Firecloud.Tests.Actors;
 /// </remarks>
 public sealed class MasterConversationTests(ITestOutputHelper output) : ConversationTestKit(output)
 {
-    private static readonly MemberRequest ReplaceMember3 = new(MemberOrder.Replace, "node3:1000", "node4:1000");
+    private static readonly MemberRequest ReplaceMember3 = new(MembershipCommand.Replace, "node3:1000", "node4:1000");
 
     // The value and the version of the membership key. The key does not exist before the first change.
     private byte[]? _storedValue;
@@ -35,7 +35,7 @@ public sealed class MasterConversationTests(ITestOutputHelper output) : Conversa
     }
 
     [Fact]
-    public void Membership_change_commits_the_goal_then_the_next_epoch_then_the_completion()
+    public void Membership_change_commits_the_target_membership_then_the_next_epoch_then_its_completion()
     {
         StartMasterActor(Master);
 
@@ -44,7 +44,7 @@ public sealed class MasterConversationTests(ITestOutputHelper output) : Conversa
         RespondToRead();
         var (write, goal) = ExpectCompareAndSet();
         Assert.Equal((1u, "node4:1000"), (goal.Configuration.Epoch, $"{goal.Goal!.Members[3]}"));
-        ExpectNoMsgAt([Client, .. Replicas, .. Links]);
+        ExpectNoMsgAt([Client, .. Replicas, .. MembershipActors]);
         Commit(write);
         Assert.True(Client.ExpectMsg<AdminReply>().Done);
         Install(ExpectBroadcast(goal));
@@ -59,7 +59,7 @@ public sealed class MasterConversationTests(ITestOutputHelper output) : Conversa
         // Step 3 clears the target membership, which completes the change.
         RespondToRead();
         (write, var completed) = ExpectCompareAndSet();
-        Assert.False(completed.IsUnderWay);
+        Assert.False(completed.IsChangeInProgress);
         Commit(write);
         ExpectBroadcast(completed);
     }
@@ -74,11 +74,11 @@ public sealed class MasterConversationTests(ITestOutputHelper output) : Conversa
         ExpectCompareAndSet().Request.Complete(new OperationResult(ResultKind.Done) { Outcome = Outcome.NotMatched });
 
         Assert.True(Client.ExpectMsg<AdminReply>() is { Done: false, IsUnknown: false });
-        ExpectNoMsgAt([.. Replicas, .. Links]);
+        ExpectNoMsgAt([.. Replicas, .. MembershipActors]);
     }
 
     [Fact]
-    public void Membership_change_is_unknown_and_not_broadcast_when_its_write_is_unknown()
+    public void Membership_change_is_reported_as_unknown_and_not_broadcast_when_its_write_has_an_unknown_outcome()
     {
         StartMasterActor(Master);
         SendLocal(ReplaceMember3, from: Client);
@@ -87,7 +87,7 @@ public sealed class MasterConversationTests(ITestOutputHelper output) : Conversa
         ExpectCompareAndSet().Request.Complete(OperationResult.Unknown("The write timed out."));
 
         Assert.True(Client.ExpectMsg<AdminReply>() is { Done: false, IsUnknown: true });
-        ExpectNoMsgAt([.. Replicas, .. Links]);
+        ExpectNoMsgAt([.. Replicas, .. MembershipActors]);
     }
 
     [Fact]
@@ -131,13 +131,13 @@ public sealed class MasterConversationTests(ITestOutputHelper output) : Conversa
         Install(Membership.Next(Membership.Configuration.Members, [1, 1, 1, 1]));
         SetReachable(0, 1, 2, 3);
         RespondToRead();
-        Assert.All(Scans, scans => Assert.Equal(2u, scans.ExpectMsg<ScanQuestion>().Epoch));
+        Assert.All(Scans, scans => Assert.Equal(2u, scans.ExpectMsg<ScanRequest>().Epoch));
 
         Advance(milliseconds: 499);
         ExpectNoMsgAt(Scans);
 
         Advance(milliseconds: 1);
-        Assert.All(Scans, scans => Assert.Equal(2u, scans.ExpectMsg<ScanQuestion>().Epoch));
+        Assert.All(Scans, scans => Assert.Equal(2u, scans.ExpectMsg<ScanRequest>().Epoch));
     }
 
     private void StartMasterActor(int member)
@@ -179,9 +179,9 @@ public sealed class MasterConversationTests(ITestOutputHelper output) : Conversa
     // Asserts that the local replica and every other member received a membership, and returns that membership.
     private ConfigurationRecord ExpectBroadcast(ConfigurationRecord membership)
     {
-        foreach (var probe in Links.Where((_, member) => member != LocalMember).Append(Replicas[LocalMember]))
+        foreach (var probe in MembershipActors.Where((_, member) => member != LocalMember).Append(Replicas[LocalMember]))
         {
-            var received = probe.ExpectMsg<ConfigurationNews>().Record;
+            var received = probe.ExpectMsg<ConfigurationUpdate>().Record;
             Assert.Equal(ConfigurationCodec.Encode(membership), ConfigurationCodec.Encode(received));
         }
         return membership;

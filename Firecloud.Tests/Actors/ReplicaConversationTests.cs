@@ -33,7 +33,7 @@ public sealed class ReplicaConversationTests : ConversationTestKit
         Start<ReplicaActor>(member: 1, node => Props.Create(() => new ReplicaActor(node, open)));
 
         // A replica that starts to vote reports its promises to the local coordinator.
-        Coordinators[LocalMember].ExpectMsg<Promises>();
+        Coordinators[LocalMember].ExpectMsg<PromisedBallots>();
     }
 
     [Fact]
@@ -45,7 +45,7 @@ public sealed class ReplicaConversationTests : ConversationTestKit
         Coordinators[Master].ExpectNoMsg();
 
         sync.SetResult();
-        ExpectResponse(ReplicaVerdict.Ok, at: Master);
+        ExpectResponse(ReplicaStatus.Ok, at: Master);
     }
 
     [Fact]
@@ -66,30 +66,30 @@ public sealed class ReplicaConversationTests : ConversationTestKit
     public void Read_returns_the_accepted_record_and_does_not_depose_the_owner()
     {
         Send(Accept(MasterBallot, sequence: 1, "v"), from: Master);
-        ExpectResponse(ReplicaVerdict.Ok, at: Master);
+        ExpectResponse(ReplicaStatus.Ok, at: Master);
 
         Send(Read(), from: 3);
-        var record = ExpectResponse(ReplicaVerdict.Held, at: 3).Stored.Record;
+        var record = ExpectResponse(ReplicaStatus.RecordReturned, at: 3).Stored.Record;
         Assert.Equal(("v", new EntryVersion(MasterBallot, 1)), (Make.Text(record.Value), record.Version));
 
         Send(Confirm(MasterBallot), from: Master);
-        ExpectResponse(ReplicaVerdict.Ok, at: Master);
+        ExpectResponse(ReplicaStatus.Ok, at: Master);
     }
 
     [Fact]
     public void Takeover_returns_the_accepted_record_and_rejects_the_previous_owner_afterwards()
     {
         Send(Accept(MasterBallot, sequence: 1, "before"), from: Master);
-        ExpectResponse(ReplicaVerdict.Ok, at: Master);
+        ExpectResponse(ReplicaStatus.Ok, at: Master);
 
-        Send(Lookup(NewOwnerBallot), from: NewOwner);
+        Send(Prepare(NewOwnerBallot), from: NewOwner);
         Assert.Equal("before", ExpectValue(at: NewOwner));
 
         // Each rejection carries the promised ballot, from which the previous owner learns of the takeover.
         Send(Accept(MasterBallot, sequence: 2, "after"), from: Master);
-        Assert.Equal(NewOwnerBallot, ExpectResponse(ReplicaVerdict.Refused, at: Master).Promised);
+        Assert.Equal(NewOwnerBallot, ExpectResponse(ReplicaStatus.Refused, at: Master).Promised);
         Send(Confirm(MasterBallot), from: Master);
-        Assert.Equal(NewOwnerBallot, ExpectResponse(ReplicaVerdict.Refused, at: Master).Promised);
+        Assert.Equal(NewOwnerBallot, ExpectResponse(ReplicaStatus.Refused, at: Master).Promised);
 
         Send(Read(), from: NewOwner);
         Assert.Equal("before", ExpectValue(at: NewOwner));
@@ -100,12 +100,12 @@ public sealed class ReplicaConversationTests : ConversationTestKit
     {
         var first = Accept(MasterBallot, sequence: 1, "first");
         Send(first, from: Master);
-        ExpectResponse(ReplicaVerdict.Ok, at: Master);
+        ExpectResponse(ReplicaStatus.Ok, at: Master);
         Send(Accept(MasterBallot, sequence: 2, "second"), from: Master);
-        ExpectResponse(ReplicaVerdict.Ok, at: Master);
+        ExpectResponse(ReplicaStatus.Ok, at: Master);
 
         Send(first, from: Master);
-        ExpectResponse(ReplicaVerdict.Ok, at: Master);
+        ExpectResponse(ReplicaStatus.Ok, at: Master);
 
         Send(Read(), from: Master);
         Assert.Equal("second", ExpectValue(at: Master));
@@ -133,8 +133,8 @@ public sealed class ReplicaConversationTests : ConversationTestKit
             Value = Make.Bytes("v"),
             ExpiresAt = Time.UnixMs() + 2000,
         };
-        Send(Item(ReplicaAsk.Accept, MasterBallot, record), from: Master);
-        ExpectResponse(ReplicaVerdict.Ok, at: Master);
+        Send(Item(ReplicaOperation.Accept, MasterBallot, record), from: Master);
+        ExpectResponse(ReplicaStatus.Ok, at: Master);
 
         Advance(milliseconds: 2999); // The value expires after 2000 ms, followed by a grace period of 1000 ms.
         Coordinators[Master].ExpectNoMsg();
@@ -149,18 +149,18 @@ public sealed class ReplicaConversationTests : ConversationTestKit
         var next = Membership.Next(MembersReplacing(3), [2, 1, 1, 1]);
         var sync = _disk.DelayNextSync();
 
-        SendLocal(new ConfigurationNews(next));
+        SendLocal(new ConfigurationUpdate(next));
         Parent.ExpectNoMsg();
 
         sync.SetResult();
-        Assert.Equal(next, Parent.ExpectMsg<RecordAdopted>().Record);
+        Assert.Equal(next, Parent.ExpectMsg<ConfigurationInstalled>().Record);
         FollowMembership(next);
 
         Send(Accept(MasterBallot, sequence: 1, "epoch 1"), from: Master, epoch: 1);
         Coordinators[Master].ExpectNoMsg();
 
         Send(Accept(MasterBallot with { Epoch = 2 }, sequence: 2, "epoch 2"), from: Master, epoch: 2);
-        ExpectResponse(ReplicaVerdict.Ok, at: Master);
+        ExpectResponse(ReplicaStatus.Ok, at: Master);
     }
 
     [Fact]
@@ -168,36 +168,36 @@ public sealed class ReplicaConversationTests : ConversationTestKit
     {
         var next = Membership.Next(MembersReplacing(LocalMember), [2, 1, 1, 1]);
 
-        SendLocal(new ConfigurationNews(next));
-        Assert.Equal(next, Parent.ExpectMsg<Removed>().Record);
+        SendLocal(new ConfigurationUpdate(next));
+        Assert.Equal(next, Parent.ExpectMsg<LocalMemberRemoved>().Record);
 
         Send(Accept(MasterBallot with { Epoch = 2 }, sequence: 1, "v"), from: Master, epoch: 2);
         Coordinators[Master].ExpectNoMsg();
     }
 
     private static ReplicaItem Accept(Ballot ballot, ulong sequence, string value) =>
-        Item(ReplicaAsk.Accept, ballot, Make.Written(new EntryVersion(ballot, sequence), value));
+        Item(ReplicaOperation.Accept, ballot, Make.BlindWriteRecord(new EntryVersion(ballot, sequence), value));
 
-    private static ReplicaItem Lookup(Ballot ballot) => Item(ReplicaAsk.Lookup, ballot);
+    private static ReplicaItem Prepare(Ballot ballot) => Item(ReplicaOperation.Prepare, ballot);
 
-    private static ReplicaItem Confirm(Ballot ballot) => Item(ReplicaAsk.Confirm, ballot) with { Key = default };
+    private static ReplicaItem Confirm(Ballot ballot) => Item(ReplicaOperation.Confirm, ballot) with { Key = default };
 
-    private static ReplicaItem Read() => Item(ReplicaAsk.Read, Ballot.None);
+    private static ReplicaItem Read() => Item(ReplicaOperation.Read, Ballot.None);
 
-    private static ReplicaItem Item(ReplicaAsk kind, Ballot ballot, Record? record = null) =>
-        new(kind, Round: 1, Shard: 0, ballot, Make.Key, record);
+    private static ReplicaItem Item(ReplicaOperation kind, Ballot ballot, Record? record = null) =>
+        new(kind, CallId: 1, Shard: 0, ballot, Make.Key, record);
 
     private void Send(ReplicaItem item, int from, uint epoch = Configuration.FirstEpoch) =>
-        SendRemote(new ReplicaRequest(from, epoch, Boot, [item]), Coordinators[from], epoch);
+        SendRemote(new ReplicaRequest(from, epoch, BootId, [item]), Coordinators[from], epoch);
 
-    private ReplicaAnswerItem ExpectResponse(ReplicaVerdict verdict, int at)
+    private ReplicaResponseItem ExpectResponse(ReplicaStatus status, int at)
     {
-        var item = Assert.Single(Coordinators[at].ExpectMsg<ReplicaAnswer>().Items);
-        Assert.Equal(verdict, item.Verdict);
+        var item = Assert.Single(Coordinators[at].ExpectMsg<ReplicaResponse>().Items);
+        Assert.Equal(status, item.Status);
         return item;
     }
 
-    private string? ExpectValue(int at) => Make.Text(ExpectResponse(ReplicaVerdict.Held, at).Stored.Record.Value);
+    private string? ExpectValue(int at) => Make.Text(ExpectResponse(ReplicaStatus.RecordReturned, at).Stored.Record.Value);
 
     /// <summary>Forwards every call to a store, and lets the test decide when and how a sync completes.</summary>
     public class SyncControl : DispatchProxy

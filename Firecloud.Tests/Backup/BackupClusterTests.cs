@@ -11,9 +11,9 @@ namespace Firecloud.Tests.Backup;
 
 public sealed class BackupClusterTests(ITestOutputHelper output) : IDisposable
 {
-    private readonly string _folder = Directory.CreateTempSubdirectory("firecloud-backup-").FullName;
+    private readonly string _directory = Directory.CreateTempSubdirectory("firecloud-backup-").FullName;
 
-    public void Dispose() => Directory.Delete(_folder, recursive: true);
+    public void Dispose() => Directory.Delete(_directory, recursive: true);
 
     // Replicas keep an expired record for at least a second. The backup must omit such a record, because a restore would restart
     // its sliding expiration and revive the key.
@@ -21,20 +21,20 @@ public sealed class BackupClusterTests(ITestOutputHelper output) : IDisposable
     public async Task Backup_omits_a_sliding_entry_that_has_expired_but_is_still_stored()
     {
         await using var cluster = await InProcessCluster.StartAsync([1, 1, 1]);
-        await using var client = await FirecloudClient.ConnectAsync(cluster.NameOf(1));
-        var idle = TimeSpan.FromMilliseconds(50);
-        Assert.True((await client.PutAsync("live", "v", Expiry.WhenIdleFor(TimeSpan.FromHours(1)))).IsDone);
-        Assert.True((await client.PutAsync("expired", "v", Expiry.WhenIdleFor(idle))).IsDone);
-        await Task.Delay(2 * idle);
-        var summary = await FirecloudBackup.BackupAsync(client, _folder);
-        Assert.Equal("live", Assert.Single(Read(summary.File)).Key);
+        await using var client = await FirecloudClient.ConnectAsync(cluster.GetEndpoint(1));
+        var slidingExpiration = TimeSpan.FromMilliseconds(50);
+        Assert.True((await client.PutAsync("live", "v", Expiry.Sliding(TimeSpan.FromHours(1)))).IsDone);
+        Assert.True((await client.PutAsync("expired", "v", Expiry.Sliding(slidingExpiration))).IsDone);
+        await Task.Delay(2 * slidingExpiration);
+        var summary = await FirecloudBackup.BackupAsync(client, _directory);
+        Assert.Equal("live", Assert.Single(ReadRecords(summary.File)).Key);
     }
 
     [Theory]
     [InlineData(false, false)]
     [InlineData(false, true)]
     [InlineData(true, false)]
-    public async Task Backups_under_load_are_for_each_key_a_get_of_that_time_and_a_restored_cluster_goes_on_above_its_versions(
+    public async Task Backup_under_load_is_linearizable_per_key_and_the_restored_cluster_assigns_higher_versions(
         bool nodeFails,
         bool onDisk
     )
@@ -50,23 +50,23 @@ public sealed class BackupClusterTests(ITestOutputHelper output) : IDisposable
         {
             await using var client = await FirecloudClient.ConnectAsync($"127.0.0.1:{cluster.Ports[1]}");
             var load = new WriteLoad(client, keys, seed);
-            var verdict = await load.RunAsync(async () =>
+            var checkResult = await load.RunAsync(async () =>
             {
                 for (var i = 0; i < 5; i++)
                 {
                     // The linearizability checker treats each key's record in the file as the result of a read that lasted for
                     // the entire backup.
-                    var gets = load.CallGets();
-                    var backup = FirecloudBackup.BackupAsync(client, Path.Combine(_folder, $"{i}"));
+                    var gets = load.RecordGetInvocations();
+                    var backup = FirecloudBackup.BackupAsync(client, Path.Combine(_directory, $"{i}"));
                     if (nodeFails && i == 2)
                         await cluster.CrashAsync(3);
                     summary = await backup;
-                    saved = Read(summary.File);
-                    load.ReturnGets(gets, saved);
+                    saved = ReadRecords(summary.File);
+                    load.RecordGetResults(gets, saved);
                 }
             });
             output.WriteLine($"{load.Operations} writes; {summary.Records} keys in the file");
-            Assert.True(verdict.IsOk, $"seed {seed}\n{verdict}");
+            Assert.True(checkResult.IsOk, $"seed {seed}\n{checkResult}");
         }
         var highest = saved.Values.Select(r => r.Version).Max();
         Assert.InRange(saved.Count, 1, keys);
@@ -87,45 +87,45 @@ public sealed class BackupClusterTests(ITestOutputHelper output) : IDisposable
     }
 
     [Fact]
-    public async Task A_backup_of_a_cluster_whose_members_have_changed_goes_into_a_new_one()
+    public async Task Restore_into_a_new_cluster_succeeds_when_the_source_cluster_was_reconfigured()
     {
         BackupSummary summary;
         EntryVersion highest;
         await using (var cluster = await InProcessCluster.StartAsync())
         {
-            await cluster.ChangeMembersAsync(0, new MemberRequest(MemberOrder.MoveMaster, cluster.NameOf(1), ""));
-            await using var client = await FirecloudClient.ConnectAsync(cluster.NameOf(1));
+            await cluster.ChangeMembersAsync(0, new MemberRequest(MembershipCommand.MoveMaster, cluster.GetEndpoint(1), ""));
+            await using var client = await FirecloudClient.ConnectAsync(cluster.GetEndpoint(1));
             highest = (await client.PutAsync("key", "value")).Result;
             Assert.Equal(3u, highest.Ballot.Epoch);
-            summary = await FirecloudBackup.BackupAsync(client, Path.Combine(_folder, "changed"));
+            summary = await FirecloudBackup.BackupAsync(client, Path.Combine(_directory, "changed"));
         }
         await using var second = await InProcessCluster.StartAsync();
-        await using var restored = await FirecloudClient.ConnectAsync(second.NameOf(2));
+        await using var restored = await FirecloudClient.ConnectAsync(second.GetEndpoint(2));
         await FirecloudBackup.RestoreAsync(restored, summary.File);
         Assert.Equal("value", (await restored.GetAsync("key")).Result?.Text);
         Assert.True((await restored.PutAsync("never seen", "v")).Result > highest);
     }
 
     [Fact]
-    public async Task It_goes_on_when_the_members_change_meanwhile()
+    public async Task ScanReader_returns_every_key_when_the_membership_changes_during_the_scan()
     {
         await using var cluster = await InProcessCluster.StartAsync(settings: "firecloud.frame-size = 1 KiB");
-        await using var client = await FirecloudClient.ConnectAsync(cluster.NameOf(1));
+        await using var client = await FirecloudClient.ConnectAsync(cluster.GetEndpoint(1));
         for (var i = 0; i < 600; i++)
             Assert.True((await client.PutAsync($"k{i}", $"v{i}")).IsDone);
-        var scan = new ScanReader(client, await ClusterView.AskAsync(client, default), withValues: true);
+        var scan = new ScanReader(client, await ClusterView.FetchAsync(client, default), withValues: true);
         var found = new List<string>();
         await foreach (var record in scan.ReadAsync(default))
         {
             found.Add(Encoding.UTF8.GetString(record.Key));
             if (found.Count == 100)
-                await cluster.ChangeMembersAsync(0, new MemberRequest(MemberOrder.MoveMaster, cluster.NameOf(1), ""));
+                await cluster.ChangeMembersAsync(0, new MemberRequest(MembershipCommand.MoveMaster, cluster.GetEndpoint(1), ""));
         }
         Assert.Equal(Enumerable.Range(0, 600).Select(i => $"k{i}").Order(), found.Order());
     }
 
     [Fact]
-    public async Task With_a_node_down_everything_done_is_in_it_and_without_a_quorum_it_ends_with_a_sentence()
+    public async Task Backup_contains_all_acknowledged_writes_with_one_node_down_and_fails_without_a_quorum()
     {
         await using var cluster = await InProcessCluster.StartAsync(
             settings: "firecloud.coordinator.max-retransmit-backlog = 0, firecloud.anti-entropy-interval = 1 h"
@@ -133,26 +133,26 @@ public sealed class BackupClusterTests(ITestOutputHelper output) : IDisposable
         await using var client = await FirecloudClient.ConnectAsync($"127.0.0.1:{cluster.Ports[0]}");
         for (var i = 0; i < 300; i++)
             Assert.True((await client.PutAsync($"k{i}", $"v{i}")).IsDone);
-        await cluster.CutAsync([3], [0, 1, 2]);
+        await cluster.PartitionAsync([3], [0, 1, 2]);
         await cluster.UntilAsync(0, s => !s.Members[3].Reachable);
         for (var i = 0; i < 100; i++)
             Assert.True((await client.DeleteAsync($"k{i}")).IsDone);
         for (var i = 100; i < 200; i++)
             Assert.True((await client.PutAsync($"k{i}", "new")).IsDone);
-        await cluster.CutAsync([3], [0, 1, 2], heal: true);
+        await cluster.PartitionAsync([3], [0, 1, 2], heal: true);
         await cluster.CrashAsync(1);
         await cluster.UntilAsync(0, s => s.Members[3].Reachable && !s.Members[1].Reachable);
 
-        var saved = Read((await FirecloudBackup.BackupAsync(client, _folder)).File);
+        var saved = ReadRecords((await FirecloudBackup.BackupAsync(client, _directory)).File);
         Assert.Equal(
             Enumerable.Range(100, 200).Select(i => i < 200 ? $"k{i}=new" : $"k{i}=v{i}"),
             saved.Select(s => $"{s.Key}={Encoding.UTF8.GetString(s.Value.Value)}").Order(StringComparer.Ordinal)
         );
 
         await cluster.CrashAsync(0);
-        await using var left = await FirecloudClient.ConnectAsync($"127.0.0.1:{cluster.Ports[2]}");
-        var view = await ClusterView.AskAsync(left, default);
-        var scan = new ScanReader(left, view, withValues: true) { Patience = TimeSpan.FromSeconds(1) };
+        await using var survivorClient = await FirecloudClient.ConnectAsync($"127.0.0.1:{cluster.Ports[2]}");
+        var view = await ClusterView.FetchAsync(survivorClient, default);
+        var scan = new ScanReader(survivorClient, view, withValues: true) { QuorumTimeout = TimeSpan.FromSeconds(1) };
         var refused = await Assert.ThrowsAsync<FirecloudException>(async () =>
         {
             await foreach (var record in scan.ReadAsync(default))
@@ -162,7 +162,7 @@ public sealed class BackupClusterTests(ITestOutputHelper output) : IDisposable
     }
 
     [Fact]
-    public async Task Binary_empty_and_large_values_survive_and_a_cluster_that_holds_keys_or_can_t_is_left_alone()
+    public async Task Restore_preserves_binary_empty_and_large_values_and_rejects_a_non_empty_cluster_or_lower_size_limits()
     {
         await using var cluster = await InProcessCluster.StartAsync();
         await using var client = await FirecloudClient.ConnectAsync($"127.0.0.1:{cluster.Ports[0]}");
@@ -173,14 +173,14 @@ public sealed class BackupClusterTests(ITestOutputHelper output) : IDisposable
         Assert.True((await client.PutAsync("empty", Array.Empty<byte>())).IsDone);
         for (var i = 0; i < 5; i++)
             Assert.True((await client.PutAsync($"large{i}", large)).IsDone);
-        var told = new List<BackupProgress>();
-        var summary = await FirecloudBackup.BackupAsync(client, Path.Combine(_folder, "b"), new Listener(told));
+        var progressReports = new List<BackupProgress>();
+        var summary = await FirecloudBackup.BackupAsync(client, Path.Combine(_directory, "b"), new ProgressRecorder(progressReports));
         Assert.Equal((7, 1 << 20), (summary.Records, summary.LongestValue));
-        Assert.Equal(("backup", 1.0, 7), (told[^1].Step, told[^1].Fraction, told[^1].Records));
+        Assert.Equal(("backup", 1.0, 7), (progressReports[^1].Step, progressReports[^1].Fraction, progressReports[^1].Records));
 
-        var full = await Assert.ThrowsAsync<FirecloudException>(() => FirecloudBackup.RestoreAsync(client, summary.File));
-        Assert.Contains("already contains keys, so nothing was written", full.Message, StringComparison.Ordinal);
-        Assert.False(full.MayHaveHappened);
+        var notEmptyError = await Assert.ThrowsAsync<FirecloudException>(() => FirecloudBackup.RestoreAsync(client, summary.File));
+        Assert.Contains("already contains keys, so nothing was written", notEmptyError.Message, StringComparison.Ordinal);
+        Assert.False(notEmptyError.IsOutcomeUnknown);
         await client.PutAsync("empty", "no longer empty");
         await client.PutAsync("other", "stays");
         await FirecloudBackup.RestoreAsync(client, summary.File, force: true);
@@ -193,41 +193,41 @@ public sealed class BackupClusterTests(ITestOutputHelper output) : IDisposable
         );
         // A client that is embedded in a node can also run a restore.
         await using var local = FirecloudClient.For(small.System(0));
-        var wrong = await Assert.ThrowsAsync<FirecloudException>(() => FirecloudBackup.RestoreAsync(local, summary.File));
-        Assert.Contains("values of up to 1048576 bytes, but the cluster's limits are 1024 and 1024 bytes", wrong.Message, StringComparison.Ordinal);
+        var sizeLimitError = await Assert.ThrowsAsync<FirecloudException>(() => FirecloudBackup.RestoreAsync(local, summary.File));
+        Assert.Contains("values of up to 1048576 bytes, but the cluster's limits are 1024 and 1024 bytes", sizeLimitError.Message, StringComparison.Ordinal);
         Assert.Null((await local.GetAsync("empty")).Result);
 
         foreach (var i in Enumerable.Range(0, 5))
             await client.DeleteAsync($"large{i}");
-        var less = await FirecloudBackup.BackupAsync(client, Path.Combine(_folder, "less"));
-        await FirecloudBackup.RestoreAsync(local, less.File);
+        var smallerBackup = await FirecloudBackup.BackupAsync(client, Path.Combine(_directory, "less"));
+        await FirecloudBackup.RestoreAsync(local, smallerBackup.File);
         Assert.Equal(binary, (await local.GetAsync(binary)).Result!.Value.ToArray());
-        Assert.True((await local.PutAsync("x", "y")).Result.Ballot.Epoch > less.HighestEpoch);
+        Assert.True((await local.PutAsync("x", "y")).Result.Ballot.Epoch > smallerBackup.HighestEpoch);
     }
 
     [Fact]
-    public async Task A_cancelled_backup_leaves_no_file()
+    public async Task Backup_leaves_no_file_when_it_is_cancelled()
     {
         await using var cluster = await InProcessCluster.StartAsync([1, 1, 1]);
         await using var client = await FirecloudClient.ConnectAsync($"127.0.0.1:{cluster.Ports[0]}");
-        using var stop = new CancellationTokenSource();
+        using var cancellation = new CancellationTokenSource();
         await client.PutAsync("k", "v");
-        await stop.CancelAsync();
+        await cancellation.CancelAsync();
         await Assert.ThrowsAnyAsync<OperationCanceledException>(() =>
-            FirecloudBackup.BackupAsync(client, _folder, null, stop.Token)
+            FirecloudBackup.BackupAsync(client, _directory, null, cancellation.Token)
         );
-        Assert.Empty(Directory.GetFiles(_folder));
+        Assert.Empty(Directory.GetFiles(_directory));
     }
 
     [Fact]
-    public async Task Keys_that_expired_since_the_backup_are_not_missed_after_a_restore()
+    public async Task Restore_succeeds_when_keys_have_expired_since_the_backup()
     {
         await using var cluster = await InProcessCluster.StartAsync([1, 1, 1]);
         await using var client = await FirecloudClient.ConnectAsync($"127.0.0.1:{cluster.Ports[0]}");
-        var file = Path.Combine(_folder, "b");
+        var file = Path.Combine(_directory, "b");
         using (var writer = new BackupWriter(file))
         {
-            writer.Begin(new BackupHeader(1, DateTimeOffset.UnixEpoch, 1, 256, [("a:1", 1)]));
+            writer.WriteHeader(new BackupHeader(1, DateTimeOffset.UnixEpoch, 1, 256, [("a:1", 1)]));
             writer.Add(new BackupRecord("lasts"u8.ToArray(), "v"u8.ToArray(), default, 0));
             for (byte i = 0; i < 5; i++)
                 writer.Add(new BackupRecord([i], "v"u8.ToArray(), default, ExpiresAt: 1000 + i));
@@ -239,7 +239,7 @@ public sealed class BackupClusterTests(ITestOutputHelper output) : IDisposable
     }
 
     [Fact]
-    public async Task Exported_lines_are_imported_and_the_last_line_of_a_key_counts()
+    public async Task Import_reads_exported_lines_and_applies_the_last_line_of_a_duplicate_key()
     {
         await using var cluster = await InProcessCluster.StartAsync([1, 1, 1]);
         await using var client = await FirecloudClient.ConnectAsync($"127.0.0.1:{cluster.Ports[0]}");
@@ -266,30 +266,30 @@ public sealed class BackupClusterTests(ITestOutputHelper output) : IDisposable
 
         lines.Position = 0;
         Assert.Equal(505, await FirecloudLines.ImportAsync(client, lines));
-        using var again = new MemoryStream();
-        await FirecloudLines.ExportAsync(client, again);
+        using var secondExport = new MemoryStream();
+        await FirecloudLines.ExportAsync(client, secondExport);
         var session = Encoding
-            .UTF8.GetString(again.ToArray())
+            .UTF8.GetString(secondExport.ToArray())
             .Split('\n')
             .Single(l => l.Contains("\"session\"", StringComparison.Ordinal));
         Assert.EndsWith(",\"expiresAtMs\":4102444800123}", session, StringComparison.Ordinal);
         for (var i = 0; i < 500; i++)
             Assert.Equal(i is 7 or 8 ? "last" : $"wörtlich {i}", (await client.GetAsync($"k{i}")).Result!.Text);
 
-        using var bad = new MemoryStream("{\"key\":\"a\",\"value\":\"b\"}\n\n{\"key\":\"\",\"value\":\"b\"}"u8.ToArray());
-        var refused = await Assert.ThrowsAsync<ImportLineException>(() => FirecloudLines.ImportAsync(client, bad));
+        using var invalidLines = new MemoryStream("{\"key\":\"a\",\"value\":\"b\"}\n\n{\"key\":\"\",\"value\":\"b\"}"u8.ToArray());
+        var refused = await Assert.ThrowsAsync<ImportLineException>(() => FirecloudLines.ImportAsync(client, invalidLines));
         Assert.Equal("Line 3: The key is empty. A key must have at least one byte.", refused.Message);
         Assert.Null((await client.GetAsync("a")).Result); // The import validates all lines before it writes any key.
     }
 
-    private static Dictionary<string, BackupRecord> Read(string file)
+    private static Dictionary<string, BackupRecord> ReadRecords(string file)
     {
         using var reader = new BackupReader(file);
-        return reader.Records().ToDictionary(r => Encoding.UTF8.GetString(r.Key), StringComparer.Ordinal);
+        return reader.ReadRecords().ToDictionary(r => Encoding.UTF8.GetString(r.Key), StringComparer.Ordinal);
     }
 
-    private sealed class Listener(List<BackupProgress> told) : IProgress<BackupProgress>
+    private sealed class ProgressRecorder(List<BackupProgress> progressReports) : IProgress<BackupProgress>
     {
-        public void Report(BackupProgress value) => told.Add(value);
+        public void Report(BackupProgress value) => progressReports.Add(value);
     }
 }

@@ -30,26 +30,26 @@ public sealed class BackupFileTests : IDisposable
         [("a:1", 2), ("b:2", 1)]
     );
 
-    private static readonly Ballot Highest = new(1, 300, 2, 9);
+    private static readonly Ballot HighestBallot = new(1, 300, 2, 9);
 
-    private readonly string _folder = Directory.CreateTempSubdirectory("firecloud-backup-").FullName;
+    private readonly string _directory = Directory.CreateTempSubdirectory("firecloud-backup-").FullName;
 
-    public void Dispose() => Directory.Delete(_folder, recursive: true);
+    public void Dispose() => Directory.Delete(_directory, recursive: true);
 
     [Fact]
-    public void What_is_written_is_read_back() =>
+    public void BackupReader_returns_the_header_and_records_that_BackupWriter_wrote() =>
         Gen.Int.Sample(
             seed =>
             {
                 var random = new Random(seed);
-                var records = Enumerable.Range(0, random.Next(40)).Select(_ => Random(random)).ToArray();
-                var file = Write(records);
+                var records = Enumerable.Range(0, random.Next(40)).Select(_ => CreateRandomRecord(random)).ToArray();
+                var file = WriteBackup(records);
                 try
                 {
                     using var reader = new BackupReader(file);
                     Assert.Equal(Header with { Members = reader.Header.Members }, reader.Header);
                     Assert.Equal(Header.Members, reader.Header.Members);
-                    Assert.Equal(records.Select(Text), reader.Records().Select(Text));
+                    Assert.Equal(records.Select(FormatRecord), reader.ReadRecords().Select(FormatRecord));
                     var summary = reader.Summary!;
                     Assert.Equal((records.Length, 1u, 300ul), (summary.Records, summary.HighestEpoch, summary.HighestRound));
                     Assert.Equal(records.Sum(r => r.Key.Length + r.Value.Length), summary.Bytes);
@@ -64,86 +64,86 @@ public sealed class BackupFileTests : IDisposable
         );
 
     [Fact]
-    public void A_file_cut_short_anywhere_or_with_a_bit_turned_is_refused_before_its_end()
+    public void Verify_rejects_a_file_that_is_truncated_has_a_flipped_bit_or_has_trailing_bytes()
     {
         var random = new Random(7);
-        var whole = File.ReadAllBytes(Write([.. Enumerable.Range(0, 5).Select(_ => Random(random))]));
-        for (var at = 0; at < whole.Length; at++)
+        var original = File.ReadAllBytes(WriteBackup([.. Enumerable.Range(0, 5).Select(_ => CreateRandomRecord(random))]));
+        for (var offset = 0; offset < original.Length; offset++)
         {
-            AssertRefused(whole[..at]);
-            var turned = whole.ToArray();
-            turned[at] ^= (byte)(1 << random.Next(8));
-            AssertRefused(turned);
+            AssertRejected(original[..offset]);
+            var corrupted = original.ToArray();
+            corrupted[offset] ^= (byte)(1 << random.Next(8));
+            AssertRejected(corrupted);
         }
-        AssertRefused([.. whole, 0]);
+        AssertRejected([.. original, 0]);
     }
 
     [Fact]
-    public void Blocks_left_out_repeated_or_exchanged_are_refused()
+    public void Verify_rejects_missing_duplicated_or_reordered_blocks()
     {
         var random = new Random(7);
-        var big = Enumerable.Range(0, 3).Select(_ => Random(random) with { Value = new byte[BackupFormat.BlockSize] }).ToArray();
+        var largeRecords = Enumerable.Range(0, 3).Select(_ => CreateRandomRecord(random) with { Value = new byte[BackupFormat.BlockSize] }).ToArray();
         // The file consists of the preamble, a header block, three record blocks and an end block.
-        var blocks = Blocks(File.ReadAllBytes(Write(big)));
+        var blocks = SplitIntoBlocks(File.ReadAllBytes(WriteBackup(largeRecords)));
         Assert.Equal(6, blocks.Count);
-        AssertRefused(Join(0, 1, 2, 4, 5));
-        AssertRefused(Join(0, 1, 2, 2, 3, 4, 5));
-        AssertRefused(Join(0, 1, 3, 2, 4, 5));
-        AssertRefused(Join(0, 2, 3, 4, 5));
-        AssertRefused(Join(0, 1, 5));
+        AssertRejected(Join(0, 1, 2, 4, 5));
+        AssertRejected(Join(0, 1, 2, 2, 3, 4, 5));
+        AssertRejected(Join(0, 1, 3, 2, 4, 5));
+        AssertRejected(Join(0, 2, 3, 4, 5));
+        AssertRejected(Join(0, 1, 5));
 
         byte[] Join(params int[] order) => [.. order.SelectMany(i => blocks[i])];
     }
 
     [Fact]
-    public void Another_format_and_another_file_are_named()
+    public void Verify_reports_an_unsupported_format_a_file_of_another_type_and_a_missing_file()
     {
-        var newer = File.ReadAllBytes(Write([]));
+        var newer = File.ReadAllBytes(WriteBackup([]));
         newer[8] = 3;
-        Assert.Contains("has format 3, but this program reads formats 1 to 2", AssertRefused(newer), StringComparison.Ordinal);
+        Assert.Contains("has format 3, but this program reads formats 1 to 2", AssertRejected(newer), StringComparison.Ordinal);
         Assert.Contains(
             "is not a Firecloud backup",
-            AssertRefused("PK and so on, a file of another kind"u8.ToArray()),
+            AssertRejected("PK and so on, a file of another kind"u8.ToArray()),
             StringComparison.Ordinal
         );
-        Assert.Contains("is not a Firecloud backup", AssertRefused([]), StringComparison.Ordinal);
+        Assert.Contains("is not a Firecloud backup", AssertRejected([]), StringComparison.Ordinal);
         Assert.Contains(
             "cannot be read",
-            Assert.Throws<BackupFileException>(() => FirecloudBackup.Verify(_folder + "/none")).Message,
+            Assert.Throws<BackupFileException>(() => FirecloudBackup.Verify(_directory + "/none")).Message,
             StringComparison.Ordinal
         );
     }
 
     [Fact]
-    public void A_length_that_is_not_there_allocates_nothing_of_that_size()
+    public void Verify_does_not_allocate_a_buffer_for_a_block_length_that_exceeds_the_file_size()
     {
-        var bytes = File.ReadAllBytes(Write([]));
-        BinaryPrimitives.WriteInt32LittleEndian(bytes.AsSpan(BackupFormat.PreambleLength + 1), BackupFormat.MaxBlock);
+        var bytes = File.ReadAllBytes(WriteBackup([]));
+        BinaryPrimitives.WriteInt32LittleEndian(bytes.AsSpan(BackupFormat.PreambleLength + 1), BackupFormat.MaxBlockSize);
         var before = GC.GetAllocatedBytesForCurrentThread();
-        AssertRefused(bytes);
+        AssertRejected(bytes);
         Assert.InRange(GC.GetAllocatedBytesForCurrentThread() - before, 0, 1_000_000);
     }
 
     [Fact]
-    public void A_file_has_its_name_only_when_it_is_whole_and_no_other_is_overwritten()
+    public void BackupWriter_creates_the_target_file_only_on_completion_and_never_overwrites_an_existing_file()
     {
-        var target = Path.Combine(_folder, "b");
+        var target = Path.Combine(_directory, "b");
         using (var writer = new BackupWriter(target))
         {
-            writer.Begin(Header);
-            writer.Add(Random(new Random(1)));
+            writer.WriteHeader(Header);
+            writer.Add(CreateRandomRecord(new Random(1)));
             Assert.False(File.Exists(target));
         }
         // A writer that is disposed before Complete deletes its partial file.
-        Assert.Empty(Directory.GetFiles(_folder));
+        Assert.Empty(Directory.GetFiles(_directory));
 
         using (var writer = new BackupWriter(target))
         {
-            writer.Begin(Header);
+            writer.WriteHeader(Header);
             File.WriteAllText(target, "unrelated content");
             Assert.Contains(
                 "already exists",
-                Assert.Throws<BackupFileException>(() => writer.Complete(Header.Begun, Highest)).Message,
+                Assert.Throws<BackupFileException>(() => writer.Complete(Header.Begun, HighestBallot)).Message,
                 StringComparison.Ordinal
             );
         }
@@ -155,24 +155,24 @@ public sealed class BackupFileTests : IDisposable
         );
         Assert.Contains(
             "cannot be written",
-            Assert.Throws<BackupFileException>(() => new BackupWriter(_folder + "/no/b")).Message,
+            Assert.Throws<BackupFileException>(() => new BackupWriter(_directory + "/no/b")).Message,
             StringComparison.Ordinal
         );
-        Assert.Single(Directory.GetFiles(_folder));
+        Assert.Single(Directory.GetFiles(_directory));
     }
 
     [Fact]
-    public void What_a_killed_backup_left_goes_with_the_next_one_and_what_is_being_written_stays()
+    public void BackupWriter_deletes_abandoned_partial_files_and_keeps_locked_recent_and_unrelated_files()
     {
         string[] names = ["firecloud-killed.partial", "firecloud-locked.partial", "firecloud-new.partial", "mine.partial"];
-        var paths = names.Select(n => Path.Combine(_folder, n)).ToArray();
+        var paths = names.Select(n => Path.Combine(_directory, n)).ToArray();
         foreach (var path in paths)
             File.WriteAllText(path, "half");
         using var locked = new FileStream(paths[1], FileMode.Open, FileAccess.ReadWrite, FileShare.None);
         foreach (var path in paths.Where(p => p != paths[2]))
             File.SetLastWriteTimeUtc(path, DateTime.UtcNow.AddHours(-1));
-        using (new BackupWriter(_folder)) { }
-        Assert.Equal(paths[1..], Directory.GetFiles(_folder).Order(StringComparer.Ordinal));
+        using (new BackupWriter(_directory)) { }
+        Assert.Equal(paths[1..], Directory.GetFiles(_directory).Order(StringComparer.Ordinal));
     }
 
     [Theory]
@@ -180,10 +180,10 @@ public sealed class BackupFileTests : IDisposable
     [InlineData(Format2, 30_000)]
     public void BackupReader_reads_the_golden_file_of_each_format(string hex, long leaseMs)
     {
-        var file = Path.Combine(_folder, "golden");
+        var file = Path.Combine(_directory, "golden");
         File.WriteAllBytes(file, Convert.FromHexString(hex));
         using var reader = new BackupReader(file);
-        Assert.Equal(GoldenRecords(leaseMs).Select(Text), reader.Records().Select(Text));
+        Assert.Equal(GoldenRecords(leaseMs).Select(FormatRecord), reader.ReadRecords().Select(FormatRecord));
         Assert.Equal(Header with { Members = reader.Header.Members }, reader.Header);
     }
 
@@ -196,26 +196,26 @@ public sealed class BackupFileTests : IDisposable
 
     [Fact]
     public void BackupWriter_writes_the_golden_file_of_the_current_format() =>
-        Assert.Equal(Format2, Convert.ToHexString(File.ReadAllBytes(Write(GoldenRecords(30_000)))));
+        Assert.Equal(Format2, Convert.ToHexString(File.ReadAllBytes(WriteBackup(GoldenRecords(30_000)))));
 
     [Fact]
     public void Verify_rejects_a_lease_longer_than_the_maximum()
     {
-        var bytes = File.ReadAllBytes(Write(GoldenRecords(Operation.MostLeaseMs + 1)));
-        Assert.Contains($"exceeds the maximum of {Operation.MostLeaseMs} ms", AssertRefused(bytes), StringComparison.Ordinal);
+        var bytes = File.ReadAllBytes(WriteBackup(GoldenRecords(Operation.MaxLeaseMs + 1)));
+        Assert.Contains($"exceeds the maximum of {Operation.MaxLeaseMs} ms", AssertRejected(bytes), StringComparison.Ordinal);
     }
 
     [Fact]
-    public void In_a_folder_it_is_named_by_cluster_and_time() =>
-        Assert.Equal("firecloud-00000000000000c1-20231114T221320Z.backup", Path.GetFileName(Write([], _folder)));
+    public void BackupWriter_names_the_file_after_the_cluster_ID_and_time_when_the_target_is_a_directory() =>
+        Assert.Equal("firecloud-00000000000000c1-20231114T221320Z.backup", Path.GetFileName(WriteBackup([], _directory)));
 
     private static BackupRecord[] GoldenRecords(long leaseMs) =>
         [
-            new([0x61], [0x31], new EntryVersion(Highest, 5), 0),
-            new([0x62], [], new EntryVersion(Highest, 6), 4_102_444_800_123) { LeaseMs = leaseMs },
+            new([0x61], [0x31], new EntryVersion(HighestBallot, 5), 0),
+            new([0x62], [], new EntryVersion(HighestBallot, 6), 4_102_444_800_123) { LeaseMs = leaseMs },
         ];
 
-    private static BackupRecord Random(Random random)
+    private static BackupRecord CreateRandomRecord(Random random)
     {
         var (key, value) = (new byte[random.Next(1, 40)], new byte[random.Next(300)]);
         random.NextBytes(key);
@@ -234,33 +234,33 @@ public sealed class BackupFileTests : IDisposable
         );
     }
 
-    private static string Text(BackupRecord r) =>
+    private static string FormatRecord(BackupRecord r) =>
         $"{Convert.ToHexString(r.Key)} {Convert.ToHexString(r.Value)} {r.Version} {r.ExpiresAt} {r.LeaseMs}";
 
-    private static List<byte[]> Blocks(byte[] file)
+    private static List<byte[]> SplitIntoBlocks(byte[] file)
     {
         var blocks = new List<byte[]> { file[..BackupFormat.PreambleLength] };
-        for (var at = BackupFormat.PreambleLength; at < file.Length; at += blocks[^1].Length)
+        for (var offset = BackupFormat.PreambleLength; offset < file.Length; offset += blocks[^1].Length)
         {
             blocks.Add(
-                file[at..(at + BackupFormat.BlockHeadLength + BinaryPrimitives.ReadInt32LittleEndian(file.AsSpan(at + 1)))]
+                file[offset..(offset + BackupFormat.BlockHeaderLength + BinaryPrimitives.ReadInt32LittleEndian(file.AsSpan(offset + 1)))]
             );
         }
         return blocks;
     }
 
-    private string Write(BackupRecord[] records, string? target = null)
+    private string WriteBackup(BackupRecord[] records, string? target = null)
     {
-        using var writer = new BackupWriter(target ?? Path.Combine(_folder, Path.GetRandomFileName()));
-        writer.Begin(Header);
+        using var writer = new BackupWriter(target ?? Path.Combine(_directory, Path.GetRandomFileName()));
+        writer.WriteHeader(Header);
         foreach (var record in records)
             writer.Add(record);
-        return writer.Complete(Header.Begun.AddSeconds(1), Highest).File;
+        return writer.Complete(Header.Begun.AddSeconds(1), HighestBallot).File;
     }
 
-    private string AssertRefused(byte[] bytes)
+    private string AssertRejected(byte[] bytes)
     {
-        var file = Path.Combine(_folder, "damaged");
+        var file = Path.Combine(_directory, "damaged");
         File.WriteAllBytes(file, bytes);
         return Assert.Throws<BackupFileException>(() => FirecloudBackup.Verify(file)).Message;
     }

@@ -20,13 +20,13 @@ public sealed class RecordRoundTripTests : IDisposable
 
     // These properties are excluded from the comparison, because the restored cluster assigns new versions and the deduplication
     // state is valid only in the cluster that created it.
-    private static readonly string[] ClusterSpecific =
+    private static readonly string[] ClusterSpecificProperties =
     [
         nameof(Record.Version),
         nameof(Record.Modified),
-        nameof(Record.Writers),
-        nameof(Record.Forgotten),
-        nameof(Record.PackedWriters),
+        nameof(Record.RecentRequests),
+        nameof(Record.DedupWatermark),
+        nameof(Record.PackedDedupList),
         nameof(Record.KeepsPrevious),
         nameof(Record.Previous),
     ];
@@ -37,24 +37,24 @@ public sealed class RecordRoundTripTests : IDisposable
     [
         .. typeof(Record)
             .GetProperties(BindingFlags.Instance | BindingFlags.Public | BindingFlags.NonPublic)
-            .Where(p => p.CanWrite && !ClusterSpecific.Contains(p.Name)),
+            .Where(p => p.CanWrite && !ClusterSpecificProperties.Contains(p.Name)),
     ];
 
     private static readonly Gen<byte[]> Values = Gen.OneOf(
         Gen.Byte.Array[0, 40],
         Gen.String.AlphaNumeric.Select(Make.Bytes),
-        Gen.Select(Gen.Byte.Array[0, 8], Gen.Byte.Array[0, 8], (name, value) => HashValue.Of([(name, value)]))
+        Gen.Select(Gen.Byte.Array[0, 8], Gen.Byte.Array[0, 8], (name, value) => HashValue.Encode([(name, value)]))
     );
 
-    private static readonly Gen<long> Durations = Gen.Long[1, Operation.MostLeaseMs];
+    private static readonly Gen<long> Durations = Gen.Long[1, Operation.MaxLeaseMs];
 
     private static readonly Gen<Operation> Writes = Gen.OneOf(
         Values.Select(value => Operation.Put(value)),
         Gen.Select(Values, Gen.Long[WrittenAtMs + 1, long.MaxValue], (value, at) => Operation.Put(value) with { ExpiresAt = at }),
         Gen.Select(Values, Durations, (value, ms) =>
-            FirecloudClient.Put(value, Expiry.WhenIdleFor(TimeSpan.FromMilliseconds(ms)))
+            FirecloudClient.CreatePut(value, Expiry.Sliding(TimeSpan.FromMilliseconds(ms)))
         ),
-        Gen.Select(Values, Durations, (name, ms) => LockOperations.Take(name) with { ExpiresAt = ms, ExpiresFromNow = true })
+        Gen.Select(Values, Durations, (name, ms) => LockOperations.Acquire(name) with { ExpiresAt = ms, ExpiresFromNow = true })
     );
 
     private readonly string _directory = Directory.CreateTempSubdirectory("firecloud-backup-").FullName;
@@ -82,11 +82,11 @@ public sealed class RecordRoundTripTests : IDisposable
         {
             var source = Apply(write, WrittenAtMs);
             var saved = Read(source, path);
-            var restored = Stored(Apply((asJson ? ThroughJson(saved) : ThroughFile(saved)).ToPut(), RestoredAtMs));
+            var restored = GetStoredRecord(Apply((asJson ? RoundTripThroughJson(saved) : RoundTripThroughFile(saved)).ToPut(), RestoredAtMs));
 
             // A restore restarts a lease, so the expected record is the result of the same write at the time of the restore. No
             // other attribute depends on the time of the write.
-            var expected = Stored(Apply(write, RestoredAtMs));
+            var expected = GetStoredRecord(Apply(write, RestoredAtMs));
             Assert.Equal(Attributes.Select(a => Describe(a, expected)), Attributes.Select(a => Describe(a, restored)));
             foreach (var attribute in Attributes.Where(a => Describe(a, expected) != Describe(a, Record.None)))
                 generated[attribute.Name] = true;
@@ -99,58 +99,58 @@ public sealed class RecordRoundTripTests : IDisposable
             ? $"{attribute.Name} = 0x{Convert.ToHexString(bytes)}"
             : $"{attribute.Name} = {attribute.GetValue(record)}";
 
-    private static T OverWire<T>(T message)
+    private static T RoundTripThroughCodec<T>(T message)
         where T : class
     {
-        var codec = new Codec(members: 4, shards: 1);
+        var codec = new Codec(memberCount: 4, shardCount: 1);
         return (T)codec.Decode(codec.Encode(message));
     }
 
-    private static Record Stored(OwnerBench cluster) => cluster.Replicas.Stores[0].Get(0, Make.Key).Record;
+    private static Record GetStoredRecord(OwnerHarness cluster) => cluster.Replicas.Stores[0].Get(0, Make.Key).Record;
 
-    private static OwnerBench Apply(Operation write, long wallMs)
+    private static OwnerHarness Apply(Operation write, long wallMs)
     {
-        var owner = new OwnerBench().Own();
+        var owner = new OwnerHarness().BecomeOwner();
         owner.Proposer.Context.WallMs = wallMs;
-        var received = OverWire(new RequestBatch(1, 1, [Make.Request(1, write)])).Requests[0].Operation;
+        var received = RoundTripThroughCodec(new RequestBatch(1, 1, [Make.Request(1, write)])).Requests[0].Operation;
         Assert.Equal(Outcome.Applied, owner.Run(1, received).Outcome);
         return owner;
     }
 
-    private static BackupRecord Read(OwnerBench owner, ReadPath path)
+    private static BackupRecord Read(OwnerHarness owner, ReadPath path)
     {
         var replicas = owner.Replicas;
         if (path != ReadPath.Scan)
         {
-            var coordinator = path == ReadPath.GetAtOwner ? owner : new OwnerBench(replicas, self: 1);
+            var coordinator = path == ReadPath.GetAtOwner ? owner : new OwnerHarness(replicas, self: 1);
             var reply = coordinator.Run(2, Operation.Get with { ReturnsExpiry = true });
-            return BackupRecord.Of(Make.Key, OperationResult.Of(OverWire(new ReplyBatch(0, [reply])).Replies[0]));
+            return BackupRecord.From(Make.Key, OperationResult.FromReply(RoundTripThroughCodec(new ReplyBatch(0, [reply])).Replies[0]));
         }
         var scan = new Scan(replicas.Configuration);
         for (var member = 0; member < replicas.Stores.Length; member++)
         {
-            scan.Join(member);
-            var request = new ScanQuestion(1, 0, scan.Next(member), WithValues: true);
+            scan.AddMember(member);
+            var request = new ScanRequest(1, 0, scan.GetNextPosition(member), WithValues: true);
             Assert.True(
-                scan.Add(OverWire(ScanServer.Read(replicas.Stores[member], replicas.Configuration, member, request, 4096)))
+                scan.AddPage(RoundTripThroughCodec(ScanServer.ReadPage(replicas.Stores[member], replicas.Configuration, member, request, 4096)))
             );
         }
-        return BackupRecord.Of(Assert.Single(scan.Take(int.MaxValue)));
+        return BackupRecord.From(Assert.Single(scan.TakeKeys(int.MaxValue)));
     }
 
-    private static BackupRecord ThroughJson(BackupRecord record)
+    private static BackupRecord RoundTripThroughJson(BackupRecord record)
     {
         using var line = new MemoryStream();
         FirecloudLines.Write(line, record);
         return FirecloudLines.Read(line.ToArray(), 1);
     }
 
-    private BackupRecord ThroughFile(BackupRecord record)
+    private BackupRecord RoundTripThroughFile(BackupRecord record)
     {
         using var writer = new BackupWriter(Path.Combine(_directory, Path.GetRandomFileName()));
-        writer.Begin(new BackupHeader(1, DateTimeOffset.UnixEpoch, 1, 1, [("a:1", 1)]));
+        writer.WriteHeader(new BackupHeader(1, DateTimeOffset.UnixEpoch, 1, 1, [("a:1", 1)]));
         writer.Add(record);
         using var reader = new BackupReader(writer.Complete(DateTimeOffset.UnixEpoch, default).File);
-        return Assert.Single(reader.Records());
+        return Assert.Single(reader.ReadRecords());
     }
 }

@@ -20,7 +20,7 @@ public sealed class RestoreFencingTests : IDisposable
         for (var generation = 0; generation < 3; generation++)
         {
             await using var cluster = await InProcessCluster.StartAsync();
-            await using (var client = await FirecloudClient.ConnectAsync(cluster.NameOf(2)))
+            await using (var client = await FirecloudClient.ConnectAsync(cluster.GetEndpoint(2)))
             {
                 if (backup is not null)
                     await FirecloudBackup.RestoreAsync(client, backup);
@@ -28,13 +28,13 @@ public sealed class RestoreFencingTests : IDisposable
                 Assert.Equal(0, summary.Records);
                 backup = summary.File;
             }
-            lastToken = await LockAsync(cluster, above: lastToken);
+            lastToken = await AcquireLockAndCheckTokenAsync(cluster, previousToken: lastToken);
             if (generation == 2)
                 break;
-            await cluster.ChangeMembersAsync(0, new MemberRequest(MemberOrder.MoveMaster, cluster.NameOf(1), ""));
-            lastToken = await LockAsync(cluster, above: lastToken);
+            await cluster.ChangeMembersAsync(0, new MemberRequest(MembershipCommand.MoveMaster, cluster.GetEndpoint(1), ""));
+            lastToken = await AcquireLockAndCheckTokenAsync(cluster, previousToken: lastToken);
             await ForceRecoveryAsync(cluster);
-            lastToken = await LockAsync(cluster, above: lastToken);
+            lastToken = await AcquireLockAndCheckTokenAsync(cluster, previousToken: lastToken);
         }
     }
 
@@ -61,27 +61,27 @@ public sealed class RestoreFencingTests : IDisposable
         string lastToken;
         await using (var source = await InProcessCluster.StartAsync([1, 1, 1]))
         {
-            await using var exporter = await FirecloudClient.ConnectAsync(source.NameOf(0));
+            await using var exporter = await FirecloudClient.ConnectAsync(source.GetEndpoint(0));
             Assert.True((await exporter.PutAsync("key", "value")).IsDone);
             await FirecloudLines.ExportAsync(exporter, lines);
-            await source.ChangeMembersAsync(0, new MemberRequest(MemberOrder.MoveMaster, source.NameOf(1), ""));
-            lastToken = await LockAsync(source, above: "");
+            await source.ChangeMembersAsync(0, new MemberRequest(MembershipCommand.MoveMaster, source.GetEndpoint(1), ""));
+            lastToken = await AcquireLockAndCheckTokenAsync(source, previousToken: "");
         }
         await using var target = await InProcessCluster.StartAsync([1, 1, 1]);
-        await using var importer = await FirecloudClient.ConnectAsync(target.NameOf(0));
+        await using var importer = await FirecloudClient.ConnectAsync(target.GetEndpoint(0));
         lines.Position = 0;
         await FirecloudLines.ImportAsync(importer, lines);
-        await LockAsync(target, above: lastToken);
+        await AcquireLockAndCheckTokenAsync(target, previousToken: lastToken);
     }
 
     [Fact]
     public async Task Restore_is_refused_at_the_epoch_limit_and_succeeds_with_a_member_down()
     {
         await using var cluster = await InProcessCluster.StartAsync([1, 1, 1]);
-        await using var client = await FirecloudClient.ConnectAsync(cluster.NameOf(1));
+        await using var client = await FirecloudClient.ConnectAsync(cluster.GetEndpoint(1));
         var exhausted = WriteBackup(Epochs.MaxRestored);
         var refused = await Assert.ThrowsAsync<FirecloudException>(() => FirecloudBackup.RestoreAsync(client, exhausted));
-        Assert.False(refused.MayHaveHappened);
+        Assert.False(refused.IsOutcomeUnknown);
         Assert.Contains("--ignore-versions", refused.Message, StringComparison.Ordinal);
         Assert.Null((await client.GetAsync("key")).Result);
         await FirecloudBackup.RestoreAsync(client, exhausted, ignoreVersions: true);
@@ -99,7 +99,7 @@ public sealed class RestoreFencingTests : IDisposable
     public async Task Restore_and_import_raise_the_epoch_under_small_size_limits()
     {
         await using var cluster = await InProcessCluster.StartAsync([1, 1, 1], "firecloud.limits { key = 3 B, value = 1 B }");
-        await using var client = await FirecloudClient.ConnectAsync(cluster.NameOf(1));
+        await using var client = await FirecloudClient.ConnectAsync(cluster.GetEndpoint(1));
         await FirecloudBackup.RestoreAsync(client, WriteBackup(epoch: 1));
         var restored = (await client.GetAsync("key")).Result!.Version.Ballot.Epoch;
         Assert.True(restored > Epochs.RestoreJump, $"The restore raised the epoch only to {restored}.");
@@ -114,12 +114,12 @@ public sealed class RestoreFencingTests : IDisposable
 
     // Acquires the lock and checks that its fencing token is higher than the given one. Each call uses a new client, so that the
     // result cannot depend on state cached by the client that ran the restore.
-    private static async Task<string> LockAsync(InProcessCluster cluster, string above)
+    private static async Task<string> AcquireLockAndCheckTokenAsync(InProcessCluster cluster, string previousToken)
     {
-        await using var client = await FirecloudClient.ConnectAsync(cluster.NameOf(1));
-        await using var held = await client.LockAsync("lock", new LockOptions { Wait = TimeSpan.FromSeconds(20) });
-        Assert.True(string.CompareOrdinal(held.Token, above) > 0, $"The fencing token {held.Token} is not greater than the previous token {above}.");
-        return held.Token;
+        await using var client = await FirecloudClient.ConnectAsync(cluster.GetEndpoint(1));
+        await using var lockHandle = await client.LockAsync("lock", new LockOptions { Wait = TimeSpan.FromSeconds(20) });
+        Assert.True(string.CompareOrdinal(lockHandle.FencingToken, previousToken) > 0, $"The fencing token {lockHandle.FencingToken} is not greater than the previous token {previousToken}.");
+        return lockHandle.FencingToken;
     }
 
     private static async Task ForceRecoveryAsync(InProcessCluster cluster)
@@ -131,7 +131,7 @@ public sealed class RestoreFencingTests : IDisposable
         cluster.StartNode(0);
         cluster.StartNode(1);
         await cluster.UntilAsync(1, s =>
-            s.Epoch == epoch && s.State == "recovering" && s.Why!.Contains("needs the state of other members", StringComparison.Ordinal)
+            s.Epoch == epoch && s.State == "recovering" && s.NotVotingReason!.Contains("needs the state of other members", StringComparison.Ordinal)
         );
         await cluster.Node(1).ForceRecoveryAsync(TimeSpan.FromSeconds(5));
         for (var node = 0; node < cluster.Count; node++)
@@ -141,7 +141,7 @@ public sealed class RestoreFencingTests : IDisposable
     private string WriteBackup(uint epoch)
     {
         using var writer = new BackupWriter(Path.Combine(_directory, $"epoch-{epoch}"));
-        writer.Begin(new BackupHeader(1, DateTimeOffset.UtcNow, epoch, 256, [("a:1", 1)]));
+        writer.WriteHeader(new BackupHeader(1, DateTimeOffset.UtcNow, epoch, 256, [("a:1", 1)]));
         writer.Add(new BackupRecord("key"u8.ToArray(), [], default, ExpiresAt: 1) { LeaseMs = 600_000 });
         return writer.Complete(DateTimeOffset.UtcNow, new Ballot(epoch, 1, 0, 1)).File;
     }

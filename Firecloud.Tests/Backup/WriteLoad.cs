@@ -12,9 +12,9 @@ namespace Firecloud.Tests.Backup;
 /// Runs 16 concurrent writers that put and delete the keys k0, k1, and so on, and checks the recorded history for
 /// linearizability. Each backup appears in the history as a read of every key.
 /// </summary>
-internal sealed class WriteLoad(FirecloudClient client, int keys, int seed)
+internal sealed class WriteLoad(FirecloudClient client, int keyCount, int seed)
 {
-    private const int Writers = 16;
+    private const int WriterCount = 16;
 
     private readonly HistoryRecorder _recorder = new();
     private long _operations;
@@ -24,18 +24,18 @@ internal sealed class WriteLoad(FirecloudClient client, int keys, int seed)
     /// <summary>
     /// Runs the writers before, during and after the given action, and then checks the history for linearizability.
     /// </summary>
-    public async Task<CheckResult> RunAsync(Func<Task> meanwhile)
+    public async Task<CheckResult> RunAsync(Func<Task> action)
     {
         using var stop = new CancellationTokenSource();
         var writers = Enumerable
-            .Range(0, Writers)
+            .Range(0, WriterCount)
             .Select(i => Task.Run(() => WriteAsync(i, new Random(seed + i), stop.Token)))
             .ToArray();
         try
         {
-            await UntilAsync(1000);
-            await meanwhile();
-            await UntilAsync(Operations + 200);
+            await WaitForOperationCountAsync(1000);
+            await action();
+            await WaitForOperationCountAsync(Operations + 200);
         }
         finally
         {
@@ -45,19 +45,19 @@ internal sealed class WriteLoad(FirecloudClient client, int keys, int seed)
         return LinearizabilityChecker.Check(_recorder.ToHistory());
     }
 
-    public HistoryRecorder.Token[] CallGets() =>
-        [.. Enumerable.Range(0, keys).Select(i => _recorder.Call(Operation.Get(Writers, $"k{i}")))];
+    public HistoryRecorder.Token[] RecordGetInvocations() =>
+        [.. Enumerable.Range(0, keyCount).Select(i => _recorder.Call(Operation.Get(WriterCount, $"k{i}")))];
 
-    public void ReturnGets(HistoryRecorder.Token[] calls, Dictionary<string, BackupRecord> saved)
+    public void RecordGetResults(HistoryRecorder.Token[] calls, Dictionary<string, BackupRecord> saved)
     {
-        for (var i = 0; i < keys; i++)
+        for (var i = 0; i < keyCount; i++)
         {
-            var there = saved.TryGetValue($"k{i}", out var record);
+            var exists = saved.TryGetValue($"k{i}", out var record);
             _recorder.Return(
                 calls[i],
-                there
-                    ? Testing.Checker.Answer.Got(Encoding.UTF8.GetString(record!.Value), VersionOf(record.Version))
-                    : Testing.Checker.Answer.Got(null, null)
+                exists
+                    ? Testing.Checker.Response.Read(Encoding.UTF8.GetString(record!.Value), ToHistoryVersion(record.Version))
+                    : Testing.Checker.Response.Read(null, null)
             );
         }
     }
@@ -66,14 +66,14 @@ internal sealed class WriteLoad(FirecloudClient client, int keys, int seed)
     {
         for (var i = 0; !stop.IsCancellationRequested; i++)
         {
-            var (key, value) = ($"k{random.Next(keys)}", string.Create(CultureInfo.InvariantCulture, $"{writer}.{i}"));
+            var (key, value) = ($"k{random.Next(keyCount)}", string.Create(CultureInfo.InvariantCulture, $"{writer}.{i}"));
             if (random.Next(2) == 0)
             {
                 var put = _recorder.Call(Operation.Put(writer, key, value));
                 _recorder.Return(
                     put,
-                    AnswerOf(await client.PutAsync(key, value, cancellationToken: CancellationToken.None), v =>
-                        Testing.Checker.Answer.Written(VersionOf(v))
+                    ToCheckerResult(await client.PutAsync(key, value, cancellationToken: CancellationToken.None), v =>
+                        Testing.Checker.Response.Written(ToHistoryVersion(v))
                     )
                 );
             }
@@ -82,8 +82,8 @@ internal sealed class WriteLoad(FirecloudClient client, int keys, int seed)
                 var delete = _recorder.Call(Operation.Delete(writer, key));
                 _recorder.Return(
                     delete,
-                    AnswerOf(await client.DeleteAsync(key, cancellationToken: CancellationToken.None), _ =>
-                        Testing.Checker.Answer.Written()
+                    ToCheckerResult(await client.DeleteAsync(key, cancellationToken: CancellationToken.None), _ =>
+                        Testing.Checker.Response.Written()
                     )
                 );
             }
@@ -91,24 +91,24 @@ internal sealed class WriteLoad(FirecloudClient client, int keys, int seed)
         }
     }
 
-    private async Task UntilAsync(long operations)
+    private async Task WaitForOperationCountAsync(long operations)
     {
-        var end = DateTime.UtcNow.AddSeconds(60);
+        var deadline = DateTime.UtcNow.AddSeconds(60);
         while (Operations < operations)
         {
-            Assert.True(DateTime.UtcNow < end, $"Only {Operations} operations completed within 60 seconds.");
+            Assert.True(DateTime.UtcNow < deadline, $"Only {Operations} operations completed within 60 seconds.");
             await Task.Delay(10);
         }
     }
 
-    private static Testing.Checker.Answer AnswerOf<T>(Answer<T> answer, Func<T, Testing.Checker.Answer> done) =>
-        answer switch
+    private static Testing.Checker.Response ToCheckerResult<T>(FirecloudResult<T> clientResult, Func<T, Testing.Checker.Response> convert) =>
+        clientResult switch
         {
-            Done<T> result => done(result.Value),
-            Refused<T> => Testing.Checker.Answer.Refused,
-            _ => Testing.Checker.Answer.Unknown,
+            Done<T> result => convert(result.Value),
+            Refused<T> => Testing.Checker.Response.Refused,
+            _ => Testing.Checker.Response.Unknown,
         };
 
-    private static HistoryVersion VersionOf(EntryVersion version) =>
+    private static HistoryVersion ToHistoryVersion(EntryVersion version) =>
         new(version.Ballot.Epoch, version.Ballot.Round, (ulong)version.Ballot.Node, version.Ballot.Boot, version.Sequence);
 }

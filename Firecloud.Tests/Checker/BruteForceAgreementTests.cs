@@ -14,14 +14,14 @@ public class BruteForceAgreementTests(ITestOutputHelper output)
     [InlineData(false, 7)]
     [InlineData(true, 5)]
     public void Checker_and_brute_force_agree_on_many_histories(bool versions, int operations) =>
-        Checker_and_brute_force_agree(versions, histories: 8_000, operations);
+        Checker_and_brute_force_agree_on_random_histories(versions, histories: 8_000, operations);
 
     [Theory]
     [InlineData(false, 2_000, 7)]
     [InlineData(true, 2_000, 5)]
-    public void Checker_and_brute_force_agree(bool versions, int histories, int operations)
+    public void Checker_and_brute_force_agree_on_random_histories(bool versions, int histories, int operations)
     {
-        var (right, wrong, onlyByVersion) = (0, 0, 0);
+        var (linearizableCount, violationCount, onlyByVersion) = (0, 0, 0);
         for (var i = 0; i < histories; i++)
         {
             var seed = Seed + i;
@@ -33,19 +33,19 @@ public class BruteForceAgreementTests(ITestOutputHelper output)
             AssertVerdict(byValue, history, new CheckerOptions { UseVersions = false }, seed);
             Assert.True(byValue || !byVersion, $"Seed {seed}: the history is linearizable with versions but not without them.");
             if (byVersion)
-                right++;
+                linearizableCount++;
             else
-                wrong++;
+                violationCount++;
             if (byValue && !byVersion)
                 onlyByVersion++;
         }
-        output.WriteLine($"Seed {Seed}: {right} histories are linearizable and {wrong} are not, {onlyByVersion} of them only because of versions.");
-        Assert.True(right > histories / 5 && wrong > histories / 5, $"The sample is unbalanced: {right} histories are linearizable and {wrong} are not.");
+        output.WriteLine($"Seed {Seed}: {linearizableCount} histories are linearizable and {violationCount} are not, {onlyByVersion} of them only because of versions.");
+        Assert.True(linearizableCount > histories / 5 && violationCount > histories / 5, $"The sample is unbalanced: {linearizableCount} histories are linearizable and {violationCount} are not.");
         Assert.True(!versions || onlyByVersion > histories / 50, $"Only {onlyByVersion} histories have a violation that only versions reveal.");
     }
 
     [Fact]
-    public void Counterexamples_are_not_linearizable_either_and_hold_nothing_superfluous()
+    public void Counterexample_is_not_linearizable_and_contains_no_unnecessary_read()
     {
         var found = 0;
         for (var seed = Seed; found < 400; seed++)
@@ -56,10 +56,10 @@ public class BruteForceAgreementTests(ITestOutputHelper output)
                 continue;
             found++;
             Assert.False(BruteForce.IsLinearizable(result.Counterexample, useVersions: true), $"seed {seed}\n{result}");
-            foreach (var read in result.Counterexample.Where(RegisterModel.SurelyReads))
+            foreach (var read in result.Counterexample.Where(RegisterModel.IsReadOnly))
             {
-                var fewer = result.Counterexample.Except([read]).ToList();
-                Assert.True(BruteForce.IsLinearizable(fewer, true), $"seed {seed}\n{result}\nThe counterexample does not need this read: {read}");
+                var withoutRead = result.Counterexample.Except([read]).ToList();
+                Assert.True(BruteForce.IsLinearizable(withoutRead, true), $"seed {seed}\n{result}\nThe counterexample does not need this read: {read}");
             }
         }
     }
@@ -91,22 +91,22 @@ public class BruteForceAgreementTests(ITestOutputHelper output)
         for (var changes = random.Next(4); changes > 0; changes--)
         {
             var i = random.Next(history.Count);
-            history[i] = history[i] with { Answer = Changed(history[i].Answer, random) };
+            history[i] = history[i] with { Response = Mutate(history[i].Response, random) };
         }
         return history;
     }
 
-    private static Answer Changed(Answer answer, Random random) =>
+    private static Response Mutate(Response result, Random random) =>
         random.Next(6) switch
         {
-            0 => answer with { Outcome = answer.Outcome == Outcome.Refused ? Outcome.Unknown : Outcome.Refused },
-            1 when answer.Applied is { } applied => answer with { Applied = !applied },
-            2 when answer.Number is { } number => answer with { Number = number + 1 },
-            3 or 4 when answer.Version is { } v => answer with
+            0 => result with { Outcome = result.Outcome == Outcome.Refused ? Outcome.Unknown : Outcome.Refused },
+            1 when result.Applied is { } applied => result with { Applied = !applied },
+            2 when result.Number is { } number => result with { Number = number + 1 },
+            3 or 4 when result.Version is { } v => result with
             {
                 Version = HistoryVersion.Of(Math.Max(3, v.Sequence + (ulong)random.Next(5)) - 2),
             },
-            _ when answer.ValueKnown => answer with { Value = new[] { "a", "b", "1", null }[random.Next(4)] },
-            _ => answer,
+            _ when result.ValueKnown => result with { Value = new[] { "a", "b", "1", null }[random.Next(4)] },
+            _ => result,
         };
 }

@@ -7,7 +7,7 @@ namespace Firecloud.Tests.Checker;
 public class HistoryRecorderTests
 {
     [Fact]
-    public async Task Clients_on_many_threads_leave_a_linearizable_history_of_a_locked_value()
+    public async Task Recorder_produces_a_linearizable_history_for_concurrent_access_to_a_locked_value()
     {
         var recorder = new HistoryRecorder();
         var gate = new Lock();
@@ -27,15 +27,15 @@ public class HistoryRecorderTests
                                 string? old;
                                 lock (gate)
                                     (old, value) = (value, text);
-                                recorder.Return(put, Answer.WithOld(old));
+                                recorder.Return(put, Response.WithPreviousValue(old));
                             }
                             else
                             {
                                 var get = recorder.Call(Operation.Get(client, "k"));
-                                string? now;
+                                string? current;
                                 lock (gate)
-                                    now = value;
-                                recorder.Return(get, Answer.Got(now));
+                                    current = value;
+                                recorder.Return(get, Response.Read(current));
                             }
                         }
                     })
@@ -49,26 +49,26 @@ public class HistoryRecorderTests
     }
 
     [Fact]
-    public void A_call_that_has_not_returned_has_no_answer()
+    public void Recorder_reports_an_unknown_outcome_for_a_call_that_has_not_returned()
     {
         var recorder = new HistoryRecorder();
-        recorder.Call(Operation.Put(1, "k", "a").At(7, 8, Answer.Written()));
-        var only = Assert.Single(recorder.ToHistory());
-        Assert.Equal((1L, Operation.Never, Answer.Unknown), (only.Call, only.Return, only.Answer));
+        recorder.Call(Operation.Put(1, "k", "a").At(7, 8, Response.Written()));
+        var operation = Assert.Single(recorder.ToHistory());
+        Assert.Equal((1L, Operation.Never, Response.Unknown), (operation.Call, operation.Return, operation.Response));
     }
 
     [Fact]
-    public void A_second_answer_is_refused_and_the_first_stays()
+    public void Recorder_rejects_a_second_result_for_a_call_and_keeps_the_first()
     {
         var recorder = new HistoryRecorder();
         var call = recorder.Call(Operation.Get(1, "k"));
-        recorder.Return(call, Answer.Got("a"));
-        Assert.Throws<InvalidOperationException>(() => recorder.Return(call, Answer.Got("b")));
-        Assert.Equal("a", Assert.Single(recorder.ToHistory()).Answer.Value);
+        recorder.Return(call, Response.Read("a"));
+        Assert.Throws<InvalidOperationException>(() => recorder.Return(call, Response.Read("b")));
+        Assert.Equal("a", Assert.Single(recorder.ToHistory()).Response.Value);
     }
 
     [Fact]
-    public void Versions_compare_field_by_field()
+    public void HistoryVersion_is_ordered_lexicographically_by_its_fields()
     {
         HistoryVersion[] ascending =
         [

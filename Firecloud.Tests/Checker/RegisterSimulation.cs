@@ -7,21 +7,21 @@ using Firecloud.Testing.Checker;
 
 namespace Firecloud.Tests.Checker;
 
-public enum PlantedBug
+public enum InjectedBug
 {
     None,
     StaleRead,
-    NewThenOld,
+    NonMonotonicRead,
     GarbageRead,
     LostWrite,
     AppliedTwice,
-    SwapSaidNo,
-    SwapSaidNoThenHappened,
-    SwapSaidYes,
+    AppliedSwapReportsFailure,
+    FailedSwapAppliedLater,
+    FailedSwapReportsSuccess,
     LostIncrement,
     DoubledIncrement,
-    UnknownTwice,
-    RefusedHappened,
+    UnknownWriteAppliedTwice,
+    RefusedWriteApplied,
     DeleteUndone,
     VersionReused,
     OldVersion,
@@ -40,7 +40,7 @@ internal sealed record SimulationOptions(int Seed)
     /// in separate keys.
     /// </summary>
     public bool FewValues { get; init; }
-    public PlantedBug Bug { get; init; }
+    public InjectedBug Bug { get; init; }
     public double BugRate { get; init; } = 0.05;
 }
 
@@ -49,10 +49,10 @@ internal sealed class RegisterSimulation(SimulationOptions options)
     private sealed class Cell
     {
         public string? Value;
-        public string? Before; // The value before the last write.
+        public string? PreviousValue; // The value before the last write.
         public ulong Version;
         // The time at which a get first returned the current value, or Operation.Never if no get has returned it.
-        public long SeenAt;
+        public long FirstReadAt;
         public Session? Writer; // The session that wrote the current value, or null after that write has returned.
     }
 
@@ -61,33 +61,33 @@ internal sealed class RegisterSimulation(SimulationOptions options)
         public int Client;
         public Operation? Request;
         public HistoryRecorder.Token? Token;
-        public Answer? Answer;
+        public Response? Response;
     }
 
-    private static readonly string[] FewTexts = ["a", "b", "1"];
+    private static readonly string[] RepeatingValues = ["a", "b", "1"];
     private readonly Random _random = new(options.Seed);
     private readonly HistoryRecorder _recorder = new();
     private readonly Dictionary<string, Cell> _cells = [];
-    private readonly List<Operation> _late = [];
-    private int _called;
+    private readonly List<Operation> _delayedOperations = [];
+    private int _callCount;
 
-    public int BugsPlanted { get; private set; }
+    public int InjectedBugCount { get; private set; }
 
     public IReadOnlyList<Operation> Run()
     {
         var sessions = Enumerable.Range(1, options.Clients).Select(c => new Session { Client = c }).ToList();
-        while (_called < options.Operations || sessions.Exists(s => s.Request is not null))
+        while (_callCount < options.Operations || sessions.Exists(s => s.Request is not null))
         {
             Step(sessions[_random.Next(sessions.Count)]);
-            if (_late.Count > 0 && _random.Next(20) == 0)
+            if (_delayedOperations.Count > 0 && _random.Next(20) == 0)
             {
-                var i = _random.Next(_late.Count);
-                Apply(_late[i], null);
-                _late.RemoveAt(i);
+                var i = _random.Next(_delayedOperations.Count);
+                Apply(_delayedOperations[i], null);
+                _delayedOperations.RemoveAt(i);
             }
             if (_random.Next(50) == 0)
                 // This simulates the store rewriting the same value under a new version.
-                CellOf(KeyName(_random.Next(options.Keys))).Version++;
+                GetCell(KeyName(_random.Next(options.Keys))).Version++;
         }
         return _recorder.ToHistory();
     }
@@ -96,78 +96,78 @@ internal sealed class RegisterSimulation(SimulationOptions options)
     {
         if (s.Request is null)
         {
-            if (_called >= options.Operations)
+            if (_callCount >= options.Operations)
                 return;
-            _called++;
+            _callCount++;
             s.Request = NextRequest(s.Client);
             s.Token = _recorder.Call(s.Request);
         }
-        else if (s.Answer is null)
-            Decide(s);
+        else if (s.Response is null)
+            Execute(s);
         else
         {
-            if (s.Answer.Outcome != Outcome.Unknown || _random.Next(2) == 0)
-                _recorder.Return(s.Token!, s.Answer);
-            var cell = CellOf(s.Request.Key);
+            if (s.Response.Outcome != Outcome.Unknown || _random.Next(2) == 0)
+                _recorder.Return(s.Token!, s.Response);
+            var cell = GetCell(s.Request.Key);
             if (cell.Writer == s)
                 cell.Writer = null;
-            if (s.Request.Kind == OperationKind.Get && s.Answer.ValueKnown && s.Answer.Value == cell.Value)
+            if (s.Request.Kind == OperationKind.Get && s.Response.ValueKnown && s.Response.Value == cell.Value)
             {
-                cell.SeenAt = Math.Min(cell.SeenAt, s.Token!.Operation.Return);
+                cell.FirstReadAt = Math.Min(cell.FirstReadAt, s.Token!.Operation.Return);
             }
-            (s.Request, s.Answer) = (null, null);
+            (s.Request, s.Response) = (null, null);
         }
     }
 
-    private void Decide(Session s)
+    private void Execute(Session s)
     {
         var request = s.Request!;
         if (_random.NextDouble() < options.UnknownRate)
         {
-            s.Answer = Answer.Unknown;
-            if (Plant(PlantedBug.UnknownTwice, request.Kind is OperationKind.Put or OperationKind.Increment))
+            s.Response = Response.Unknown;
+            if (TryInject(InjectedBug.UnknownWriteAppliedTwice, request.Kind is OperationKind.Put or OperationKind.Increment))
             {
                 Apply(request, null);
-                _late.Add(request);
+                _delayedOperations.Add(request);
             }
-            else if (_random.Next(3) is var fate && fate == 0)
+            else if (_random.Next(3) is var choice && choice == 0)
                 Apply(request, null);
-            else if (fate == 1)
-                _late.Add(request);
+            else if (choice == 1)
+                _delayedOperations.Add(request);
         }
         else if (_random.NextDouble() < 0.02)
         {
-            if (Plant(PlantedBug.RefusedHappened, request.Kind != OperationKind.Get))
-                _late.Add(request);
-            s.Answer = Answer.Refused;
+            if (TryInject(InjectedBug.RefusedWriteApplied, request.Kind != OperationKind.Get))
+                _delayedOperations.Add(request);
+            s.Response = Response.Refused;
         }
         else
         {
-            s.Answer = Apply(request, s);
+            s.Response = Apply(request, s);
             var isPut = request.Kind is OperationKind.Put or OperationKind.PutReturningOld;
-            if (Plant(PlantedBug.AppliedTwice, isPut))
-                _late.Add(request);
+            if (TryInject(InjectedBug.AppliedTwice, isPut))
+                _delayedOperations.Add(request);
         }
     }
 
-    private bool Plant(PlantedBug bug, bool fits)
+    private bool TryInject(InjectedBug bug, bool isApplicable)
     {
-        if (options.Bug != bug || !fits || _random.NextDouble() >= options.BugRate)
+        if (options.Bug != bug || !isApplicable || _random.NextDouble() >= options.BugRate)
             return false;
-        BugsPlanted++;
+        InjectedBugCount++;
         return true;
     }
 
     private string KeyName(int i) => !options.FewValues && i % 4 == 3 ? $"n{i}" : $"k{i}";
 
-    private Cell CellOf(string key) => _cells.TryGetValue(key, out var cell) ? cell : _cells[key] = new Cell();
+    private Cell GetCell(string key) => _cells.TryGetValue(key, out var cell) ? cell : _cells[key] = new Cell();
 
-    private string NewText() => options.FewValues ? FewTexts[_random.Next(FewTexts.Length)] : $"v{_called}";
+    private string NewText() => options.FewValues ? RepeatingValues[_random.Next(RepeatingValues.Length)] : $"v{_callCount}";
 
     private Operation NextRequest(int client)
     {
         var key = KeyName(_random.Next(options.Keys));
-        var cell = CellOf(key);
+        var cell = GetCell(key);
         if (key[0] == 'n')
             return _random.Next(2) == 0 ? Operation.Get(client, key) : Operation.Increment(client, key, 1);
         switch (_random.Next(options.FewValues ? 13 : 12))
@@ -183,7 +183,7 @@ internal sealed class RegisterSimulation(SimulationOptions options)
             case 8:
                 return Operation.DeleteReturningOld(client, key);
             case <= 10:
-                return Operation.CompareAndSet(client, key, _random.Next(4) == 0 ? cell.Before : cell.Value, NewText());
+                return Operation.CompareAndSet(client, key, _random.Next(4) == 0 ? cell.PreviousValue : cell.Value, NewText());
             case 11:
                 var expected =
                     _random.Next(4) == 0 || cell.Version == 0
@@ -196,76 +196,76 @@ internal sealed class RegisterSimulation(SimulationOptions options)
     }
 
     /// <summary>
-    /// Applies an operation and returns its result. <paramref name="by"/> is the session that receives the result, or null if the
+    /// Applies an operation and returns its result. <paramref name="session"/> is the session that receives the result, or null if the
     /// result is discarded.
     /// </summary>
-    private Answer Apply(Operation o, Session? by)
+    private Response Apply(Operation o, Session? session)
     {
-        var cell = CellOf(o.Key);
+        var cell = GetCell(o.Key);
         var old = cell.Value;
         switch (o.Kind)
         {
             case OperationKind.Get:
-                return Read(cell, by);
+                return Read(cell, session);
             case OperationKind.Put or OperationKind.PutReturningOld:
-                if (!Plant(PlantedBug.LostWrite, by is not null))
-                    Write(cell, o.Value, by);
+                if (!TryInject(InjectedBug.LostWrite, session is not null))
+                    Write(cell, o.Value, session);
                 var oldKnown = o.Kind == OperationKind.PutReturningOld && _random.Next(10) > 0;
-                return oldKnown ? Answer.WithOld(old, Named(cell)) : Answer.OldNotKnown(Named(cell));
+                return oldKnown ? Response.WithPreviousValue(old, MaybeReportVersion(cell)) : Response.PreviousValueUnknown(MaybeReportVersion(cell));
             case OperationKind.Delete or OperationKind.DeleteReturningOld:
                 if (old is not null)
-                    Write(cell, null, by);
-                if (Plant(PlantedBug.DeleteUndone, old is not null))
-                    _late.Add(Operation.Put(o.Client, o.Key, old!));
+                    Write(cell, null, session);
+                if (TryInject(InjectedBug.DeleteUndone, old is not null))
+                    _delayedOperations.Add(Operation.Put(o.Client, o.Key, old!));
                 if (o.Kind == OperationKind.DeleteReturningOld)
-                    return Answer.WithOld(old, Named(cell));
-                return _random.Next(2) == 0 ? Answer.Written(Named(cell)) : Answer.Deleted(old is not null, Named(cell));
+                    return Response.WithPreviousValue(old, MaybeReportVersion(cell));
+                return _random.Next(2) == 0 ? Response.Written(MaybeReportVersion(cell)) : Response.Deleted(old is not null, MaybeReportVersion(cell));
             case OperationKind.Increment:
-                return Increment(o, cell, by);
+                return Increment(o, cell, session);
             default:
-                return Compare(o, cell, by);
+                return Compare(o, cell, session);
         }
     }
 
-    private void Write(Cell cell, string? value, Session? by)
+    private void Write(Cell cell, string? value, Session? session)
     {
-        (cell.Before, cell.Value, cell.SeenAt, cell.Writer) = (cell.Value, value, Operation.Never, by);
-        if (!Plant(PlantedBug.VersionReused, by is not null && cell.Version > 0))
+        (cell.PreviousValue, cell.Value, cell.FirstReadAt, cell.Writer) = (cell.Value, value, Operation.Never, session);
+        if (!TryInject(InjectedBug.VersionReused, session is not null && cell.Version > 0))
             cell.Version += (ulong)_random.Next(1, 3);
     }
 
-    private HistoryVersion? Named(Cell cell) =>
+    private HistoryVersion? MaybeReportVersion(Cell cell) =>
         options.Versions && cell.Version > 0 && _random.Next(8) > 0 ? HistoryVersion.Of(cell.Version) : null;
 
-    private Answer Read(Cell cell, Session? by)
+    private Response Read(Cell cell, Session? session)
     {
-        var old = cell.Before != cell.Value;
-        if (Plant(PlantedBug.StaleRead, old && cell.Writer is null))
-            return Answer.Got(cell.Before);
-        var newSeenBefore = cell.Writer is not null && by is not null && by.Token!.Operation.Call > cell.SeenAt;
-        if (Plant(PlantedBug.NewThenOld, old && newSeenBefore && cell.Before is not null))
-            return Answer.Got(cell.Before);
-        if (Plant(PlantedBug.GarbageRead, true))
-            return Answer.Got("garbage");
-        if (Plant(PlantedBug.OldVersion, cell.Version > 3))
-            return Answer.Got(cell.Value, HistoryVersion.Of(cell.Version - 3));
-        return Answer.Got(cell.Value, Named(cell));
+        var old = cell.PreviousValue != cell.Value;
+        if (TryInject(InjectedBug.StaleRead, old && cell.Writer is null))
+            return Response.Read(cell.PreviousValue);
+        var newSeenBefore = cell.Writer is not null && session is not null && session.Token!.Operation.Call > cell.FirstReadAt;
+        if (TryInject(InjectedBug.NonMonotonicRead, old && newSeenBefore && cell.PreviousValue is not null))
+            return Response.Read(cell.PreviousValue);
+        if (TryInject(InjectedBug.GarbageRead, true))
+            return Response.Read("garbage");
+        if (TryInject(InjectedBug.OldVersion, cell.Version > 3))
+            return Response.Read(cell.Value, HistoryVersion.Of(cell.Version - 3));
+        return Response.Read(cell.Value, MaybeReportVersion(cell));
     }
 
-    private Answer Increment(Operation o, Cell cell, Session? by)
+    private Response Increment(Operation o, Cell cell, Session? session)
     {
         if (!long.TryParse(cell.Value ?? "0", out var old))
-            return Answer.Refused;
+            return Response.Refused;
         var factor =
-            Plant(PlantedBug.LostIncrement, by is not null) ? 0
-            : Plant(PlantedBug.DoubledIncrement, true) ? 2
+            TryInject(InjectedBug.LostIncrement, session is not null) ? 0
+            : TryInject(InjectedBug.DoubledIncrement, true) ? 2
             : 1;
         if (factor > 0)
-            Write(cell, $"{old + factor * o.Delta}", by);
-        return _random.Next(10) == 0 ? Answer.Written(Named(cell)) : Answer.Counted(old + o.Delta, Named(cell));
+            Write(cell, $"{old + factor * o.Delta}", session);
+        return _random.Next(10) == 0 ? Response.Written(MaybeReportVersion(cell)) : Response.Incremented(old + o.Delta, MaybeReportVersion(cell));
     }
 
-    private Answer Compare(Operation o, Cell cell, Session? by)
+    private Response Compare(Operation o, Cell cell, Session? session)
     {
         var matches =
             o.Kind == OperationKind.CompareAndSet ? cell.Value == o.Expected
@@ -273,15 +273,15 @@ internal sealed class RegisterSimulation(SimulationOptions options)
             : cell.Value is null;
         if (!matches)
         {
-            if (Plant(PlantedBug.SwapSaidYes, by is not null))
-                return Answer.Swapped();
-            if (Plant(PlantedBug.SwapSaidNoThenHappened, by is not null && o.Value != null))
+            if (TryInject(InjectedBug.FailedSwapReportsSuccess, session is not null))
+                return Response.Swapped();
+            if (TryInject(InjectedBug.FailedSwapAppliedLater, session is not null && o.Value != null))
             {
-                _late.Add(Operation.Put(o.Client, o.Key, o.Value!));
+                _delayedOperations.Add(Operation.Put(o.Client, o.Key, o.Value!));
             }
-            return _random.Next(2) == 0 ? Answer.NotSwapped(Named(cell)) : Answer.NotSwappedBecause(cell.Value, Named(cell));
+            return _random.Next(2) == 0 ? Response.NotSwapped(MaybeReportVersion(cell)) : Response.NotSwappedWithCurrent(cell.Value, MaybeReportVersion(cell));
         }
-        Write(cell, o.Value, by);
-        return Plant(PlantedBug.SwapSaidNo, by is not null) ? Answer.NotSwapped() : Answer.Swapped(Named(cell));
+        Write(cell, o.Value, session);
+        return TryInject(InjectedBug.AppliedSwapReportsFailure, session is not null) ? Response.NotSwapped() : Response.Swapped(MaybeReportVersion(cell));
     }
 }

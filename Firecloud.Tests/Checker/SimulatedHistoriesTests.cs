@@ -11,7 +11,7 @@ public class SimulatedHistoriesTests(ITestOutputHelper output)
     [InlineData(false, false)]
     [InlineData(true, false)]
     [InlineData(true, true)]
-    public void Correct_histories_are_accepted_with_and_without_versions(bool versions, bool fewValues) =>
+    public void Checker_accepts_correct_histories_with_and_without_versions(bool versions, bool fewValues) =>
         CheckCorrectHistories(versions, fewValues, seeds: 3);
 
     [Theory, Trait("Category", "Soak")]
@@ -28,11 +28,11 @@ public class SimulatedHistoriesTests(ITestOutputHelper output)
             var options = new SimulationOptions(seed) { Versions = versions, FewValues = fewValues };
             var history = new RegisterSimulation(options).Run();
             Assert.Equal(2000, history.Count);
-            Assert.InRange(history.Count(o => o.Answer.Outcome == Outcome.Unknown), 10, 100);
-            foreach (var rules in AllOptions)
+            Assert.InRange(history.Count(o => o.Response.Outcome == Outcome.Unknown), 10, 100);
+            foreach (var checkerOptions in AllOptions)
             {
-                var result = LinearizabilityChecker.Check(history, rules);
-                Assert.True(result.IsOk, $"seed {seed}, {rules}\n{result}");
+                var result = LinearizabilityChecker.Check(history, checkerOptions);
+                Assert.True(result.IsOk, $"seed {seed}, {checkerOptions}\n{result}");
                 // An efficient search tries each operation only a few times, whereas a search with poor pruning takes millions of
                 // steps.
                 Assert.InRange(result.Steps, history.Count, 20 * history.Count);
@@ -41,7 +41,7 @@ public class SimulatedHistoriesTests(ITestOutputHelper output)
     }
 
     [Fact]
-    public void Thousands_of_operations_on_one_key_are_checked()
+    public void Checker_accepts_thousands_of_operations_on_one_key()
     {
         var simulation = new RegisterSimulation(
             new SimulationOptions(7)
@@ -57,32 +57,32 @@ public class SimulatedHistoriesTests(ITestOutputHelper output)
         Assert.True(result.IsOk, result.Text);
     }
 
-    public static TheoryData<PlantedBug> Bugs => [.. Enum.GetValues<PlantedBug>().Except([PlantedBug.None])];
+    public static TheoryData<InjectedBug> Bugs => [.. Enum.GetValues<InjectedBug>().Except([InjectedBug.None])];
 
     [Theory, MemberData(nameof(Bugs))]
-    public void Planted_bug_is_found_and_explained(PlantedBug bug)
+    public void Checker_detects_an_injected_bug_and_returns_a_short_counterexample(InjectedBug bug)
     {
         var sizes = new List<int>();
         for (var seed = 1; seed <= 5; seed++)
         {
-            var needsVersions = bug is PlantedBug.VersionReused or PlantedBug.OldVersion;
+            var needsVersions = bug is InjectedBug.VersionReused or InjectedBug.OldVersion;
             // These bugs can occur only in rare situations, so they need a higher injection rate.
-            var rare = bug is PlantedBug.UnknownTwice or PlantedBug.RefusedHappened or PlantedBug.NewThenOld;
+            var rare = bug is InjectedBug.UnknownWriteAppliedTwice or InjectedBug.RefusedWriteApplied or InjectedBug.NonMonotonicRead;
             var simulation = new RegisterSimulation(
                 new SimulationOptions(seed)
                 {
                     Bug = bug,
                     BugRate = rare ? 1 : 0.05,
                     UnknownRate = rare ? 0.05 : 0.02,
-                    Keys = bug == PlantedBug.NewThenOld ? 2 : 10,
-                    Clients = bug == PlantedBug.NewThenOld ? 8 : 16,
+                    Keys = bug == InjectedBug.NonMonotonicRead ? 2 : 10,
+                    Clients = bug == InjectedBug.NonMonotonicRead ? 8 : 16,
                     Versions = needsVersions || seed % 2 == 0,
                 }
             );
             var history = simulation.Run();
-            Assert.True(simulation.BugsPlanted > 0, $"Seed {seed} injected no bug.");
+            Assert.True(simulation.InjectedBugCount > 0, $"Seed {seed} injected no bug.");
             var result = LinearizabilityChecker.Check(history);
-            Assert.True(result.Verdict == Verdict.Violation, $"{bug} was injected {simulation.BugsPlanted} times with seed {seed}, but the result is: {result}");
+            Assert.True(result.Verdict == Verdict.Violation, $"{bug} was injected {simulation.InjectedBugCount} times with seed {seed}, but the result is: {result}");
             Assert.Equal(Verdict.Violation, LinearizabilityChecker.Check(result.Counterexample).Verdict);
             Assert.True(result.Counterexample.Count < history.Count(o => o.Key == result.Key), result.Text);
             sizes.Add(result.Counterexample.Count);
@@ -96,9 +96,9 @@ public class SimulatedHistoriesTests(ITestOutputHelper output)
     }
 
     [Fact]
-    public void Errors_in_versions_alone_are_invisible_without_the_version_rule()
+    public void Checker_misses_version_bugs_when_version_checking_is_disabled()
     {
-        foreach (var bug in new[] { PlantedBug.VersionReused, PlantedBug.OldVersion })
+        foreach (var bug in new[] { InjectedBug.VersionReused, InjectedBug.OldVersion })
         {
             var history = new RegisterSimulation(
                 new SimulationOptions(3)

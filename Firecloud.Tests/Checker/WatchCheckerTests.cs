@@ -8,11 +8,11 @@ public sealed class WatchCheckerTests
     // Key k is set to 1, set to 2 and deleted, and the write of 3 is refused. Only key m exists at the end.
     private static readonly Operation[] History =
     [
-        Operation.Put(0, "k", "1").At(10, 20, Answer.Written(HistoryVersion.Of(1))),
-        Operation.Put(0, "k", "2").At(30, 40, Answer.Written(HistoryVersion.Of(2))),
-        Operation.Put(0, "k", "3").At(50, 60, Answer.Refused),
-        Operation.Delete(0, "k").At(70, 80, Answer.Written()),
-        Operation.Put(1, "m", "4").At(1, 2, Answer.Written(HistoryVersion.Of(4))),
+        Operation.Put(0, "k", "1").At(10, 20, Response.Written(HistoryVersion.Of(1))),
+        Operation.Put(0, "k", "2").At(30, 40, Response.Written(HistoryVersion.Of(2))),
+        Operation.Put(0, "k", "3").At(50, 60, Response.Refused),
+        Operation.Delete(0, "k").At(70, 80, Response.Written()),
+        Operation.Put(1, "m", "4").At(1, 2, Response.Written(HistoryVersion.Of(4))),
     ];
 
     [Theory]
@@ -27,20 +27,20 @@ public sealed class WatchCheckerTests
     [InlineData("k2 k1 k- m4", "order")]
     [InlineData("k2 k- k2 k- m4", "order")]
     [InlineData("k1 k- m4", "order", 21)]
-    public void It_finds_what_is_planted_and_nothing_else(string events, string? wrong, int from = 100)
+    public void WatchChecker_reports_exactly_the_violation_in_an_event_sequence(string events, string? expectedViolation, int startTime = 100)
     {
-        var told = events
+        var notifications = events
             .Split(' ')
             .Select(
                 (text, i) =>
                     text switch
                     {
-                        "gap" => new Told(from + i, null),
-                        [_, '-'] => new Told(from + i, text[..1]),
-                        _ => new Told(from + i, text[..1], text[1..], HistoryVersion.Of((ulong)(text[1] - '0'))),
+                        "gap" => new WatchObservation(startTime + i, null),
+                        [_, '-'] => new WatchObservation(startTime + i, text[..1]),
+                        _ => new WatchObservation(startTime + i, text[..1], text[1..], HistoryVersion.Of((ulong)(text[1] - '0'))),
                     }
             );
-        var found = WatchChecker.Check(History, [.. told], new Dictionary<string, string> { ["m"] = "4" });
-        Assert.Equal(wrong, found.SingleOrDefault()?.Split(':')[0]);
+        var violations = WatchChecker.Check(History, [.. notifications], new Dictionary<string, string> { ["m"] = "4" });
+        Assert.Equal(expectedViolation, violations.SingleOrDefault()?.Split(':')[0]);
     }
 }

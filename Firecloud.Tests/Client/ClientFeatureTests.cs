@@ -15,7 +15,7 @@ public sealed partial class ClientFeatureTests(ClientFixture fixture) : IClassFi
     private readonly FirecloudClient _client = fixture.Remote;
 
     [Fact]
-    public async Task A_value_has_an_expiry_that_can_be_read_changed_and_kept()
+    public async Task Client_reads_changes_preserves_and_removes_the_expiration_of_a_key()
     {
         await _client.PutAsync("expiry", "v", Expiry.After(TimeSpan.FromHours(1)));
         var entry = (await _client.GetAsync("expiry")).Result!;
@@ -34,7 +34,7 @@ public sealed partial class ClientFeatureTests(ClientFixture fixture) : IClassFi
     }
 
     [Fact]
-    public async Task An_update_is_done_once_whoever_writes_meanwhile()
+    public async Task Update_is_applied_exactly_once_under_concurrent_writes()
     {
         await Task.WhenAll(
             Enumerable
@@ -42,10 +42,10 @@ public sealed partial class ClientFeatureTests(ClientFixture fixture) : IClassFi
                 .Select(async _ =>
                 {
                     for (var i = 0; i < 10; i++)
-                        Assert.True((await _client.UpdateAsync("list", old => (old?.Text ?? "") + "x")).IsDone);
+                        Assert.True((await _client.UpdateAsync("list", current => (current?.Text ?? "") + "x")).IsDone);
                 })
         );
-        var list = await _client.UpdateAsync("list", old => old!.Text + "!");
+        var list = await _client.UpdateAsync("list", current => current!.Text + "!");
         Assert.Equal(new string('x', 80) + "!", list.Result!.Text);
         Assert.Equal(list.Result.Version, (await _client.GetAsync("list")).Result!.Version);
         Assert.Null((await _client.UpdateAsync("list", _ => null)).Result);
@@ -58,9 +58,9 @@ public sealed partial class ClientFeatureTests(ClientFixture fixture) : IClassFi
     {
         Func<Entry?, StoreValue?>[] deletes =
         [
-            old => old is null ? new byte[1] : null,
-            old => old is null ? "text" : null,
-            old => old is null ? StoreValue.FromString("text") : default(StoreValue?),
+            current => current is null ? new byte[1] : null,
+            current => current is null ? "text" : null,
+            current => current is null ? StoreValue.FromString("text") : default(StoreValue?),
         ];
         foreach (var delete in deletes)
         {
@@ -78,9 +78,9 @@ public sealed partial class ClientFeatureTests(ClientFixture fixture) : IClassFi
             _client.UpdateAsync("default memory", _ => default(ReadOnlyMemory<byte>)).AsTask()
         );
         Assert.Equal("v", (await _client.GetAsync("default memory")).Result!.Text);
-        Assert.Equal("", (await _client.UpdateAsync("default memory", old => old!.Value[..0])).Result!.Text);
+        Assert.Equal("", (await _client.UpdateAsync("default memory", current => current!.Value[..0])).Result!.Text);
         Assert.True((await _client.PutAsync("default memory", ReadOnlyMemory<byte>.Empty)).IsDone);
-        var absent = (await _client.PutReturningOldAsync("lifted memory", "v")).Result.Old;
+        var absent = (await _client.GetAndPutAsync("lifted memory", "v")).Result.PreviousValue;
         Assert.True((await _client.CompareAndSetAsync("lifted memory", "v", absent)).Result.Swapped);
         Assert.Null((await _client.GetAsync("lifted memory")).Result);
     }
@@ -88,15 +88,15 @@ public sealed partial class ClientFeatureTests(ClientFixture fixture) : IClassFi
     [Fact]
     public async Task CompareAndSet_treats_a_null_array_as_absent_and_Put_rejects_it()
     {
-        var (none, hour) = (default(byte[])!, Expiry.After(TimeSpan.FromHours(1)));
-        Assert.True((await _client.CompareAndSetAsync("null array", none, "v", hour)).Result.Swapped);
-        Assert.True((await _client.CompareAndSetAsync("null array", "v", none, hour)).Result.Swapped);
-        await Assert.ThrowsAsync<ArgumentNullException>(() => _client.PutAsync("null array", none).AsTask());
+        var (nullArray, oneHour) = (default(byte[])!, Expiry.After(TimeSpan.FromHours(1)));
+        Assert.True((await _client.CompareAndSetAsync("null array", nullArray, "v", oneHour)).Result.Swapped);
+        Assert.True((await _client.CompareAndSetAsync("null array", "v", nullArray, oneHour)).Result.Swapped);
+        await Assert.ThrowsAsync<ArgumentNullException>(() => _client.PutAsync("null array", nullArray).AsTask());
         Assert.Null((await _client.GetAsync("null array")).Result);
     }
 
     [Fact]
-    public async Task Many_keys_have_an_answer_each_in_their_order()
+    public async Task Batch_operations_return_one_result_per_key_in_input_order()
     {
         var entries = Enumerable
             .Range(0, 300)
@@ -104,15 +104,15 @@ public sealed partial class ClientFeatureTests(ClientFixture fixture) : IClassFi
             .ToList();
         Assert.All(await _client.PutManyAsync(entries), a => Assert.True(a.IsDone));
         await _client.DeleteManyAsync(["many 7"]);
-        var got = await _client.GetManyAsync([.. entries.Select(e => e.Key), "", new byte[200]]);
+        var results = await _client.GetManyAsync([.. entries.Select(e => e.Key), "", new byte[200]]);
         for (var i = 0; i < 300; i++)
-            Assert.Equal(i == 7 ? null : $"{i}", got[i].Result?.Text);
-        Assert.Contains("empty", Assert.IsType<Refused<Entry?>>(got[300]).Message, StringComparison.Ordinal);
-        Assert.Contains("200", Assert.IsType<Refused<Entry?>>(got[301]).Message, StringComparison.Ordinal);
+            Assert.Equal(i == 7 ? null : $"{i}", results[i].Result?.Text);
+        Assert.Contains("empty", Assert.IsType<Refused<Entry?>>(results[300]).Message, StringComparison.Ordinal);
+        Assert.Contains("200", Assert.IsType<Refused<Entry?>>(results[301]).Message, StringComparison.Ordinal);
     }
 
     [Fact]
-    public async Task A_scan_finds_each_key_of_a_prefix_once_with_its_value()
+    public async Task Scan_returns_each_key_with_the_prefix_exactly_once_with_its_value()
     {
         var local = fixture.Local;
         var entries = Enumerable
@@ -136,18 +136,18 @@ public sealed partial class ClientFeatureTests(ClientFixture fixture) : IClassFi
     }
 
     [Fact]
-    public async Task Values_may_be_json()
+    public async Task PutJson_and_GetJson_round_trip_an_object()
     {
         var order = new Order("tea", 3);
-        await _client.PutJsonAsync("order", order, Json.Default.Order);
-        Assert.Equal(order, (await _client.GetJsonAsync("order", Json.Default.Order)).Result!.Value);
-        Assert.Null((await _client.GetJsonAsync("no order", Json.Default.Order)).Result);
+        await _client.PutJsonAsync("order", order, OrderJsonContext.Default.Order);
+        Assert.Equal(order, (await _client.GetJsonAsync("order", OrderJsonContext.Default.Order)).Result!.Value);
+        Assert.Null((await _client.GetJsonAsync("no order", OrderJsonContext.Default.Order)).Result);
     }
 
     [Fact]
-    public async Task Telemetry_names_operations_and_what_went_wrong()
+    public async Task Telemetry_reports_the_operation_name_and_the_error_type()
     {
-        var told = new ConcurrentBag<string>();
+        var recorded = new ConcurrentBag<string>();
         using var meters = new MeterListener();
         meters.InstrumentPublished = (instrument, listener) =>
         {
@@ -156,33 +156,33 @@ public sealed partial class ClientFeatureTests(ClientFixture fixture) : IClassFi
         };
         meters.SetMeasurementEventCallback<double>(
             (instrument, seconds, tags, _) =>
-                told.Add($"{instrument.Name} {seconds > 0} {string.Join(' ', tags.ToArray().Select(t => t.Value))}")
+                recorded.Add($"{instrument.Name} {seconds > 0} {string.Join(' ', tags.ToArray().Select(t => t.Value))}")
         );
         meters.Start();
         using var activities = new ActivityListener
         {
             ShouldListenTo = source => source.Name == ClientTelemetry.Name,
             Sample = (ref _) => ActivitySamplingResult.AllData,
-            ActivityStopped = a => told.Add($"{a.Kind} {a.OperationName} {a.GetTagItem("error.type")}"),
+            ActivityStopped = a => recorded.Add($"{a.Kind} {a.OperationName} {a.GetTagItem("error.type")}"),
         };
         ActivitySource.AddActivityListener(activities);
         await _client.PutAsync("telemetry", "v");
         await _client.GetAsync(new byte[200]);
-        Assert.Contains("db.client.operation.duration True firecloud Put", told);
-        Assert.Contains("db.client.operation.duration True firecloud Get BadRequest", told);
-        Assert.Contains("Client Put ", told);
-        Assert.Contains("Client Get BadRequest", told);
+        Assert.Contains("db.client.operation.duration True firecloud Put", recorded);
+        Assert.Contains("db.client.operation.duration True firecloud Get BadRequest", recorded);
+        Assert.Contains("Client Put ", recorded);
+        Assert.Contains("Client Get BadRequest", recorded);
     }
 
     [Fact]
-    public async Task One_trace_shows_the_caller_the_client_and_the_owner()
+    public async Task Trace_links_the_spans_of_the_caller_the_client_and_the_shard_owner()
     {
-        var seen = new ConcurrentBag<Activity>();
+        var activities = new ConcurrentBag<Activity>();
         using var listener = new ActivityListener
         {
             ShouldListenTo = source => source.Name is ClientTelemetry.Name or NodeTelemetry.Name or "caller",
             Sample = (ref _) => ActivitySamplingResult.AllDataAndRecorded,
-            ActivityStopped = seen.Add,
+            ActivityStopped = activities.Add,
         };
         ActivitySource.AddActivityListener(listener);
         using var source = new ActivitySource("caller");
@@ -190,44 +190,44 @@ public sealed partial class ClientFeatureTests(ClientFixture fixture) : IClassFi
         {
             await _client.PutAsync("trace", "v");
             Assert.Same(caller, Activity.Current);
-            var client = Assert.Single(seen, a => a.ParentSpanId == caller.SpanId);
+            var client = Assert.Single(activities, a => a.ParentSpanId == caller.SpanId);
             // The first node that received the request may have redirected or forwarded the request, so there can be several
             // spans.
-            var answers = seen.Where(a => a.ParentSpanId == client.SpanId);
-            var owner = answers.First(a => a.GetTagItem("db.response.status_code") is "Done");
+            var nodeSpans = activities.Where(a => a.ParentSpanId == client.SpanId);
+            var owner = nodeSpans.First(a => a.GetTagItem("db.response.status_code") is "Done");
             Assert.Equal((ClientTelemetry.Name, NodeTelemetry.Name), (client.Source.Name, owner.Source.Name));
             Assert.Equal((caller.TraceId, "owner Put"), (owner.TraceId, owner.OperationName));
         }
     }
 
     [Fact]
-    public async Task What_goes_on_after_its_request_has_ended_has_traces_of_its_own()
+    public async Task Client_starts_a_new_trace_for_background_operations_after_the_parent_activity_has_stopped()
     {
-        var seen = new ConcurrentBag<Activity>();
+        var activities = new ConcurrentBag<Activity>();
         using var listener = new ActivityListener
         {
             ShouldListenTo = source => source.Name is ClientTelemetry.Name or "ended",
             Sample = (ref _) => ActivitySamplingResult.AllData,
-            ActivityStopped = seen.Add,
+            ActivityStopped = activities.Add,
         };
         ActivitySource.AddActivityListener(listener);
         using var source = new ActivitySource("ended");
-        var ended = source.StartActivity("ended")!;
+        var parent = source.StartActivity("ended")!;
         var background = Task.Run(async () =>
         {
-            while (!ended.IsStopped)
+            while (!parent.IsStopped)
                 await Task.Yield();
             await _client.GetAsync("ended");
             Assert.Null(Activity.Current);
             await _client.GetAsync("ended");
         });
-        ended.Stop();
+        parent.Stop();
         await background;
-        Assert.Single(seen, a => a.ParentSpanId == ended.SpanId);
+        Assert.Single(activities, a => a.ParentSpanId == parent.SpanId);
     }
 
-    internal sealed record Order(string What, int Count);
+    internal sealed record Order(string Product, int Count);
 
     [JsonSerializable(typeof(Order))]
-    internal sealed partial class Json : JsonSerializerContext;
+    internal sealed partial class OrderJsonContext : JsonSerializerContext;
 }

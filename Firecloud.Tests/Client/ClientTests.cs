@@ -36,59 +36,59 @@ public sealed class ClientFixture : IAsyncLifetime
 
 public sealed class ClientTests(ClientFixture fixture) : IClassFixture<ClientFixture>
 {
-    private static int _keys;
+    private static int _keyCounter;
 
-    private readonly string _key = $"key{Interlocked.Increment(ref _keys)}";
+    private readonly string _key = $"key{Interlocked.Increment(ref _keyCounter)}";
 
-    private FirecloudClient Client(bool remote) => remote ? fixture.Remote : fixture.Local;
+    private FirecloudClient GetClient(bool remote) => remote ? fixture.Remote : fixture.Local;
 
     [Theory]
     [InlineData(true)]
     [InlineData(false)]
-    public async Task What_is_put_until_a_time_is_gone_then(bool remote)
+    public async Task Get_returns_null_after_the_expiration_time_of_a_key(bool remote)
     {
-        await Client(remote).PutAsync(_key, "v", Expiry.At(DateTimeOffset.UtcNow.AddHours(1)));
-        Assert.Equal("v", (await Client(remote).GetAsync(_key)).Result!.Text);
-        await Client(remote).PutAsync(_key, "w", Expiry.After(TimeSpan.Zero));
-        Assert.Null((await Client(!remote).GetAsync(_key)).Result);
-        await Client(remote).PutAsync(_key, "x", Expiry.At(DateTimeOffset.MinValue));
-        Assert.Null((await Client(remote).GetAsync(_key)).Result);
+        await GetClient(remote).PutAsync(_key, "v", Expiry.At(DateTimeOffset.UtcNow.AddHours(1)));
+        Assert.Equal("v", (await GetClient(remote).GetAsync(_key)).Result!.Text);
+        await GetClient(remote).PutAsync(_key, "w", Expiry.After(TimeSpan.Zero));
+        Assert.Null((await GetClient(!remote).GetAsync(_key)).Result);
+        await GetClient(remote).PutAsync(_key, "x", Expiry.At(DateTimeOffset.MinValue));
+        Assert.Null((await GetClient(remote).GetAsync(_key)).Result);
     }
 
     [Theory]
     [InlineData(true)]
     [InlineData(false)]
-    public async Task What_was_put_is_got_with_its_version_and_by_every_other_client(bool remote)
+    public async Task Get_returns_the_written_value_and_version_to_every_client(bool remote)
     {
-        Assert.Null((await Client(remote).GetAsync(_key)).Result);
-        var version = (await Client(remote).PutAsync(_key, "väl")).Result;
+        Assert.Null((await GetClient(remote).GetAsync(_key)).Result);
+        var version = (await GetClient(remote).PutAsync(_key, "väl")).Result;
         foreach (var reader in new[] { fixture.Remote, fixture.Local })
         {
             var entry = (await reader.GetAsync(_key)).Result!;
             Assert.Equal(("väl", version), (entry.Text, entry.Version));
         }
-        var later = (await Client(remote).PutAsync(_key, Array.Empty<byte>())).Result;
-        Assert.True(later > version);
-        Assert.Equal(0, (await Client(!remote).GetAsync(_key)).Result!.Value.Length);
+        var laterVersion = (await GetClient(remote).PutAsync(_key, Array.Empty<byte>())).Result;
+        Assert.True(laterVersion > version);
+        Assert.Equal(0, (await GetClient(!remote).GetAsync(_key)).Result!.Value.Length);
     }
 
     [Theory]
     [InlineData(true)]
     [InlineData(false)]
-    public async Task Writes_that_return_the_old_value_return_it_or_nothing(bool remote)
+    public async Task GetAndPut_and_GetAndDelete_return_the_previous_value_or_null(bool remote)
     {
-        var client = Client(remote);
-        var first = (await client.PutReturningOldAsync(_key, "a")).Result;
-        Assert.Null(first.Old);
-        Assert.True(first.OldKnown);
-        var second = (await client.PutReturningOldAsync(_key, "b")).Result;
-        Assert.Equal("a", Encoding.UTF8.GetString(second.Old!.Value.Span));
+        var client = GetClient(remote);
+        var first = (await client.GetAndPutAsync(_key, "a")).Result;
+        Assert.Null(first.PreviousValue);
+        Assert.True(first.IsPreviousValueKnown);
+        var second = (await client.GetAndPutAsync(_key, "b")).Result;
+        Assert.Equal("a", Encoding.UTF8.GetString(second.PreviousValue!.Value.Span));
         Assert.True(second.Version > first.Version);
-        var deleted = (await client.DeleteReturningOldAsync(_key)).Result;
-        Assert.Equal("b", Encoding.UTF8.GetString(deleted.Old!.Value.Span));
+        var deleted = (await client.GetAndDeleteAsync(_key)).Result;
+        Assert.Equal("b", Encoding.UTF8.GetString(deleted.PreviousValue!.Value.Span));
         Assert.Equal(EntryVersion.None, deleted.Version);
-        var nothing = (await client.DeleteReturningOldAsync(_key)).Result;
-        Assert.Null(nothing.Old);
+        var secondDelete = (await client.GetAndDeleteAsync(_key)).Result;
+        Assert.Null(secondDelete.PreviousValue);
         Assert.True((await client.DeleteAsync(_key)).Result);
         Assert.Null((await client.GetAsync(_key)).Result);
     }
@@ -96,13 +96,13 @@ public sealed class ClientTests(ClientFixture fixture) : IClassFixture<ClientFix
     [Theory]
     [InlineData(true)]
     [InlineData(false)]
-    public async Task Compare_and_set_by_version_swaps_once_also_where_there_is_nothing_yet(bool remote)
+    public async Task CompareAndSet_by_version_succeeds_only_once_per_version_including_for_an_absent_key(bool remote)
     {
-        var client = Client(remote);
+        var client = GetClient(remote);
         var created = (await client.CompareAndSetAsync(_key, EntryVersion.None, "a")).Result;
         Assert.True(created.Swapped);
-        var again = (await client.CompareAndSetAsync(_key, EntryVersion.None, "b")).Result;
-        Assert.Equal((false, "a", created.Version), (again.Swapped, again.Current!.Text, again.Current.Version));
+        var duplicate = (await client.CompareAndSetAsync(_key, EntryVersion.None, "b")).Result;
+        Assert.Equal((false, "a", created.Version), (duplicate.Swapped, duplicate.Current!.Text, duplicate.Current.Version));
         var swapped = (await client.CompareAndSetAsync(_key, created.Version, "c")).Result;
         Assert.True(swapped.Swapped && swapped.Version > created.Version);
         Assert.False((await client.CompareAndSetAsync(_key, created.Version, "d")).Result.Swapped);
@@ -110,25 +110,25 @@ public sealed class ClientTests(ClientFixture fixture) : IClassFixture<ClientFix
         Assert.True((await client.CompareAndSetAsync(_key, swapped.Version, null)).Result.Swapped);
         Assert.Null((await client.GetAsync(_key)).Result);
         await client.PutAsync(_key, "c");
-        var late = (await client.CompareAndSetAsync(_key, swapped.Version, "e")).Result;
-        Assert.False(late.Swapped);
-        Assert.True(late.Current!.Version > swapped.Version);
+        var stale = (await client.CompareAndSetAsync(_key, swapped.Version, "e")).Result;
+        Assert.False(stale.Swapped);
+        Assert.True(stale.Current!.Version > swapped.Version);
     }
 
     [Fact]
-    public async Task Compare_and_set_by_value_tells_what_is_there_instead()
+    public async Task CompareAndSet_by_value_returns_the_current_entry_when_the_comparison_fails()
     {
         Assert.True((await fixture.Remote.CompareAndSetAsync(_key, (StoreValue?)null, "a")).Result.Swapped);
-        var no = (await fixture.Local.CompareAndSetAsync(_key, (StoreValue?)"x", "b")).Result;
-        Assert.Equal((false, "a"), (no.Swapped, no.Current!.Text));
+        var mismatch = (await fixture.Local.CompareAndSetAsync(_key, (StoreValue?)"x", "b")).Result;
+        Assert.Equal((false, "a"), (mismatch.Swapped, mismatch.Current!.Text));
         Assert.True((await fixture.Local.CompareAndSetAsync(_key, (StoreValue?)"a", null)).Result.Swapped);
-        var gone = (await fixture.Remote.CompareAndSetAsync(_key, (StoreValue?)"a", "b")).Result;
-        Assert.False(gone.Swapped);
-        Assert.Null(gone.Current);
+        var afterDelete = (await fixture.Remote.CompareAndSetAsync(_key, (StoreValue?)"a", "b")).Result;
+        Assert.False(afterDelete.Swapped);
+        Assert.Null(afterDelete.Current);
     }
 
     [Fact]
-    public async Task Increments_count_from_nothing_and_refuse_what_is_not_a_number()
+    public async Task Increment_starts_at_zero_and_refuses_non_integer_values_and_overflow()
     {
         Assert.Equal(5, (await fixture.Remote.IncrementAsync(_key, 5)).Result);
         Assert.Equal(3, (await fixture.Local.IncrementAsync(_key, -2)).Result);
@@ -144,21 +144,21 @@ public sealed class ClientTests(ClientFixture fixture) : IClassFixture<ClientFix
     [Theory]
     [InlineData(true)]
     [InlineData(false)]
-    public async Task Values_up_to_the_limit_work_and_larger_ones_are_refused_with_it(bool remote)
+    public async Task Put_accepts_a_value_at_the_size_limit_and_refuses_a_larger_value(bool remote)
     {
         var value = new byte[1 << 20];
         new Random(5).NextBytes(value);
-        Assert.True((await Client(remote).PutAsync(_key, value)).IsDone);
-        Assert.Equal(value, (await Client(!remote).GetAsync(_key)).Result!.Value.ToArray());
-        var refused = Assert.IsType<Refused<EntryVersion>>(await Client(remote).PutAsync(_key, new byte[(1 << 20) + 1]));
+        Assert.True((await GetClient(remote).PutAsync(_key, value)).IsDone);
+        Assert.Equal(value, (await GetClient(!remote).GetAsync(_key)).Result!.Value.ToArray());
+        var refused = Assert.IsType<Refused<EntryVersion>>(await GetClient(remote).PutAsync(_key, new byte[(1 << 20) + 1]));
         Assert.Equal(RefusalReason.BadRequest, refused.Reason);
         Assert.Contains(
             "1048577 bytes, but the limit is 1048576 (firecloud.limits.value)",
             refused.Message,
             StringComparison.Ordinal
         );
-        var swap = Assert.IsType<Refused<Swap>>(
-            await Client(remote).CompareAndSetAsync(_key, EntryVersion.None, new byte[(1 << 20) + 1])
+        var swap = Assert.IsType<Refused<CompareAndSetResult>>(
+            await GetClient(remote).CompareAndSetAsync(_key, EntryVersion.None, new byte[(1 << 20) + 1])
         );
         Assert.Equal(RefusalReason.BadRequest, swap.Reason);
     }
@@ -166,31 +166,31 @@ public sealed class ClientTests(ClientFixture fixture) : IClassFixture<ClientFix
     [Theory]
     [InlineData(true)]
     [InlineData(false)]
-    public async Task Keys_outside_the_limits_are_refused_with_them(bool remote)
+    public async Task Client_refuses_empty_oversized_and_reserved_keys_with_a_reason(bool remote)
     {
-        Assert.True((await Client(remote).PutAsync(new string('k', 100), "v")).IsDone);
-        await RefusedAsync(new string('k', 101), "101 bytes, but the limit is 100 (firecloud.limits.key)");
-        await RefusedAsync("", "The key is empty");
-        await RefusedAsync("\0firecloud\0mine", "reserved for internal use");
+        Assert.True((await GetClient(remote).PutAsync(new string('k', 100), "v")).IsDone);
+        await AssertRefusedAsync(new string('k', 101), "101 bytes, but the limit is 100 (firecloud.limits.key)");
+        await AssertRefusedAsync("", "The key is empty");
+        await AssertRefusedAsync("\0firecloud\0mine", "reserved for internal use");
 
-        async Task RefusedAsync(string key, string message)
+        async Task AssertRefusedAsync(string key, string message)
         {
-            var refused = Assert.IsType<Refused<EntryVersion>>(await Client(remote).PutAsync(key, "v"));
+            var refused = Assert.IsType<Refused<EntryVersion>>(await GetClient(remote).PutAsync(key, "v"));
             Assert.Equal(RefusalReason.BadRequest, refused.Reason);
             Assert.Contains(message, refused.Message, StringComparison.Ordinal);
-            Assert.IsType<Refused<Entry?>>(await Client(remote).GetAsync(key));
+            Assert.IsType<Refused<Entry?>>(await GetClient(remote).GetAsync(key));
         }
     }
 
     [Fact]
-    public async Task Many_operations_at_one_time_are_all_answered()
+    public async Task Client_completes_2000_concurrent_increments_without_losing_an_update()
     {
         var tasks = Enumerable
             .Range(0, 2000)
             .Select(i => (i % 2 == 0 ? fixture.Remote : fixture.Local).IncrementAsync($"{_key}.{i % 7}").AsTask())
             .ToArray();
-        var answers = await Task.WhenAll(tasks);
-        Assert.All(answers, a => Assert.True(a.IsDone));
+        var results = await Task.WhenAll(tasks);
+        Assert.All(results, a => Assert.True(a.IsDone));
         var sum = 0L;
         for (var i = 0; i < 7; i++)
             sum += long.Parse((await fixture.Remote.GetAsync($"{_key}.{i}")).Result!.Text, CultureInfo.InvariantCulture);
@@ -198,20 +198,20 @@ public sealed class ClientTests(ClientFixture fixture) : IClassFixture<ClientFix
     }
 
     [Fact]
-    public async Task A_timeout_out_of_range_is_the_callers_mistake()
+    public async Task Client_throws_for_a_timeout_that_is_out_of_range()
     {
         foreach (
-            var time in new[] { TimeSpan.Zero, TimeSpan.FromMilliseconds(9), TimeSpan.FromMinutes(11), Timeout.InfiniteTimeSpan }
+            var invalidTimeout in new[] { TimeSpan.Zero, TimeSpan.FromMilliseconds(9), TimeSpan.FromMinutes(11), Timeout.InfiniteTimeSpan }
         )
         {
-            await Assert.ThrowsAsync<ArgumentOutOfRangeException>(async () => await fixture.Remote.GetAsync(_key, time));
-            Assert.Throws<ArgumentOutOfRangeException>(() => new FirecloudClientOptions { OperationTimeout = time });
-            Assert.Throws<ArgumentOutOfRangeException>(() => new FirecloudClientOptions { ConnectTimeout = time });
+            await Assert.ThrowsAsync<ArgumentOutOfRangeException>(async () => await fixture.Remote.GetAsync(_key, invalidTimeout));
+            Assert.Throws<ArgumentOutOfRangeException>(() => new FirecloudClientOptions { OperationTimeout = invalidTimeout });
+            Assert.Throws<ArgumentOutOfRangeException>(() => new FirecloudClientOptions { ConnectTimeout = invalidTimeout });
         }
     }
 
     [Fact]
-    public async Task A_status_can_be_asked_of_any_node()
+    public async Task StatusAsync_returns_the_status_of_any_node()
     {
         for (var node = 0; node < 4; node++)
         {
@@ -224,13 +224,13 @@ public sealed class ClientTests(ClientFixture fixture) : IClassFixture<ClientFix
     }
 
     [Fact]
-    public void Results_of_what_was_not_done_throw_and_say_whether_it_may_have_happened()
+    public void Reading_the_value_of_a_Refused_or_Unknown_result_throws_and_reports_whether_the_outcome_is_unknown()
     {
-        Answer<int> refused = new Refused<int>(RefusalReason.Busy, "The node is overloaded.", 0, 0);
-        Answer<int> unknown = new Unknown<int>("No response.");
+        FirecloudResult<int> refused = new Refused<int>(RefusalReason.Busy, "The node is overloaded.", 0, 0);
+        FirecloudResult<int> unknown = new Unknown<int>("No response.");
         Assert.Equal((7, true, false, false), (new Done<int>(7).Result, new Done<int>(7).IsDone, refused.IsDone, unknown.IsDone));
-        Assert.False(Assert.Throws<FirecloudException>(() => refused.Result).MayHaveHappened);
+        Assert.False(Assert.Throws<FirecloudException>(() => refused.Result).IsOutcomeUnknown);
         var e = Assert.Throws<FirecloudException>(() => unknown.Result);
-        Assert.Equal((true, "No response."), (e.MayHaveHappened, e.Message));
+        Assert.Equal((true, "No response."), (e.IsOutcomeUnknown, e.Message));
     }
 }

@@ -7,7 +7,7 @@ namespace Firecloud.Tests.Client;
 
 public sealed class HedgedGetsTests
 {
-    private readonly GatewayBench _bench = new();
+    private readonly GatewayHarness _bench = new();
     private readonly HedgedGets _hedges;
 
     public HedgedGetsTests() => _hedges = new HedgedGets(_bench.Gateway);
@@ -15,54 +15,54 @@ public sealed class HedgedGetsTests
     [Theory]
     [InlineData(false)]
     [InlineData(true)]
-    public async Task A_late_get_goes_to_another_member_too_and_whoever_answers_first_counts(bool firstOne)
+    public async Task HedgedGets_sends_a_slow_read_to_a_second_member_and_uses_the_first_response(bool originalRespondsFirst)
     {
-        var get = Get();
-        var first = _bench.Sent();
-        Look(HedgedGets.AfterMs - 1);
-        Assert.Empty(_bench.AllSent());
-        Look(HedgedGets.AfterMs);
-        var second = _bench.Sent();
+        var get = SubmitGet();
+        var first = _bench.TakeSingleRequest();
+        CheckHedges(HedgedGets.HedgeDelayMs - 1);
+        Assert.Empty(_bench.TakeAllRequests());
+        CheckHedges(HedgedGets.HedgeDelayMs);
+        var second = _bench.TakeSingleRequest();
         Assert.NotEqual(first.To, second.To);
 
-        var (sooner, later) = firstOne ? (first, second) : (second, first);
-        _bench.Reply(sooner, ReplyStatus.Done);
+        var (faster, slower) = originalRespondsFirst ? (first, second) : (second, first);
+        _bench.Reply(faster, ReplyStatus.Done);
         Assert.Equal(ResultKind.Done, (await get.Task).Kind);
-        Look(HedgedGets.AfterMs + 1);
-        Assert.Equal((0, false), (_bench.Gateway.Pending, _hedges.MayBeLate));
-        _bench.Reply(later, ReplyStatus.NotReady);
+        CheckHedges(HedgedGets.HedgeDelayMs + 1);
+        Assert.Equal((0, false), (_bench.Gateway.PendingCount, _hedges.HasPendingGets));
+        _bench.Reply(slower, ReplyStatus.NotReady);
         Assert.Equal(ResultKind.Done, get.Kind);
     }
 
     [Fact]
-    public void What_the_other_member_refuses_is_no_answer()
+    public void HedgedGets_ignores_a_refusal_of_the_hedged_request()
     {
-        var get = Get();
-        var first = _bench.Sent();
-        Look(HedgedGets.AfterMs);
-        _bench.Reply(_bench.Sent(), ReplyStatus.Invalid);
-        Assert.False(get.IsAnswered);
+        var get = SubmitGet();
+        var first = _bench.TakeSingleRequest();
+        CheckHedges(HedgedGets.HedgeDelayMs);
+        _bench.Reply(_bench.TakeSingleRequest(), ReplyStatus.Invalid);
+        Assert.False(get.IsCompleted);
         _bench.Reply(first, ReplyStatus.Done);
         Assert.Equal(ResultKind.Done, get.Kind);
     }
 
     [Fact]
-    public void Where_all_are_late_few_are_asked_twice()
+    public void HedgedGets_limits_the_number_of_hedged_requests_when_all_reads_are_slow()
     {
         for (var i = 0; i < 40; i++)
-            Get();
-        _bench.AllSent();
-        Look(HedgedGets.AfterMs);
-        Assert.InRange(_bench.AllSent().Count, 8, 12);
+            SubmitGet();
+        _bench.TakeAllRequests();
+        CheckHedges(HedgedGets.HedgeDelayMs);
+        Assert.InRange(_bench.TakeAllRequests().Count, 8, 12);
     }
 
-    private ClientCall<OperationResult> Get()
+    private ClientCall<OperationResult> SubmitGet()
     {
         var get = new ClientCall<OperationResult>(Make.Key, Operation.Get, 5000, result => result, new());
         _bench.Gateway.Submit(get);
-        _hedges.Add(get, _bench.Now);
+        _hedges.Add(get, _bench.NowMs);
         return get;
     }
 
-    private void Look(int afterMs) => _hedges.Look(_bench.Now + afterMs);
+    private void CheckHedges(int afterMs) => _hedges.Poll(_bench.NowMs + afterMs);
 }

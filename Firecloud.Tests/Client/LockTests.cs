@@ -7,12 +7,12 @@ namespace Firecloud.Tests.Client;
 
 public sealed class LockTests(ClientFixture fixture) : IClassFixture<ClientFixture>
 {
-    private static readonly LockOptions Once = new() { Wait = TimeSpan.Zero };
+    private static readonly LockOptions NoWait = new() { Wait = TimeSpan.Zero };
 
     private readonly FirecloudClient _client = fixture.Remote;
 
     [Fact]
-    public async Task One_has_it_at_a_time_and_later_tokens_are_higher()
+    public async Task Lock_has_one_holder_at_a_time_and_issues_increasing_fencing_tokens()
     {
         var (holders, tokens) = (0, new List<string>());
         await Task.WhenAll(
@@ -22,10 +22,10 @@ public sealed class LockTests(ClientFixture fixture) : IClassFixture<ClientFixtu
                 {
                     for (var k = 0; k < 5; k++)
                     {
-                        await using var held = await (i % 2 == 0 ? _client : fixture.Local).LockAsync("one at a time");
+                        await using var lockHandle = await (i % 2 == 0 ? _client : fixture.Local).LockAsync("one at a time");
                         Assert.Equal(1, Interlocked.Increment(ref holders));
-                        Assert.True(held.IsHeld);
-                        tokens.Add(held.Token);
+                        Assert.True(lockHandle.IsHeld);
+                        tokens.Add(lockHandle.FencingToken);
                         await Task.Yield();
                         Interlocked.Decrement(ref holders);
                     }
@@ -36,79 +36,79 @@ public sealed class LockTests(ClientFixture fixture) : IClassFixture<ClientFixtu
     }
 
     [Fact]
-    public async Task It_is_renewed_while_it_is_held_and_free_when_given_back()
+    public async Task Lock_is_renewed_while_held_and_becomes_available_after_release()
     {
         var options = new LockOptions { Lease = TimeSpan.FromSeconds(1) };
-        var held = await _client.LockAsync("renewed", options);
+        var lockHandle = await _client.LockAsync("renewed", options);
         for (var i = 0; i < 12; i++)
         {
-            Assert.Null((await fixture.Local.TryLockAsync("renewed", Once)).Result);
+            Assert.Null((await fixture.Local.TryLockAsync("renewed", NoWait)).Result);
             await Task.Delay(200);
         }
-        Assert.True(held.IsHeld);
-        await held.DisposeAsync();
-        Assert.False(held.IsHeld);
-        Assert.False(held.Lost.IsCancellationRequested, "Releasing a lock must not signal the Lost token.");
-        await using var next = (await fixture.Local.TryLockAsync("renewed", Once)).Result;
+        Assert.True(lockHandle.IsHeld);
+        await lockHandle.DisposeAsync();
+        Assert.False(lockHandle.IsHeld);
+        Assert.False(lockHandle.Lost.IsCancellationRequested, "Releasing a lock must not signal the Lost token.");
+        await using var next = (await fixture.Local.TryLockAsync("renewed", NoWait)).Result;
         Assert.NotNull(next);
     }
 
     [Fact]
-    public async Task A_holder_whose_lock_is_removed_is_told()
+    public async Task Lock_signals_Lost_when_a_renewal_finds_that_the_key_was_deleted()
     {
-        await using var held = await _client.LockAsync(
+        await using var lockHandle = await _client.LockAsync(
             "removed",
             new LockOptions { Lease = TimeSpan.FromSeconds(1), Watch = false }
         );
         await _client.DeleteAsync("removed");
-        await Assert.ThrowsAsync<TaskCanceledException>(() => Task.Delay(TimeSpan.FromSeconds(10), held.Lost));
-        Assert.False(held.IsHeld);
+        await Assert.ThrowsAsync<TaskCanceledException>(() => Task.Delay(TimeSpan.FromSeconds(10), lockHandle.Lost));
+        Assert.False(lockHandle.IsHeld);
     }
 
     [Theory]
     [InlineData(false)]
     [InlineData(true)]
-    public async Task A_holder_is_told_long_before_its_next_renewal(bool isLocal)
+    public async Task Lock_signals_Lost_before_the_next_renewal_when_the_watched_key_is_deleted_or_overwritten(bool isLocal)
     {
-        var (client, hour) = (isLocal ? fixture.Local : _client, new LockOptions { Lease = TimeSpan.FromHours(1) });
-        await using var kept = await client.LockAsync($"{isLocal}", hour);
-        await using var replaced = await client.LockAsync($"{isLocal} replaced", hour);
-        await using var deleted = await client.LockAsync($"{isLocal} deleted", hour);
+        var (client, longLease) = (isLocal ? fixture.Local : _client, new LockOptions { Lease = TimeSpan.FromHours(1) });
+        await using var untouched = await client.LockAsync($"{isLocal}", longLease);
+        await using var replaced = await client.LockAsync($"{isLocal} replaced", longLease);
+        await using var deleted = await client.LockAsync($"{isLocal} deleted", longLease);
         // This delete usually completes before the lock has started to watch its key.
         await _client.DeleteAsync($"{isLocal} deleted");
         await Assert.ThrowsAsync<TaskCanceledException>(() => Task.Delay(TimeSpan.FromSeconds(20), deleted.Lost));
         await _client.PutAsync($"{isLocal} replaced", "another");
         await Assert.ThrowsAsync<TaskCanceledException>(() => Task.Delay(TimeSpan.FromSeconds(20), replaced.Lost));
-        Assert.Equal((false, false, true), (deleted.IsHeld, replaced.IsHeld, kept.IsHeld));
+        Assert.Equal((false, false, true), (deleted.IsHeld, replaced.IsHeld, untouched.IsHeld));
     }
 
     [Fact]
-    public async Task A_holder_that_reaches_nobody_is_told_in_time_and_may_give_it_back_there()
+    public async Task Lock_signals_Lost_when_no_node_is_reachable_and_can_be_disposed_from_the_callback()
     {
         await using var cluster = await InProcessCluster.StartAsync(votes: [1]);
-        await using var client = await FirecloudClient.ConnectAsync(cluster.NameOf(0));
+        await using var client = await FirecloudClient.ConnectAsync(cluster.GetEndpoint(0));
         for (var i = 0; i < 3; i++)
         {
-            var held = await client.LockAsync($"disconnected {i}", new LockOptions { Lease = TimeSpan.FromSeconds(1) });
-            var clock = Stopwatch.StartNew();
+            var lockHandle = await client.LockAsync($"disconnected {i}", new LockOptions { Lease = TimeSpan.FromSeconds(1) });
+            var stopwatch = Stopwatch.StartNew();
             await cluster.CrashAsync(0);
-            var ended = new TaskCompletionSource();
-            held.Lost.Register(() =>
-                _ = held.DisposeAsync().AsTask().ContinueWith(_ => ended.SetResult(), TaskScheduler.Default)
+            var disposed = new TaskCompletionSource();
+            lockHandle.Lost.Register(() =>
+                _ = lockHandle.DisposeAsync().AsTask().ContinueWith(_ => disposed.SetResult(), TaskScheduler.Default)
             );
-            await ended.Task.WaitAsync(TimeSpan.FromSeconds(10));
-            Assert.False(held.IsHeld);
-            Assert.InRange(clock.Elapsed, TimeSpan.Zero, TimeSpan.FromSeconds(6));
+            await disposed.Task.WaitAsync(TimeSpan.FromSeconds(10));
+            Assert.False(lockHandle.IsHeld);
+            Assert.InRange(stopwatch.Elapsed, TimeSpan.Zero, TimeSpan.FromSeconds(6));
             cluster.StartNode(0);
         }
     }
 
     [Fact]
-    public async Task Waiting_goes_on_through_an_outage_and_what_was_had_is_not_lost_by_cancelling()
+    public async Task LockAsync_keeps_waiting_through_an_outage_and_does_not_leak_the_lock_on_cancellation()
     {
         await using var cluster = await InProcessCluster.StartAsync(votes: [1]);
         await using var client = await FirecloudClient.ConnectAsync(
-            [cluster.NameOf(0)],
+            [cluster.GetEndpoint(0)],
             new FirecloudClientOptions { OperationTimeout = TimeSpan.FromMilliseconds(300) }
         );
         await cluster.CrashAsync(0);
@@ -122,31 +122,31 @@ public sealed class LockTests(ClientFixture fixture) : IClassFixture<ClientFixtu
         }
         for (var i = 0; i < 30; i++)
         {
-            using var stop = new CancellationTokenSource(TimeSpan.FromMicroseconds(100 * i));
+            using var cancellation = new CancellationTokenSource(TimeSpan.FromMicroseconds(100 * i));
             try
             {
-                await using var held = await client.LockAsync("cancelled", cancellationToken: stop.Token);
+                await using var lockHandle = await client.LockAsync("cancelled", cancellationToken: cancellation.Token);
             }
             catch (OperationCanceledException)
             {
                 // The call was cancelled before it returned the lock, so the lock must be free afterwards.
             }
         }
-        await using var free = await client.LockAsync("cancelled", new LockOptions { Wait = TimeSpan.FromSeconds(20) });
-        Assert.True(free.IsHeld);
+        await using var finalLock = await client.LockAsync("cancelled", new LockOptions { Wait = TimeSpan.FromSeconds(20) });
+        Assert.True(finalLock.IsHeld);
     }
 
     [Fact]
-    public async Task Waiting_ends_when_its_time_is_up_or_it_is_cancelled()
+    public async Task LockAsync_throws_when_the_wait_times_out_or_is_cancelled()
     {
-        await using var held = await _client.LockAsync("waiting");
+        await using var lockHandle = await _client.LockAsync("waiting");
         var e = await Assert.ThrowsAsync<FirecloudException>(() =>
             _client.LockAsync("waiting", new LockOptions { Wait = TimeSpan.FromMilliseconds(50) })
         );
         Assert.Contains("0.05 s", e.Message, StringComparison.Ordinal);
-        using var stop = new CancellationTokenSource(50);
+        using var cancellation = new CancellationTokenSource(50);
         await Assert.ThrowsAnyAsync<OperationCanceledException>(() =>
-            _client.LockAsync("waiting", cancellationToken: stop.Token)
+            _client.LockAsync("waiting", cancellationToken: cancellation.Token)
         );
         Assert.Throws<ArgumentOutOfRangeException>(() => new LockOptions { Lease = TimeSpan.FromMilliseconds(10) });
     }

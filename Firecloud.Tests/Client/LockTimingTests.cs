@@ -11,7 +11,7 @@ namespace Firecloud.Tests.Client;
 /// <summary>Tests locks when responses are late or lost. The tests use a 10 s lease and a fake clock.</summary>
 public sealed class LockTimingTests : IAsyncLifetime
 {
-    private static readonly LockOptions Once = new()
+    private static readonly LockOptions NoWait = new()
     {
         Lease = TimeSpan.FromSeconds(10),
         Wait = TimeSpan.Zero,
@@ -29,24 +29,24 @@ public sealed class LockTimingTests : IAsyncLifetime
     [InlineData(9.5)]
     public async Task TryLock_renews_a_late_grant_before_it_returns_the_lock(double seconds)
     {
-        var locking = _node.Client.TryLockAsync("k", Once);
+        var locking = _node.Client.TryLockAsync("k", NoWait);
         await _node.RespondAsync(Applied(), seconds);
         var renewal = await _node.NextAsync();
         Assert.False(locking.IsCompleted);
         renewal.Complete(Applied(2));
 
-        var held = (await locking).Result!;
-        Assert.Equal(Applied(2).Version.ToToken(), held.Token);
+        var lockHandle = (await locking).Result!;
+        Assert.Equal(Applied(2).Version.ToToken(), lockHandle.FencingToken);
         _node.Time.Advance(TimeSpan.FromSeconds(8.9));
-        Assert.True(held.IsHeld);
+        Assert.True(lockHandle.IsHeld);
         _node.Time.Advance(TimeSpan.FromSeconds(0.2));
-        Assert.False(held.IsHeld);
+        Assert.False(lockHandle.IsHeld);
     }
 
     [Fact]
     public async Task TryLock_returns_null_when_the_grant_arrives_late_and_another_holder_has_the_lock()
     {
-        var locking = _node.Client.TryLockAsync("k", Once);
+        var locking = _node.Client.TryLockAsync("k", NoWait);
         await _node.RespondAsync(Applied(), 11);
         await _node.RespondAsync(NotMatched("another holder"));
         Assert.Null((await locking).Result);
@@ -55,17 +55,17 @@ public sealed class LockTimingTests : IAsyncLifetime
     [Fact]
     public async Task TryLock_releases_the_lock_and_returns_unknown_when_the_renewal_is_late_too()
     {
-        var locking = _node.Client.TryLockAsync("k", Once);
+        var locking = _node.Client.TryLockAsync("k", NoWait);
         await _node.RespondAsync(Applied(), 9.5);
         await _node.RespondAsync(Applied(2), 9.5);
         Assert.IsType<Unknown<FirecloudLock?>>(await locking);
-        Assert.True((await _node.NextAsync()).Operation.Removes);
+        Assert.True((await _node.NextAsync()).Operation.DeletesKey);
     }
 
     [Fact]
     public async Task TryLock_measures_the_lease_from_the_renewal_when_the_first_outcome_was_unknown()
     {
-        var locking = _node.Client.TryLockAsync("k", Once);
+        var locking = _node.Client.TryLockAsync("k", NoWait);
         await _node.RespondAsync(Unknown, 9.5);
         await _node.RespondAsync(Applied());
         Assert.True((await locking).Result!.IsHeld);
@@ -76,7 +76,7 @@ public sealed class LockTimingTests : IAsyncLifetime
     [InlineData(false)]
     public async Task TryLock_returns_unknown_while_an_unconfirmed_attempt_may_still_acquire_the_lock(bool isRenewalRefused)
     {
-        var locking = _node.Client.TryLockAsync("k", Once);
+        var locking = _node.Client.TryLockAsync("k", NoWait);
         await _node.RespondAsync(Unknown);
         await _node.RespondAsync(isRenewalRefused ? NoQuorum : NotMatched(null));
         Assert.IsType<Unknown<FirecloudLock?>>(await locking);
@@ -85,19 +85,19 @@ public sealed class LockTimingTests : IAsyncLifetime
     [Fact]
     public async Task Lock_schedules_renewals_from_the_previous_request_and_not_from_its_response()
     {
-        var locking = _node.Client.TryLockAsync("k", Once);
+        var locking = _node.Client.TryLockAsync("k", NoWait);
         await _node.RespondAsync(Applied(), 4);
-        var held = (await locking).Result!;
+        var lockHandle = (await locking).Result!;
         for (var i = 0; i < 5; i++)
             await _node.RespondAsync(Applied(), 4);
         await _node.NextAsync();
-        Assert.True(held.IsHeld);
+        Assert.True(lockHandle.IsHeld);
     }
 
     [Fact]
     public async Task LockProvider_does_not_return_a_handle_for_an_expired_grant()
     {
-        var acquiring = new FirecloudLockProvider(_node.Client, Once).CreateLock("k").TryAcquireAsync().AsTask();
+        var acquiring = new FirecloudLockProvider(_node.Client, NoWait).CreateLock("k").TryAcquireAsync().AsTask();
         await _node.RespondAsync(Applied(), 11);
         await _node.RespondAsync(NotMatched("another holder"));
         Assert.Null(await acquiring);
@@ -106,7 +106,7 @@ public sealed class LockTimingTests : IAsyncLifetime
     [Fact]
     public async Task AkkaLease_does_not_report_an_expired_grant_as_acquired()
     {
-        using var lease = NewLease();
+        using var lease = CreateLease();
         var acquiring = lease.Acquire();
         await _node.RespondAsync(Applied(), 11);
         await _node.RespondAsync(NotMatched("another holder"));
@@ -116,14 +116,14 @@ public sealed class LockTimingTests : IAsyncLifetime
     [Fact]
     public async Task AkkaLease_release_removes_an_unconfirmed_grant_and_the_next_attempt_uses_a_new_holder_name()
     {
-        using var lease = NewLease();
+        using var lease = CreateLease();
         var acquiring = lease.Acquire();
         var first = await _node.RespondAsync(Unknown);
         await _node.RespondAsync(NoQuorum);
         await Assert.ThrowsAsync<LeaseTimeoutException>(() => acquiring);
 
         Assert.True(await lease.Release());
-        Assert.True((await _node.RespondAsync(Unknown)).Removes);
+        Assert.True((await _node.RespondAsync(Unknown)).DeletesKey);
 
         acquiring = lease.Acquire();
         Assert.NotEqual(first.Value, (await _node.RespondAsync(Applied())).Value);
@@ -133,7 +133,7 @@ public sealed class LockTimingTests : IAsyncLifetime
     [Fact]
     public async Task AkkaLease_dispose_stops_the_renewals_and_lets_the_lease_expire()
     {
-        var lease = NewLease();
+        var lease = CreateLease();
         var lost = new TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously);
         var acquiring = lease.Acquire(_ => lost.SetResult());
         await _node.RespondAsync(Applied());
@@ -144,27 +144,27 @@ public sealed class LockTimingTests : IAsyncLifetime
         await lost.Task.WaitAsync(ScriptedNode.Timeout);
         _node.Time.Advance(TimeSpan.FromSeconds(2));
         Assert.True(await lease.Release());
-        Assert.Equal(0, _node.Waiting);
+        Assert.Equal(0, _node.QueuedRequestCount);
         await Assert.ThrowsAsync<ObjectDisposedException>(lease.Acquire);
     }
 
     [Fact]
     public async Task AkkaLease_releases_a_grant_that_arrives_after_dispose()
     {
-        var lease = NewLease();
+        var lease = CreateLease();
         var acquiring = lease.Acquire();
-        var take = await _node.NextAsync();
+        var acquireRequest = await _node.NextAsync();
         lease.Dispose();
-        take.Complete(Applied());
-        Assert.True((await _node.RespondAsync(Applied(2))).Removes);
+        acquireRequest.Complete(Applied());
+        Assert.True((await _node.RespondAsync(Applied(2))).DeletesKey);
         await Assert.ThrowsAsync<ObjectDisposedException>(() => acquiring);
         Assert.False(lease.CheckLease());
     }
 
-    private FirecloudLease NewLease()
+    private FirecloudLease CreateLease()
     {
-        var times = new TimeoutSettings(TimeSpan.FromSeconds(1), TimeSpan.FromSeconds(10), TimeSpan.FromSeconds(5));
-        var settings = new LeaseSettings("test", "owner", times, Akka.Configuration.Config.Empty);
+        var timeouts = new TimeoutSettings(TimeSpan.FromSeconds(1), TimeSpan.FromSeconds(10), TimeSpan.FromSeconds(5));
+        var settings = new LeaseSettings("test", "owner", timeouts, Akka.Configuration.Config.Empty);
         return new FirecloudLease(settings, (ExtendedActorSystem)_node.System);
     }
 }

@@ -12,7 +12,7 @@ namespace Firecloud.Tests.Client;
 public sealed class RefusalTests : IAsyncLifetime
 {
     private readonly ScriptedNode _node = new();
-    private readonly GatewayBench _bench = new();
+    private readonly GatewayHarness _bench = new();
 
     public Task InitializeAsync() => Task.CompletedTask;
 
@@ -26,13 +26,13 @@ public sealed class RefusalTests : IAsyncLifetime
         var queuedPut = _node.Client.PutAsync("queued", "v").AsTask();
         _bench.Gateway.Submit(await _node.NextAsync());
         _bench.Gateway.Submit(await _node.NextAsync());
-        Assert.Equal(2, _bench.AllSent().Count);
+        Assert.Equal(2, _bench.TakeAllRequests().Count);
 
         await _node.System.Terminate();
 
         Assert.IsType<Refused<EntryVersion>>(await queuedPut);
         _bench.Gateway.Submit(await _node.NextAsync());
-        Assert.Empty(_bench.AllSent());
+        Assert.Empty(_bench.TakeAllRequests());
         Assert.IsType<Unknown<EntryVersion>>(await sentPut);
         Assert.IsType<Refused<Entry?>>(await sentGet);
     }
@@ -46,7 +46,7 @@ public sealed class RefusalTests : IAsyncLifetime
 
         Assert.IsType<Refused<Entry?>>(Assert.Single(await _node.Client.GetManyAsync(["other"])));
 
-        _bench.Done(_bench.Sent());
+        _bench.ReplyDone(_bench.TakeSingleRequest());
         Assert.IsType<Done<EntryVersion>>(await put);
     }
 
@@ -55,7 +55,7 @@ public sealed class RefusalTests : IAsyncLifetime
     {
         var rejected = _node.Client.PutAsync("k", "v").AsTask();
         _bench.Gateway.Submit(await _node.NextAsync());
-        _bench.Reply(_bench.Sent(), ReplyStatus.NoRoom);
+        _bench.Reply(_bench.TakeSingleRequest(), ReplyStatus.DiskFull);
         Assert.Equal(RefusalReason.DiskFull, Assert.IsType<Refused<EntryVersion>>(await rejected).Reason);
 
         var inFlight = _node.Client.PutAsync("k", "v").AsTask();
@@ -72,7 +72,7 @@ public sealed class RefusalTests : IAsyncLifetime
         var single = _node.Client.PutAsync("k", "v", cancellationToken: cancelled).AsTask();
         var batch = _node.Client.DeleteManyAsync(["k"], cancellationToken: cancelled);
 
-        Assert.Equal(0, _node.Waiting);
+        Assert.Equal(0, _node.QueuedRequestCount);
         Assert.Equal(RefusalReason.Cancelled, Assert.IsType<Refused<EntryVersion>>(await single).Reason);
         Assert.Equal(RefusalReason.Cancelled, Assert.IsType<Refused<bool>>(Assert.Single(await batch)).Reason);
     }
@@ -99,7 +99,7 @@ public sealed class ShutdownUnderLoadTests(ClientFixture fixture) : IClassFixtur
     public async Task Client_shutdown_never_reports_an_applied_increment_as_refused(string shutdown)
     {
         using var system = ActorSystem.Create("application", "akka.loglevel = OFF\nakka.stdout-loglevel = OFF");
-        var client = FirecloudClient.For(system, fixture.Cluster.NameOf(0));
+        var client = FirecloudClient.For(system, fixture.Cluster.GetEndpoint(0));
         Assert.True((await client.GetAsync("connect", TimeSpan.FromSeconds(20))).IsDone);
         var (total, underLoad) = (0, new TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously));
         var callers = Enumerable.Range(0, Callers).Select(i => IncrementAsync($"{shutdown} {i}")).ToArray();
@@ -122,7 +122,7 @@ public sealed class ShutdownUnderLoadTests(ClientFixture fixture) : IClassFixtur
             Assert.InRange(stored, done, last is Unknown<long> ? done + 1 : done);
         }
 
-        async Task<(string Key, long Done, Answer<long> Last)> IncrementAsync(string key)
+        async Task<(string Key, long Done, FirecloudResult<long> Last)> IncrementAsync(string key)
         {
             for (var done = 0L; ; done++)
             {

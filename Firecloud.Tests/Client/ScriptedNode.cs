@@ -36,7 +36,7 @@ internal sealed class ScriptedNode : ILocalGateway, IAsyncDisposable
 
     public FakeTimeProvider Time { get; } = new();
 
-    public int Waiting => _requests.Reader.Count;
+    public int QueuedRequestCount => _requests.Reader.Count;
 
     public Member Address { get; } = new("127.0.0.1", 1);
 

@@ -8,44 +8,44 @@ namespace Firecloud.Tests.Client;
 public sealed class WatchTests
 {
     [Fact]
-    public async Task It_tells_what_is_there_and_then_each_change()
+    public async Task Watch_reports_the_existing_keys_and_then_each_change()
     {
         await using var cluster = await InProcessCluster.StartAsync();
-        await using var client = await FirecloudClient.ConnectAsync(cluster.NameOf(1));
+        await using var client = await FirecloudClient.ConnectAsync(cluster.GetEndpoint(1));
         await client.PutAsync("a/1", "one");
         await client.PutAsync("b/1", "other");
         await using var watch = client.WatchAsync("a/").GetAsyncEnumerator();
-        Assert.Equal("Set a/1 one", await NextAsync(watch));
-        Assert.Equal("CaughtUp", await NextAsync(watch));
+        Assert.Equal("Set a/1 one", await ReadNextEventAsync(watch));
+        Assert.Equal("CaughtUp", await ReadNextEventAsync(watch));
         await client.PutAsync("a/2", "two");
-        Assert.Equal("Set a/2 two", await NextAsync(watch));
+        Assert.Equal("Set a/2 two", await ReadNextEventAsync(watch));
         await client.PutAsync("b/1", "not watched");
         await client.DeleteAsync("a/1");
-        Assert.Equal("Deleted a/1", await NextAsync(watch));
+        Assert.Equal("Deleted a/1", await ReadNextEventAsync(watch));
         var large = new string('x', 100_000);
         await client.PutAsync("a/3", large);
-        Assert.Equal($"Set a/3 {large}", await NextAsync(watch));
+        Assert.Equal($"Set a/3 {large}", await ReadNextEventAsync(watch));
         await client.PutAsync("a/2", "brief", Expiry.After(TimeSpan.FromMilliseconds(300)));
-        Assert.Equal("Set a/2 brief", await NextAsync(watch));
-        Assert.Equal("Deleted a/2", await NextAsync(watch));
+        Assert.Equal("Set a/2 brief", await ReadNextEventAsync(watch));
+        Assert.Equal("Deleted a/2", await ReadNextEventAsync(watch));
     }
 
     [Fact]
-    public async Task Watches_of_one_key_are_told_no_longer_ones_and_go_on_when_one_of_them_ends()
+    public async Task WatchKey_ignores_longer_keys_and_continues_when_another_watch_of_the_same_key_is_cancelled()
     {
         await using var cluster = await InProcessCluster.StartAsync();
-        await using var client = await FirecloudClient.ConnectAsync(cluster.NameOf(1));
+        await using var client = await FirecloudClient.ConnectAsync(cluster.GetEndpoint(1));
         await client.PutAsync("a", "one");
         await client.PutAsync("ab", "longer");
         using var stop = new CancellationTokenSource();
-        await using var ending = client.WatchKeyAsync("a").GetAsyncEnumerator(stop.Token);
-        await using var staying = client.WatchKeyAsync("a").GetAsyncEnumerator();
-        foreach (var watch in new[] { ending, staying })
-            Assert.Equal(("Set a one", "CaughtUp"), (await NextAsync(watch), await NextAsync(watch)));
+        await using var cancelledWatch = client.WatchKeyAsync("a").GetAsyncEnumerator(stop.Token);
+        await using var remainingWatch = client.WatchKeyAsync("a").GetAsyncEnumerator();
+        foreach (var watch in new[] { cancelledWatch, remainingWatch })
+            Assert.Equal(("Set a one", "CaughtUp"), (await ReadNextEventAsync(watch), await ReadNextEventAsync(watch)));
         // Both watches wait for the response to one shared request.
-        var (ended, next) = (NextAsync(ending), NextAsync(staying));
+        var (cancelledRead, next) = (ReadNextEventAsync(cancelledWatch), ReadNextEventAsync(remainingWatch));
         await stop.CancelAsync();
-        await Assert.ThrowsAnyAsync<OperationCanceledException>(() => ended);
+        await Assert.ThrowsAnyAsync<OperationCanceledException>(() => cancelledRead);
         await client.PutAsync("ab", "again");
         await client.DeleteAsync("a");
         Assert.Equal("Deleted a", await next);
@@ -53,22 +53,22 @@ public sealed class WatchTests
         await Assert.ThrowsAsync<ArgumentException>(() => client.WatchKeyAsync(new byte[1025]).FirstAsync().AsTask());
         var local = FirecloudClient.For(cluster.System(0));
         await using var closed = local.WatchKeyAsync("a").GetAsyncEnumerator();
-        Assert.Equal("CaughtUp", await NextAsync(closed));
+        Assert.Equal("CaughtUp", await ReadNextEventAsync(closed));
         await local.DisposeAsync();
-        await Assert.ThrowsAsync<FirecloudException>(() => NextAsync(closed));
+        await Assert.ThrowsAsync<FirecloudException>(() => ReadNextEventAsync(closed));
     }
 
     [Fact]
-    public async Task Who_has_a_token_goes_on_at_any_node_and_misses_nothing()
+    public async Task Watch_resumes_from_a_token_on_any_node_without_missing_changes()
     {
         await using var cluster = await InProcessCluster.StartAsync();
-        await using var client = await FirecloudClient.ConnectAsync(cluster.NameOf(1));
+        await using var client = await FirecloudClient.ConnectAsync(cluster.GetEndpoint(1));
         await client.PutAsync("k/before", "1");
         string token;
         await using (var watch = client.WatchAsync("k/", new WatchOptions { OnlyChanges = true }).GetAsyncEnumerator())
         {
             Assert.True(await watch.MoveNextAsync());
-            token = watch.Current.Token!;
+            token = watch.Current.ResumeToken!;
         }
         await client.PutAsync("k/x", "1");
         await client.PutAsync("k/y", "1");
@@ -78,22 +78,22 @@ public sealed class WatchTests
         {
             await using var other = FirecloudClient.For(cluster.System(node));
             await using var watch = other.WatchAsync("k/", new WatchOptions { ResumeAfter = token }).GetAsyncEnumerator();
-            var told = new[] { await NextAsync(watch), await NextAsync(watch) };
-            Assert.Equal(["Deleted k/y", "Set k/x 1"], told.Order(StringComparer.Ordinal));
+            var events = new[] { await ReadNextEventAsync(watch), await ReadNextEventAsync(watch) };
+            Assert.Equal(["Deleted k/y", "Set k/x 1"], events.Order(StringComparer.Ordinal));
         }
     }
 
     [Fact]
-    public async Task Watchers_know_everything_in_the_end_whichever_node_dies()
+    public async Task Watchers_eventually_receive_the_latest_value_of_every_key_despite_node_crashes()
     {
         await using var cluster = await InProcessCluster.StartAsync();
         var clients = Enumerable
             .Range(0, 4)
-            .Select(i => FirecloudClient.Create([.. Enumerable.Range(0, 4).Select(cluster.NameOf)]))
+            .Select(i => FirecloudClient.Create([.. Enumerable.Range(0, 4).Select(cluster.GetEndpoint)]))
             .ToArray();
         using var stop = new CancellationTokenSource();
-        var watchers = clients.Select(c => new Known(c, "n/", stop.Token)).ToArray();
-        await Task.WhenAll(watchers.Select(w => w.Began));
+        var watchers = clients.Select(c => new WatchMirror(c, "n/", stop.Token)).ToArray();
+        await Task.WhenAll(watchers.Select(w => w.CaughtUp));
         var written = new ConcurrentDictionary<string, string>();
         for (var round = 0; round < 4; round++)
         {
@@ -119,41 +119,41 @@ public sealed class WatchTests
             await cluster.UntilAsync(0, s => s.State == "voting" && s.Members.All(m => m is { Reachable: true, Voting: true }));
         }
         foreach (var watcher in watchers)
-            await watcher.UntilAsync(written);
+            await watcher.WaitForValuesAsync(written);
         await stop.CancelAsync();
         foreach (var client in clients)
             await client.DisposeAsync();
     }
 
-    private static async Task<string> NextAsync(IAsyncEnumerator<WatchEvent> watch)
+    private static async Task<string> ReadNextEventAsync(IAsyncEnumerator<WatchEvent> watch)
     {
         Assert.True(await watch.MoveNextAsync().AsTask().WaitAsync(TimeSpan.FromSeconds(30)));
-        var told = watch.Current;
-        return $"{told.Kind} {told.Key} {told.Entry?.Text}".TrimEnd();
+        var watchEvent = watch.Current;
+        return $"{watchEvent.Kind} {watchEvent.Key} {watchEvent.Entry?.Text}".TrimEnd();
     }
 
     /// <summary>Maintains a local copy of the watched keys from the events of one watch.</summary>
-    private sealed class Known
+    private sealed class WatchMirror
     {
         private readonly ConcurrentDictionary<string, Entry> _entries = new();
-        private readonly TaskCompletionSource _began = new();
+        private readonly TaskCompletionSource _caughtUp = new();
         private readonly Task _watching;
 
-        public Known(FirecloudClient client, string prefix, CancellationToken stop) =>
+        public WatchMirror(FirecloudClient client, string prefix, CancellationToken stop) =>
             _watching = WatchAsync(client, prefix, stop);
 
-        public Task Began => _began.Task;
+        public Task CaughtUp => _caughtUp.Task;
 
-        public async Task UntilAsync(IReadOnlyDictionary<string, string> written)
+        public async Task WaitForValuesAsync(IReadOnlyDictionary<string, string> written)
         {
-            for (var end = DateTime.UtcNow.AddSeconds(30); ; await Task.Delay(20))
+            for (var deadline = DateTime.UtcNow.AddSeconds(30); ; await Task.Delay(20))
             {
                 var missing = written.Where(w => !_entries.TryGetValue(w.Key, out var entry) || entry.Text != w.Value).ToArray();
                 if (missing.Length == 0)
                     return;
                 Assert.False(_watching.IsFaulted, $"{_watching.Exception}");
                 Assert.True(
-                    DateTime.UtcNow < end,
+                    DateTime.UtcNow < deadline,
                     $"The watcher is missing {missing.Length} writes. For example, {missing[0]} was written, but the watcher has '{_entries.GetValueOrDefault(missing[0].Key)?.Text}'."
                 );
             }
@@ -161,23 +161,23 @@ public sealed class WatchTests
 
         private async Task WatchAsync(FirecloudClient client, string prefix, CancellationToken stop)
         {
-            await foreach (var told in client.WatchAsync(prefix, cancellationToken: stop))
+            await foreach (var watchEvent in client.WatchAsync(prefix, cancellationToken: stop))
             {
-                switch (told.Kind)
+                switch (watchEvent.Kind)
                 {
                     case WatchEventKind.Set:
-                        if (_entries.TryGetValue(told.Key.Text, out var before))
-                            Assert.True(before.Version <= told.Entry!.Version, $"The watch reported an older version of {told.Key} after a newer version.");
-                        _entries[told.Key.Text] = told.Entry!;
+                        if (_entries.TryGetValue(watchEvent.Key.Text, out var previous))
+                            Assert.True(previous.Version <= watchEvent.Entry!.Version, $"The watch reported an older version of {watchEvent.Key} after a newer version.");
+                        _entries[watchEvent.Key.Text] = watchEvent.Entry!;
                         break;
                     case WatchEventKind.Deleted:
-                        _entries.TryRemove(told.Key.Text, out _);
+                        _entries.TryRemove(watchEvent.Key.Text, out _);
                         break;
                     case WatchEventKind.Gap:
                         _entries.Clear();
                         break;
                     default:
-                        _began.TrySetResult();
+                        _caughtUp.TrySetResult();
                         break;
                 }
             }

@@ -9,26 +9,26 @@ namespace Firecloud.Tests.Cluster;
 public sealed class AllocationBudgetTests(ITestOutputHelper output)
 {
     private const int Callers = 64;
-    private const int Puts = 300;
+    private const int PutsPerCaller = 300;
     private const long BudgetBytes = 4096;
 
     [Fact]
-    public async Task A_put_allocates_no_more_than_its_budget()
+    public async Task Put_allocates_no_more_than_its_budget()
     {
         await using var cluster = await InProcessCluster.StartAsync();
-        await using var client = await FirecloudClient.ConnectAsync([.. Enumerable.Range(0, 4).Select(cluster.NameOf)]);
+        await using var client = await FirecloudClient.ConnectAsync([.. Enumerable.Range(0, 4).Select(cluster.GetEndpoint)]);
         // The warm-up fills the deduplication list of every record, so that the records have their maximum size.
-        for (var i = 0; i < Firecloud.Protocol.Record.WritersKept; i++)
+        for (var i = 0; i < Firecloud.Protocol.Record.MaxRecentRequests; i++)
             await PutAsync(client);
-        var least = long.MaxValue;
+        var minBytesPerPut = long.MaxValue;
         for (var round = 0; round < 5; round++)
         {
             var before = GC.GetTotalAllocatedBytes();
             await PutAsync(client);
-            least = Math.Min(least, (GC.GetTotalAllocatedBytes() - before) / (Callers * Puts));
+            minBytesPerPut = Math.Min(minBytesPerPut, (GC.GetTotalAllocatedBytes() - before) / (Callers * PutsPerCaller));
         }
-        output.WriteLine($"{least} bytes per put");
-        Assert.InRange(least, 1, BudgetBytes);
+        output.WriteLine($"{minBytesPerPut} bytes per put");
+        Assert.InRange(minBytesPerPut, 1, BudgetBytes);
     }
 
     private static Task PutAsync(FirecloudClient client) =>
@@ -38,7 +38,7 @@ public sealed class AllocationBudgetTests(ITestOutputHelper output)
                 .Select(async caller =>
                 {
                     var value = new byte[100];
-                    for (var i = 0; i < Puts; i++)
+                    for (var i = 0; i < PutsPerCaller; i++)
                         Assert.True((await client.PutAsync($"key-{caller}-{i}", value)).IsDone);
                 })
         );

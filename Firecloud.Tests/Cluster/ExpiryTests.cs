@@ -30,7 +30,7 @@ public sealed class ExpiryTests
         for (var node = 0; node < 4; node++)
             Assert.Equal((ResultKind.Done, false, 0), await ReadAsync(node));
 
-        clock.NowMs = expiresAt + Expiries.GraceMs;
+        clock.NowMs = expiresAt + ExpirationScanner.GraceMs;
         for (var node = 0; node < 4; node++)
             await cluster.UntilAsync(node, s => s.Counters["keys"] == 0);
 
@@ -42,17 +42,17 @@ public sealed class ExpiryTests
     }
 
     [Fact]
-    public async Task Updates_of_many_callers_at_all_nodes_are_each_done_once()
+    public async Task Concurrent_updates_through_all_nodes_are_each_applied_exactly_once()
     {
         await using var cluster = await InProcessCluster.StartAsync(settings: "firecloud.limits.value = 400");
-        var append = Operation.Of(new Update { Change = UpdateChange.Append }, "x"u8.ToArray());
+        var append = Operation.FromUpdate(new Update { Change = UpdateChange.Append }, "x"u8.ToArray());
         var appended = await Task.WhenAll(Enumerable.Range(0, 400).Select(i => cluster.RunAsync(i % 4, "text", append)));
         Assert.Equal(Enumerable.Range(1, 400).Select(i => (long)i), appended.Select(r => r.Number).Order());
         Assert.Equal(Outcome.TooLarge, (await cluster.RunAsync(1, "text", append)).Outcome);
-        var add = Operation.Of(new Update { Change = UpdateChange.AddDecimal, ReturnsNew = true }, "0.1"u8.ToArray());
+        var add = Operation.FromUpdate(new Update { Change = UpdateChange.AddDecimal, ReturnsNew = true }, "0.1"u8.ToArray());
         var sums = await Task.WhenAll(Enumerable.Range(0, 40).Select(i => cluster.RunAsync(i % 4, "sum", add)));
         Assert.Contains("4", sums.Select(r => Encoding.ASCII.GetString(r.Value!)));
-        var wrong = await cluster.RunAsync(0, "text", Operation.Of(new Update { Change = UpdateChange.Set }));
-        Assert.Equal((ResultKind.Refused, RefusalReason.BadRequest), (wrong.Kind, wrong.Reason));
+        var invalid = await cluster.RunAsync(0, "text", Operation.FromUpdate(new Update { Change = UpdateChange.Set }));
+        Assert.Equal((ResultKind.Refused, RefusalReason.BadRequest), (invalid.Kind, invalid.Reason));
     }
 }

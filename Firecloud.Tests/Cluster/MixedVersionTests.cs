@@ -17,10 +17,10 @@ public sealed class MixedVersionTests
     public async Task Cluster_negotiates_the_highest_common_version_and_serves_during_a_rolling_upgrade_and_rollback()
     {
         // The version range of every node includes the current version, because the clients support only that version.
-        var settings = SealedSystemTests.Members(TestSecrets.Members) + Advertise(Current, Current + 1);
+        var settings = SealedSystemTests.SecretsHocon(TestSecrets.Members) + Advertise(Current, Current + 1);
         await using var cluster = await InProcessCluster.StartAsync(settings: settings, onDisk: true);
         var maxVersions = Enumerable.Repeat(Current + 1, cluster.Count).ToArray();
-        string[] addresses = [.. cluster.Up.Select(cluster.NameOf)];
+        string[] addresses = [.. cluster.RunningNodes.Select(cluster.GetEndpoint)];
         var load = new CheckedLoad(addresses, keys: 40, Random.Shared.Next(), clients: 2, TestSecrets.Members);
 
         var result = await load.RunAsync(async () =>
@@ -32,13 +32,13 @@ public sealed class MixedVersionTests
         });
 
         Assert.Equal(0, result.Refused);
-        foreach (var node in cluster.Up)
+        foreach (var node in cluster.RunningNodes)
         {
             await cluster.UntilAsync(node, s => s.Members.All(m => m.DifferingShards == 0));
             var status = await cluster.Node(node).StatusAsync(TimeSpan.FromSeconds(60));
             Assert.All(["divergent", "badFrames", "datagramsWrongVersion"], name => Assert.Equal(0, status.Counters[name]));
             Assert.Equal(0, cluster.Node(node).Counters.RecordsRecovered); // Each restarted node kept its data directory.
-            Assert.Empty(status.Store!.SetAside);
+            Assert.Empty(status.Store!.MovedAsideDirectories);
         }
 
         async Task RestartAsync(int node, int maxVersion)
@@ -51,9 +51,9 @@ public sealed class MixedVersionTests
 
         async Task AwaitServingAsync()
         {
-            foreach (var node in cluster.Up)
+            foreach (var node in cluster.RunningNodes)
             {
-                var peers = cluster.Up.Where(peer => peer != node);
+                var peers = cluster.RunningNodes.Where(peer => peer != node);
                 await cluster.UntilAsync(node, s =>
                     AllVote(s) && peers.All(p => Negotiated(cluster, node, p) == Math.Min(maxVersions[node], maxVersions[p]))
                 );
@@ -67,7 +67,7 @@ public sealed class MixedVersionTests
     public async Task Cluster_rejects_a_node_without_a_common_version_and_keeps_serving()
     {
         const int Rejected = 3;
-        var (clusterLog, rejectedLog) = (new LogOf(), new LogOf());
+        var (clusterLog, rejectedLog) = (new CapturedLog(), new CapturedLog());
         await using var cluster = await InProcessCluster.StartAsync(
             settings: clusterLog.Config + "akka.loglevel = WARNING\n" + Advertise(4, 5)
         );
@@ -77,7 +77,7 @@ public sealed class MixedVersionTests
 
         await AwaitLogAsync(
             clusterLog,
-            $"F111 No session with {cluster.NameOf(Rejected)}: the peer supports protocol versions 6 to 7, "
+            $"F111 No session with {cluster.GetEndpoint(Rejected)}: the peer supports protocol versions 6 to 7, "
                 + "but this process supports versions 4 to 5. Upgrade this process so that the ranges overlap"
         );
         await AwaitLogAsync(
@@ -105,9 +105,9 @@ public sealed class MixedVersionTests
     private static bool AllVote(NodeStatus status) => status.Members.All(m => m is { Reachable: true, Voting: true });
 
     private static byte? Negotiated(InProcessCluster cluster, int node, int peer) =>
-        UdpTransport.PeerOf(cluster.System(node), Address.Parse($"akka.udp://firecloud@{cluster.NameOf(peer)}"))?.Version;
+        UdpTransport.FindPeer(cluster.System(node), Address.Parse($"akka.udp://firecloud@{cluster.GetEndpoint(peer)}"))?.Version;
 
-    private static Task AwaitLogAsync(LogOf log, string text) =>
+    private static Task AwaitLogAsync(CapturedLog log, string text) =>
         UdpSystem.Until(() => log.Lines.Any(line => line.Contains(text, StringComparison.Ordinal)), text, 60);
 
     private static async Task AssertValueAsync(InProcessCluster cluster, int node, string expected) =>

@@ -18,7 +18,7 @@ public sealed class RoundTripCountTests
         "firecloud { shards = 1, cluster = off, coordinator { retransmit-after = 60 s, hedge-after = 0 s } }";
 
     [Fact]
-    public async Task Every_operation_on_an_untouched_key_costs_what_the_protocol_says()
+    public async Task Each_operation_takes_the_number_of_round_trips_that_the_protocol_specifies()
     {
         await using var cluster = await InProcessCluster.StartAsync(settings: Settings);
 
@@ -72,14 +72,14 @@ public sealed class RoundTripCountTests
         int forwarded = 0
     )
     {
-        var before = Enumerable.Range(0, 4).Select(i => Sent(cluster, i)).ToArray();
-        var passed = Enumerable.Range(0, 4).Sum(i => cluster.Node(i).Counters.RequestsForwarded);
+        var before = Enumerable.Range(0, 4).Select(i => GetSentRequestCount(cluster, i)).ToArray();
+        var forwardedBefore = Enumerable.Range(0, 4).Sum(i => cluster.Node(i).Counters.RequestsForwarded);
         var result = await run();
         Assert.True(result.Kind == ResultKind.Done, result.Message);
-        Assert.Equal(forwarded, Enumerable.Range(0, 4).Sum(i => cluster.Node(i).Counters.RequestsForwarded) - passed);
-        var now = Enumerable.Range(0, 4).Select(i => Sent(cluster, i) - before[i]).ToArray();
-        return (now[0], now[1], now[2], now[3]);
+        Assert.Equal(forwarded, Enumerable.Range(0, 4).Sum(i => cluster.Node(i).Counters.RequestsForwarded) - forwardedBefore);
+        var sent = Enumerable.Range(0, 4).Select(i => GetSentRequestCount(cluster, i) - before[i]).ToArray();
+        return (sent[0], sent[1], sent[2], sent[3]);
     }
 
-    private static long Sent(InProcessCluster cluster, int node) => cluster.Node(node).Counters.ReplicaRequestsSent;
+    private static long GetSentRequestCount(InProcessCluster cluster, int node) => cluster.Node(node).Counters.ReplicaRequestsSent;
 }

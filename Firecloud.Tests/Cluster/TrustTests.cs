@@ -10,37 +10,37 @@ using Firecloud.Tests.Wire;
 using Firecloud.Transport;
 using Firecloud.Transport.Remoting;
 using Xunit;
-using Hello = Firecloud.Protocol.Hello;
+using Heartbeat = Firecloud.Protocol.Heartbeat;
 
 namespace Firecloud.Tests.Cluster;
 
 public sealed class TrustTests
 {
-    private const string Members = TestSecrets.Members;
-    private const string Clients = TestSecrets.Clients;
+    private const string MemberSecret = TestSecrets.Members;
+    private const string ClientSecret = TestSecrets.Clients;
     private const string Settings =
-        $"akka.remote.firecloud-udp.secrets = [\"{Members}\"]\nakka.remote.firecloud-udp.client-secrets = [\"{Clients}\"]\n";
+        $"akka.remote.firecloud-udp.secrets = [\"{MemberSecret}\"]\nakka.remote.firecloud-udp.client-secrets = [\"{ClientSecret}\"]\n";
     private static readonly string[] Actors = ["replica", "coordinator", "master", "links", "clients", "scans"];
 
     [Fact]
-    public async Task Clients_do_their_work_with_the_clients_secret_and_orders_need_the_members()
+    public async Task Client_secret_allows_key_operations_but_not_admin_commands_or_backups()
     {
         await using var cluster = await InProcessCluster.StartAsync(settings: Settings);
         // Akka.Cluster forms only if the message filter also allows its messages.
         await cluster.UntilAsync(0, s => s.AkkaCluster.Count(m => m.Contains(" Up", StringComparison.Ordinal)) == 4);
         var node = $"127.0.0.1:{cluster.Ports[1]}";
-        await using (var client = await ConnectAsync(node, Clients))
+        await using (var client = await ConnectAsync(node, ClientSecret))
         {
             Assert.IsType<Done<EntryVersion>>(await client.PutAsync("k", "v"));
             Assert.Equal("v", Assert.IsType<Done<Entry?>>(await client.GetAsync("k")).Value!.Text);
             Assert.Equal(1, (await client.StatusAsync(node, TimeSpan.FromSeconds(5))).Node);
             var refused = await Assert.ThrowsAsync<FirecloudException>(() =>
-                client.Nodes.OrderAsync(node, AdminOrder.Bootstrap, TimeSpan.FromSeconds(1))
+                client.Nodes.ExecuteCommandAsync(node, AdminCommand.Bootstrap, TimeSpan.FromSeconds(1))
             );
             Assert.Contains("Admin commands require the members' secret", refused.Message, StringComparison.Ordinal);
-            var scan = new ScanReader(client, await ClusterView.AskAsync(client, default), withValues: true)
+            var scan = new ScanReader(client, await ClusterView.FetchAsync(client, default), withValues: true)
             {
-                Patience = TimeSpan.FromSeconds(1),
+                QuorumTimeout = TimeSpan.FromSeconds(1),
             };
             refused = await Assert.ThrowsAsync<FirecloudException>(async () =>
             {
@@ -49,15 +49,15 @@ public sealed class TrustTests
             });
             Assert.Contains("Backups require the members' secret", refused.Message, StringComparison.Ordinal);
         }
-        await using (var member = await ConnectAsync(node, Members))
+        await using (var member = await ConnectAsync(node, MemberSecret))
         {
             using var lines = new MemoryStream();
             Assert.Equal(1, await FirecloudLines.ExportAsync(member, lines));
-            Assert.False((await member.Nodes.OrderAsync(node, AdminOrder.Bootstrap, TimeSpan.FromSeconds(5))).Done);
+            Assert.False((await member.Nodes.ExecuteCommandAsync(node, AdminCommand.Bootstrap, TimeSpan.FromSeconds(5))).Done);
         }
         await Assert.ThrowsAsync<FirecloudException>(() => ConnectAsync(node, TestSecrets.Other, 500));
         await Assert.ThrowsAsync<FirecloudException>(() => ConnectAsync(node, null, 3000));
-        var counts = (await UdpTransport.StatisticsOf(cluster.System(1)))!;
+        var counts = (await UdpTransport.GetStatisticsAsync(cluster.System(1)))!;
         Assert.True(counts is { WrongKey: > 0, Unsealed: > 0, MessagesRefused: > 0, Forged: 0, InternalErrors: 0 }, $"{counts}");
         var status = await cluster.Node(1).StatusAsync(TimeSpan.FromSeconds(5));
         Assert.True(
@@ -70,16 +70,16 @@ public sealed class TrustTests
     // If the filter blocked Akka.Cluster heartbeats, all members would appear unreachable and each node would log an attack
     // warning every ten seconds.
     [Fact]
-    public void Whatever_Akkas_cluster_writes_may_come_from_members()
+    public void Member_allowlist_contains_every_Akka_Cluster_manifest_except_the_router_pool()
     {
         var allowed = AkkaOverUdp.Config.GetStringList("akka.remote.firecloud-udp.member-manifests");
-        var written = typeof(Akka.Cluster.Serialization.ClusterMessageSerializer)
+        var manifests = typeof(Akka.Cluster.Serialization.ClusterMessageSerializer)
             .GetFields(BindingFlags.Static | BindingFlags.NonPublic)
             .Where(f => f.FieldType == typeof(string))
             .Select(f => (string)f.GetValue(null)!)
             .ToList();
-        Assert.Contains("HB", written);
-        Assert.Equal(written.Where(m => !m.Contains("ClusterRouterPool", StringComparison.Ordinal)).Order(), allowed.Order());
+        Assert.Contains("HB", manifests);
+        Assert.Equal(manifests.Where(m => !m.Contains("ClusterRouterPool", StringComparison.Ordinal)).Order(), allowed.Order());
     }
 
     // Regression test. After every session reset, nodes reported an empty acknowledgement from a healthy peer as a forbidden
@@ -87,43 +87,43 @@ public sealed class TrustTests
     [Theory]
     [InlineData("0A0B0A0909FFFFFFFFFFFFFFFF", true)]
     [InlineData("0A0B0A09090000000000000000", false)]
-    public void That_no_system_message_has_come_may_be_said_and_nothing_else_of_them(string message, bool passes)
+    public void MessageGuard_allows_a_system_message_acknowledgement_only_if_it_is_empty(string message, bool isAllowed)
     {
-        var guard = new MessageGuard(new MessageRights([], [739], []), Address.Parse("akka.udp://firecloud@127.0.0.1:1"));
-        Assert.Equal(passes ? MessageError.None : MessageError.SystemMessage, guard.Check(Convert.FromHexString(message)));
+        var guard = new MessageGuard(new MessagePermissions([], [739], []), Address.Parse("akka.udp://firecloud@127.0.0.1:1"));
+        Assert.Equal(isAllowed ? MessageError.None : MessageError.SystemMessage, guard.Check(Convert.FromHexString(message)));
     }
 
     [Fact]
-    public async Task A_secret_that_is_derived_from_the_members_lets_clients_in()
+    public async Task Derived_client_secret_allows_key_operations_but_not_admin_commands()
     {
         await using var cluster = await InProcessCluster.StartAsync(
             [2, 1],
-            $"akka.remote.firecloud-udp {{ secrets = [\"{Members}\"], derived-client-secret = on }}"
+            $"akka.remote.firecloud-udp {{ secrets = [\"{MemberSecret}\"], derived-client-secret = on }}"
         );
-        await using var client = await ConnectAsync($"127.0.0.1:{cluster.Ports[0]}", Secrets.ForClients(Members));
+        await using var client = await ConnectAsync($"127.0.0.1:{cluster.Ports[0]}", Secrets.DeriveClientSecret(MemberSecret));
         Assert.IsType<Done<EntryVersion>>(await client.PutAsync("k", "v"));
         var refused = await Assert.ThrowsAsync<FirecloudException>(() =>
-            client.Nodes.OrderAsync($"127.0.0.1:{cluster.Ports[0]}", AdminOrder.Bootstrap, TimeSpan.FromSeconds(1))
+            client.Nodes.ExecuteCommandAsync($"127.0.0.1:{cluster.Ports[0]}", AdminCommand.Bootstrap, TimeSpan.FromSeconds(1))
         );
         Assert.Contains("Admin commands require", refused.Message, StringComparison.Ordinal);
     }
 
     // The attacker is a plain Akka.NET system with a client secret. The node's counters show which messages reach an actor.
     [Fact]
-    public async Task A_hostile_client_changes_nothing()
+    public async Task Malicious_client_cannot_change_the_state_of_a_node()
     {
         await using var cluster = await InProcessCluster.StartAsync(settings: Settings);
         await cluster.PutAsync(0, "k", "v");
         await cluster.UntilAsync(1, s => s.Counters["keys"] == 1);
-        var (keys, bad) = (cluster.Node(1).Counters.Keys, cluster.Node(1).Counters.BadFrames);
-        await using var hostile = new Abandoned(Attacker($"akka.remote.firecloud-udp.secrets = [\"{Clients}\"]"));
+        var (keys, badFramesBefore) = (cluster.Node(1).Counters.Keys, cluster.Node(1).Counters.BadFrames);
+        await using var hostile = new NonBlockingShutdown(StartAttacker($"akka.remote.firecloud-udp.secrets = [\"{ClientSecret}\"]"));
         var attacker = hostile.System;
         var epoch = cluster.Node(1).Settings.Configuration.Epoch;
         var accept = new Frame(RandomMessages.Codec.Encode(Accept(cluster, epoch)));
         foreach (var name in Actors)
         {
             var target = Resolve(attacker, cluster.Ports[1], name);
-            foreach (var message in Attacks(accept))
+            foreach (var message in AttackMessages(accept))
                 target.Tell(message);
             ((IInternalActorRef)target).Stop();
             attacker.System.ActorOf(Props.Create(() => new Watcher(target)));
@@ -133,52 +133,52 @@ public sealed class TrustTests
         }
         attacker.System.ActorOf(
             Props
-                .Create(() => new Echoer())
+                .Create(() => new EchoActor())
                 .WithDeploy(new Deploy(new RemoteScope(new Address("akka.udp", "firecloud", "127.0.0.1", cluster.Ports[1])))),
             "deployed"
         );
         // A client may only send frames to the "clients" actor, which counts the attacker's frames as invalid.
-        var frames = Attacks(accept).Count(m => m is Frame);
+        var frames = AttackMessages(accept).Count(m => m is Frame);
         await UdpSystem.Until(
-            () => cluster.Node(1).Counters.BadFrames >= bad + frames,
+            () => cluster.Node(1).Counters.BadFrames >= badFramesBefore + frames,
             "the member-only frames reach the client router"
         );
-        await cluster.UntilAsync(1, s => s.Counters["messagesRefused"] >= (Actors.Length - 1) * Attacks(accept).Count());
-        Assert.Equal(bad + frames, cluster.Node(1).Counters.BadFrames); // No other actor received a frame.
-        await StillServes(cluster);
+        await cluster.UntilAsync(1, s => s.Counters["messagesRefused"] >= (Actors.Length - 1) * AttackMessages(accept).Count());
+        Assert.Equal(badFramesBefore + frames, cluster.Node(1).Counters.BadFrames); // No other actor received a frame.
+        await AssertAllNodesServeAsync(cluster);
         Assert.Equal(keys, cluster.Node(1).Counters.Keys);
     }
 
     // Remote stop, watch and deployment are forbidden even with the members' secret or in a cluster without secrets.
     [Fact]
-    public async Task Nobody_stops_or_deploys_actors_from_elsewhere()
+    public async Task Remote_peer_cannot_stop_or_deploy_actors()
     {
         await using var cluster = await InProcessCluster.StartAsync();
         await cluster.PutAsync(0, "k", "v");
-        await using var hostile = new Abandoned(Attacker(""));
-        var stranger = hostile.System;
+        await using var hostile = new NonBlockingShutdown(StartAttacker(""));
+        var attacker = hostile.System;
         foreach (var name in Actors)
         {
-            var target = Resolve(stranger, cluster.Ports[1], name);
+            var target = Resolve(attacker, cluster.Ports[1], name);
             target.Tell(PoisonPill.Instance);
             target.Tell(Kill.Instance);
             ((IInternalActorRef)target).Stop();
-            stranger.System.ActorSelection(target.Path).Tell(PoisonPill.Instance);
-            stranger.System.ActorSelection(target.Path).Tell(new Identify(1));
+            attacker.System.ActorSelection(target.Path).Tell(PoisonPill.Instance);
+            attacker.System.ActorSelection(target.Path).Tell(new Identify(1));
         }
         // Messages are delivered in order, so the arrival of a later frame proves that the attack messages have been processed.
-        var clients = Resolve(stranger, cluster.Ports[1], "clients");
-        var bad = cluster.Node(1).Counters.BadFrames;
+        var clients = Resolve(attacker, cluster.Ports[1], "clients");
+        var badFramesBefore = cluster.Node(1).Counters.BadFrames;
         // The association may have been reset, so the frame is resent until it arrives. A stopped actor would never receive the
         // frame.
         await UdpSystem.Until(
-            () => Told(clients) && cluster.Node(1).Counters.BadFrames > bad,
+            () => SendInvalidFrame(clients) && cluster.Node(1).Counters.BadFrames > badFramesBefore,
             "the client router receives a frame after the attack",
             30
         );
-        stranger.System.ActorOf(
+        attacker.System.ActorOf(
             Props
-                .Create(() => new Echoer())
+                .Create(() => new EchoActor())
                 .WithDeploy(new Deploy(new RemoteScope(new Address("akka.udp", "firecloud", "127.0.0.1", cluster.Ports[1])))),
             "deployed"
         );
@@ -186,25 +186,25 @@ public sealed class TrustTests
         Assert.IsType<Done<EntryVersion>>(await client.PutAsync("k", "v"));
         foreach (var name in Actors)
             await cluster.System(1).ActorSelection($"/user/firecloud/{name}").ResolveOne(TimeSpan.FromSeconds(5));
-        await StillServes(cluster);
+        await AssertAllNodesServeAsync(cluster);
     }
 
     [Fact]
-    public async Task Nobody_takes_a_members_name_without_the_members_secret()
+    public async Task Peer_cannot_impersonate_a_member_without_the_members_secret()
     {
         await using var cluster = await InProcessCluster.StartAsync(settings: Settings);
         await cluster.PutAsync(0, "k", "v");
         await cluster.CrashAsync(3);
-        await cluster.UntilSeenAsync(3);
+        await cluster.UntilUnreachableAsync(3);
         // The impostor binds the address of the crashed member but has only a client secret.
         await using var impostor = UdpSystem.Start(
             cluster.Ports[3],
-            Hocon($"akka.remote.firecloud-udp.secrets = [\"{Clients}\"]"),
+            Hocon($"akka.remote.firecloud-udp.secrets = [\"{ClientSecret}\"]"),
             "firecloud"
         );
-        Resolve(impostor, cluster.Ports[1], "links").Tell(new Frame(RandomMessages.Codec.Encode(new Hello(3, 5, 5))));
+        Resolve(impostor, cluster.Ports[1], "links").Tell(new Frame(RandomMessages.Codec.Encode(new Heartbeat(3, 5, 5))));
         await cluster.UntilAsync(1, s => s.Counters["messagesRefused"] > 0);
-        foreach (var node in cluster.Up.ToArray())
+        foreach (var node in cluster.RunningNodes.ToArray())
             Assert.False((await cluster.Node(node).StatusAsync(TimeSpan.FromSeconds(5))).Members[3].Reachable);
         await impostor.Crash();
         cluster.StartNode(3);
@@ -212,28 +212,28 @@ public sealed class TrustTests
     }
 
     [Fact]
-    public async Task Relays_carry_what_they_can_t_open()
+    public async Task Nodes_relay_encrypted_datagrams_when_a_direct_link_fails()
     {
         await using var cluster = await InProcessCluster.StartAsync(settings: Settings);
-        await cluster.CutAsync([0], [1]);
+        await cluster.PartitionAsync([0], [1]);
         await UdpSystem.Until(
-            () => UdpTransport.StatisticsOf(cluster.System(1)).Result!.ArrivedByRelay > 20,
+            () => UdpTransport.GetStatisticsAsync(cluster.System(1)).Result!.ArrivedByRelay > 20,
             "datagrams arrive through a relay"
         );
         for (var node = 0; node < 4; node++)
         {
             Assert.Equal(ResultKind.Done, (await cluster.PutAsync(node, $"k{node}", "v")).Kind);
             await cluster.UntilAsync(node, s => s.VotesReachable == 5);
-            var counts = (await UdpTransport.StatisticsOf(cluster.System(node)))!;
+            var counts = (await UdpTransport.GetStatisticsAsync(cluster.System(node)))!;
             Assert.Equal((0, 0, 0), (counts.Forged, counts.WrongKey, counts.InternalErrors));
         }
     }
 
-    private static IEnumerable<object> Attacks(Frame accept) =>
+    private static IEnumerable<object> AttackMessages(Frame accept) =>
         [
             accept,
-            new Frame(RandomMessages.Codec.Encode(new AdminRequest(AdminOrder.ForceRecovery))),
-            new Frame(RandomMessages.Codec.Encode(new Hello(2, 1, 1))),
+            new Frame(RandomMessages.Codec.Encode(new AdminRequest(AdminCommand.ForceRecovery))),
+            new Frame(RandomMessages.Codec.Encode(new Heartbeat(2, 1, 1))),
             PoisonPill.Instance,
             Kill.Instance,
             new Identify(1),
@@ -252,10 +252,10 @@ public sealed class TrustTests
             Modified = new EntryVersion(ballot, 1),
             Value = "x"u8.ToArray(),
         };
-        return new ReplicaRequest(2, epoch, 7, [new ReplicaItem(ReplicaAsk.Accept, 1, shard, ballot, key, record)]);
+        return new ReplicaRequest(2, epoch, 7, [new ReplicaItem(ReplicaOperation.Accept, 1, shard, ballot, key, record)]);
     }
 
-    private static async Task StillServes(InProcessCluster cluster)
+    private static async Task AssertAllNodesServeAsync(InProcessCluster cluster)
     {
         for (var node = 0; node < 4; node++)
         {
@@ -266,14 +266,14 @@ public sealed class TrustTests
         }
     }
 
-    private static Task<FirecloudClient> ConnectAsync(string node, string? secret, int patienceMs = 5000) =>
+    private static Task<FirecloudClient> ConnectAsync(string node, string? secret, int timeoutMs = 5000) =>
         FirecloudClient.ConnectAsync(
             [node],
-            new FirecloudClientOptions { Secret = secret, ConnectTimeout = TimeSpan.FromMilliseconds(patienceMs) }
+            new FirecloudClientOptions { Secret = secret, ConnectTimeout = TimeSpan.FromMilliseconds(timeoutMs) }
         );
 
     // Starts an actor system without untrusted mode or restrictive serializers, as an attacker would configure it.
-    private static UdpSystem Attacker(string hocon) => UdpSystem.Start(hocon: Hocon(hocon), name: "attacker");
+    private static UdpSystem StartAttacker(string hocon) => UdpSystem.Start(hocon: Hocon(hocon), name: "attacker");
 
     private static string Hocon(string hocon) =>
         hocon
@@ -289,7 +289,7 @@ public sealed class TrustTests
         );
 
     // Disposes an actor system without waiting for its termination, which never completes after a failed remote deployment.
-    private sealed class Abandoned(UdpSystem system) : IAsyncDisposable
+    private sealed class NonBlockingShutdown(UdpSystem system) : IAsyncDisposable
     {
         public UdpSystem System { get; } = system;
 
@@ -300,13 +300,13 @@ public sealed class TrustTests
         }
     }
 
-    private static bool Told(IActorRef actor)
+    private static bool SendInvalidFrame(IActorRef actor)
     {
         actor.Tell(new Frame((byte[])[0]));
         return true;
     }
 
-    private sealed class Echoer : UntypedActor
+    private sealed class EchoActor : UntypedActor
     {
         protected override void OnReceive(object message) => Sender.Tell(message);
     }

@@ -9,12 +9,12 @@ namespace Firecloud.Tests.Commands;
 
 public sealed class ChangeTrackerTests
 {
-    private static readonly MemberRequest Add = new(MemberOrder.Add, "", "b:1", 1);
+    private static readonly MemberRequest AddRequest = new(MembershipCommand.Add, "", "b:1", 1);
 
-    private static readonly PlannedChange Planned = MemberChange.Of(
+    private static readonly PlannedChange Planned = MemberChange.Plan(
         new ConfigurationRecord(new Configuration([new Member("a", 1)], new Votes([1]), 1)),
-        Add,
-        whole: 1
+        AddRequest,
+        activeMembers: 1
     );
 
     [Theory]
@@ -26,7 +26,7 @@ public sealed class ChangeTrackerTests
     [InlineData("Completed", 4, "a:1=2, b:1=1", "a:1=1, b:1=2", "step", true)] // The next membership change has already started.
     [InlineData("Abandoned", 2, "a:1=1, b:1=0", null, null, true)]
     [InlineData("Abandoned", 2, "a:1=1, b:1=0", "a:1=1", "step", true)]
-    public void OfMembership_compares_the_status_with_the_goal(
+    public void ChangeTracker_derives_the_state_of_a_membership_change_from_the_node_status_and_the_target_configuration(
         string expected,
         uint epoch,
         string members,
@@ -35,7 +35,7 @@ public sealed class ChangeTrackerTests
         bool isVoting
     )
     {
-        var status = Status("voting") with
+        var status = CreateStatus("voting") with
         {
             Epoch = epoch,
             Goal = goal,
@@ -47,7 +47,7 @@ public sealed class ChangeTrackerTests
                     .Select((m, i) => new MemberStatus(i, m[..3], m[4] - '0', false, true, isVoting, false, null, true, 0, null)),
             ],
         };
-        Assert.Equal(expected, $"{ChangeTracker.OfMembership(Add, Planned.Record!, status).State}");
+        Assert.Equal(expected, $"{ChangeTracker.GetMembershipProgress(AddRequest, Planned.Record!, status).State}");
     }
 
     [Theory]
@@ -55,8 +55,8 @@ public sealed class ChangeTrackerTests
     [InlineData("Pending", "b:1", "voting")]
     [InlineData("Completed", "a:1", "voting")]
     [InlineData("Abandoned", "a:1", "failed")]
-    public void OfRecovery_returns_Reached_only_when_the_recovering_node_votes(string expected, string node, string state) =>
-        Assert.Equal(expected, $"{ChangeTracker.OfRecovery(node, Status(state)).State}");
+    public void ChangeTracker_reports_a_recovery_as_complete_only_when_the_recovering_node_votes(string expected, string node, string state) =>
+        Assert.Equal(expected, $"{ChangeTracker.GetRecoveryProgress(node, CreateStatus(state)).State}");
 
     [Theory]
     [InlineData(true, false, 200)]
@@ -68,11 +68,11 @@ public sealed class ChangeTrackerTests
         var reply = Planned.ToReply(isDryRun, isCommitted);
         Assert.Equal(isCommitted is null, reply.IsUnknown);
         var context = new DefaultHttpContext();
-        await MemberPaths.WriteReplyAsync(context, reply);
+        await MemberEndpoints.WriteReplyAsync(context, reply);
         Assert.Equal(expected, context.Response.StatusCode);
     }
 
-    private static NodeStatus Status(string state) =>
+    private static NodeStatus CreateStatus(string state) =>
         new()
         {
             Node = 0,

@@ -38,7 +38,7 @@ public sealed class CommandLineTests
     [InlineData("--")]
     public void Parse_accepts_a_word_that_looks_like_an_option_only_where_it_is_unambiguous(string word)
     {
-        Assert.Contains("To pass it as a key or value", Error("put", "key", word), StringComparison.Ordinal);
+        Assert.Contains("To pass it as a key or value", GetParseError("put", "key", word), StringComparison.Ordinal);
         Assert.Equal(word, Parse("put", "key", "--", word).GetValue<string>("VALUE"));
         Assert.Equal(word, Parse("cas", "key", "value", "--expected", word).GetValue<string>("--expected"));
         Assert.Equal(["echo", word], Parse("lock", "key", "--", "echo", word).GetValue<string[]>("COMMAND")!);
@@ -62,7 +62,7 @@ public sealed class CommandLineTests
     [InlineData("many", "member", "add", "a:1", "--votes", "many")]
     [InlineData("Required argument", "get", "--key-base64")]
     public void Parse_rejects_invalid_arguments_with_a_reason(string reason, params string[] arguments) =>
-        Assert.Contains(reason, Error(arguments), StringComparison.Ordinal);
+        Assert.Contains(reason, GetParseError(arguments), StringComparison.Ordinal);
 
     [Theory]
     [InlineData("--help")]
@@ -79,13 +79,13 @@ public sealed class CommandLineTests
         Assert.Contains("--values", output.ToString(), StringComparison.Ordinal);
     }
 
-    private static string Error(params string[] arguments) => Assert.Throws<BadInputException>(() => Parse(arguments)).Message;
+    private static string GetParseError(params string[] arguments) => Assert.Throws<BadInputException>(() => Parse(arguments)).Message;
 
     private static ParseResult Parse(params string[] arguments)
     {
         var root = new RootCommand();
         RunCommand.AddTo(root);
-        foreach (var command in ClientCommands.All())
+        foreach (var command in ClientCommands.CreateAll())
             root.Subcommands.Add(command);
         return CommandLine.Parse(root, arguments);
     }

@@ -7,9 +7,9 @@ namespace Firecloud.Tests.Commands;
 /// <summary>Verifies that every part of a configuration file either takes effect or causes an error.</summary>
 public sealed class ConfigFilesTests : IDisposable
 {
-    private readonly string _folder = Directory.CreateTempSubdirectory("firecloud-").FullName;
+    private readonly string _directory = Directory.CreateTempSubdirectory("firecloud-").FullName;
 
-    public void Dispose() => Directory.Delete(_folder, recursive: true);
+    public void Dispose() => Directory.Delete(_directory, recursive: true);
 
     [Theory]
     [InlineData(
@@ -24,7 +24,7 @@ public sealed class ConfigFilesTests : IDisposable
     [InlineData("akka.remote.firecloud-udp.secret = [a]", "Did you mean akka.remote.firecloud-udp.secrets?")]
     [InlineData("akka.logelvel = DEBUG", "Did you mean akka.loglevel?")]
     [InlineData("fireclod.node = 1", "unknown top-level key 'fireclod'")]
-    public void What_would_not_be_read_as_it_was_meant_is_an_error(string text, string error)
+    public void ConfigFiles_rejects_unbalanced_brackets_unresolved_substitutions_and_unknown_keys(string text, string error)
     {
         var thrown = Assert.Throws<ConfigurationException>(() => Read(text));
         Assert.Contains(error, thrown.Message, StringComparison.Ordinal);
@@ -36,11 +36,11 @@ public sealed class ConfigFilesTests : IDisposable
     [InlineData("firecloud { node = 3, storage.data-dir = \"a{node}}\\\"}\" }", 3)]
     [InlineData("mine = 4\nfirecloud.node = ${mine}", 4)]
     [InlineData("firecloud.node = 5\nakka { loglevel = INFO, actor.serializers.own = \"T\" }\nakka.cluster.roles = [a]", 5)]
-    public void Comments_texts_and_substitutions_are_no_errors(string text, int node) =>
+    public void ConfigFiles_accepts_substitutions_and_brackets_inside_comments_or_strings(string text, int node) =>
         Assert.Equal(node, Read(text).GetInt("firecloud.node"));
 
     [Fact]
-    public void The_files_that_come_with_Firecloud_are_read()
+    public void ConfigFiles_reads_all_bundled_configuration_files()
     {
         var files = Directory.GetFiles(Path.Combine(Command.Root, "hocon"), "*.conf");
         Assert.NotEmpty(files);
@@ -49,7 +49,7 @@ public sealed class ConfigFilesTests : IDisposable
 
     private Config Read(string text)
     {
-        var file = Path.Combine(_folder, "node.conf");
+        var file = Path.Combine(_directory, "node.conf");
         File.WriteAllText(file, text);
         return ConfigFiles.Read(file);
     }

@@ -35,24 +35,24 @@ internal static class HowTo
         );
         // cache.md ends
         // HybridCache writes to the distributed cache in the background, so wait for the write before disposing the services.
-        await provider.GetRequiredService<IDistributedCache>().UntilThereAsync($"page {id}");
+        await provider.GetRequiredService<IDistributedCache>().WaitForKeyAsync($"page {id}");
         return page;
     }
 
-    public static async Task<string> CountAsync(FirecloudClient store)
+    public static async Task<string> CountAsync(FirecloudClient client)
     {
         // counter.md begins
-        var text = await store.IncrementAsync("visits") switch
+        var text = await client.IncrementAsync("visits") switch
         {
             Done<long>(var count) => $"visit {count}",
-            Refused<long> no => $"not counted: {no.Message}",
+            Refused<long> refused => $"not counted: {refused.Message}",
             var unknown => $"outcome unknown: {((Unknown<long>)unknown).Message}",
         };
         // counter.md ends
         return text;
     }
 
-    public static IActorRef FollowNodeEvents(ActorSystem system, Action<string> log)
+    public static IActorRef SubscribeToNodeEvents(ActorSystem system, Action<string> log)
     {
         // node-events.md begins
         var listener = system.ActorOf(actor =>
@@ -66,26 +66,26 @@ internal static class HowTo
         return listener;
     }
 
-    public static async Task LockAsync(FirecloudClient store, Func<string, CancellationToken, Task> write)
+    public static async Task LockAsync(FirecloudClient client, Func<string, CancellationToken, Task> write)
     {
         // lock.md begins
-        await using var held = await store.LockAsync("report");
-        await write(held.Token, held.Lost);
+        await using var lockHandle = await client.LockAsync("report");
+        await write(lockHandle.FencingToken, lockHandle.Lost);
         // lock.md ends
     }
 
-    public static async Task LeadAsync(FirecloudClient store, Func<CancellationToken, Task> lead, CancellationToken stop)
+    public static async Task LeadAsync(FirecloudClient client, Func<CancellationToken, Task> lead, CancellationToken cancellationToken)
     {
         // leader.md begins
-        while (!stop.IsCancellationRequested)
+        while (!cancellationToken.IsCancellationRequested)
         {
-            await using var leads = await store.LockAsync("leader of my-service", cancellationToken: stop);
-            using var either = CancellationTokenSource.CreateLinkedTokenSource(leads.Lost, stop);
+            await using var leadership = await client.LockAsync("leader of my-service", cancellationToken: cancellationToken);
+            using var linked = CancellationTokenSource.CreateLinkedTokenSource(leadership.Lost, cancellationToken);
             try
             {
-                await lead(either.Token);
+                await lead(linked.Token);
             }
-            catch (OperationCanceledException) when (leads.Lost.IsCancellationRequested)
+            catch (OperationCanceledException) when (leadership.Lost.IsCancellationRequested)
             {
                 // The lock was lost, so another instance may be the leader now.
             }
@@ -93,33 +93,33 @@ internal static class HowTo
         // leader.md ends
     }
 
-    public static async Task<string> ConfigureAsync(FirecloudClient store)
+    public static async Task<string> ConfigureAsync(FirecloudClient client)
     {
         // configuration.md begins
-        await store.UpdateAsync("settings:colour", old => old?.Text == "green" ? "blue" : "green");
+        await client.UpdateAsync("settings:colour", current => current?.Text == "green" ? "blue" : "green");
         var settings = new Dictionary<string, string>();
-        await foreach (var (key, entry) in store.EntriesAsync("settings:"))
+        await foreach (var (key, entry) in client.EntriesAsync("settings:"))
             settings[key.Text["settings:".Length..]] = entry.Text;
         // configuration.md ends
         return settings["colour"];
     }
 
-    public static async Task FollowAsync(FirecloudClient store, IDictionary<string, string> settings, CancellationToken stop)
+    public static async Task WatchSettingsAsync(FirecloudClient client, IDictionary<string, string> settings, CancellationToken cancellationToken)
     {
         // watch.md begins
-        await foreach (var told in store.WatchAsync("settings:", cancellationToken: stop))
+        await foreach (var change in client.WatchAsync("settings:", cancellationToken: cancellationToken))
         {
-            if (told.Kind == WatchEventKind.Set)
-                settings[told.Key.Text] = told.Entry!.Text;
-            else if (told.Kind == WatchEventKind.Deleted)
-                settings.Remove(told.Key.Text);
-            else if (told.Kind == WatchEventKind.Gap)
+            if (change.Kind == WatchEventKind.Set)
+                settings[change.Key.Text] = change.Entry!.Text;
+            else if (change.Kind == WatchEventKind.Deleted)
+                settings.Remove(change.Key.Text);
+            else if (change.Kind == WatchEventKind.Gap)
                 settings.Clear();
         }
         // watch.md ends
     }
 
-    public static WebApplication Web(WebApplicationBuilder builder)
+    public static WebApplication BuildWebApplication(WebApplicationBuilder builder)
     {
         // data-protection.md begins
         builder.Services.AddFirecloud(o => o.Nodes.Add("127.0.0.1:8808"));
@@ -130,10 +130,10 @@ internal static class HowTo
         builder.Services.AddSession(o => o.IdleTimeout = TimeSpan.FromMinutes(20));
         var app = builder.Build();
         app.UseSession();
-        app.MapGet("/basket", (HttpContext request) =>
+        app.MapGet("/basket", (HttpContext context) =>
         {
-            var items = (request.Session.GetInt32("items") ?? 0) + 1;
-            request.Session.SetInt32("items", items);
+            var items = (context.Session.GetInt32("items") ?? 0) + 1;
+            context.Session.SetInt32("items", items);
             return items;
         });
         // sessions.md ends

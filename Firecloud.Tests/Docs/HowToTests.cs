@@ -15,10 +15,10 @@ namespace Firecloud.Tests.Docs;
 /// <summary>Verifies that the code samples in the how-to guides match HowTo.cs and work against a running cluster.</summary>
 public sealed class HowToTests(ClientFixture fixture) : IClassFixture<ClientFixture>
 {
-    private readonly FirecloudClient _store = fixture.Remote;
+    private readonly FirecloudClient _client = fixture.Remote;
 
     [Fact]
-    public void Pages_hold_the_code_that_is_run_and_no_other()
+    public void HowTo_pages_contain_exactly_the_tested_code_samples()
     {
         var lines = File.ReadAllLines(Path.Combine(Command.Root, "Firecloud.Tests", "Docs", "HowTo.cs"));
         foreach (var path in Directory.GetFiles(Path.Combine(Command.Root, "docs", "how-to"), "*.md"))
@@ -33,65 +33,65 @@ public sealed class HowToTests(ClientFixture fixture) : IClassFixture<ClientFixt
                 else if (isInside)
                     blocks[^1] += $"{(line.Length > 8 ? line[8..] : "")}\n";
             }
-            var shown = File.ReadAllText(path).Split("```csharp\n").Skip(1).Select(b => b.Split("```")[0]);
+            var pageSamples = File.ReadAllText(path).Split("```csharp\n").Skip(1).Select(b => b.Split("```")[0]);
             Assert.NotEmpty(blocks);
-            Assert.Equal(blocks, shown);
+            Assert.Equal(blocks, pageSamples);
         }
     }
 
     [Fact]
-    public async Task Cache()
+    public async Task Cache_sample_loads_a_value_once_for_two_instances()
     {
         var loaded = 0;
         for (var instance = 0; instance < 2; instance++)
         {
             Assert.Equal(
                 "page 7",
-                await HowTo.CacheAsync(AtOurNodes(new ServiceCollection()), id => Task.FromResult($"page {id + loaded++}"))
+                await HowTo.CacheAsync(UseTestCluster(new ServiceCollection()), id => Task.FromResult($"page {id + loaded++}"))
             );
         }
         Assert.Equal(1, loaded);
     }
 
     [Fact]
-    public async Task NodeEvents()
+    public async Task Node_events_sample_logs_that_the_node_is_serving()
     {
         var lines = Channel.CreateUnbounded<string>();
         var system = fixture.Cluster.System(0);
-        var listener = HowTo.FollowNodeEvents(system, line => lines.Writer.TryWrite(line));
+        var listener = HowTo.SubscribeToNodeEvents(system, line => lines.Writer.TryWrite(line));
         using var timeout = new CancellationTokenSource(TimeSpan.FromSeconds(60));
         Assert.True(await lines.Reader.ReadAllAsync(timeout.Token).ContainsAsync("serving"));
         system.Stop(listener);
     }
 
     [Fact]
-    public async Task Counter()
+    public async Task Counter_sample_increments_on_each_call()
     {
-        var first = await HowTo.CountAsync(_store);
+        var first = await HowTo.CountAsync(_client);
         Assert.StartsWith("visit ", first, StringComparison.Ordinal);
-        Assert.NotEqual(first, await HowTo.CountAsync(_store));
+        Assert.NotEqual(first, await HowTo.CountAsync(_client));
     }
 
     [Fact]
-    public async Task Watch()
+    public async Task Watch_sample_receives_a_changed_setting()
     {
-        using var stop = new CancellationTokenSource();
+        using var cancellation = new CancellationTokenSource();
         var settings = new ConcurrentDictionary<string, string>();
-        var following = HowTo.FollowAsync(_store, settings, stop.Token);
-        await _store.PutAsync("settings:watched", "1");
-        for (var clock = Stopwatch.StartNew(); !settings.ContainsKey("settings:watched"); await Task.Delay(10))
-            Assert.True(clock.Elapsed < TimeSpan.FromSeconds(20), "The watch did not report the change within 20 seconds.");
-        await stop.CancelAsync();
-        await Assert.ThrowsAnyAsync<OperationCanceledException>(() => following);
+        var watching = HowTo.WatchSettingsAsync(_client, settings, cancellation.Token);
+        await _client.PutAsync("settings:watched", "1");
+        for (var stopwatch = Stopwatch.StartNew(); !settings.ContainsKey("settings:watched"); await Task.Delay(10))
+            Assert.True(stopwatch.Elapsed < TimeSpan.FromSeconds(20), "The watch did not report the change within 20 seconds.");
+        await cancellation.CancelAsync();
+        await Assert.ThrowsAnyAsync<OperationCanceledException>(() => watching);
     }
 
     [Fact]
-    public async Task Lock_and_leader()
+    public async Task Lock_and_leader_samples_issue_increasing_tokens_and_elect_one_leader_at_a_time()
     {
         var tokens = new List<string>();
         for (var i = 0; i < 2; i++)
         {
-            await HowTo.LockAsync(_store, (token, lost) =>
+            await HowTo.LockAsync(_client, (token, lost) =>
             {
                 Assert.False(lost.IsCancellationRequested);
                 tokens.Add(token);
@@ -100,43 +100,43 @@ public sealed class HowToTests(ClientFixture fixture) : IClassFixture<ClientFixt
         }
         Assert.True(string.CompareOrdinal(tokens[0], tokens[1]) < 0);
 
-        using var stop = new CancellationTokenSource();
-        var (leaders, most) = (0, 0);
-        Task LeadAsync(FirecloudClient store) =>
+        using var cancellation = new CancellationTokenSource();
+        var (leaders, maxLeaders) = (0, 0);
+        Task LeadAsync(FirecloudClient client) =>
             HowTo.LeadAsync(
-                store,
-                async either =>
+                client,
+                async leadershipToken =>
                 {
-                    most = Math.Max(most, Interlocked.Increment(ref leaders));
-                    await Task.Delay(100, either).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+                    maxLeaders = Math.Max(maxLeaders, Interlocked.Increment(ref leaders));
+                    await Task.Delay(100, leadershipToken).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
                     Interlocked.Decrement(ref leaders);
                 },
-                stop.Token
+                cancellation.Token
             );
-        var both = Task.WhenAll(LeadAsync(_store), LeadAsync(fixture.Local));
+        var both = Task.WhenAll(LeadAsync(_client), LeadAsync(fixture.Local));
         await Task.Delay(1000);
-        await stop.CancelAsync();
+        await cancellation.CancelAsync();
         await Assert.ThrowsAnyAsync<OperationCanceledException>(() => both);
-        Assert.Equal(1, most);
+        Assert.Equal(1, maxLeaders);
     }
 
     [Fact]
-    public async Task Configuration()
+    public async Task Configuration_sample_updates_and_reads_a_setting()
     {
-        Assert.Equal("green", await HowTo.ConfigureAsync(_store));
-        Assert.Equal("blue", await HowTo.ConfigureAsync(_store));
+        Assert.Equal("green", await HowTo.ConfigureAsync(_client));
+        Assert.Equal("blue", await HowTo.ConfigureAsync(_client));
     }
 
     [Fact]
-    public async Task Sessions_and_the_keys_of_data_protection()
+    public async Task Session_and_data_protection_samples_share_a_session_between_two_instances()
     {
         var cookies = new CookieContainer();
         for (var instance = 1; instance <= 2; instance++)
         {
             var builder = WebApplication.CreateEmptyBuilder(new WebApplicationOptions());
             builder.WebHost.UseKestrelCore().UseUrls("http://127.0.0.1:0");
-            AtOurNodes(builder.Services).AddRouting();
-            await using var app = HowTo.Web(builder);
+            UseTestCluster(builder.Services).AddRouting();
+            await using var app = HowTo.BuildWebApplication(builder);
             await app.StartAsync();
             using var handler = new HttpClientHandler { CookieContainer = cookies };
             using var browser = new HttpClient(handler);
@@ -147,10 +147,10 @@ public sealed class HowToTests(ClientFixture fixture) : IClassFixture<ClientFixt
     }
 
     // The samples use the port of launch.sh, so this method replaces their node address with that of the test cluster.
-    private IServiceCollection AtOurNodes(IServiceCollection services) =>
+    private IServiceCollection UseTestCluster(IServiceCollection services) =>
         services.PostConfigure<FirecloudOptions>(o =>
         {
             o.Nodes.Clear();
-            o.Nodes.Add(fixture.Cluster.NameOf(0));
+            o.Nodes.Add(fixture.Cluster.GetEndpoint(0));
         });
 }

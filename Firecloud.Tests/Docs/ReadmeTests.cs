@@ -8,7 +8,7 @@ namespace Firecloud.Tests.Docs;
 public sealed partial class ReadmeTests
 {
     [Fact]
-    public void The_readme_holds_the_example_that_is_run()
+    public void Readme_contains_the_tested_quick_start_example()
     {
         var lines = File.ReadAllLines(Path.Combine(Command.Root, "Firecloud.IntegrationTests", "Docs", "QuickStart.cs"));
         var example = lines
@@ -21,15 +21,15 @@ public sealed partial class ReadmeTests
     }
 
     [Fact]
-    public void Every_setting_is_described()
+    public void Reference_documentation_describes_every_setting()
     {
         var reference = File.ReadAllText(Path.Combine(Command.Root, "docs", "reference.md"));
-        var settings = UnknownKeys.Paths(NodeSettings.Reference, "firecloud");
+        var settings = UnknownKeys.GetPaths(NodeSettings.Reference, "firecloud");
         Assert.All(settings, key => Assert.Contains($"`{key["firecloud.".Length..]}`", reference, StringComparison.Ordinal));
     }
 
     [Fact]
-    public void Every_test_that_the_documentation_names_is_there()
+    public void Documentation_refers_only_to_tests_that_exist()
     {
         // The check reads source files, because this project does not reference the integration tests.
         string[] projects = ["Firecloud.Tests", "Firecloud.IntegrationTests"];

@@ -8,7 +8,7 @@ public sealed class ClusterChecksTests
 {
     private const long Now = 1_700_000_000_000;
 
-    private static readonly NodeStatus Well = new()
+    private static readonly NodeStatus Healthy = new()
     {
         Node = 0,
         Address = "a:1",
@@ -19,7 +19,7 @@ public sealed class ClusterChecksTests
         VotesReachable = 3,
         VotesNeeded = 2,
         Serving = true,
-        Members = [Member(0, "a:1"), Member(1, "b:1")],
+        Members = [CreateMemberStatus(0, "a:1"), CreateMemberStatus(1, "b:1")],
         Counters = new Dictionary<string, long> { ["datagramsDroppedByKernel"] = 0 },
         Store = new StoreStatus("disk", "/data", 1L << 40, false, []),
         ClockMs = Now + 5,
@@ -28,86 +28,86 @@ public sealed class ClusterChecksTests
         MaxValueBytes = 1024,
     };
 
-    public static TheoryData<string, NodeStatus?> Mistakes { get; } =
+    public static TheoryData<string, NodeStatus?> Problems { get; } =
         new()
         {
             { "The node is not responding.", null },
-            { "The node belongs to a different cluster (cluster ID c2", Well with { Cluster = "c2" } },
-            { "The node has limits of 64 bytes per key and 2048 bytes per value, but other nodes have limits of 64 bytes per key and", Well with { MaxValueBytes = 2048 } },
-            { "The node has version 2.0, but other nodes have version 1.0", Well with { Version = "2.0" } },
-            { "The node is not serving requests (reachable votes: 1, quorum: 2)", Well with { Serving = false, VotesReachable = 1 } },
+            { "The node belongs to a different cluster (cluster ID c2", Healthy with { Cluster = "c2" } },
+            { "The node has limits of 64 bytes per key and 2048 bytes per value, but other nodes have limits of 64 bytes per key and", Healthy with { MaxValueBytes = 2048 } },
+            { "The node has version 2.0, but other nodes have version 1.0", Healthy with { Version = "2.0" } },
+            { "The node is not serving requests (reachable votes: 1, quorum: 2)", Healthy with { Serving = false, VotesReachable = 1 } },
             {
                 "The kernel dropped incoming datagrams because the UDP receive buffer was full (dropped: 7)",
-                Well with
+                Healthy with
                 {
                     Counters = new Dictionary<string, long> { ["datagramsDroppedByKernel"] = 7 },
                 }
             },
-            { "The disk that contains /data is full", Well with { Store = new StoreStatus("disk", "/data", 0, true, []) } },
-            { "The disk that contains /data has only 1 MiB of free space", Well with { Store = new StoreStatus("disk", "/data", 1 << 20, false, []) } },
-            { "Corrupt data was moved aside to /old", Well with { Store = new StoreStatus("disk", "/data", -1, false, ["/old"]) } },
-            { "The node does not receive datagrams directly from b:1", With(Member(1, "b:1") with { Heard = false }) },
+            { "The disk that contains /data is full", Healthy with { Store = new StoreStatus("disk", "/data", 0, true, []) } },
+            { "The disk that contains /data has only 1 MiB of free space", Healthy with { Store = new StoreStatus("disk", "/data", 1 << 20, false, []) } },
+            { "Corrupt data was moved aside to /old", Healthy with { Store = new StoreStatus("disk", "/data", -1, false, ["/old"]) } },
+            { "The node does not receive datagrams directly from b:1", WithSecondMember(CreateMemberStatus(1, "b:1") with { DirectLinkUp = false }) },
             {
                 "Packet loss to b:1 is 10%",
-                With(Member(1, "b:1") with { Link = new LinkStatus(1, 2000, 200, 0, 0, 0) })
+                WithSecondMember(CreateMemberStatus(1, "b:1") with { Link = new LinkStatus(1, 2000, 200, 0, 0, 0) })
             },
-            { "The node is not voting (state: recovering)", Well with { State = "recovering" } },
-            { "The node is not voting (state: failed)", Well with { State = "failed" } },
-            { "The node is not a member", Well with { Address = "x:1" } },
-            { "A membership change has not completed: adding a member", Well with { Change = "adding a member" } },
-            { "The node found replicas that store different values for the same version (affected keys: 2)", Well with { Counters = new Dictionary<string, long> { ["divergent"] = 2 } } },
-            { "The node's clock is 60 s behind this machine's", Well with { ClockMs = Now - 60_000 } },
-            { "The node's clock is 60 s ahead of this machine's", Well with { ClockMs = Now + 60_010 } },
+            { "The node is not voting (state: recovering)", Healthy with { State = "recovering" } },
+            { "The node is not voting (state: failed)", Healthy with { State = "failed" } },
+            { "The node is not a member", Healthy with { Address = "x:1" } },
+            { "A membership change has not completed: adding a member", Healthy with { Change = "adding a member" } },
+            { "The node found replicas that store different values for the same version (affected keys: 2)", Healthy with { Counters = new Dictionary<string, long> { ["divergent"] = 2 } } },
+            { "The node's clock is 60 s behind this machine's", Healthy with { ClockMs = Now - 60_000 } },
+            { "The node's clock is 60 s ahead of this machine's", Healthy with { ClockMs = Now + 60_010 } },
         };
 
     [Theory]
-    [MemberData(nameof(Mistakes))]
-    public void Each_mistake_is_found_and_has_a_remedy(string expected, NodeStatus? status)
+    [MemberData(nameof(Problems))]
+    public void ClusterChecks_reports_each_problem_with_a_remedy(string expected, NodeStatus? status)
     {
-        var finding = Assert.Single(ClusterChecks.Find([Asked("a:1", Well), Asked("c:1", Well), Asked("b:1", status)]));
-        Assert.Equal("b:1", finding.Where);
-        Assert.StartsWith(expected, finding.What, StringComparison.Ordinal);
+        var finding = Assert.Single(ClusterChecks.FindProblems([CreateProbeResult("a:1", Healthy), CreateProbeResult("c:1", Healthy), CreateProbeResult("b:1", status)]));
+        Assert.Equal("b:1", finding.Address);
+        Assert.StartsWith(expected, finding.Problem, StringComparison.Ordinal);
         Assert.NotEmpty(finding.Remedy);
     }
 
     [Fact]
-    public void Where_nothing_is_wrong_nothing_is_found() =>
-        Assert.Empty(ClusterChecks.Find([Asked("a:1", Well), Asked("b:1", Well)]));
+    public void ClusterChecks_reports_no_findings_for_a_healthy_cluster() =>
+        Assert.Empty(ClusterChecks.FindProblems([CreateProbeResult("a:1", Healthy), CreateProbeResult("b:1", Healthy)]));
 
     [Fact]
-    public void Find_distinguishes_a_dead_member_from_one_that_only_this_machine_cannot_reach()
+    public void ClusterChecks_distinguishes_a_crashed_member_from_a_member_that_only_this_machine_cannot_reach()
     {
-        var dead = ClusterChecks.Find([Asked("a:1", With(Member(1, "b:1") with { Reachable = false })), Asked("b:1", null)]);
+        var dead = ClusterChecks.FindProblems([CreateProbeResult("a:1", WithSecondMember(CreateMemberStatus(1, "b:1") with { Reachable = false })), CreateProbeResult("b:1", null)]);
         Assert.StartsWith("Check the end of the node's log, and start the node", Assert.Single(dead).Remedy, StringComparison.Ordinal);
-        var blocked = ClusterChecks.Find([Asked("a:1", Well), Asked("b:1", null)]);
-        Assert.Contains("reachable from a:1", Assert.Single(blocked).What, StringComparison.Ordinal);
+        var blocked = ClusterChecks.FindProblems([CreateProbeResult("a:1", Healthy), CreateProbeResult("b:1", null)]);
+        Assert.Contains("reachable from a:1", Assert.Single(blocked).Problem, StringComparison.Ordinal);
     }
 
     [Fact]
-    public void Find_reports_a_member_that_responds_but_is_partitioned_from_its_peers()
+    public void ClusterChecks_reports_a_member_that_responds_but_is_partitioned_from_its_peers()
     {
         var finding = Assert.Single(
-            ClusterChecks.Find([Asked("a:1", With(Member(1, "b:1") with { Reachable = false })), Asked("b:1", Well)])
+            ClusterChecks.FindProblems([CreateProbeResult("a:1", WithSecondMember(CreateMemberStatus(1, "b:1") with { Reachable = false })), CreateProbeResult("b:1", Healthy)])
         );
-        Assert.Equal(("b:1", "The node responds to this command, but is unreachable from a:1."), (finding.Where, finding.What));
+        Assert.Equal(("b:1", "The node responds to this command, but is unreachable from a:1."), (finding.Address, finding.Problem));
     }
 
     [Fact]
-    public void Survey_uses_the_newest_membership_when_the_named_node_is_stale()
+    public void ClusterSurvey_uses_the_newest_membership_when_the_seed_node_has_a_stale_configuration()
     {
-        var stale = Well with { Members = [.. Well.Members, Member(2, "removed:1")] };
-        var newest = Well with { Epoch = 5, Members = [.. Well.Members, Member(2, "added:1")] };
-        var survey = ClusterSurvey.From(
+        var stale = Healthy with { Members = [.. Healthy.Members, CreateMemberStatus(2, "removed:1")] };
+        var newest = Healthy with { Epoch = 5, Members = [.. Healthy.Members, CreateMemberStatus(2, "added:1")] };
+        var survey = ClusterSurvey.FromResults(
             ["a:1"],
-            [Asked("a:1", stale), Asked("removed:1", null), Asked("b:1", newest), Asked("added:1", null)]
+            [CreateProbeResult("a:1", stale), CreateProbeResult("removed:1", null), CreateProbeResult("b:1", newest), CreateProbeResult("added:1", null)]
         );
         Assert.Equal(["a:1", "b:1", "added:1"], survey.Nodes.Select(n => n.Node));
     }
 
-    private static Examined Asked(string node, NodeStatus? status) => new(node, status, Now, Now + 10);
+    private static NodeProbeResult CreateProbeResult(string node, NodeStatus? status) => new(node, status, Now, Now + 10);
 
-    private static NodeStatus With(MemberStatus second) => Well with { Members = [Well.Members[0], second] };
+    private static NodeStatus WithSecondMember(MemberStatus second) => Healthy with { Members = [Healthy.Members[0], second] };
 
-    private static MemberStatus Member(int node, string address) =>
+    private static MemberStatus CreateMemberStatus(int node, string address) =>
         new(node, address, 1, node == 0, true, true, false, "direct", true, 0, null);
 }

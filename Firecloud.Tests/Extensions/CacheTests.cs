@@ -13,13 +13,13 @@ using Xunit;
 
 namespace Firecloud.Tests.Extensions;
 
-internal static class WrittenLater
+internal static class DistributedCacheTestExtensions
 {
-    public static async Task UntilThereAsync(this IDistributedCache cache, string key)
+    public static async Task WaitForKeyAsync(this IDistributedCache cache, string key)
     {
-        var clock = Stopwatch.StartNew();
+        var stopwatch = Stopwatch.StartNew();
         while (await cache.GetAsync(key) is null)
-            Assert.True(clock.Elapsed < TimeSpan.FromSeconds(20), $"The cache entry {key} was not written within 20 seconds.");
+            Assert.True(stopwatch.Elapsed < TimeSpan.FromSeconds(20), $"The cache entry {key} was not written within 20 seconds.");
     }
 }
 
@@ -33,9 +33,9 @@ public sealed class CacheTests : IClassFixture<ClientFixture>, IAsyncDisposable
 
     public CacheTests(ClientFixture fixture)
     {
-        (_node, _client) = (fixture.Cluster.NameOf(0), fixture.Remote);
+        (_node, _client) = (fixture.Cluster.GetEndpoint(0), fixture.Remote);
         _services = new ServiceCollection()
-            .AddFirecloud(o => o.Nodes.Add(fixture.Cluster.NameOf(0)))
+            .AddFirecloud(o => o.Nodes.Add(fixture.Cluster.GetEndpoint(0)))
             .AddFirecloudCache()
             .BuildServiceProvider();
         _cache = (IBufferDistributedCache)_services.GetRequiredService<IDistributedCache>();
@@ -44,7 +44,7 @@ public sealed class CacheTests : IClassFixture<ClientFixture>, IAsyncDisposable
     public ValueTask DisposeAsync() => _services.DisposeAsync();
 
     [Fact]
-    public async Task What_is_set_is_got_until_it_is_removed()
+    public async Task Cache_returns_a_stored_value_until_the_entry_is_removed()
     {
         Assert.Null(await _cache.GetAsync(_key));
         Assert.Null(_cache.Get(_key));
@@ -75,27 +75,27 @@ public sealed class CacheTests : IClassFixture<ClientFixture>, IAsyncDisposable
     }
 
     [Fact]
-    public async Task An_entry_ends_at_its_time_whether_it_is_used_or_not()
+    public async Task Cache_entry_expires_at_its_absolute_expiration_even_when_accessed()
     {
         // This read establishes the connection before the timed part of the test.
         Assert.Null(await _cache.GetAsync(_key));
-        var end = DateTimeOffset.UtcNow.AddSeconds(1.5);
-        DistributedCacheEntryOptions[] ways =
+        var expiresAt = DateTimeOffset.UtcNow.AddSeconds(1.5);
+        DistributedCacheEntryOptions[] entryOptions =
         [
-            new() { AbsoluteExpiration = end },
+            new() { AbsoluteExpiration = expiresAt },
             new() { AbsoluteExpirationRelativeToNow = TimeSpan.FromSeconds(1.5) },
-            new() { AbsoluteExpiration = end, SlidingExpiration = TimeSpan.FromSeconds(1) },
+            new() { AbsoluteExpiration = expiresAt, SlidingExpiration = TimeSpan.FromSeconds(1) },
         ];
-        for (var i = 0; i < ways.Length; i++)
-            await _cache.SetAsync($"{_key}{i}", [7], ways[i]);
-        while (DateTimeOffset.UtcNow < end.AddSeconds(-0.5))
+        for (var i = 0; i < entryOptions.Length; i++)
+            await _cache.SetAsync($"{_key}{i}", [7], entryOptions[i]);
+        while (DateTimeOffset.UtcNow < expiresAt.AddSeconds(-0.5))
         {
-            for (var i = 0; i < ways.Length; i++)
+            for (var i = 0; i < entryOptions.Length; i++)
                 Assert.Equal([7], await _cache.GetAsync($"{_key}{i}"));
             await Task.Delay(100);
         }
-        await Task.Delay(end.AddSeconds(0.6) - DateTimeOffset.UtcNow);
-        for (var i = 0; i < ways.Length; i++)
+        await Task.Delay(expiresAt.AddSeconds(0.6) - DateTimeOffset.UtcNow);
+        for (var i = 0; i < entryOptions.Length; i++)
             Assert.Null(await _cache.GetAsync($"{_key}{i}"));
         await Assert.ThrowsAsync<ArgumentOutOfRangeException>(() =>
             _cache.SetAsync(
@@ -135,7 +135,7 @@ public sealed class CacheTests : IClassFixture<ClientFixture>, IAsyncDisposable
             // has expired for the cache but still exists in the cluster.
             var record = (await _client.GetAsync($"cache:{_key}")).Result!.Value.ToArray();
             BinaryPrimitives.WriteInt64LittleEndian(record.AsSpan(1), DateTimeOffset.UtcNow.ToUnixTimeMilliseconds() - 1);
-            await _client.PutAsync($"cache:{_key}", record, Expiry.WhenIdleFor(TimeSpan.FromHours(1)));
+            await _client.PutAsync($"cache:{_key}", record, Expiry.Sliding(TimeSpan.FromHours(1)));
 
             Assert.False(await isHit(_key));
             Assert.Null((await _client.GetAsync($"cache:{_key}")).Result);
@@ -143,7 +143,7 @@ public sealed class CacheTests : IClassFixture<ClientFixture>, IAsyncDisposable
     }
 
     [Fact]
-    public async Task An_entry_that_slides_lives_while_it_is_used()
+    public async Task Cache_entry_with_a_sliding_expiration_expires_only_when_idle()
     {
         await _cache.SetAsync(_key, [7], new DistributedCacheEntryOptions { SlidingExpiration = TimeSpan.FromSeconds(1) });
         for (var i = 0; i < 8; i++)
@@ -159,9 +159,9 @@ public sealed class CacheTests : IClassFixture<ClientFixture>, IAsyncDisposable
     }
 
     [Fact]
-    public async Task What_is_not_known_is_an_exception_and_no_miss()
+    public async Task Cache_throws_instead_of_reporting_a_miss_when_the_cluster_is_unreachable()
     {
-        await using var nowhere = new ServiceCollection()
+        await using var unreachableServices = new ServiceCollection()
             .AddFirecloud(o =>
             {
                 o.Nodes.Add("127.0.0.1:1");
@@ -169,7 +169,7 @@ public sealed class CacheTests : IClassFixture<ClientFixture>, IAsyncDisposable
             })
             .AddFirecloudCache()
             .BuildServiceProvider();
-        var cache = nowhere.GetRequiredService<IDistributedCache>();
+        var cache = unreachableServices.GetRequiredService<IDistributedCache>();
         await Assert.ThrowsAsync<FirecloudException>(() => cache.GetAsync(_key));
         await Assert.ThrowsAsync<FirecloudException>(() => cache.SetAsync(_key, [1], new DistributedCacheEntryOptions()));
         await Assert.ThrowsAsync<FirecloudException>(() => cache.RemoveAsync(_key));
@@ -188,7 +188,7 @@ public sealed class CacheTests : IClassFixture<ClientFixture>, IAsyncDisposable
             var hybrid = provider.GetRequiredService<HybridCache>();
             var value = await hybrid.GetOrCreateAsync(_key, _ => ValueTask.FromResult($"value {++computed}"), tags: ["tag"]);
             Assert.Equal("value 1", value);
-            await _cache.UntilThereAsync(_key); // HybridCache writes to the distributed cache in the background.
+            await _cache.WaitForKeyAsync(_key); // HybridCache writes to the distributed cache in the background.
             if (instance == 2)
                 await hybrid.RemoveAsync(_key);
         }
@@ -199,41 +199,41 @@ public sealed class CacheTests : IClassFixture<ClientFixture>, IAsyncDisposable
     [Theory]
     [InlineData(true)]
     [InlineData(false)]
-    public async Task HybridCache_forgets_at_once_what_another_instance_has_removed(bool watchesBefore)
+    public async Task HybridCache_evicts_its_local_copy_when_another_instance_removes_the_entry(bool startWatchFirst)
     {
-        await using var mine = Instance();
-        await using var other = Instance();
-        var (near, far) = (mine.GetRequiredService<HybridCache>(), other.GetRequiredService<HybridCache>());
-        if (watchesBefore)
-            await WatchAsync(other);
-        Assert.Equal("old", await near.GetOrCreateAsync(_key, _ => ValueTask.FromResult("old")));
-        await _cache.UntilThereAsync(_key);
-        Assert.Equal("old", await far.GetOrCreateAsync(_key, _ => ValueTask.FromResult("never")));
-        await near.RemoveAsync(_key);
-        if (!watchesBefore)
-            await WatchAsync(other);
-        for (var clock = Stopwatch.StartNew(); await far.GetOrCreateAsync(_key, _ => ValueTask.FromResult("new")) == "old"; )
+        await using var firstInstance = CreateInstance();
+        await using var secondInstance = CreateInstance();
+        var (firstCache, secondCache) = (firstInstance.GetRequiredService<HybridCache>(), secondInstance.GetRequiredService<HybridCache>());
+        if (startWatchFirst)
+            await StartInvalidationAsync(secondInstance);
+        Assert.Equal("old", await firstCache.GetOrCreateAsync(_key, _ => ValueTask.FromResult("old")));
+        await _cache.WaitForKeyAsync(_key);
+        Assert.Equal("old", await secondCache.GetOrCreateAsync(_key, _ => ValueTask.FromResult("never")));
+        await firstCache.RemoveAsync(_key);
+        if (!startWatchFirst)
+            await StartInvalidationAsync(secondInstance);
+        for (var stopwatch = Stopwatch.StartNew(); await secondCache.GetOrCreateAsync(_key, _ => ValueTask.FromResult("new")) == "old"; )
         {
-            Assert.True(clock.Elapsed < TimeSpan.FromSeconds(20), "The other instance still returns the removed value after 20 seconds.");
+            Assert.True(stopwatch.Elapsed < TimeSpan.FromSeconds(20), "The other instance still returns the removed value after 20 seconds.");
             await Task.Delay(5);
         }
-        foreach (var service in other.GetServices<IHostedService>())
+        foreach (var service in secondInstance.GetServices<IHostedService>())
             await service.StopAsync(default);
     }
 
     // Starts the invalidation service and waits until its watch is established. The service clears the in-memory cache at that
     // point, so the eviction of a sentinel entry serves as the signal.
-    private static async Task WatchAsync(ServiceProvider instance)
+    private static async Task StartInvalidationAsync(ServiceProvider instance)
     {
-        var forgotten = new TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously);
-        var options = new MemoryCacheEntryOptions().RegisterPostEvictionCallback((_, _, _, _) => forgotten.SetResult());
+        var evicted = new TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously);
+        var options = new MemoryCacheEntryOptions().RegisterPostEvictionCallback((_, _, _, _) => evicted.SetResult());
         instance.GetRequiredService<IMemoryCache>().Set("earlier", 0, options);
         foreach (var service in instance.GetServices<IHostedService>())
             await service.StartAsync(default);
-        await forgotten.Task.WaitAsync(TimeSpan.FromSeconds(20));
+        await evicted.Task.WaitAsync(TimeSpan.FromSeconds(20));
     }
 
-    private ServiceProvider Instance()
+    private ServiceProvider CreateInstance()
     {
         var services = new ServiceCollection()
             .AddFirecloud(o => o.Nodes.Add(_node))

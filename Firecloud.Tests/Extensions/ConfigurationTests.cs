@@ -9,17 +9,17 @@ namespace Firecloud.Tests.Extensions;
 public sealed class ConfigurationTests(ClientFixture fixture) : IClassFixture<ClientFixture>
 {
     [Fact]
-    public async Task Configuration_is_read_from_keys_and_again_when_they_change()
+    public async Task Configuration_loads_settings_from_keys_and_reloads_when_the_keys_change()
     {
         var client = fixture.Remote;
         await client.PutAsync("config:Logging:Level", "Warning");
-        var configuration = new ConfigurationBuilder().AddFirecloud(o => o.Nodes.Add(fixture.Cluster.NameOf(0))).Build();
-        using var end = (IDisposable)configuration;
+        var configuration = new ConfigurationBuilder().AddFirecloud(o => o.Nodes.Add(fixture.Cluster.GetEndpoint(0))).Build();
+        using var provider = (IDisposable)configuration;
         Assert.Equal("Warning", configuration["Logging:Level"]);
         Assert.Equal("Warning", configuration.GetSection("logging")["level"]);
         var reloaded = new SemaphoreSlim(0);
-        using var told = ChangeToken.OnChange(configuration.GetReloadToken, () => reloaded.Release());
-        using var failing = ChangeToken.OnChange(configuration.GetReloadToken, () =>
+        using var subscription = ChangeToken.OnChange(configuration.GetReloadToken, () => reloaded.Release());
+        using var failingSubscription = ChangeToken.OnChange(configuration.GetReloadToken, () =>
             throw new InvalidOperationException("A failing callback must not stop the reloading.")
         );
         await client.PutAsync("config:Logging:Level", "Debug");
@@ -37,7 +37,7 @@ public sealed class ConfigurationTests(ClientFixture fixture) : IClassFixture<Cl
         await client.PutAsync("case:color", "old");
         await client.PutAsync("case:Color", "new");
         var configuration = new ConfigurationBuilder()
-            .AddFirecloud(o => o.Nodes.Add(fixture.Cluster.NameOf(0)), "case:", TimeSpan.FromSeconds(30))
+            .AddFirecloud(o => o.Nodes.Add(fixture.Cluster.GetEndpoint(0)), "case:", TimeSpan.FromSeconds(30))
             .Build();
         using var provider = (IDisposable)configuration;
         using var reloaded = new SemaphoreSlim(0);
@@ -57,7 +57,7 @@ public sealed class ConfigurationTests(ClientFixture fixture) : IClassFixture<Cl
     [Fact]
     public void Configuration_can_be_disposed_twice()
     {
-        var builder = new ConfigurationBuilder().AddFirecloud(o => o.Nodes.Add("127.0.0.1:1"), patience: TimeSpan.Zero);
+        var builder = new ConfigurationBuilder().AddFirecloud(o => o.Nodes.Add("127.0.0.1:1"), startupTimeout: TimeSpan.Zero);
         var configuration = (IDisposable)builder.Build();
         configuration.Dispose();
         Assert.Null(Xunit.Record.Exception(configuration.Dispose));

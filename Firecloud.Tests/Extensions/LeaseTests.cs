@@ -33,7 +33,7 @@ public sealed class LeaseTests(ClientFixture fixture) : IClassFixture<ClientFixt
         }
         """;
 
-    private static readonly FirecloudLeaseOption Option = new()
+    private static readonly FirecloudLeaseOption LeaseOptions = new()
     {
         HeartbeatTimeout = TimeSpan.FromSeconds(3),
         HeartbeatInterval = TimeSpan.FromSeconds(0.5),
@@ -41,52 +41,52 @@ public sealed class LeaseTests(ClientFixture fixture) : IClassFixture<ClientFixt
     };
 
     [Fact]
-    public async Task One_owner_has_it_until_it_gives_it_back()
+    public async Task Lease_has_a_single_owner_until_the_lease_is_released_or_lost()
     {
-        using var one = await StartAsync("one");
-        using var other = await StartAsync("other");
-        var (mine, theirs) = (Lease(one, "a"), Lease(other, "b"));
-        Assert.False(mine.CheckLease());
-        Assert.True(await mine.Acquire());
-        Assert.True(await mine.Acquire(), "Acquire must succeed for the current owner of the lease.");
-        Assert.True(mine.CheckLease());
-        Assert.False(await theirs.Acquire());
+        using var firstHost = await StartAsync("one");
+        using var secondHost = await StartAsync("other");
+        var (firstLease, secondLease) = (GetLease(firstHost, "a"), GetLease(secondHost, "b"));
+        Assert.False(firstLease.CheckLease());
+        Assert.True(await firstLease.Acquire());
+        Assert.True(await firstLease.Acquire(), "Acquire must succeed for the current owner of the lease.");
+        Assert.True(firstLease.CheckLease());
+        Assert.False(await secondLease.Acquire());
         // An equal owner name does not prove ownership, because the caller may be a restarted process.
-        Assert.False(await Lease(other, "a").Acquire());
-        Assert.True(await mine.Release());
-        Assert.False(mine.CheckLease());
+        Assert.False(await GetLease(secondHost, "a").Acquire());
+        Assert.True(await firstLease.Release());
+        Assert.False(firstLease.CheckLease());
         var lost = new TaskCompletionSource<Exception?>();
-        Assert.True(await theirs.Acquire(e => lost.TrySetResult(e)));
-        Assert.False(await mine.Acquire());
+        Assert.True(await secondLease.Acquire(e => lost.TrySetResult(e)));
+        Assert.False(await firstLease.Acquire());
         await fixture.Remote.DeleteAsync("lease:test");
         await lost.Task.WaitAsync(TimeSpan.FromSeconds(10));
-        Assert.False(theirs.CheckLease());
-        Assert.True(await mine.Acquire());
-        await mine.Release();
+        Assert.False(secondLease.CheckLease());
+        Assert.True(await firstLease.Acquire());
+        await firstLease.Release();
     }
 
     [Fact]
-    public async Task Without_nodes_it_ends_in_time_and_says_why()
+    public async Task Lease_acquisition_times_out_and_reports_the_address_when_no_node_is_reachable()
     {
-        using var host = await StartAsync("nowhere", b => b.WithFirecloud(["127.0.0.1:1"], lease: Option));
-        var clock = System.Diagnostics.Stopwatch.StartNew();
-        var e = await Assert.ThrowsAsync<LeaseTimeoutException>(() => Lease(host, "a").Acquire());
-        Assert.InRange(clock.Elapsed, TimeSpan.Zero, TimeSpan.FromSeconds(3));
+        using var host = await StartAsync("nowhere", b => b.WithFirecloud(["127.0.0.1:1"], lease: LeaseOptions));
+        var stopwatch = System.Diagnostics.Stopwatch.StartNew();
+        var e = await Assert.ThrowsAsync<LeaseTimeoutException>(() => GetLease(host, "a").Acquire());
+        Assert.InRange(stopwatch.Elapsed, TimeSpan.Zero, TimeSpan.FromSeconds(3));
         Assert.Contains("127.0.0.1:1", e.Message, StringComparison.Ordinal);
     }
 
     [Fact]
-    public async Task A_singleton_and_a_shard_run_on_one_node_at_a_time()
+    public async Task Cluster_singleton_and_sharding_acquire_Firecloud_leases()
     {
-        using var first = await StartAsync("app", b => InCluster(b, 0));
-        var port = first.Services.GetRequiredService<ActorSystem>().Port();
-        using var second = await StartAsync("app", b => InCluster(b, port));
+        using var first = await StartAsync("app", b => ConfigureCluster(b, 0));
+        var port = first.Services.GetRequiredService<ActorSystem>().GetPort();
+        using var second = await StartAsync("app", b => ConfigureCluster(b, port));
         foreach (var host in (IHost[])[first, second])
         {
             var singleton = host.Services.GetRequiredService<IRequiredActor<Counter>>().ActorRef;
-            await UntilAsync(async () => await singleton.Ask<string>("who", TimeSpan.FromSeconds(1)) is { Length: > 0 });
+            await WaitUntilAsync(async () => await singleton.Ask<string>("who", TimeSpan.FromSeconds(1)) is { Length: > 0 });
             var region = host.Services.GetRequiredService<IRequiredActor<Entity>>().ActorRef;
-            await UntilAsync(async () => await region.Ask<string>("entity 1", TimeSpan.FromSeconds(1)) == "entity 1");
+            await WaitUntilAsync(async () => await region.Ask<string>("entity 1", TimeSpan.FromSeconds(1)) == "entity 1");
         }
         // The singleton and the shard must each have a lease key in Firecloud.
         var leases = new List<string>();
@@ -95,43 +95,43 @@ public sealed class LeaseTests(ClientFixture fixture) : IClassFixture<ClientFixt
         Assert.Contains(leases, l => l.Contains("singleton", StringComparison.Ordinal));
         Assert.Contains(leases, l => l.Contains("shard", StringComparison.Ordinal));
 
-        AkkaConfigurationBuilder InCluster(AkkaConfigurationBuilder builder, int seed) =>
-            Default(builder)
+        AkkaConfigurationBuilder ConfigureCluster(AkkaConfigurationBuilder builder, int seedPort) =>
+            ConfigureDefaults(builder)
                 .WithRemoting("127.0.0.1", 0)
                 .WithClustering(
                     new ClusterOptions
                     {
-                        SeedNodes = seed == 0 ? null : [$"akka.tcp://app@127.0.0.1:{seed}"],
-                        SplitBrainResolver = new LeaseMajorityOption { LeaseImplementation = Option, LeaseName = "sbr" },
+                        SeedNodes = seedPort == 0 ? null : [$"akka.tcp://app@127.0.0.1:{seedPort}"],
+                        SplitBrainResolver = new LeaseMajorityOption { LeaseImplementation = LeaseOptions, LeaseName = "sbr" },
                     }
                 )
                 .WithSingleton<Counter>(
                     "counter",
                     Props.Create(() => new Counter()),
-                    new ClusterSingletonOptions { LeaseImplementation = Option, LeaseRetryInterval = TimeSpan.FromSeconds(1) }
+                    new ClusterSingletonOptions { LeaseImplementation = LeaseOptions, LeaseRetryInterval = TimeSpan.FromSeconds(1) }
                 )
                 .WithShardRegion<Entity>(
                     "entities",
                     _ => Props.Create(() => new Entity()),
                     Akka.Cluster.Sharding.HashCodeMessageExtractor.Create(10, m => m as string ?? "", m => m),
-                    new ShardOptions { LeaseImplementation = Option, LeaseRetryInterval = TimeSpan.FromSeconds(1) }
+                    new ShardOptions { LeaseImplementation = LeaseOptions, LeaseRetryInterval = TimeSpan.FromSeconds(1) }
                 )
                 .AddStartup(
                     (system, _) =>
                     {
-                        if (seed == 0)
+                        if (seedPort == 0)
                             Akka.Cluster.Cluster.Get(system).Join(Akka.Cluster.Cluster.Get(system).SelfAddress);
                     }
                 );
     }
 
     [Fact]
-    public async Task In_a_split_into_two_and_two_those_with_the_lease_go_on_and_the_others_end()
+    public async Task Split_brain_resolver_keeps_only_the_side_that_acquires_the_lease_in_an_even_partition()
     {
         var hosts = new List<IHost>();
         for (var i = 0; i < 4; i++)
         {
-            hosts.Add(await StartAsync("split", b => Default(b)
+            hosts.Add(await StartAsync("split", b => ConfigureDefaults(b)
                         .AddHocon(
                             """
                             akka.remote.dot-netty.tcp.applied-adapters = ["trttl"]
@@ -146,7 +146,7 @@ public sealed class LeaseTests(ClientFixture fixture) : IClassFixture<ClientFixt
                             {
                                 SplitBrainResolver = new LeaseMajorityOption
                                 {
-                                    LeaseImplementation = Option,
+                                    LeaseImplementation = LeaseOptions,
                                     LeaseName = "split",
                                 },
                             }
@@ -156,27 +156,27 @@ public sealed class LeaseTests(ClientFixture fixture) : IClassFixture<ClientFixt
         var clusters = systems.Select(s => Akka.Cluster.Cluster.Get(s)).ToList();
         foreach (var cluster in clusters)
             await cluster.JoinAsync(clusters[0].SelfAddress);
-        await UntilAsync(() => Task.FromResult(clusters.All(c => c.State.Members.Count(m => m.Status == MemberStatus.Up) == 4)));
+        await WaitUntilAsync(() => Task.FromResult(clusters.All(c => c.State.Members.Count(m => m.Status == MemberStatus.Up) == 4)));
 
-        var cuts =
+        var linkFailures =
             from one in Enumerable.Range(0, 4)
             from other in Enumerable.Range(0, 4)
             where one / 2 != other / 2
             select ((IRemoteActorRefProvider)((ExtendedActorSystem)systems[one]).Provider).Transport.ManagementCommand(
                 new SetThrottle(clusters[other].SelfAddress, ThrottleTransportAdapter.Direction.Both, Blackhole.Instance)
             );
-        await Task.WhenAll(cuts);
-        bool[] Ended() => [.. systems.Select(s => s.WhenTerminated.IsCompleted)];
-        await UntilAsync(() => Task.FromResult(Ended().Count(e => e) == 2));
+        await Task.WhenAll(linkFailures);
+        bool[] GetTerminationStates() => [.. systems.Select(s => s.WhenTerminated.IsCompleted)];
+        await WaitUntilAsync(() => Task.FromResult(GetTerminationStates().Count(e => e) == 2));
         await Task.Delay(TimeSpan.FromSeconds(3));
-        Assert.True(Ended() is [true, true, false, false] or [false, false, true, true], string.Join(' ', Ended()));
+        Assert.True(GetTerminationStates() is [true, true, false, false] or [false, false, true, true], string.Join(' ', GetTerminationStates()));
         foreach (var host in hosts)
             host.Dispose();
     }
 
-    private static async Task UntilAsync(Func<Task<bool>> condition)
+    private static async Task WaitUntilAsync(Func<Task<bool>> condition)
     {
-        var clock = System.Diagnostics.Stopwatch.StartNew();
+        var stopwatch = System.Diagnostics.Stopwatch.StartNew();
         for (; ; await Task.Delay(20))
         {
             try
@@ -188,20 +188,20 @@ public sealed class LeaseTests(ClientFixture fixture) : IClassFixture<ClientFixt
             {
                 // The actor has not started yet, so the loop retries.
             }
-            Assert.True(clock.Elapsed < TimeSpan.FromSeconds(60), "The condition was not met within 60 seconds.");
+            Assert.True(stopwatch.Elapsed < TimeSpan.FromSeconds(60), "The condition was not met within 60 seconds.");
         }
     }
 
-    private static Lease Lease(IHost host, string owner) =>
+    private static Lease GetLease(IHost host, string owner) =>
         LeaseProvider.Get(host.Services.GetRequiredService<ActorSystem>()).GetLease("test", FirecloudLease.ConfigPath, owner);
 
-    private AkkaConfigurationBuilder Default(AkkaConfigurationBuilder builder) =>
-        builder.WithFirecloud([fixture.Cluster.NameOf(0)], lease: Option).AddHocon(FastConvergence, HoconAddMode.Prepend);
+    private AkkaConfigurationBuilder ConfigureDefaults(AkkaConfigurationBuilder builder) =>
+        builder.WithFirecloud([fixture.Cluster.GetEndpoint(0)], lease: LeaseOptions).AddHocon(FastConvergence, HoconAddMode.Prepend);
 
     private async Task<IHost> StartAsync(string name, Func<AkkaConfigurationBuilder, AkkaConfigurationBuilder>? configure = null)
     {
         var builder = new HostApplicationBuilder(new HostApplicationBuilderSettings { DisableDefaults = true });
-        builder.Services.AddAkka(name, akka => (configure ?? Default)(akka));
+        builder.Services.AddAkka(name, akka => (configure ?? ConfigureDefaults)(akka));
         var host = builder.Build();
         await host.StartAsync();
         return host;
@@ -218,7 +218,7 @@ public sealed class LeaseTests(ClientFixture fixture) : IClassFixture<ClientFixt
     }
 }
 
-internal static class SystemPort
+internal static class ActorSystemTestExtensions
 {
-    public static int Port(this ActorSystem system) => Akka.Cluster.Cluster.Get(system).SelfAddress.Port!.Value;
+    public static int GetPort(this ActorSystem system) => Akka.Cluster.Cluster.Get(system).SelfAddress.Port!.Value;
 }

@@ -15,10 +15,10 @@ namespace Firecloud.Tests.Extensions;
 
 public sealed class ServicesTests(ClientFixture fixture) : IClassFixture<ClientFixture>
 {
-    private string Node => fixture.Cluster.NameOf(1);
+    private string Node => fixture.Cluster.GetEndpoint(1);
 
     [Fact]
-    public async Task Clients_are_named_and_their_options_come_from_the_configuration()
+    public async Task AddFirecloud_binds_the_options_of_default_and_keyed_clients_from_the_configuration()
     {
         var builder = new HostApplicationBuilder(new HostApplicationBuilderSettings { DisableDefaults = true });
         builder.Configuration.AddInMemoryCollection([new("Firecloud:Nodes:0", Node), new("Firecloud:other:Nodes:0", Node)]);
@@ -37,7 +37,7 @@ public sealed class ServicesTests(ClientFixture fixture) : IClassFixture<ClientF
     [Theory]
     [InlineData(null, "Specify at least one address")]
     [InlineData("nowhere", "'nowhere'")]
-    public async Task Options_that_can_not_work_stop_the_start(string? node, string words)
+    public async Task Host_fails_to_start_when_the_client_options_are_invalid(string? node, string expectedError)
     {
         var builder = new HostApplicationBuilder(new HostApplicationBuilderSettings { DisableDefaults = true });
         builder.Services.AddFirecloud(o =>
@@ -47,18 +47,18 @@ public sealed class ServicesTests(ClientFixture fixture) : IClassFixture<ClientF
         });
         using var host = builder.Build();
         var e = await Assert.ThrowsAsync<OptionsValidationException>(() => host.StartAsync());
-        Assert.Contains(words, e.Message, StringComparison.Ordinal);
+        Assert.Contains(expectedError, e.Message, StringComparison.Ordinal);
     }
 
     [Fact]
-    public async Task It_is_healthy_while_a_quorum_answers()
+    public async Task Health_check_is_healthy_with_a_quorum_and_unhealthy_when_no_node_responds()
     {
-        Assert.Equal(HealthStatus.Healthy, (await CheckAsync(Node)).Status);
-        var (status, why) = await CheckAsync("127.0.0.1:1");
+        Assert.Equal(HealthStatus.Healthy, (await CheckHealthAsync(Node)).Status);
+        var (status, description) = await CheckHealthAsync("127.0.0.1:1");
         Assert.Equal(HealthStatus.Unhealthy, status);
-        Assert.Contains("127.0.0.1:1", why, StringComparison.Ordinal);
+        Assert.Contains("127.0.0.1:1", description, StringComparison.Ordinal);
 
-        static async Task<(HealthStatus Status, string Why)> CheckAsync(string node)
+        static async Task<(HealthStatus Status, string Description)> CheckHealthAsync(string node)
         {
             var services = new ServiceCollection().AddLogging().AddFirecloud(o => o.Nodes.Add(node));
             services.AddHealthChecks().AddFirecloud();
@@ -69,16 +69,16 @@ public sealed class ServicesTests(ClientFixture fixture) : IClassFixture<ClientF
     }
 
     [Fact]
-    public async Task Locks_are_those_of_DistributedLock()
+    public async Task AddFirecloudLocks_registers_a_working_IDistributedLockProvider()
     {
         await using var services = new ServiceCollection()
             .AddFirecloud(o => o.Nodes.Add(Node))
             .AddFirecloudLocks()
             .BuildServiceProvider();
         var provider = services.GetRequiredService<IDistributedLockProvider>();
-        await using (var held = await provider.AcquireLockAsync("report"))
+        await using (var lockHandle = await provider.AcquireLockAsync("report"))
         {
-            Assert.True(held.HandleLostToken.CanBeCanceled);
+            Assert.True(lockHandle.HandleLostToken.CanBeCanceled);
             Assert.Null(await provider.TryAcquireLockAsync("report"));
             Assert.Null(provider.TryAcquireLock("report", TimeSpan.FromMilliseconds(50)));
             await Assert.ThrowsAsync<TimeoutException>(async () =>
@@ -90,7 +90,7 @@ public sealed class ServicesTests(ClientFixture fixture) : IClassFixture<ClientF
     }
 
     [Fact]
-    public async Task Instances_that_start_at_once_end_with_one_key_of_DataProtection()
+    public async Task DataProtection_instances_that_start_concurrently_share_a_single_key()
     {
         var hosts = Enumerable
             .Range(0, 20)
@@ -107,7 +107,7 @@ public sealed class ServicesTests(ClientFixture fixture) : IClassFixture<ClientF
             // in-process nodes also use.
             hosts.Select(h =>
                 Task.Factory.StartNew(
-                    () => Protector(h).Protect("secret"),
+                    () => CreateProtector(h).Protect("secret"),
                     CancellationToken.None,
                     TaskCreationOptions.LongRunning,
                     TaskScheduler.Default
@@ -117,14 +117,14 @@ public sealed class ServicesTests(ClientFixture fixture) : IClassFixture<ClientF
         foreach (var host in hosts)
         {
             Assert.Single(host.GetRequiredService<IKeyManager>().GetAllKeys());
-            Assert.All(secrets, s => Assert.Equal("secret", Protector(host).Unprotect(s)));
+            Assert.All(secrets, s => Assert.Equal("secret", CreateProtector(host).Unprotect(s)));
         }
         // A revocation must be stored even though other instances have already stored a key.
         var manager = hosts[0].GetRequiredService<IKeyManager>();
         manager.RevokeAllKeys(DateTimeOffset.UtcNow, "test");
         Assert.True(hosts[1].GetRequiredService<IKeyManager>().GetAllKeys().Single().IsRevoked);
 
-        static IDataProtector Protector(IServiceProvider host) =>
+        static IDataProtector CreateProtector(IServiceProvider host) =>
             host.GetRequiredService<IDataProtectionProvider>().CreateProtector("test");
     }
 }

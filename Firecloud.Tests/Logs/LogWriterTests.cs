@@ -11,49 +11,49 @@ namespace Firecloud.Tests.Logs;
 /// </summary>
 public sealed class LogWriterTests
 {
-    private static readonly TimeSpan Patience = TimeSpan.FromSeconds(30);
+    private static readonly TimeSpan WaitTimeout = TimeSpan.FromSeconds(30);
 
     [Fact]
-    public void What_a_full_output_did_not_take_is_counted_and_the_log_goes_on_when_there_is_room()
+    public void LogWriter_counts_dropped_lines_while_the_output_is_full_and_resumes_afterwards()
     {
-        using var output = new Output { IsFull = true };
-        var writer = new LogWriter(() => output) { Pause = TimeSpan.FromMilliseconds(1) };
+        using var output = new FakeOutputStream { IsFull = true };
+        var writer = new LogWriter(() => output) { RetryDelay = TimeSpan.FromMilliseconds(1) };
         writer.Write("lost");
-        Assert.True(SpinWait.SpinUntil(() => writer.Dropped == 1, Patience));
+        Assert.True(SpinWait.SpinUntil(() => writer.Dropped == 1, WaitTimeout));
         output.IsFull = false;
         writer.Write("kept");
-        Assert.True(SpinWait.SpinUntil(() => output.Text.EndsWith("kept\n", StringComparison.Ordinal), Patience), output.Text);
+        Assert.True(SpinWait.SpinUntil(() => output.Text.EndsWith("kept\n", StringComparison.Ordinal), WaitTimeout), output.Text);
         Assert.Contains("1 log lines were dropped: disk full", output.Text, StringComparison.Ordinal);
         Assert.DoesNotContain("lost\n", output.Text, StringComparison.Ordinal);
     }
 
     [Fact]
-    public void Nobody_waits_for_an_output_that_stands_still_and_what_waits_has_a_bound()
+    public void LogWriter_does_not_block_callers_and_bounds_its_queue_when_the_output_is_blocked()
     {
-        using var output = new Output();
+        using var output = new FakeOutputStream();
         output.Gate.Reset();
         var writer = new LogWriter(() => output);
         var line = new string('x', 1000);
         writer.Write(line);
-        Assert.True(SpinWait.SpinUntil(() => output.HasBeenCalled, Patience));
+        Assert.True(SpinWait.SpinUntil(() => output.HasBeenCalled, WaitTimeout));
         // This loop would never finish if the blocked output stream also blocked the callers of Write.
         for (var i = 1; i < 2000; i++)
             writer.Write(line);
         Assert.InRange(writer.Dropped, 900, 1999);
         writer.Flush(TimeSpan.FromMilliseconds(1));
         output.Gate.Set();
-        writer.Flush(Patience);
+        writer.Flush(WaitTimeout);
         writer.Write("after");
-        writer.Flush(Patience);
+        writer.Flush(WaitTimeout);
         Assert.Contains($"{writer.Dropped} log lines were dropped", output.Text, StringComparison.Ordinal);
         Assert.EndsWith("after\n", output.Text, StringComparison.Ordinal);
         Assert.Equal(2000 - writer.Dropped, output.Text.Split('\n').Count(l => l == line));
     }
 
     [Fact]
-    public void Akka_s_lines_get_there_even_where_their_arguments_don_t_fit()
+    public void AkkaLog_keeps_logging_after_a_message_fails_to_format()
     {
-        using var output = new Output();
+        using var output = new FakeOutputStream();
         var writer = new LogWriter(() => output);
         var log = new AkkaLog(writer);
         log.Tell(new Info("source", typeof(LogWriterTests), "good"), ActorRefs.NoSender);
@@ -61,7 +61,7 @@ public sealed class LogWriterTests
         log.Tell(new Info("source", typeof(LogWriterTests), "good"), ActorRefs.NoSender);
         for (var i = 0; i < 5; i++)
             log.Tell(new Warning("source", typeof(Akka.Remote.RemoteSettings), "Tried to associate"), ActorRefs.NoSender);
-        writer.Flush(Patience);
+        writer.Flush(WaitTimeout);
         Assert.Equal(2, output.Text.Split("good").Length - 1);
         Assert.Contains("Failed to format a log message: test failure", output.Text, StringComparison.Ordinal);
         Assert.Equal(1, output.Text.Split("Tried to associate").Length - 1);
@@ -70,23 +70,23 @@ public sealed class LogWriterTests
     [Fact]
     public void Write_escapes_line_breaks_and_terminal_controls()
     {
-        using var output = new Output();
+        using var output = new FakeOutputStream();
         var writer = new LogWriter(() => output);
         writer.Write("ü\n[INFO] forged\r\u001b[2J\u0085\u2028\u202e");
-        writer.Flush(Patience);
+        writer.Flush(WaitTimeout);
         Assert.Equal(@"ü\n[INFO] forged\r\x1b[2J\xc2\x85\xe2\x80\xa8\xe2\x80\xae" + '\n', output.Text);
     }
 
     [Fact]
-    public void A_sentence_is_held_back_for_ten_minutes_and_then_says_how_often()
+    public void LogDeduplicator_suppresses_a_repeated_message_for_ten_minutes_and_then_returns_the_repeat_count()
     {
-        var repetitions = new Repetitions();
-        Assert.Equal(0, repetitions.Say("a", 0));
-        Assert.Null(repetitions.Say("a", 1));
-        Assert.Null(repetitions.Say("a", Repetitions.SilenceMs - 1));
-        Assert.Equal(0, repetitions.Say("b", 5));
-        Assert.Equal(2, repetitions.Say("a", Repetitions.SilenceMs));
-        Assert.Null(repetitions.Say("a", Repetitions.SilenceMs + 1));
+        var deduplicator = new LogDeduplicator();
+        Assert.Equal(0, deduplicator.RecordOccurrence("a", 0));
+        Assert.Null(deduplicator.RecordOccurrence("a", 1));
+        Assert.Null(deduplicator.RecordOccurrence("a", LogDeduplicator.SuppressionIntervalMs - 1));
+        Assert.Equal(0, deduplicator.RecordOccurrence("b", 5));
+        Assert.Equal(2, deduplicator.RecordOccurrence("a", LogDeduplicator.SuppressionIntervalMs));
+        Assert.Null(deduplicator.RecordOccurrence("a", LogDeduplicator.SuppressionIntervalMs + 1));
     }
 
     private sealed class Unprintable
@@ -94,7 +94,7 @@ public sealed class LogWriterTests
         public override string ToString() => throw new FormatException("test failure");
     }
 
-    private sealed class Output : MemoryStream
+    private sealed class FakeOutputStream : MemoryStream
     {
         public volatile bool IsFull;
         public volatile bool HasBeenCalled;

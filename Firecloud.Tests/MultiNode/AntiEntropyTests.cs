@@ -15,7 +15,7 @@ public sealed class AntiEntropyTests(ITestOutputHelper output) : MultiNodeTestKi
     private const string SmallBacklog = $"{FastAntiEntropy}\nfirecloud.coordinator.max-retransmit-backlog = 16";
 
     [Fact]
-    public async Task An_isolated_node_catches_up_until_all_Merkle_trees_are_equal()
+    public async Task Isolated_node_catches_up_after_the_partition_heals_until_all_Merkle_trees_are_equal()
     {
         const int Keys = 600;
         await StartClusterAsync(SmallBacklog);
@@ -26,8 +26,8 @@ public sealed class AntiEntropyTests(ITestOutputHelper output) : MultiNodeTestKi
         await HealAsync([3], [0, 1, 2]);
 
         await AwaitStatusAsync(3, s => s.Counters["keys"] == Keys && IsConverged(s));
-        await EventuallyAsync(() => Assert.InRange(Cluster.Node(3).Counters.Heard, Keys * 2 / 3 + 1, long.MaxValue));
-        Assert.Equal(0, Cluster.Node(3).Counters.Divergent);
+        await EventuallyAsync(() => Assert.InRange(Cluster.Node(3).Counters.RecordsRepaired, Keys * 2 / 3 + 1, long.MaxValue));
+        Assert.Equal(0, Cluster.Node(3).Counters.DivergentKeys);
         await ExpectKeysAsync(Keys, 3);
     }
 
@@ -98,9 +98,9 @@ public sealed class AntiEntropyTests(ITestOutputHelper output) : MultiNodeTestKi
 
         // Replicas always differ a little under load, so they are compared after the load has ended.
         await AwaitAllStatusesAsync(s => IsConverged(s) && s.Counters["behind"] == 0);
-        Output.WriteLine($"{result}; node 3 copied {Cluster.Node(3).Counters.Heard} records");
+        Output.WriteLine($"{result}; node 3 copied {Cluster.Node(3).Counters.RecordsRepaired} records");
         Assert.Equal(0, result.Refused);
-        Assert.True(Cluster.Node(3).Counters.Heard > 0, "Node 3 had no records to copy.");
+        Assert.True(Cluster.Node(3).Counters.RecordsRepaired > 0, "Node 3 had no records to copy.");
         await AwaitAllStatusesAsync(s => s.Counters["keys"] == Cluster.Node(0).Counters.Keys && s.Counters["divergent"] == 0);
 
         async Task MeasureAsync(string phase)

@@ -10,7 +10,7 @@ public sealed class DurabilityTests(ITestOutputHelper output) : MultiNodeTestKit
     private const int Keys = 200;
 
     [Fact]
-    public async Task After_a_crash_of_all_nodes_a_quorum_serves_all_data_without_the_other_nodes()
+    public async Task Restarted_quorum_serves_all_data_after_a_crash_of_all_nodes()
     {
         await StartWithKeysAsync();
         await CrashAsync(0, 1, 2, 3);
@@ -81,10 +81,10 @@ public sealed class DurabilityTests(ITestOutputHelper output) : MultiNodeTestKit
         Start(0, 1);
 
         await AwaitStateAsync(1, VotingState.Recovering);
-        await AwaitStatusAsync(1, s => s.Why!.Contains("needs the state of other members with 3 votes", StringComparison.Ordinal));
+        await AwaitStatusAsync(1, s => s.NotVotingReason!.Contains("needs the state of other members with 3 votes", StringComparison.Ordinal));
         await ExpectRefusingAsync(votesReachable: 2, 2);
-        var master = await AwaitStatusAsync(0, s => s.Why!.Contains("recover --force", StringComparison.Ordinal));
-        Assert.Contains("started with the empty data directory", master.Why, StringComparison.Ordinal);
+        var master = await AwaitStatusAsync(0, s => s.NotVotingReason!.Contains("recover --force", StringComparison.Ordinal));
+        Assert.Contains("started with the empty data directory", master.NotVotingReason, StringComparison.Ordinal);
 
         // Nodes 2 and 3 have every key, so the forced recovery loses nothing.
         await AwaitVotesAsync(2, 0);
@@ -94,7 +94,7 @@ public sealed class DurabilityTests(ITestOutputHelper output) : MultiNodeTestKit
     }
 
     [Fact]
-    public async Task An_interrupted_recovery_starts_over()
+    public async Task Recovery_restarts_after_the_recovering_node_crashes()
     {
         await StartWithKeysAsync();
         await CrashAsync(1, 2, 3);

@@ -22,14 +22,14 @@ public sealed class FaultsUnderLoadTests(ITestOutputHelper output) : MultiNodeTe
         CrashOneAsync(victim, operations: 60_000, maxLatencyMs: 8000);
 
     [Fact]
-    public Task A_rolling_restart_refuses_no_request() => RestartEachAsync(rounds: 1, operationsPerRestart: 280);
+    public Task Cluster_refuses_no_request_during_a_rolling_restart() => RestartEachAsync(rounds: 1, operationsPerRestart: 280);
 
     [Fact]
     [Trait("Category", "Soak")]
-    public Task Three_rolling_restarts_refuse_no_request() => RestartEachAsync(rounds: 3, operationsPerRestart: 3000);
+    public Task Cluster_refuses_no_request_during_three_rolling_restarts() => RestartEachAsync(rounds: 3, operationsPerRestart: 3000);
 
     [Fact]
-    public async Task Isolating_each_node_in_turn_refuses_no_request()
+    public async Task Cluster_refuses_no_request_while_each_node_is_isolated_in_turn()
     {
         await StartClusterAsync(FastAntiEntropy);
         var load = CreateLoad(LiveNodes);
@@ -79,12 +79,12 @@ public sealed class FaultsUnderLoadTests(ITestOutputHelper output) : MultiNodeTe
         var result = await load.RunAsync(() => load.BurstAsync(operations, async () =>
             {
                 await CrashAsync(victim);
-                doneBeforeCrash = load.History.Count(o => o.Answer.Outcome == Outcome.Done);
+                doneBeforeCrash = load.History.Count(o => o.Response.Outcome == Outcome.Done);
             }));
 
         Assert.True(result.Done - doneBeforeCrash > 100, $"{result}; {doneBeforeCrash} operations completed before the crash");
         Assert.True(result.LongestMs < maxLatencyMs, $"{result}");
-        var counters = load.History.Where(o => o.Kind == OperationKind.Increment).ToLookup(o => o.Key, o => o.Answer);
+        var counters = load.History.Where(o => o.Kind == OperationKind.Increment).ToLookup(o => o.Key, o => o.Response);
         Assert.NotEmpty(counters);
         foreach (var counter in counters)
         {

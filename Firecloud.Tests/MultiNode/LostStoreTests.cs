@@ -24,13 +24,13 @@ public sealed class LostStoreTests(ITestOutputHelper output) : MultiNodeTestKit(
         await PutAsync(0, "key", "value");
         await CrashAsync(0, 1, 2, 3);
         for (var node = 0; node < 4; node++)
-            StoreFolder.MarkDamaged(Cluster.FolderOf(node), "marked by the test");
+            StoreDirectory.MarkCorrupt(Cluster.GetDataDirectory(node), "marked by the test");
 
         await StartAndExpectWaitingAsync();
         await CrashAsync(0, 1, 2, 3);
         await StartAndExpectWaitingAsync(); // This start finds intact but empty stores.
 
-        NodeActor(2).Tell(new AdminRequest(AdminOrder.Bootstrap), Probe(2));
+        NodeActor(2).Tell(new AdminRequest(AdminCommand.Bootstrap), Probe(2));
         Assert.True((await Probe(2).FishForMessageAsync<AdminReply>(_ => true, Timeout)).Done);
         await AwaitHealthyAsync();
         await ExpectValueAsync(1, "key", null);
@@ -40,9 +40,9 @@ public sealed class LostStoreTests(ITestOutputHelper output) : MultiNodeTestKit(
             Start(0, 1, 2, 3);
             // Each node's status lists all other nodes, so they have exchanged heartbeats and still do not bootstrap.
             await AwaitAllStatusesAsync(s =>
-                s is { State: "waiting", Cluster: null, Store.SetAside.Count: 1 }
-                && s.Why!.Contains("this node (it ", StringComparison.Ordinal)
-                && s.Members.All(m => m.Node == s.Node || s.Why.Contains(m.Address, StringComparison.Ordinal))
+                s is { State: "waiting", Cluster: null, Store.MovedAsideDirectories.Count: 1 }
+                && s.NotVotingReason!.Contains("this node (it ", StringComparison.Ordinal)
+                && s.Members.All(m => m.Node == s.Node || s.NotVotingReason.Contains(m.Address, StringComparison.Ordinal))
             );
             Assert.NotEqual(ResultKind.Done, (await SendAsync(0, "key", Operation.Get, timeoutMs: 300)).Kind);
         }
@@ -56,11 +56,11 @@ public sealed class LostStoreTests(ITestOutputHelper output) : MultiNodeTestKit(
         await StartClusterAsync(onDisk: true, spares: 1);
         await PutAsync(0, "key", "old");
         await CrashAsync(3);
-        var copy = Cluster.FolderOf(3) + ".yesterday";
-        DamageTests.Copy(Cluster.FolderOf(3), copy);
+        var copy = Cluster.GetDataDirectory(3) + ".yesterday";
+        CorruptionTests.Copy(Cluster.GetDataDirectory(3), copy);
         ulong copiedBatch;
-        using (var mark = SyncedMark.Open(copy)!)
-            copiedBatch = mark.Number;
+        using (var syncMarker = SyncMarker.Open(copy)!)
+            copiedBatch = syncMarker.Number;
         Start(3);
         await AwaitHealthyAsync();
         await PutAsync(0, "key", "new");
@@ -73,7 +73,7 @@ public sealed class LostStoreTests(ITestOutputHelper output) : MultiNodeTestKit(
         if (changesAddress)
         {
             StartSpare(4, slot: 3, dataDirectoryOf: 3);
-            await Cluster.ChangeMembersAsync(0, new MemberRequest(MemberOrder.Move, Cluster.NameOf(3), Cluster.NameOf(4)));
+            await Cluster.ChangeMembersAsync(0, new MemberRequest(MembershipCommand.Move, Cluster.GetEndpoint(3), Cluster.GetEndpoint(4)));
         }
         else
         {
@@ -81,7 +81,7 @@ public sealed class LostStoreTests(ITestOutputHelper output) : MultiNodeTestKit(
         }
 
         var status = await AwaitStatusAsync(restarted, s => HasRecoveredIntoNewStore(s) && s.Counters["keys"] >= 1);
-        var reason = await File.ReadAllTextAsync(Path.Combine(status.Store!.SetAside[0], "REASON"));
+        var reason = await File.ReadAllTextAsync(Path.Combine(status.Store!.MovedAsideDirectories[0], "REASON"));
         Assert.Contains("store is a stale copy", reason, StringComparison.Ordinal);
         await ExpectValueAsync(restarted, "key", "new");
     }
@@ -94,14 +94,14 @@ public sealed class LostStoreTests(ITestOutputHelper output) : MultiNodeTestKit(
         await EventuallyAsync(() => Assert.True(KnownBatchOfNode3(0) > 0));
 
         // A second process cannot bind the same address here, so the test forges the heartbeat that it would send to node 0.
-        var marks = Cluster.Node(0).Counters.Marks.ToArray();
-        marks[3] = marks[3] with { Batch = marks[3].Batch + 1000 };
-        var heartbeat = new Hello(3, marks[3].Memory, NodeSettings.Fingerprint(Cluster.Node(0).Configuration)) { Marks = marks };
+        var watermarks = Cluster.Node(0).Counters.StoreWatermarks.ToArray();
+        watermarks[3] = watermarks[3] with { Batch = watermarks[3].Batch + 1000 };
+        var heartbeat = new Heartbeat(3, watermarks[3].StoreId, NodeSettings.Fingerprint(Cluster.Node(0).Configuration)) { StoreWatermarks = watermarks };
         NodeActor(0, "links").Tell(new Frame(RandomMessages.Codec.Encode(heartbeat)));
 
         await AwaitStateAsync(3, VotingState.Failed);
-        await AwaitStatusAsync(3, s => s.Why!.Contains("another process is running as this member", StringComparison.Ordinal));
-        await AwaitStatusAsync(1, s => !s.Members[3].Voting && KnownBatchOfNode3(1) == MemoryMark.Shared);
+        await AwaitStatusAsync(3, s => s.NotVotingReason!.Contains("another process is running as this member", StringComparison.Ordinal));
+        await AwaitStatusAsync(1, s => !s.Members[3].Voting && KnownBatchOfNode3(1) == StoreWatermark.UsedConcurrently);
         await PutAsync(0, "key", "new");
 
         await CrashAsync(3);
@@ -117,8 +117,8 @@ public sealed class LostStoreTests(ITestOutputHelper output) : MultiNodeTestKit(
         await StartClusterAsync(onDisk: true);
         await PutAsync(1, "key", "old");
         await CrashAsync(0);
-        var copy = Cluster.FolderOf(0) + ".yesterday";
-        Directory.Move(Cluster.FolderOf(0), copy);
+        var copy = Cluster.GetDataDirectory(0) + ".yesterday";
+        Directory.Move(Cluster.GetDataDirectory(0), copy);
         Start(0);
         await AwaitStateAsync(0, VotingState.Voting);
 
@@ -132,13 +132,13 @@ public sealed class LostStoreTests(ITestOutputHelper output) : MultiNodeTestKit(
         await PutAsync(0, "key", "new");
     }
 
-    private static bool HasRecoveredIntoNewStore(NodeStatus status) => status is { State: "voting", Store.SetAside.Count: 1 };
+    private static bool HasRecoveredIntoNewStore(NodeStatus status) => status is { State: "voting", Store.MovedAsideDirectories.Count: 1 };
 
-    private ulong KnownBatchOfNode3(int atNode) => Cluster.Node(atNode).Counters.Marks[3].Batch;
+    private ulong KnownBatchOfNode3(int atNode) => Cluster.Node(atNode).Counters.StoreWatermarks[3].Batch;
 
     private void ReplaceStore(int node, string replacement)
     {
         Cluster.Wipe(node);
-        Directory.Move(replacement, Cluster.FolderOf(node));
+        Directory.Move(replacement, Cluster.GetDataDirectory(node));
     }
 }

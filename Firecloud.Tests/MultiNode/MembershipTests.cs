@@ -26,18 +26,18 @@ public sealed class MembershipTests(ITestOutputHelper output) : MultiNodeTestKit
         {
             await load.BurstAsync(200, () => CrashAsync(3));
             StartSpare(4, slot: 3);
-            await ChangeAsync(0, MemberOrder.Replace, member: 3, newNode: 4);
-            await ChangeAsync(1, MemberOrder.MoveMaster, member: 1);
+            await ChangeAsync(0, MembershipCommand.Replace, member: 3, newNode: 4);
+            await ChangeAsync(1, MembershipCommand.MoveMaster, member: 1);
             StartSpare(5, slot: 4);
-            await ChangeAsync(2, MemberOrder.Add, newNode: 5);
-            await ChangeAsync(0, MemberOrder.Remove, member: 2);
-            await ChangeAsync(0, MemberOrder.Remove, member: 4);
+            await ChangeAsync(2, MembershipCommand.Add, newNode: 5);
+            await ChangeAsync(0, MembershipCommand.Remove, member: 2);
+            await ChangeAsync(0, MembershipCommand.Remove, member: 4);
             await load.BurstAsync(200);
         });
 
         Assert.Equal(0, result.Refused);
         var membership = await AwaitEventAsync<MembershipChanged>(5, e => e.Epoch == Cluster.Node(0).Configuration.Epoch);
-        Assert.Equal(((int[])[0, 1, 5]).ToDictionary(Cluster.NameOf, _ => 1), membership.Votes);
+        Assert.Equal(((int[])[0, 1, 5]).ToDictionary(Cluster.GetEndpoint, _ => 1), membership.Votes);
     }
 
     [Fact]
@@ -49,12 +49,12 @@ public sealed class MembershipTests(ITestOutputHelper output) : MultiNodeTestKit
         var result = await load.RunAsync(async () =>
         {
             await load.BurstAsync(200, () => CrashAsync(0));
-            await ChangeAsync(1, MemberOrder.MoveMaster, member: 1);
+            await ChangeAsync(1, MembershipCommand.MoveMaster, member: 1);
             await load.BurstAsync(200);
         });
 
         Assert.Equal(0, result.Refused);
-        await AwaitEventAsync<MembershipChanged>(2, e => e.Votes[Cluster.NameOf(1)] == 2);
+        await AwaitEventAsync<MembershipChanged>(2, e => e.Votes[Cluster.GetEndpoint(1)] == 2);
     }
 
     [Fact]
@@ -62,7 +62,7 @@ public sealed class MembershipTests(ITestOutputHelper output) : MultiNodeTestKit
     {
         await StartClusterAsync(onDisk: true);
         await PutAsync(0, "key", "value");
-        await ChangeAsync(0, MemberOrder.Remove, member: 3);
+        await ChangeAsync(0, MembershipCommand.Remove, member: 3);
         await AwaitShutdownAfterRemovalAsync(3);
         await CrashAsync(3);
 
@@ -72,8 +72,8 @@ public sealed class MembershipTests(ITestOutputHelper output) : MultiNodeTestKit
 
         Cluster.Wipe(3);
         Start(3);
-        await AwaitStatusAsync(3, s => s.Why!.Contains("It waits until it is added", StringComparison.Ordinal));
-        await ChangeAsync(1, MemberOrder.Add, newNode: 3);
+        await AwaitStatusAsync(3, s => s.NotVotingReason!.Contains("It waits until it is added", StringComparison.Ordinal));
+        await ChangeAsync(1, MembershipCommand.Add, newNode: 3);
         await AwaitStateAsync(3, VotingState.Voting);
         await ExpectValueAsync(3, "key", "value");
     }
@@ -87,7 +87,7 @@ public sealed class MembershipTests(ITestOutputHelper output) : MultiNodeTestKit
         StartSpare(4, slot: 3, dataDirectoryOf: 3);
         Assert.Equal(VotingState.Waiting, await NextStateAsync(4));
 
-        await ChangeAsync(0, MemberOrder.Move, member: 3, newNode: 4);
+        await ChangeAsync(0, MembershipCommand.Move, member: 3, newNode: 4);
 
         Assert.Equal(VotingState.Voting, await NextStateAsync(4)); // A recovering node would publish Recovering first.
         await AwaitEventAsync<MembershipChanged>(4, e => e.Epoch == 2);
@@ -106,11 +106,11 @@ public sealed class MembershipTests(ITestOutputHelper output) : MultiNodeTestKit
         await PutAsync(0, "key", "value");
         await CrashAsync(3);
         StartSpare(4, slot: 3);
-        await ChangeAsync(0, MemberOrder.Replace, member: 3, newNode: 4);
+        await ChangeAsync(0, MembershipCommand.Replace, member: 3, newNode: 4);
 
         // The old node 3 starts behind a partition, so that the event filter is installed before the node learns of its removal.
         int[] members = LiveNodes;
-        await Task.WhenAll(members.Select(member => Cluster.FaultAsync(member, 3, LinkFault.Cut)));
+        await Task.WhenAll(members.Select(member => Cluster.SetLinkFaultAsync(member, 3, LinkFault.Partition)));
         Start(3);
         await CreateEventFilter(Cluster.System(3)).Error(start: "F207").ExpectOneAsync(Timeout, () => HealAsync(members, [3]));
         await AwaitShutdownAfterRemovalAsync(3);
@@ -129,7 +129,7 @@ public sealed class MembershipTests(ITestOutputHelper output) : MultiNodeTestKit
     {
         await StartClusterAsync(onDisk: true, spares: 1);
         // The change cannot finish, because the new node is not running.
-        await Cluster.BeginMemberChangeAsync(0, new MemberRequest(MemberOrder.Add, "", Cluster.NameOf(4), 1));
+        await Cluster.BeginMemberChangeAsync(0, new MemberRequest(MembershipCommand.Add, "", Cluster.GetEndpoint(4), 1));
         foreach (var node in LiveNodes)
             await AwaitEventAsync<MembershipChanged>(node, e => e.Votes.Count == 5);
 
@@ -148,7 +148,7 @@ public sealed class MembershipTests(ITestOutputHelper output) : MultiNodeTestKit
         await StartClusterAsync();
         var foreign = new ConfigurationRecord(new Configuration([new Member("x", 1)], new Votes([1]), 256, 9));
 
-        NodeActor(1, "links").Tell(new Frame(new Codec(1, 256, 9).Encode(new ConfigurationNews(foreign), cluster: 4711)));
+        NodeActor(1, "links").Tell(new Frame(new Codec(1, 256, 9).Encode(new ConfigurationUpdate(foreign), clusterId: 4711)));
 
         await AwaitStatusAsync(1, s => s.Counters["badFrames"] == 1);
         await PutAsync(1, "key", "value");
@@ -161,7 +161,7 @@ public sealed class MembershipTests(ITestOutputHelper output) : MultiNodeTestKit
         await StartClusterAsync(spares: 1);
         await CrashAsync(3);
         StartSpare(4, slot: 3);
-        await ChangeAsync(0, MemberOrder.Replace, member: 3, newNode: 4);
+        await ChangeAsync(0, MembershipCommand.Replace, member: 3, newNode: 4);
         await AwaitStatusAsync(4, s => s.Members.All(m => m.Node == 3 || m is { Voting: true, Route: "direct" }));
 
         await PartitionAsync([4], [0]);
@@ -170,10 +170,10 @@ public sealed class MembershipTests(ITestOutputHelper output) : MultiNodeTestKit
         await PutAsync(4, "key", "value");
     }
 
-    private Task ChangeAsync(int atNode, MemberOrder command, int? member = null, int? newNode = null)
+    private Task ChangeAsync(int atNode, MembershipCommand command, int? member = null, int? newNode = null)
     {
-        string AddressOf(int? node) => node is { } known ? Cluster.NameOf(known) : "";
-        var votes = command == MemberOrder.Add ? 1 : 0;
+        string AddressOf(int? node) => node is { } known ? Cluster.GetEndpoint(known) : "";
+        var votes = command == MembershipCommand.Add ? 1 : 0;
         return Cluster.ChangeMembersAsync(atNode, new MemberRequest(command, AddressOf(member), AddressOf(newNode), votes));
     }
 

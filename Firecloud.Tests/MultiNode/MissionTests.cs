@@ -14,7 +14,7 @@ public abstract class MissionTests(ITestOutputHelper output, string fastPath)
     private const int Master = 0;
 
     [Fact]
-    public async Task The_three_non_master_nodes_serve_without_the_master()
+    public async Task Three_non_master_nodes_serve_requests_while_the_master_is_down()
     {
         await StartClusterAsync();
         await PutAsync(Master, "before", "kept");
@@ -29,7 +29,7 @@ public abstract class MissionTests(ITestOutputHelper output, string fastPath)
     [InlineData(1)]
     [InlineData(2)]
     [InlineData(3)]
-    public async Task The_master_and_one_other_node_serve(int other)
+    public async Task Master_and_one_other_node_serve_requests_while_the_other_two_are_down(int other)
     {
         await StartClusterAsync();
         await PutAsync(3, "before", "kept");
@@ -41,7 +41,7 @@ public abstract class MissionTests(ITestOutputHelper output, string fastPath)
     }
 
     [Fact]
-    public async Task The_master_alone_acknowledges_no_write_even_before_it_detects_the_partition()
+    public async Task Isolated_master_acknowledges_no_write_even_before_it_detects_the_partition()
     {
         await StartClusterAsync(NoFailover);
         await PutAsync(Master, "key", "with a quorum");
@@ -53,7 +53,7 @@ public abstract class MissionTests(ITestOutputHelper output, string fastPath)
     }
 
     [Fact]
-    public async Task In_a_two_two_partition_the_masters_half_serves_and_the_other_half_refuses()
+    public async Task Even_partition_leaves_the_masters_side_serving_and_the_other_side_refusing_requests()
     {
         await StartClusterAsync();
         await PutAsync(3, "before", "kept");
@@ -76,7 +76,7 @@ public abstract class MissionTests(ITestOutputHelper output, string fastPath)
     }
 
     [Fact]
-    public async Task In_a_horseshoe_all_nodes_serve_because_a_path_connects_them()
+    public async Task All_nodes_serve_requests_through_relays_when_only_a_chain_of_links_connects_them()
     {
         await StartClusterAsync();
 
@@ -84,7 +84,7 @@ public abstract class MissionTests(ITestOutputHelper output, string fastPath)
         await PartitionAsync([Master], [2, 3]);
         await PartitionAsync([1], [3]);
 
-        await AwaitStatusAsync(3, s => s.Members[Master].Route == $"via {Cluster.NameOf(2)} and {Cluster.NameOf(1)}");
+        await AwaitStatusAsync(3, s => s.Members[Master].Route == $"via {Cluster.GetEndpoint(2)} and {Cluster.GetEndpoint(1)}");
         await AwaitHealthyAsync();
         await ExpectServingAsync(Master, 1, 2, 3);
     }

@@ -71,7 +71,7 @@ public abstract class MultiNodeTestKit(ITestOutputHelper output, string commonSe
     protected static TimeSpan Timeout => TimeSpan.FromMilliseconds(TimeoutMs);
 
     /// <summary>Gets the indexes of the nodes that are running.</summary>
-    protected int[] LiveNodes => [.. Cluster.Up];
+    protected int[] LiveNodes => [.. Cluster.RunningNodes];
 
     private protected InProcessCluster Cluster =>
         _cluster ?? throw new InvalidOperationException("Call StartClusterAsync first.");
@@ -123,10 +123,10 @@ public abstract class MultiNodeTestKit(ITestOutputHelper output, string commonSe
     protected Task CrashAsync(params int[] nodes) => Task.WhenAll(nodes.Select(Cluster.CrashAsync));
 
     /// <summary>Drops all datagrams between two groups of nodes.</summary>
-    protected Task PartitionAsync(int[] left, int[] right) => Cluster.CutAsync(left, right);
+    protected Task PartitionAsync(int[] left, int[] right) => Cluster.PartitionAsync(left, right);
 
     /// <summary>Restores the links between two groups of nodes.</summary>
-    protected Task HealAsync(int[] left, int[] right) => Cluster.CutAsync(left, right, heal: true);
+    protected Task HealAsync(int[] left, int[] right) => Cluster.PartitionAsync(left, right, heal: true);
 
     /// <summary>Returns the probe in a node's current ActorSystem.</summary>
     protected TestProbe Probe(int node) => _probes[node];
@@ -166,7 +166,7 @@ public abstract class MultiNodeTestKit(ITestOutputHelper output, string commonSe
         {
             status = await Cluster.Node(node).StatusAsync(Timeout);
             if (!condition(status))
-                Assert.Fail($"Node {node} did not reach the expected status: {Encoding.UTF8.GetString(status.ToLine())}");
+                Assert.Fail($"Node {node} did not reach the expected status: {Encoding.UTF8.GetString(status.ToJsonLine())}");
         });
         return status;
     }
@@ -256,9 +256,9 @@ public abstract class MultiNodeTestKit(ITestOutputHelper output, string commonSe
     {
         _clientSystem ??= AkkaOverUdp.CreateSystem(
             "firecloud-client",
-            ConfigurationFactory.ParseString(commonSettings).WithFallback(ClientSystem.ConfigOf(ClientOptions))
+            ConfigurationFactory.ParseString(commonSettings).WithFallback(ClientSystem.BuildConfig(ClientOptions))
         );
-        return FirecloudClient.For(_clientSystem, ClientOptions, [.. nodes.Select(Cluster.NameOf)]);
+        return FirecloudClient.For(_clientSystem, ClientOptions, [.. nodes.Select(Cluster.GetEndpoint)]);
     }
 
     /// <summary>Creates a client inside a node's ActorSystem.</summary>

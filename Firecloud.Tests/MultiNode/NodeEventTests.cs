@@ -17,7 +17,7 @@ public sealed class NodeEventTests(ITestOutputHelper output) : MultiNodeTestKit(
 
         var membership = await Probe(0).ExpectMsgAsync<MembershipChanged>(Timeout);
         Assert.Equal(1u, membership.Epoch);
-        Assert.Equal(new Dictionary<string, int> { [Cluster.NameOf(0)] = 1 }, membership.Votes);
+        Assert.Equal(new Dictionary<string, int> { [Cluster.GetEndpoint(0)] = 1 }, membership.Votes);
         await Probe(0).ExpectMsgAsync(new VotingStateChanged(VotingState.Voting), Timeout);
         await Probe(0).ExpectMsgAsync(new QuorumChanged(VotesReachable: 1, VotesNeeded: 1), Timeout);
         Assert.Empty((await Probe(0).ExpectMsgAsync<ShardOwnershipChanged>(Timeout)).OwnedShards);
@@ -37,14 +37,14 @@ public sealed class NodeEventTests(ITestOutputHelper output) : MultiNodeTestKit(
         await StartClusterAsync();
         await AwaitStateAsync(1, VotingState.Voting);
         Cluster.System(1).EventStream.Subscribe(TestActor, typeof(INodeEvent));
-        await AwaitEventAsync<MemberReachable>(1, e => e.Address == Cluster.NameOf(3));
+        await AwaitEventAsync<MemberReachable>(1, e => e.Address == Cluster.GetEndpoint(3));
         var seen = new List<object>();
 
         await CrashAsync(3);
-        await ReceiveUntilAsync(new MemberUnreachable(Cluster.NameOf(3)));
+        await ReceiveUntilAsync(new MemberUnreachable(Cluster.GetEndpoint(3)));
         await ReceiveUntilAsync(new QuorumChanged(VotesReachable: 4, VotesNeeded: 3));
         Start(3);
-        await ReceiveUntilAsync(new MemberReachable(Cluster.NameOf(3)));
+        await ReceiveUntilAsync(new MemberReachable(Cluster.GetEndpoint(3)));
         await ReceiveUntilAsync(new QuorumChanged(VotesReachable: 5, VotesNeeded: 3));
 
         var quorums = seen.OfType<QuorumChanged>().ToList();
@@ -68,7 +68,7 @@ public sealed class NodeEventTests(ITestOutputHelper output) : MultiNodeTestKit(
         await PartitionAsync([0], [1, 2, 3]);
 
         await AwaitEventAsync<ShardOwnershipChanged>(0, e => e.OwnedShards.Count == 0);
-        await AwaitOwnerAsync(Cluster.Node(1).Configuration.Preferred(shard, among: 0b1110));
+        await AwaitOwnerAsync(Cluster.Node(1).Configuration.GetPreferredOwner(shard, candidates: 0b1110));
 
         // A node can lose its shards if it is paused or suspected, so the write is repeated until the node owns the shard.
         Task AwaitOwnerAsync(int node) =>
@@ -84,13 +84,13 @@ public sealed class NodeEventTests(ITestOutputHelper output) : MultiNodeTestKit(
     {
         await StartClusterAsync();
 
-        await Cluster.ChangeMembersAsync(0, new MemberRequest(MemberOrder.MoveMaster, Cluster.NameOf(2), ""));
+        await Cluster.ChangeMembersAsync(0, new MemberRequest(MembershipCommand.MoveMaster, Cluster.GetEndpoint(2), ""));
 
         foreach (var node in LiveNodes)
         {
             await Probe(node)
                 .FishForMessageAsync<MembershipChanged>(
-                    e => e.Epoch > 1 && LiveNodes.Select(n => e.Votes[Cluster.NameOf(n)]).SequenceEqual([1, 1, 2, 1]),
+                    e => e.Epoch > 1 && LiveNodes.Select(n => e.Votes[Cluster.GetEndpoint(n)]).SequenceEqual([1, 1, 2, 1]),
                     Timeout
                 );
         }

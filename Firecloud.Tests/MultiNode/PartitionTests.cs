@@ -57,11 +57,11 @@ public sealed class PartitionTests(ITestOutputHelper output) : MultiNodeTestKit(
     }
 
     [Fact]
-    public Task A_two_two_partition_heals_without_a_quarantine_or_a_restart() => SplitAndHealAsync(rounds => rounds < 10);
+    public Task Cluster_recovers_from_an_even_partition_without_a_quarantine_or_a_restart() => SplitAndHealAsync(rounds => rounds < 10);
 
     [Fact]
     [Trait("Category", "Soak")]
-    public Task A_long_two_two_partition_heals_without_a_quarantine_or_a_restart()
+    public Task Cluster_recovers_from_a_long_even_partition_without_a_quarantine_or_a_restart()
     {
         var seconds = int.Parse(
             Environment.GetEnvironmentVariable("FIRECLOUD_SPLIT_SECONDS") ?? "30",

@@ -22,7 +22,7 @@ public sealed class QuorumTests(ITestOutputHelper output) : MultiNodeTestKit(out
     [InlineData(0, 3)]
     [InlineData(0, 1, 2)]
     [InlineData(1, 2, 3)]
-    public async Task Every_live_node_refuses_promptly_when_these_nodes_are_down(params int[] down)
+    public async Task Every_live_node_refuses_requests_promptly_when_crashes_leave_no_quorum(params int[] down)
     {
         await StartClusterAsync();
         await CrashAsync(down);

@@ -45,7 +45,7 @@ public sealed class RecoveryTests(ITestOutputHelper output) : MultiNodeTestKit(o
         foreach (var node in (int[])[0, 1])
         {
             await AwaitStateAsync(node, VotingState.Recovering);
-            await AwaitStatusAsync(node, s => s.Why!.Contains("needs the state", StringComparison.Ordinal));
+            await AwaitStatusAsync(node, s => s.NotVotingReason!.Contains("needs the state", StringComparison.Ordinal));
         }
         await ExpectRefusingAsync(votesReachable: 2, 2);
 
@@ -80,7 +80,7 @@ public sealed class RecoveryTests(ITestOutputHelper output) : MultiNodeTestKit(o
 
         // An operator forces the master and an empty node 1 to continue without those writes.
         foreach (var node in (int[])[1, 2, 3])
-            await Cluster.FaultAsync(0, node, null);
+            await Cluster.SetLinkFaultAsync(0, node, null);
         Cluster.Wipe(1);
         Start(1);
         await AwaitStateAsync(1, VotingState.Recovering);
@@ -95,6 +95,6 @@ public sealed class RecoveryTests(ITestOutputHelper output) : MultiNodeTestKit(o
         await AwaitAllStatusesAsync(s => s.Members.All(m => m is { Voting: true, DifferingShards: 0 }));
         foreach (var node in LiveNodes)
             await ExpectValueAsync(node, "key", "later");
-        await Cluster.ChangeMembersAsync(0, new MemberRequest(MemberOrder.MoveMaster, Cluster.NameOf(2), ""));
+        await Cluster.ChangeMembersAsync(0, new MemberRequest(MembershipCommand.MoveMaster, Cluster.GetEndpoint(2), ""));
     }
 }

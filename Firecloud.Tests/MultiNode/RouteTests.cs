@@ -41,7 +41,7 @@ public sealed class RouteTests(ITestOutputHelper output) : MultiNodeTestKit(outp
     private async Task SetLinksAsync((int From, int To)[] links, LinkFault? fault, string expectedRoute)
     {
         foreach (var (from, to) in links)
-            await Cluster.FaultAsync(to, from, fault);
+            await Cluster.SetLinkFaultAsync(to, from, fault);
         foreach (var (from, to) in links)
             await AwaitStatusAsync(from, s => s.Members[to].Route!.StartsWith(expectedRoute, StringComparison.Ordinal));
         await AwaitHealthyAsync();

@@ -11,7 +11,7 @@ namespace Firecloud.Tests.Native;
 /// <summary>Tests the client of the native kv739 library against fake servers with scripted responses.</summary>
 public sealed class TextClientTests : IDisposable
 {
-    private const int Forever = 120_000;
+    private const int LongTimeoutMs = 120_000;
 
     private readonly FakeServer[] _servers = [new(), new(), new(), new()];
     private readonly List<TextClient> _clients = [];
@@ -25,42 +25,42 @@ public sealed class TextClientTests : IDisposable
     }
 
     [Fact]
-    public void The_first_of_the_list_is_asked_first_and_then_the_one_that_answered_last()
+    public void TextClient_starts_with_the_first_server_and_then_prefers_the_server_that_responded_last()
     {
-        var client = Client();
-        Assert.Equal(0, FirstAsked(client));
-        Mark(client, 0, failed: true);
-        Assert.Equal(1, FirstAsked(client));
-        Mark(client, 0, failed: false);
-        _servers[2].Answer = "OK [ID] [c]";
+        var client = CreateClient();
+        Assert.Equal(0, FindFirstContactedServer(client));
+        SetServerFailed(client, 0, failed: true);
+        Assert.Equal(1, FindFirstContactedServer(client));
+        SetServerFailed(client, 0, failed: false);
+        _servers[2].Response = "OK [ID] [c]";
         Assert.Equal("c", Get(client));
-        _servers[2].Answer = null;
-        Assert.Equal(2, FirstAsked(client));
-        Mark(client, 2, failed: true);
-        Assert.Equal(3, FirstAsked(client));
-        Mark(client, 3, failed: true);
-        Assert.Equal(0, FirstAsked(client));
+        _servers[2].Response = null;
+        Assert.Equal(2, FindFirstContactedServer(client));
+        SetServerFailed(client, 2, failed: true);
+        Assert.Equal(3, FindFirstContactedServer(client));
+        SetServerFailed(client, 3, failed: true);
+        Assert.Equal(0, FindFirstContactedServer(client));
     }
 
     [Fact]
-    public void A_call_asks_one_server_after_the_other_with_one_text_from_one_address()
+    public void TextClient_sends_the_same_request_from_the_same_address_to_each_server_in_turn()
     {
-        _servers[3].Answer = "OK [ID] [old]";
+        _servers[3].Response = "OK [ID] [old]";
         Span<byte> old = stackalloc byte[2048];
-        Assert.Equal(3, Client().Put("key"u8, "value"u8, old));
+        Assert.Equal(3, CreateClient().Put("key"u8, "value"u8, old));
         Assert.Equal("old", Encoding.UTF8.GetString(old[..3]));
-        Assert.All(_servers, s => Assert.NotEmpty(s.Heard));
-        var (text, from) = Assert.Single(_servers.SelectMany(s => s.Heard).Distinct());
+        Assert.All(_servers, s => Assert.NotEmpty(s.Received));
+        var (text, from) = Assert.Single(_servers.SelectMany(s => s.Received).Distinct());
         Assert.Matches(@"^PUT \[key\] \[value\] \[\d+\]$", text);
         Assert.Equal(IPAddress.Loopback, from.Address);
     }
 
     [Fact]
-    public async Task No_two_calls_share_an_id()
+    public async Task TextClient_uses_a_unique_request_ID_for_every_call()
     {
         foreach (var server in _servers)
-            server.Answer = "OK [ID] []";
-        var (one, other) = (Client(), Client());
+            server.Response = "OK [ID] []";
+        var (firstClient, secondClient) = (CreateClient(), CreateClient());
         await Task.WhenAll(
             Enumerable
                 .Range(0, 8)
@@ -68,79 +68,79 @@ public sealed class TextClientTests : IDisposable
                     Task.Run(() =>
                     {
                         for (var i = 0; i < 100; i++)
-                            Assert.Equal("", Get(t % 2 == 0 ? one : other));
+                            Assert.Equal("", Get(t % 2 == 0 ? firstClient : secondClient));
                     })
                 )
         );
-        Assert.Equal(800, _servers.SelectMany(s => s.Heard).Select(h => h.Text).Distinct().Count());
+        Assert.Equal(800, _servers.SelectMany(s => s.Received).Select(h => h.Text).Distinct().Count());
     }
 
     [Fact]
-    public void A_server_that_says_no_is_not_asked_again_and_the_next_one_is()
+    public void TextClient_tries_the_next_server_after_a_failure_response()
     {
         for (var i = 0; i < 3; i++)
-            _servers[i].Answer = "FL [ID]";
-        _servers[3].Answer = "OK [ID] [yes]";
-        Assert.Equal("yes", Get(Client()));
+            _servers[i].Response = "FL [ID]";
+        _servers[3].Response = "OK [ID] [yes]";
+        Assert.Equal("yes", Get(CreateClient()));
     }
 
     [Fact]
-    public void The_call_fails_when_all_have_said_no()
+    public void TextClient_fails_before_the_timeout_when_all_servers_return_a_failure()
     {
         foreach (var server in _servers)
-            server.Answer = "FL [ID]";
-        var begin = Stopwatch.GetTimestamp();
-        Assert.Null(Get(Client()));
-        Assert.True(Stopwatch.GetElapsedTime(begin).TotalMilliseconds < Forever / 2);
-        Assert.All(_servers, s => Assert.NotEmpty(s.Heard));
+            server.Response = "FL [ID]";
+        var startTimestamp = Stopwatch.GetTimestamp();
+        Assert.Null(Get(CreateClient()));
+        Assert.True(Stopwatch.GetElapsedTime(startTimestamp).TotalMilliseconds < LongTimeoutMs / 2);
+        Assert.All(_servers, s => Assert.NotEmpty(s.Received));
     }
 
     [Fact]
-    public void The_call_fails_when_nobody_answers_in_time()
+    public void TextClient_fails_when_no_server_responds_within_the_timeout()
     {
-        Assert.Null(Get(Client(200)));
-        Assert.All(_servers, s => Assert.NotEmpty(s.Heard));
+        Assert.Null(Get(CreateClient(200)));
+        Assert.All(_servers, s => Assert.NotEmpty(s.Received));
     }
 
     [Fact]
-    public void A_server_that_lost_the_first_datagram_is_asked_again()
+    public void TextClient_retransmits_a_request_that_was_lost()
     {
-        _servers[2].Answer = "OK [ID] [late]";
-        _servers[2].Deaf = 2;
-        Assert.Equal("late", Get(Client()));
-        Assert.True(_servers[2].Heard.Count >= 3);
+        _servers[2].Response = "OK [ID] [late]";
+        _servers[2].DatagramsToIgnore = 2;
+        Assert.Equal("late", Get(CreateClient()));
+        Assert.True(_servers[2].Received.Count >= 3);
     }
 
     [Fact]
-    public void The_waits_are_the_original_s_and_then_grow()
+    public void TextClient_retry_delay_grows_from_8_ms_to_a_maximum_of_400_ms()
     {
-        Assert.Equal([8, 13, 50, 100, 200, 400, 400], Enumerable.Range(0, 7).Select(TextClient.WaitMs));
+        Assert.Equal([8, 13, 50, 100, 200, 400, 400], Enumerable.Range(0, 7).Select(TextClient.GetRetryDelayMs));
     }
 
     [Fact]
-    public void A_failed_server_gets_nothing_and_its_answers_are_ignored()
+    public void TextClient_neither_contacts_nor_accepts_responses_from_a_server_marked_as_failed()
     {
-        var client = Client(500);
-        _servers[0].Answer = "OK [ID] [a]";
+        var client = CreateClient(500);
+        _servers[0].Response = "OK [ID] [a]";
         // Mark the server as failed after it has received the request but before it responds.
-        _servers[0].BeforeAnswer = () => Mark(client, 0, failed: true);
+        _servers[0].BeforeResponse = () => SetServerFailed(client, 0, failed: true);
         Assert.Null(Get(client));
-        var heard = _servers[0].Heard.Count;
-        _servers[1].Answer = "OK [ID] [b]";
+        var receivedCount = _servers[0].Received.Count;
+        _servers[1].Response = "OK [ID] [b]";
         Assert.Equal("b", Get(client));
-        Assert.Equal(heard, _servers[0].Heard.Count);
+        Assert.Equal(receivedCount, _servers[0].Received.Count);
     }
 
     [Fact]
-    public void With_all_servers_failed_nothing_is_sent()
+    public void TextClient_sends_nothing_when_all_servers_are_marked_as_failed()
     {
-        var client = Client();
+        var client = CreateClient();
         for (var i = 0; i < 4; i++)
-            Mark(client, i, failed: true);
+            SetServerFailed(client, i, failed: true);
         Assert.Null(Get(client));
         Assert.Equal(-1, client.Put("k"u8, "v"u8, new byte[2048]));
-        Assert.All(_servers, s => Assert.Empty(s.Heard));
-        client.Mark("127.0.0.1:1"u8, failed: false);
+        Assert.All(_servers, s => Assert.Empty(s.Received));
+        client.SetServerFailed("127.0.0.1:1"u8, failed: false);
         Assert.Null(Get(client));
     }
 
@@ -149,41 +149,41 @@ public sealed class TextClientTests : IDisposable
     [InlineData("OK [ID] [no end")]
     [InlineData("ER [ID]")]
     [InlineData("")]
-    public void What_is_no_answer_is_ignored(string text)
+    public void TextClient_ignores_malformed_responses_and_responses_with_the_wrong_ID(string text)
     {
         foreach (var server in _servers)
-            server.Answer = text + "\nOK [ID] [valid]";
-        Assert.Equal("valid", Get(Client()));
+            server.Response = text + "\nOK [ID] [valid]";
+        Assert.Equal("valid", Get(CreateClient()));
     }
 
     [Fact]
-    public void An_answer_of_a_stranger_is_ignored()
+    public void TextClient_ignores_a_response_from_an_unknown_address()
     {
-        using var stranger = new FakeServer();
+        using var unknownServer = new FakeServer();
         foreach (var server in _servers)
-            server.AnswersFirstFrom = stranger;
+            server.FirstResponseSender = unknownServer;
         foreach (var server in _servers)
-            server.Answer = "OK [ID] [spoofed]\nOK [ID] [valid]";
-        Assert.Equal("valid", Get(Client()));
+            server.Response = "OK [ID] [spoofed]\nOK [ID] [valid]";
+        Assert.Equal("valid", Get(CreateClient()));
     }
 
     [Fact]
-    public void A_value_that_is_no_C_string_is_a_failure()
+    public void TextClient_fails_when_the_returned_value_contains_a_null_byte()
     {
         foreach (var server in _servers)
-            server.Answer = "OK [ID] [a\0b]";
-        Assert.Null(Get(Client()));
+            server.Response = "OK [ID] [a\0b]";
+        Assert.Null(Get(CreateClient()));
     }
 
     [Fact]
-    public void What_breaks_a_rule_is_not_sent()
+    public void TextClient_rejects_invalid_keys_and_values_without_sending_a_request()
     {
-        var client = Client();
+        var client = CreateClient();
         Assert.Equal(-1, client.Get(""u8, new byte[2048]));
         Assert.Equal(-1, client.Get("a]"u8, new byte[2048]));
         Assert.Equal(-1, client.Put("k"u8, new byte[2049], new byte[2048]));
         Assert.Equal(-1, client.Put(new byte[129], "v"u8, new byte[2048]));
-        Assert.All(_servers, s => Assert.Empty(s.Heard));
+        Assert.All(_servers, s => Assert.Empty(s.Received));
     }
 
     [Theory]
@@ -201,11 +201,11 @@ public sealed class TextClientTests : IDisposable
     [InlineData("[::1]:1", false)]
     [InlineData("::1:1", false)]
     [InlineData("", false)]
-    public void A_server_is_host_and_port(string name, bool isServer) =>
-        Assert.Equal(isServer, Server.TryCreate(Encoding.UTF8.GetBytes(name)) is not null);
+    public void Server_TryCreate_accepts_only_a_unicast_IPv4_host_with_a_valid_port(string name, bool isValid) =>
+        Assert.Equal(isValid, Server.TryCreate(Encoding.UTF8.GetBytes(name)) is not null);
 
     [Fact]
-    public void A_list_names_each_server_once_and_not_too_many()
+    public void TextClient_TryCreate_rejects_an_empty_or_oversized_server_list_and_duplicate_servers()
     {
         Assert.Null(TextClient.TryCreate([]));
         Assert.Null(TextClient.TryCreate(["127.0.0.1:1"u8.ToArray(), "127.0.0.2:1"u8.ToArray(), "127.0.0.1:01"u8.ToArray()]));
@@ -223,27 +223,27 @@ public sealed class TextClientTests : IDisposable
 
     // Returns the index of the server that the client contacts first. The call times out before the client moves on to a second
     // server. On a busy machine, the call may time out before anything is sent, so the loop retries.
-    private int FirstAsked(TextClient client)
+    private int FindFirstContactedServer(TextClient client)
     {
-        var before = _servers.Select(s => s.Heard.Count).ToArray();
-        client.PatienceMs = 5;
+        var before = _servers.Select(s => s.Received.Count).ToArray();
+        client.TimeoutMs = 5;
         while (true)
         {
             Assert.Null(Get(client));
-            var asked = Enumerable.Range(0, 4).Where(i => _servers[i].Heard.Count > before[i]).ToList();
-            if (asked.Count == 0)
+            var contacted = Enumerable.Range(0, 4).Where(i => _servers[i].Received.Count > before[i]).ToList();
+            if (contacted.Count == 0)
                 continue;
-            client.PatienceMs = Forever;
-            return Assert.Single(asked);
+            client.TimeoutMs = LongTimeoutMs;
+            return Assert.Single(contacted);
         }
     }
 
-    private void Mark(TextClient client, int server, bool failed) => client.Mark(_servers[server].Name, failed);
+    private void SetServerFailed(TextClient client, int server, bool failed) => client.SetServerFailed(_servers[server].Name, failed);
 
-    private TextClient Client(int patienceMs = Forever)
+    private TextClient CreateClient(int timeoutMs = LongTimeoutMs)
     {
         var client = TextClient.TryCreate([.. _servers.Select(s => s.Name)])!;
-        client.PatienceMs = patienceMs;
+        client.TimeoutMs = timeoutMs;
         _clients.Add(client);
         return client;
     }
@@ -254,11 +254,11 @@ public sealed class TextClientTests : IDisposable
     private sealed class FakeServer : IDisposable
     {
         private readonly UdpClient _socket = new(new IPEndPoint(IPAddress.Loopback, 0));
-        private readonly BlockingCollection<bool> _marks = [];
-        private readonly List<(string Text, IPEndPoint From)> _heard = [];
+        private readonly BlockingCollection<bool> _drainSignals = [];
+        private readonly List<(string Text, IPEndPoint From)> _received = [];
         private readonly Thread _thread;
-        private volatile string? _answer;
-        private volatile Action? _beforeAnswer;
+        private volatile string? _response;
+        private volatile Action? _beforeResponse;
 
         public FakeServer()
         {
@@ -275,38 +275,38 @@ public sealed class TextClientTests : IDisposable
         /// Sets the datagrams to respond with, one per line. The text "ID" is replaced with the request ID. If null, the server
         /// does not respond.
         /// </summary>
-        public string? Answer
+        public string? Response
         {
-            set => _answer = value;
+            set => _response = value;
         }
 
-        public Action? BeforeAnswer
+        public Action? BeforeResponse
         {
-            set => _beforeAnswer = value;
+            set => _beforeResponse = value;
         }
 
         /// <summary>Gets or sets the number of initial datagrams to which the server does not respond.</summary>
-        public int Deaf { get; set; }
+        public int DatagramsToIgnore { get; set; }
 
         /// <summary>
         /// Gets or sets another server whose socket sends the first datagram of each response, so that the datagram has an
         /// unexpected source address.
         /// </summary>
-        public FakeServer? AnswersFirstFrom { get; set; }
+        public FakeServer? FirstResponseSender { get; set; }
 
         /// <summary>
         /// Gets all datagrams that were sent to this server so far. The getter first waits until the server has drained its
         /// socket.
         /// </summary>
-        public IReadOnlyList<(string Text, IPEndPoint From)> Heard
+        public IReadOnlyList<(string Text, IPEndPoint From)> Received
         {
             get
             {
                 using var socket = new UdpClient(AddressFamily.InterNetwork);
                 socket.Send("mark"u8, EndPoint);
-                Assert.True(_marks.TryTake(out _, Forever));
-                lock (_heard)
-                    return [.. _heard];
+                Assert.True(_drainSignals.TryTake(out _, LongTimeoutMs));
+                lock (_received)
+                    return [.. _received];
             }
         }
 
@@ -317,7 +317,7 @@ public sealed class TextClientTests : IDisposable
                 socket.Send("end"u8, EndPoint);
             _thread.Join();
             _socket.Dispose();
-            _marks.Dispose();
+            _drainSignals.Dispose();
         }
 
         private void Serve()
@@ -329,28 +329,28 @@ public sealed class TextClientTests : IDisposable
                 if (text == "end")
                     return;
                 if (text == "mark")
-                    _marks.Add(true);
+                    _drainSignals.Add(true);
                 else
-                    Take(text, from);
+                    HandleRequest(text, from);
             }
         }
 
-        private void Take(string text, IPEndPoint from)
+        private void HandleRequest(string text, IPEndPoint from)
         {
-            lock (_heard)
+            lock (_received)
             {
-                _heard.Add((text, from));
-                if (_heard.Count <= Deaf)
+                _received.Add((text, from));
+                if (_received.Count <= DatagramsToIgnore)
                     return;
             }
-            if (_answer is not { } answer)
+            if (_response is not { } response)
                 return;
-            _beforeAnswer?.Invoke();
+            _beforeResponse?.Invoke();
             var id = text[(text.LastIndexOf('[') + 1)..^1];
-            var lines = answer.Replace("ID", id, StringComparison.Ordinal).Split('\n');
+            var lines = response.Replace("ID", id, StringComparison.Ordinal).Split('\n');
             for (var i = 0; i < lines.Length; i++)
             {
-                (i == 0 ? AnswersFirstFrom ?? this : this)._socket.Send(Encoding.UTF8.GetBytes(lines[i]), from);
+                (i == 0 ? FirstResponseSender ?? this : this)._socket.Send(Encoding.UTF8.GetBytes(lines[i]), from);
             }
         }
     }

@@ -16,14 +16,14 @@ public sealed class NodeContextTests
             "firecloud.node = 0\nfirecloud.members = [\"a:1\", \"b:1\"]\nfirecloud.votes = [1, 1]"
         );
         var node = new NodeContext(NodeSettings.From(config), record: null, boot: 1, NoLogger.Instance, TimeProvider.System);
-        var nextEpoch = node.Next(node.Record);
+        var nextEpoch = node.WithConfiguration(node.Record);
         var peersSeen = -1;
         var actor = new Thread(() => peersSeen = node.Peers.Count);
         actor.Start();
         while ((actor.ThreadState & (ThreadState.WaitSleepJoin | ThreadState.Stopped)) == 0)
             Thread.Yield();
 
-        node.SetPeers(configuration => [.. configuration.Members.Select(_ => Peer.Nobody)]);
+        node.SetPeerResolver(configuration => [.. configuration.Members.Select(_ => Peer.Vacant)]);
 
         actor.Join();
         Assert.Equal((2, 2), (peersSeen, nextEpoch.Peers.Count));

@@ -15,22 +15,22 @@ public class AcceptorTests
     public AcceptorTests() => _acceptor = new Acceptor(_store, self: 2, epoch: 1);
 
     [Theory]
-    [InlineData(ReplicaAsk.Lookup)]
-    [InlineData(ReplicaAsk.Accept)]
-    [InlineData(ReplicaAsk.Confirm)]
-    public void Whatever_names_a_ballot_promises_it(object askValue)
+    [InlineData(ReplicaOperation.Prepare)]
+    [InlineData(ReplicaOperation.Accept)]
+    [InlineData(ReplicaOperation.Confirm)]
+    public void Acceptor_promises_the_ballot_of_a_Prepare_Accept_or_Confirm(object operationValue)
     {
-        var ask = (ReplicaAsk)askValue;
-        Assert.NotEqual(ReplicaVerdict.Refused, Ask(ask, Make.Ballot(5)).Verdict);
+        var operation = (ReplicaOperation)operationValue;
+        Assert.NotEqual(ReplicaStatus.Refused, Send(operation, Make.Ballot(5)).Status);
         Assert.Equal(Make.Ballot(5), _store.GetPromised(0));
         Assert.True(_store.GetPromised(1).IsNone, "A promise must apply to only one shard.");
     }
 
     [Fact]
-    public void A_read_promises_nothing_and_is_never_refused()
+    public void Acceptor_serves_a_Read_without_checking_or_changing_its_promise()
     {
-        Ask(ReplicaAsk.Confirm, Make.Ballot(5));
-        Assert.Equal(ReplicaVerdict.Held, Ask(ReplicaAsk.Read, Ballot.None).Verdict);
+        Send(ReplicaOperation.Confirm, Make.Ballot(5));
+        Assert.Equal(ReplicaStatus.RecordReturned, Send(ReplicaOperation.Read, Ballot.None).Status);
         Assert.Equal(Make.Ballot(5), _store.GetPromised(0));
     }
 
@@ -38,152 +38,152 @@ public class AcceptorTests
     [InlineData(4096, 0, false)]
     [InlineData(4097, 0, true)]
     [InlineData(4097, 2, false)] // The request comes from the local coordinator.
-    public void A_large_value_is_read_by_the_own_coordinator_only(int length, int from, bool isWithheld)
+    public void Read_returns_a_large_value_only_to_the_local_coordinator(int length, int from, bool isWithheld)
     {
-        Accept(Make.Written(Make.Version(1, 1), new string('v', length)));
-        var request = new ReplicaRequest(from, 1, 1, [new ReplicaItem(ReplicaAsk.Read, 1, 0, Ballot.None, Make.Key, null)]);
+        Accept(Make.BlindWriteRecord(Make.Version(1, 1), new string('v', length)));
+        var request = new ReplicaRequest(from, 1, 1, [new ReplicaItem(ReplicaOperation.Read, 1, 0, Ballot.None, Make.Key, null)]);
         var stored = Assert.Single(_acceptor.Handle(request)!.Items).Stored;
         Assert.Equal(
             (isWithheld, isWithheld ? null : length, Make.Version(1, 1)),
-            (stored.Withheld, stored.Record.Value?.Length, stored.Record.Version)
+            (stored.IsValueOmitted, stored.Record.Value?.Length, stored.Record.Version)
         );
-        Assert.Equal(length, Ask(ReplicaAsk.Lookup, Make.Ballot(2)).Stored.Record.Value!.Length);
+        Assert.Equal(length, Send(ReplicaOperation.Prepare, Make.Ballot(2)).Stored.Record.Value!.Length);
     }
 
     // Without this check, the replica would acknowledge a record that it does not store. Mutant: heardabove.
     [Fact]
-    public void An_accept_below_the_ballot_of_the_own_record_is_refused()
+    public void Acceptor_rejects_an_Accept_below_the_ballot_of_its_stored_record()
     {
-        var store = new MemoryRecordStore(2, 4) { MayOutrankPromises = true };
-        store.Replace(0, Make.Key, default, new StoredRecord(Make.Written(Make.Version(5, 1), "heard"), Heard: true));
-        var item = new ReplicaItem(ReplicaAsk.Accept, 1, 0, Make.Ballot(4), Make.Key, Make.Written(Make.Version(4, 1), "v"));
-        var answer = new Acceptor(store, 2, 1).Handle(new ReplicaRequest(0, 1, 1, [item]))!.Items.Single();
-        Assert.Equal((ReplicaVerdict.Refused, Make.Ballot(5)), (answer.Verdict, answer.Promised));
+        var store = new MemoryRecordStore(2, 4) { AllowsBallotAbovePromise = true };
+        store.Replace(0, Make.Key, default, new StoredRecord(Make.BlindWriteRecord(Make.Version(5, 1), "heard"), IsUnaccepted: true));
+        var item = new ReplicaItem(ReplicaOperation.Accept, 1, 0, Make.Ballot(4), Make.Key, Make.BlindWriteRecord(Make.Version(4, 1), "v"));
+        var response = new Acceptor(store, 2, 1).Handle(new ReplicaRequest(0, 1, 1, [item]))!.Items.Single();
+        Assert.Equal((ReplicaStatus.Refused, Make.Ballot(5)), (response.Status, response.Promised));
     }
 
     [Fact]
-    public void No_record_lies_above_its_shards_promise()
+    public void Store_throws_for_a_record_whose_ballot_exceeds_the_promised_ballot()
     {
-        var record = new StoredRecord(Make.Written(Make.Version(5, 1), "v"), Heard: true);
+        var record = new StoredRecord(Make.BlindWriteRecord(Make.Version(5, 1), "v"), IsUnaccepted: true);
         Assert.Throws<InvariantViolationException>(() => _store.Replace(0, Make.Key, default, record));
     }
 
     [Theory]
-    [InlineData(ReplicaAsk.Lookup)]
-    [InlineData(ReplicaAsk.Accept)]
-    [InlineData(ReplicaAsk.Confirm)]
-    public void A_lower_ballot_is_refused_with_the_promised_one(object askValue)
+    [InlineData(ReplicaOperation.Prepare)]
+    [InlineData(ReplicaOperation.Accept)]
+    [InlineData(ReplicaOperation.Confirm)]
+    public void Acceptor_rejects_a_lower_ballot_and_returns_the_promised_ballot(object operationValue)
     {
-        var ask = (ReplicaAsk)askValue;
-        Ask(ReplicaAsk.Confirm, Make.Ballot(5, node: 1));
-        var answer = Ask(ask, Make.Ballot(5, node: 0));
-        Assert.Equal((ReplicaVerdict.Refused, Make.Ballot(5, node: 1)), (answer.Verdict, answer.Promised));
-        Assert.False(_store.Get(0, Make.Key).Record.Held, "A rejected Accept must not store a record.");
-        Assert.NotEqual(ReplicaVerdict.Refused, Ask(ask, Make.Ballot(5, node: 1)).Verdict);
+        var operation = (ReplicaOperation)operationValue;
+        Send(ReplicaOperation.Confirm, Make.Ballot(5, node: 1));
+        var response = Send(operation, Make.Ballot(5, node: 0));
+        Assert.Equal((ReplicaStatus.Refused, Make.Ballot(5, node: 1)), (response.Status, response.Promised));
+        Assert.False(_store.Get(0, Make.Key).Record.Exists, "A rejected Accept must not store a record.");
+        Assert.NotEqual(ReplicaStatus.Refused, Send(operation, Make.Ballot(5, node: 1)).Status);
     }
 
     [Fact]
-    public void A_record_is_kept_only_if_it_is_newer_and_ok_is_said_anyway()
+    public void Acceptor_acknowledges_an_older_record_but_stores_only_a_newer_record()
     {
-        Accept(Make.Written(Make.Version(1, 2), "new"));
-        Assert.Equal(ReplicaVerdict.Ok, Accept(Make.Written(Make.Version(1, 1), "old")).Verdict);
+        Accept(Make.BlindWriteRecord(Make.Version(1, 2), "new"));
+        Assert.Equal(ReplicaStatus.Ok, Accept(Make.BlindWriteRecord(Make.Version(1, 1), "old")).Status);
         Assert.Equal("new", Make.Text(_store.Get(0, Make.Key).Record.Value));
-        Accept(Make.Written(Make.Version(1, 3), "newest"));
+        Accept(Make.BlindWriteRecord(Make.Version(1, 3), "newest"));
         Assert.Equal("newest", Make.Text(_store.Get(0, Make.Key).Record.Value));
     }
 
     [Fact]
-    public void A_second_accept_of_one_version_changes_nothing()
+    public void Acceptor_keeps_the_stored_value_on_a_second_Accept_of_the_same_version()
     {
-        Accept(Make.Written(Make.Version(1, 1), "v"));
-        Assert.Equal(ReplicaVerdict.Ok, Accept(Make.Written(Make.Version(1, 1), "other")).Verdict);
+        Accept(Make.BlindWriteRecord(Make.Version(1, 1), "v"));
+        Assert.Equal(ReplicaStatus.Ok, Accept(Make.BlindWriteRecord(Make.Version(1, 1), "other")).Status);
         Assert.Equal("v", Make.Text(_store.Get(0, Make.Key).Record.Value));
     }
 
     [Fact]
-    public void An_accept_of_the_same_or_a_newer_version_clears_the_mark_heard_but_an_older_one_does_not()
+    public void Accept_clears_the_unaccepted_flag_only_for_the_same_or_a_newer_version()
     {
-        Hear(Make.Version(1, 2));
-        Accept(Make.Written(Make.Version(1, 1), "v"));
-        Assert.True(_store.Get(0, Make.Key).Heard);
-        Accept(Make.Written(Make.Version(1, 2), "v"));
-        Assert.False(_store.Get(0, Make.Key).Heard);
-        Hear(Make.Version(1, 3));
-        Accept(Make.Written(Make.Version(1, 4), "v"));
-        Assert.False(_store.Get(0, Make.Key).Heard);
+        StoreUnaccepted(Make.Version(1, 2));
+        Accept(Make.BlindWriteRecord(Make.Version(1, 1), "v"));
+        Assert.True(_store.Get(0, Make.Key).IsUnaccepted);
+        Accept(Make.BlindWriteRecord(Make.Version(1, 2), "v"));
+        Assert.False(_store.Get(0, Make.Key).IsUnaccepted);
+        StoreUnaccepted(Make.Version(1, 3));
+        Accept(Make.BlindWriteRecord(Make.Version(1, 4), "v"));
+        Assert.False(_store.Get(0, Make.Key).IsUnaccepted);
     }
 
     [Fact]
-    public void Lookup_and_read_answer_the_record_its_mark_and_the_dropped_version()
+    public void Prepare_and_Read_return_the_record_its_unaccepted_flag_and_the_purge_watermark()
     {
-        Hear(Make.Version(1, 2));
-        _store.RaiseDropped(0, Make.Version(1, 1));
-        foreach (var answer in new[] { Ask(ReplicaAsk.Lookup, Make.Ballot(2)), Ask(ReplicaAsk.Read, Ballot.None) })
+        StoreUnaccepted(Make.Version(1, 2));
+        _store.RaisePurgeWatermark(0, Make.Version(1, 1));
+        foreach (var response in new[] { Send(ReplicaOperation.Prepare, Make.Ballot(2)), Send(ReplicaOperation.Read, Ballot.None) })
         {
             Assert.Equal(
-                (ReplicaVerdict.Held, true, Make.Version(1, 2)),
-                (answer.Verdict, answer.Stored.Heard, answer.Stored.Record.Version)
+                (ReplicaStatus.RecordReturned, true, Make.Version(1, 2)),
+                (response.Status, response.Stored.IsUnaccepted, response.Stored.Record.Version)
             );
-            Assert.Equal(Make.Version(1, 1), answer.Dropped);
+            Assert.Equal(Make.Version(1, 1), response.PurgeWatermark);
         }
     }
 
     [Fact]
-    public void A_version_not_above_the_dropped_one_is_too_old_for_a_key_that_is_not_held()
+    public void Accept_at_or_below_the_purge_watermark_returns_TooOld_if_the_key_is_absent()
     {
-        _store.RaiseDropped(0, Make.Version(1, 5));
-        Assert.Equal(ReplicaVerdict.TooOld, Accept(Make.Written(Make.Version(1, 5), "v")).Verdict);
-        Assert.False(_store.Get(0, Make.Key).Record.Held);
-        Assert.Equal(ReplicaVerdict.Ok, Accept(Make.Written(Make.Version(1, 6), "v")).Verdict);
+        _store.RaisePurgeWatermark(0, Make.Version(1, 5));
+        Assert.Equal(ReplicaStatus.TooOld, Accept(Make.BlindWriteRecord(Make.Version(1, 5), "v")).Status);
+        Assert.False(_store.Get(0, Make.Key).Record.Exists);
+        Assert.Equal(ReplicaStatus.Ok, Accept(Make.BlindWriteRecord(Make.Version(1, 6), "v")).Status);
         // Once the key exists, the replica compares against the version of the record and ignores the purge watermark.
-        Assert.Equal(ReplicaVerdict.Ok, Accept(Make.Written(Make.Version(1, 4), "v")).Verdict);
+        Assert.Equal(ReplicaStatus.Ok, Accept(Make.BlindWriteRecord(Make.Version(1, 4), "v")).Status);
     }
 
     [Fact]
-    public void A_request_of_another_epoch_is_not_answered()
+    public void Acceptor_ignores_a_request_from_another_epoch()
     {
-        var item = new ReplicaItem(ReplicaAsk.Read, 1, 0, Ballot.None, Make.Key, null);
+        var item = new ReplicaItem(ReplicaOperation.Read, 1, 0, Ballot.None, Make.Key, null);
         Assert.Null(_acceptor.Handle(new ReplicaRequest(0, 2, 1, [item])));
     }
 
     [Fact]
-    public void An_answer_names_the_replica_the_askers_boot_all_lives_and_every_round()
+    public void Acceptor_response_contains_the_replica_index_boot_ID_crash_vector_and_call_IDs()
     {
-        _store.Lives = new Lives([0, 3, 1, 0]);
+        _store.CrashVector = new CrashVector([0, 3, 1, 0]);
         ReplicaItem[] items =
         [
-            new(ReplicaAsk.Read, 11, 0, Ballot.None, Make.Key, null),
-            new(ReplicaAsk.Confirm, 12, 1, Make.Ballot(1), default, null),
+            new(ReplicaOperation.Read, 11, 0, Ballot.None, Make.Key, null),
+            new(ReplicaOperation.Confirm, 12, 1, Make.Ballot(1), default, null),
         ];
-        var answer = _acceptor.Handle(new ReplicaRequest(1, 1, 77, items))!;
-        Assert.Equal((2, 1u, 77ul, new Lives([0, 3, 1, 0])), (answer.From, answer.Epoch, answer.Boot, answer.Lives));
-        Assert.Equal([11ul, 12ul], answer.Items.Select(i => i.Round));
+        var response = _acceptor.Handle(new ReplicaRequest(1, 1, 77, items))!;
+        Assert.Equal((2, 1u, 77ul, new CrashVector([0, 3, 1, 0])), (response.From, response.Epoch, response.Boot, response.CrashVector));
+        Assert.Equal([11ul, 12ul], response.Items.Select(i => i.CallId));
     }
 
     [Fact]
-    public void An_accept_under_another_ballot_than_its_records_is_a_bug() =>
+    public void Acceptor_throws_if_the_ballot_of_an_Accept_differs_from_the_ballot_of_its_record() =>
         Assert.Throws<InvariantViolationException>(() =>
             _acceptor.Handle(
                 new ReplicaRequest(
                     0,
                     1,
                     1,
-                    [new(ReplicaAsk.Accept, 1, 0, Make.Ballot(9), Make.Key, Make.Written(Make.Version(1, 1), "v"))]
+                    [new(ReplicaOperation.Accept, 1, 0, Make.Ballot(9), Make.Key, Make.BlindWriteRecord(Make.Version(1, 1), "v"))]
                 )
             )
         );
 
-    private ReplicaAnswerItem Ask(ReplicaAsk ask, Ballot ballot)
+    private ReplicaResponseItem Send(ReplicaOperation operation, Ballot ballot)
     {
-        var record = ask == ReplicaAsk.Accept ? Make.Written(new EntryVersion(ballot, 1), "v") : null;
-        return Handle(new ReplicaItem(ask, 1, 0, ballot, Make.Key, record));
+        var record = operation == ReplicaOperation.Accept ? Make.BlindWriteRecord(new EntryVersion(ballot, 1), "v") : null;
+        return Handle(new ReplicaItem(operation, 1, 0, ballot, Make.Key, record));
     }
 
-    private ReplicaAnswerItem Accept(Record record) =>
-        Handle(new ReplicaItem(ReplicaAsk.Accept, 1, 0, record.Version.Ballot, Make.Key, record));
+    private ReplicaResponseItem Accept(Record record) =>
+        Handle(new ReplicaItem(ReplicaOperation.Accept, 1, 0, record.Version.Ballot, Make.Key, record));
 
-    private ReplicaAnswerItem Handle(ReplicaItem item) => _acceptor.Handle(new ReplicaRequest(0, 1, 1, [item]))!.Items.Single();
+    private ReplicaResponseItem Handle(ReplicaItem item) => _acceptor.Handle(new ReplicaRequest(0, 1, 1, [item]))!.Items.Single();
 
-    private void Hear(EntryVersion version) =>
-        _store.Keep(0, Make.Key, new StoredRecord(Make.Written(version, "v"), Heard: true));
+    private void StoreUnaccepted(EntryVersion version) =>
+        _store.StoreRecord(0, Make.Key, new StoredRecord(Make.BlindWriteRecord(version, "v"), IsUnaccepted: true));
 }

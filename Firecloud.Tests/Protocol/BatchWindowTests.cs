@@ -6,36 +6,36 @@ namespace Firecloud.Tests.Protocol;
 public sealed class BatchWindowTests
 {
     [Fact]
-    public void An_idle_one_is_open_and_a_full_one_waits_for_an_answer()
+    public void BatchWindow_closes_when_full_and_reopens_after_a_response()
     {
         var window = new BatchWindow(2);
         Assert.True(window.IsOpen);
-        window.Sent(1, 0);
+        window.OnSent(1, 0);
         Assert.True(window.IsOpen);
-        window.Sent(5, 0);
+        window.OnSent(5, 0);
         Assert.False(window.IsOpen);
-        window.Answered(0); // This response belongs to an earlier batch.
+        window.OnResponse(0); // This response belongs to an earlier batch.
         Assert.False(window.IsOpen);
-        window.Answered(4); // This response belongs to the last item of the first batch.
+        window.OnResponse(4); // This response belongs to the last item of the first batch.
         Assert.True(window.IsOpen);
     }
 
     [Fact]
-    public void An_answer_to_a_later_batch_speaks_for_those_before_it()
+    public void BatchWindow_treats_a_response_to_a_later_batch_as_acknowledging_earlier_batches()
     {
         var window = new BatchWindow(2);
-        window.Sent(1, 0);
-        window.Sent(5, 0);
-        window.Answered(5);
-        window.Sent(9, 0);
+        window.OnSent(1, 0);
+        window.OnSent(5, 0);
+        window.OnResponse(5);
+        window.OnSent(9, 0);
         Assert.True(window.IsOpen);
     }
 
     [Fact]
-    public void Silence_holds_nothing_up_for_longer_than_100_ms()
+    public void BatchWindow_reopens_after_100_ms_without_a_response()
     {
         var window = new BatchWindow(1);
-        window.Sent(1, 1000);
+        window.OnSent(1, 1000);
         window.OnTick(1099);
         Assert.False(window.IsOpen);
         window.OnTick(1100);
@@ -43,87 +43,87 @@ public sealed class BatchWindowTests
     }
 
     [Fact]
-    public void Requests_that_come_while_a_batch_is_on_its_way_go_together_after_the_first_answer()
+    public void Gateway_batches_new_requests_until_the_in_flight_batch_gets_its_first_response()
     {
-        var bench = new GatewayBench(limits: GatewayBench.Limits with { MaxBatches = 1 });
+        var bench = new GatewayHarness(limits: GatewayHarness.Limits with { MaxBatches = 1 });
         bench.Submit(Make.Put("a"));
         bench.Submit(Make.Put("b"));
         var owner = Array.FindIndex(bench.Gateway.Outbox, o => o.Count > 0);
-        var first = bench.Gateway.Take(owner);
+        var first = bench.Gateway.TakeBatch(owner);
         Assert.Equal(2, first.Length);
         bench.Submit(Make.Put("c"));
         bench.Submit(Make.Put("d"));
-        Assert.Empty(bench.Gateway.Take(owner));
-        bench.Done((owner, first[1]));
-        Assert.Equal(2, bench.Gateway.Take(owner).Length);
+        Assert.Empty(bench.Gateway.TakeBatch(owner));
+        bench.ReplyDone((owner, first[1]));
+        Assert.Equal(2, bench.Gateway.TakeBatch(owner).Length);
     }
 
     [Fact]
-    public void Questions_wait_for_a_quorum_of_answers_and_an_idle_owner_asks_at_once()
+    public void Proposer_sends_reads_immediately_when_idle_and_otherwise_after_a_quorum_has_responded()
     {
-        var proposer = new Proposer(new Replicas().Configuration, 0, 100, OwnerBench.Limits with { MaxBatches = 1 });
+        var proposer = new Proposer(new Replicas().Configuration, 0, 100, OwnerHarness.Limits with { MaxBatches = 1 });
         proposer.Submit(Make.Request(1, Operation.Get, mode: RequestMode.Any), this);
-        var first = Assert.Single(Questions(proposer));
+        var first = Assert.Single(TakeReadItems(proposer));
         proposer.Submit(Make.Request(2, Operation.Get, mode: RequestMode.Any), this);
         proposer.Submit(Make.Request(3, Operation.Get, mode: RequestMode.Any), this);
-        Assert.Empty(Questions(proposer));
-        proposer.OnAnswer(Held(2, first)); // The responses now total one vote.
-        Assert.Empty(Questions(proposer));
-        proposer.OnAnswer(Held(0, first)); // The responses now total three votes, which is a quorum.
-        Assert.Equal(2, Questions(proposer).Length);
+        Assert.Empty(TakeReadItems(proposer));
+        proposer.OnResponse(CreateResponse(2, first)); // The responses now total one vote.
+        Assert.Empty(TakeReadItems(proposer));
+        proposer.OnResponse(CreateResponse(0, first)); // The responses now total three votes, which is a quorum.
+        Assert.Equal(2, TakeReadItems(proposer).Length);
     }
 
     [Fact]
-    public void What_was_given_up_meanwhile_holds_nothing_up_once_it_has_arrived_anywhere()
+    public void Abandoned_call_stops_blocking_the_batch_window_after_any_replica_responds()
     {
-        var proposer = new Proposer(new Replicas().Configuration, 0, 100, OwnerBench.Limits with { MaxBatches = 1 });
+        var proposer = new Proposer(new Replicas().Configuration, 0, 100, OwnerHarness.Limits with { MaxBatches = 1 });
         proposer.Submit(Make.Request(1, Operation.Increment(1), attempt: 2), this);
-        var first = Assert.Single(Questions(proposer));
-        proposer.Saw(0, Make.Ballot(9, node: 1));
+        var first = Assert.Single(TakeReadItems(proposer));
+        proposer.ObserveBallot(0, Make.Ballot(9, node: 1));
         proposer.Submit(Make.Request(2, Operation.Get, mode: RequestMode.Any), this);
-        Assert.Empty(Questions(proposer));
-        proposer.OnAnswer(Held(1, first));
-        Assert.Single(Questions(proposer));
+        Assert.Empty(TakeReadItems(proposer));
+        proposer.OnResponse(CreateResponse(1, first));
+        Assert.Single(TakeReadItems(proposer));
     }
 
     [Fact]
-    public void What_is_never_answered_holds_nothing_up()
+    public void Items_that_expect_no_response_do_not_occupy_the_batch_window()
     {
         var outbox = new ProposerOutbox(4, 1);
-        outbox.ToAll.Add(Drop());
+        outbox.ToAll.Add(CreatePurgeItem());
         Assert.Single(outbox.TakeToAll(0));
-        outbox.ToAll.AddRange([Drop(), new ReplicaItem(ReplicaAsk.Confirm, 7, 0, Make.Ballot(1), default, null)]);
+        outbox.ToAll.AddRange([CreatePurgeItem(), new ReplicaItem(ReplicaOperation.Confirm, 7, 0, Make.Ballot(1), default, null)]);
         Assert.Equal(2, outbox.TakeToAll(0).Length);
-        outbox.ToAll.Add(Drop());
+        outbox.ToAll.Add(CreatePurgeItem());
         Assert.Empty(outbox.TakeToAll(0));
-        outbox.Window.Answered(6); // This late response belongs to an earlier batch.
+        outbox.Window.OnResponse(6); // This late response belongs to an earlier batch.
         Assert.Empty(outbox.TakeToAll(0));
-        outbox.Window.Answered(7);
+        outbox.Window.OnResponse(7);
         Assert.Single(outbox.TakeToAll(0));
 
-        static ReplicaItem Drop() => new(ReplicaAsk.Drop, 0, 0, Make.Ballot(1), Make.Key, Make.Written(Make.Version(1, 1), null));
+        static ReplicaItem CreatePurgeItem() => new(ReplicaOperation.Purge, 0, 0, Make.Ballot(1), Make.Key, Make.BlindWriteRecord(Make.Version(1, 1), null));
     }
 
-    private static ReplicaAnswer Held(int from, ReplicaItem item) =>
-        new(from, 1, 100, new Lives(4), [ReplicaAnswerItem.Held(item.Round, StoredRecord.None, default)]);
+    private static ReplicaResponse CreateResponse(int from, ReplicaItem item) =>
+        new(from, 1, 100, new CrashVector(4), [ReplicaResponseItem.WithRecord(item.CallId, StoredRecord.None, default)]);
 
     // Gets must not wait for the disk syncs of puts, and puts must not wait for gets.
     [Fact]
-    public void Questions_and_writes_do_not_wait_for_each_other()
+    public void Proposer_uses_separate_batch_windows_for_reads_and_writes()
     {
-        var owner = new OwnerBench(limits: OwnerBench.Limits with { MaxBatches = 1 }).Own();
+        var owner = new OwnerHarness(limits: OwnerHarness.Limits with { MaxBatches = 1 }).BecomeOwner();
         var proposer = owner.Proposer;
         proposer.Submit(Make.Request(1, Make.Put("a"), owner.Ballot), this);
         Assert.Single(proposer.Outbox.TakeToAll(0));
         proposer.Submit(Make.Request(2, Operation.Get), this);
         proposer.Flush();
-        Assert.Equal(ReplicaAsk.Confirm, Assert.Single(Questions(proposer)).Ask);
+        Assert.Equal(ReplicaOperation.Confirm, Assert.Single(TakeReadItems(proposer)).Operation);
         proposer.Submit(Make.Request(3, Make.Put("b"), owner.Ballot), this);
         proposer.Submit(Make.Request(4, Operation.Get), this);
         proposer.Flush();
         Assert.Empty(proposer.Outbox.TakeToAll(0));
-        Assert.Empty(Questions(proposer));
+        Assert.Empty(TakeReadItems(proposer));
     }
 
-    private static ReplicaItem[] Questions(Proposer proposer) => proposer.Context.Rounds.Questions.Take(0, 15).Items;
+    private static ReplicaItem[] TakeReadItems(Proposer proposer) => proposer.Context.Calls.HedgedReads.TakeBatch(0, 15).Items;
 }

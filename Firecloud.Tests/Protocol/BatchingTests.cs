@@ -9,15 +9,15 @@ public class BatchingTests
     private const int Overhead = 96;
 
     [Fact]
-    public void Parts_keep_every_item_in_order_and_stay_below_the_size()
+    public void Batching_preserves_item_order_and_respects_the_size_limit()
     {
         var random = new Random(11);
         for (var round = 0; round < 200; round++)
         {
             var sizes = Enumerable.Range(0, random.Next(0, 40)).Select(_ => random.Next(0, 600)).ToArray();
             var request = new ReplicaRequest(0, 1, 5, [.. sizes.Select((s, i) => Item((ulong)i, s))]);
-            var parts = Batching.Cut(request, 1024).ToList();
-            Assert.Equal(request.Items.Select(i => i.Round), parts.SelectMany(p => p.Items).Select(i => i.Round));
+            var parts = Batching.Split(request, 1024).ToList();
+            Assert.Equal(request.Items.Select(i => i.CallId), parts.SelectMany(p => p.Items).Select(i => i.CallId));
             Assert.All(parts, p => Assert.InRange(p.Items.Sum(SizeOf), 1, 1024));
             // Each part is full, so the first item of the next part would not have fit.
             for (var i = 1; i < parts.Count; i++)
@@ -26,26 +26,26 @@ public class BatchingTests
     }
 
     [Fact]
-    public void An_item_larger_than_the_size_goes_alone()
+    public void Batching_puts_an_oversized_item_in_a_separate_part()
     {
         var request = new ReplicaRequest(0, 1, 5, [Item(1, 10), Item(2, 5000), Item(3, 10), Item(4, 10)]);
-        Assert.Equal([1, 1, 2], Batching.Cut(request, 1024).Select(p => p.Items.Count));
+        Assert.Equal([1, 1, 2], Batching.Split(request, 1024).Select(p => p.Items.Count));
     }
 
     [Fact]
-    public void A_batch_that_fits_is_not_copied_and_an_empty_one_is_nothing()
+    public void Batching_does_not_copy_a_batch_that_fits_and_returns_no_parts_for_an_empty_batch()
     {
         Request[] requests = [Make.Request(1, Make.Put("v")), Make.Request(2, Make.Put("v"))];
-        Assert.Same(requests, Batching.Cut(requests, 1024).Single());
-        Assert.Empty(Batching.Cut(Array.Empty<Request>(), 1024));
+        Assert.Same(requests, Batching.Split(requests, 1024).Single());
+        Assert.Empty(Batching.Split(Array.Empty<Request>(), 1024));
     }
 
     [Fact]
-    public void Every_kind_of_batch_counts_its_values()
+    public void Batching_counts_value_sizes_for_every_batch_type()
     {
         var big = new byte[700];
         Request[] requests = [Make.Request(1, Operation.Put(big)), Make.Request(2, Operation.CompareAndSet(big, null))];
-        Assert.Equal(2, Batching.Cut(requests, 1024).Count());
+        Assert.Equal(2, Batching.Split(requests, 1024).Count());
         var reply = new Reply
         {
             Id = Make.Id(1),
@@ -53,20 +53,20 @@ public class BatchingTests
             Status = ReplyStatus.Done,
             Value = big,
         };
-        Assert.Equal(2, Batching.Cut(new[] { reply, reply }, 1024).Count());
-        var record = Make.Written(Make.Version(1, 1), new string('x', 700));
-        var item = ReplicaAnswerItem.Held(1, new StoredRecord(record, false), default);
-        Assert.Equal(2, Batching.Cut(new ReplicaAnswer(1, 1, 5, new Lives(4), [item, item]), 1024).Count());
+        Assert.Equal(2, Batching.Split(new[] { reply, reply }, 1024).Count());
+        var record = Make.BlindWriteRecord(Make.Version(1, 1), new string('x', 700));
+        var item = ReplicaResponseItem.WithRecord(1, new StoredRecord(record, false), default);
+        Assert.Equal(2, Batching.Split(new ReplicaResponse(1, 1, 5, new CrashVector(4), [item, item]), 1024).Count());
     }
 
-    private static ReplicaItem Item(ulong round, int value) =>
+    private static ReplicaItem Item(ulong round, int valueLength) =>
         new(
-            ReplicaAsk.Accept,
+            ReplicaOperation.Accept,
             round,
             0,
             Make.Ballot(1),
             Make.Key,
-            Make.Written(Make.Version(1, round + 1), new string('x', value))
+            Make.BlindWriteRecord(Make.Version(1, round + 1), new string('x', valueLength))
         );
 
     private static int SizeOf(ReplicaItem item) => Overhead + item.Key.Length + item.Record!.Value!.Length;

@@ -12,60 +12,60 @@ public class ConfigurationTests
     [InlineData(1, 1, 1)]
     [InlineData(1)]
     [InlineData(3, 1, 1, 1, 1, 1, 1, 1)]
-    public void Ranks_of_every_shard_are_an_order_of_all_members_with_the_master_first(params int[] votes)
+    public void Rank_orders_all_members_for_each_shard_with_the_master_first(params int[] votes)
     {
         var configuration = Make.Configuration(16, votes);
-        var first = new HashSet<int>();
+        var firstChoices = new HashSet<int>();
         for (var shard = 0; shard < 16; shard++)
         {
             var ranks = Enumerable.Range(0, votes.Length).Select(m => configuration.Rank(shard, m)).ToArray();
             Assert.Equal(Enumerable.Range(0, votes.Length), ranks.Order());
             if (configuration.Votes.Master >= 0)
                 Assert.Equal(0, ranks[configuration.Votes.Master]);
-            first.Add(Array.IndexOf(ranks, configuration.Votes.Master >= 0 && votes.Length > 1 ? 1 : 0));
+            firstChoices.Add(Array.IndexOf(ranks, configuration.Votes.Master >= 0 && votes.Length > 1 ? 1 : 0));
         }
         // Apart from the master, every member is the first choice for at least one shard.
-        Assert.Equal(votes.Length - (configuration.Votes.Master >= 0 && votes.Length > 1 ? 1 : 0), first.Count);
+        Assert.Equal(votes.Length - (configuration.Votes.Master >= 0 && votes.Length > 1 ? 1 : 0), firstChoices.Count);
     }
 
     [Fact]
-    public void Preferred_is_the_best_rank_of_every_subset()
+    public void Preferred_returns_the_best_ranked_member_of_any_subset()
     {
         var configuration = Make.Configuration(7);
         for (var shard = 0; shard < 7; shard++)
         {
-            for (var among = 0u; among < 16; among++)
+            for (var candidates = 0u; candidates < 16; candidates++)
             {
                 var expected = Enumerable
                     .Range(0, 4)
-                    .Where(m => (among >> m & 1) != 0)
+                    .Where(m => (candidates >> m & 1) != 0)
                     .OrderBy(m => configuration.Rank(shard, m))
                     .Append(-1)
                     .First();
-                Assert.Equal(expected, configuration.Preferred(shard, among));
+                Assert.Equal(expected, configuration.GetPreferredOwner(shard, candidates));
             }
         }
     }
 
     [Fact]
-    public void What_does_not_fit_together_is_refused_with_a_remedy()
+    public void Configuration_rejects_invalid_arguments_with_an_actionable_message()
     {
-        Member[] two = [new("a", 1), new("b", 1)];
-        Refused("has 2 members but 3 vote counts. Specify one vote count per member", () =>
-            new Configuration(two, new Votes([1, 1, 1]), 1)
+        Member[] twoMembers = [new("a", 1), new("b", 1)];
+        AssertRejected("has 2 members but 3 vote counts. Specify one vote count per member", () =>
+            new Configuration(twoMembers, new Votes([1, 1, 1]), 1)
         );
-        Refused("Two members have the address a:1. Each member needs a unique address", () =>
-            new Configuration([two[0], two[0]], new Votes([1, 1]), 1)
+        AssertRejected("Two members have the address a:1. Each member needs a unique address", () =>
+            new Configuration([twoMembers[0], twoMembers[0]], new Votes([1, 1]), 1)
         );
-        Refused("The shard count is 0, but it must be between 1 and 65536", () => new Configuration(two, new Votes([1, 1]), 0));
-        Refused("The shard count is 65537, but it must be between 1 and 65536", () => new Configuration(two, new Votes([1, 1]), 65537));
+        AssertRejected("The shard count is 0, but it must be between 1 and 65536", () => new Configuration(twoMembers, new Votes([1, 1]), 0));
+        AssertRejected("The shard count is 65537, but it must be between 1 and 65536", () => new Configuration(twoMembers, new Votes([1, 1]), 65537));
 
-        static void Refused(string message, Func<Configuration> create) =>
+        static void AssertRejected(string message, Func<Configuration> create) =>
             Assert.Contains(message, Assert.Throws<ArgumentException>(create).Message, StringComparison.Ordinal);
     }
 
     [Fact]
-    public void Keys_spread_evenly_over_the_shards_and_stay_where_they_are()
+    public void Key_to_shard_mapping_is_uniform_and_stable()
     {
         var counts = new int[64];
         for (var i = 0; i < 64_000; i++)

@@ -7,264 +7,264 @@ namespace Firecloud.Tests.Protocol;
 
 public class GatewayAttemptTests
 {
-    private static readonly Ballot Held = Make.Ballot(4);
+    private static readonly Ballot OwnerBallot = Make.Ballot(4);
 
-    private readonly GatewayBench _bench = new();
+    private readonly GatewayHarness _bench = new();
 
     [Fact]
-    public void Requests_are_numbered_and_go_to_the_preferred_member()
+    public void Gateway_numbers_requests_sequentially_and_sends_them_to_the_preferred_member()
     {
         for (var i = 1ul; i <= 3; i++)
         {
             _bench.Submit(Make.Put("v"));
-            var (to, request) = _bench.Sent();
+            var (to, request) = _bench.TakeSingleRequest();
             Assert.Equal((0, new RequestId(7, i), 1, RequestMode.Any), (to, request.Id, request.Attempt, request.Mode));
         }
     }
 
     [Fact]
-    public void Attempt_one_is_sent_again_under_the_ballot_that_was_told()
+    public void Gateway_resends_the_first_attempt_with_the_ballot_from_a_BallotMismatch_reply()
     {
         _bench.Submit(Make.Put("v"));
-        var first = _bench.Sent();
-        Assert.True(first.Request.Named.IsNone);
-        _bench.Reply(first, ReplyStatus.OtherBallot, Held);
-        var again = _bench.Sent();
-        Assert.Equal((0, 1, Held), (again.To, again.Request.Attempt, again.Request.Named));
+        var first = _bench.TakeSingleRequest();
+        Assert.True(first.Request.FirstAttemptBallot.IsNone);
+        _bench.Reply(first, ReplyStatus.BallotMismatch, OwnerBallot);
+        var resent = _bench.TakeSingleRequest();
+        Assert.Equal((0, 1, OwnerBallot), (resent.To, resent.Request.Attempt, resent.Request.FirstAttemptBallot));
         // The gateway caches the ballot, so the next request includes the ballot from the start.
         _bench.Submit(Make.Put("v"));
-        Assert.Equal(Held, _bench.Sent().Request.Named);
+        Assert.Equal(OwnerBallot, _bench.TakeSingleRequest().Request.FirstAttemptBallot);
     }
 
     [Fact]
-    public void Announcements_tell_ballots_and_floors()
+    public void Gateway_learns_the_ballot_and_floor_from_announcements()
     {
-        var chosen = new EntryVersion(Held, 9);
-        _bench.Gateway.OnAnnouncement(0, new Announcement(0, Held, chosen));
-        _bench.Gateway.OnAnnouncement(0, new Announcement(0, Held, new EntryVersion(Held, 8)));
+        var chosen = new EntryVersion(OwnerBallot, 9);
+        _bench.Gateway.OnAnnouncement(0, new Announcement(0, OwnerBallot, chosen));
+        _bench.Gateway.OnAnnouncement(0, new Announcement(0, OwnerBallot, new EntryVersion(OwnerBallot, 8)));
         _bench.Submit(Make.Put("v"));
-        var request = _bench.Sent().Request;
-        Assert.Equal((Held, chosen, chosen), (request.Named, request.Floor, _bench.Gateway.Floor(0)));
+        var request = _bench.TakeSingleRequest().Request;
+        Assert.Equal((OwnerBallot, chosen, chosen), (request.FirstAttemptBallot, request.Floor, _bench.Gateway.GetFloor(0)));
     }
 
     [Fact]
-    public void Answers_raise_the_floor_of_later_requests()
+    public void Gateway_raises_the_floor_of_later_requests_after_a_Done_reply()
     {
         _bench.Submit(Make.Put("v"));
-        _bench.Done(_bench.Sent(), chosen: new EntryVersion(Held, 3));
+        _bench.ReplyDone(_bench.TakeSingleRequest(), chosen: new EntryVersion(OwnerBallot, 3));
         _bench.Submit(Make.Put("v"));
-        Assert.Equal(new EntryVersion(Held, 3), _bench.Sent().Request.Floor);
+        Assert.Equal(new EntryVersion(OwnerBallot, 3), _bench.TakeSingleRequest().Request.Floor);
     }
 
     [Fact]
-    public void A_later_attempt_keeps_id_ballot_and_floor_of_the_first()
+    public void Retry_keeps_the_ID_ballot_and_floor_of_the_first_attempt()
     {
-        _bench.Gateway.OnAnnouncement(0, new Announcement(0, Held, new EntryVersion(Held, 1)));
+        _bench.Gateway.OnAnnouncement(0, new Announcement(0, OwnerBallot, new EntryVersion(OwnerBallot, 1)));
         _bench.Submit(Make.Put("v"));
-        var first = _bench.Sent().Request;
+        var first = _bench.TakeSingleRequest().Request;
         _bench.Gateway.OnAnnouncement(0, new Announcement(0, Make.Ballot(9), Make.Version(9, 5)));
-        _bench.Pass(1100);
-        var second = _bench.Sent();
+        _bench.AdvanceTime(1100);
+        var second = _bench.TakeSingleRequest();
         Assert.Equal(1, second.To); // The retry avoids the member that did not respond.
         Assert.Equal(
-            (first.Id, 2, first.Named, first.Floor),
-            (second.Request.Id, second.Request.Attempt, second.Request.Named, second.Request.Floor)
+            (first.Id, 2, first.FirstAttemptBallot, first.Floor),
+            (second.Request.Id, second.Request.Attempt, second.Request.FirstAttemptBallot, second.Request.Floor)
         );
     }
 
     [Fact]
-    public void A_deposed_attempt_is_followed_by_the_next()
+    public void Gateway_starts_a_new_attempt_after_a_Deposed_reply()
     {
         _bench.Submit(Make.Put("v"));
-        _bench.Reply(_bench.Sent(), ReplyStatus.Deposed, Make.Ballot(5, node: 1));
-        Assert.Equal(2, _bench.Sent().Request.Attempt);
+        _bench.Reply(_bench.TakeSingleRequest(), ReplyStatus.Deposed, Make.Ballot(5, node: 1));
+        Assert.Equal(2, _bench.TakeSingleRequest().Request.Attempt);
     }
 
     [Fact]
-    public void A_not_run_attempt_goes_to_the_holder_that_was_named_and_later_requests_too()
+    public void Gateway_sends_a_redirected_attempt_and_later_requests_to_the_indicated_owner()
     {
         _bench.Submit(Make.Put("v"));
-        _bench.Reply(_bench.Sent(), ReplyStatus.AskHolder, Make.Ballot(5, node: 2));
-        var again = _bench.Sent();
-        Assert.Equal((2, 1, RequestMode.AsOwner), (again.To, again.Request.Attempt, again.Request.Mode));
+        _bench.Reply(_bench.TakeSingleRequest(), ReplyStatus.Redirect, Make.Ballot(5, node: 2));
+        var resent = _bench.TakeSingleRequest();
+        Assert.Equal((2, 1, RequestMode.AsOwner), (resent.To, resent.Request.Attempt, resent.Request.Mode));
         _bench.Submit(Make.Put("w"));
-        Assert.Equal(2, _bench.Sent().To);
+        Assert.Equal(2, _bench.TakeSingleRequest().To);
     }
 
     [Fact]
-    public void Holders_that_name_each_other_are_cut_short_by_a_take_over()
+    public void Gateway_breaks_a_redirect_loop_by_requesting_a_takeover()
     {
         _bench.Submit(Make.Put("v"));
-        var sent = _bench.Sent();
+        var sent = _bench.TakeSingleRequest();
         for (var hop = 0; hop < 3; hop++)
         {
-            _bench.Reply(sent, ReplyStatus.AskHolder, Make.Ballot(5, node: sent.To == 2 ? 3 : 2));
-            sent = _bench.Sent();
+            _bench.Reply(sent, ReplyStatus.Redirect, Make.Ballot(5, node: sent.To == 2 ? 3 : 2));
+            sent = _bench.TakeSingleRequest();
             Assert.False(sent.Request.Mode.HasFlag(RequestMode.MustOwn));
         }
-        _bench.Reply(sent, ReplyStatus.AskHolder, Make.Ballot(5, node: 1));
-        sent = _bench.Sent();
+        _bench.Reply(sent, ReplyStatus.Redirect, Make.Ballot(5, node: 1));
+        sent = _bench.TakeSingleRequest();
         Assert.Equal((0, 1), (sent.To, sent.Request.Attempt));
         Assert.True(sent.Request.Mode.HasFlag(RequestMode.MustOwn));
     }
 
     [Fact]
-    public void A_holder_out_of_reach_is_taken_over_from()
+    public void Gateway_requests_a_takeover_when_redirected_to_an_unreachable_owner()
     {
         _bench.Gateway.SetReachable(0b0111);
         _bench.Submit(Make.Put("v"));
-        _bench.Reply(_bench.Sent(), ReplyStatus.AskHolder, Make.Ballot(5, node: 3));
-        var again = _bench.Sent();
-        Assert.Equal(0, again.To);
-        Assert.True(again.Request.Mode.HasFlag(RequestMode.MustOwn));
+        _bench.Reply(_bench.TakeSingleRequest(), ReplyStatus.Redirect, Make.Ballot(5, node: 3));
+        var resent = _bench.TakeSingleRequest();
+        Assert.Equal(0, resent.To);
+        Assert.True(resent.Request.Mode.HasFlag(RequestMode.MustOwn));
     }
 
     [Fact]
-    public void Requests_at_a_member_that_is_out_of_reach_go_elsewhere_at_once()
+    public void Gateway_retries_on_another_member_immediately_when_the_target_becomes_unreachable()
     {
         _bench.Submit(Make.Put("v"));
-        _bench.Sent();
+        _bench.TakeSingleRequest();
         _bench.Gateway.SetReachable(0b1110);
-        var again = _bench.Sent();
-        Assert.Equal(2, again.Request.Attempt);
-        Assert.NotEqual(0, again.To);
+        var resent = _bench.TakeSingleRequest();
+        Assert.Equal(2, resent.Request.Attempt);
+        Assert.NotEqual(0, resent.To);
     }
 
     [Fact]
-    public void Requests_at_a_suspected_member_go_elsewhere_at_once_and_later_ones_to_it_again_when_it_answers()
+    public void Gateway_avoids_a_suspected_member_until_the_suspicion_is_cleared()
     {
         _bench.Submit(Make.Put("v"));
-        Assert.Equal(0, _bench.Sent().To);
+        Assert.Equal(0, _bench.TakeSingleRequest().To);
         _bench.Gateway.SetReachable(0b1111, suspected: 0b0001);
-        var again = _bench.Sent();
-        Assert.Equal((2, false), (again.Request.Attempt, again.To == 0));
+        var resent = _bench.TakeSingleRequest();
+        Assert.Equal((2, false), (resent.Request.Attempt, resent.To == 0));
         _bench.Submit(Make.Put("w"));
-        Assert.Equal(again.To, _bench.Sent().To);
-        _bench.Reply(again, ReplyStatus.AskHolder, Make.Ballot(5, node: 0));
-        Assert.NotEqual(0, _bench.Sent().To);
+        Assert.Equal(resent.To, _bench.TakeSingleRequest().To);
+        _bench.Reply(resent, ReplyStatus.Redirect, Make.Ballot(5, node: 0));
+        Assert.NotEqual(0, _bench.TakeSingleRequest().To);
         _bench.Gateway.SetReachable(0b1111);
         _bench.Submit(Make.Put("x"));
-        Assert.Equal(0, _bench.Sent().To);
+        Assert.Equal(0, _bench.TakeSingleRequest().To);
     }
 
     [Fact]
-    public void A_client_asks_suspected_members_too_before_it_believes_that_there_is_no_quorum()
+    public void Client_gateway_tries_suspected_members_before_refusing_with_NoQuorum()
     {
-        _bench.Pass(1000);
+        _bench.AdvanceTime(1000);
         _bench.Gateway.SetReachable(0b0011, suspected: 0b0001);
         var call = _bench.Submit(Make.Put("v"));
-        var first = _bench.Sent();
+        var first = _bench.TakeSingleRequest();
         _bench.Reply(first, ReplyStatus.NoQuorum, votes: 2);
-        var second = _bench.Sent();
+        var second = _bench.TakeSingleRequest();
         Assert.Equal((1, 0), (first.To, second.To));
-        _bench.Done(second);
-        Assert.Equal(ResultKind.Done, GatewayBench.ResultOf(call).Kind);
+        _bench.ReplyDone(second);
+        Assert.Equal(ResultKind.Done, GatewayHarness.GetResult(call).Kind);
     }
 
     [Fact]
-    public void With_all_suspected_requests_go_on_as_if_none_were()
+    public void Gateway_ignores_suspicion_when_all_members_are_suspected()
     {
         _bench.Gateway.SetReachable(0b1111, suspected: 0b1111);
         _bench.Submit(Make.Put("v"));
-        Assert.Equal(0, _bench.Sent().To);
+        Assert.Equal(0, _bench.TakeSingleRequest().To);
     }
 
     [Fact]
-    public void What_an_owner_gave_to_attempt_1_raises_the_floor_to_just_below_and_what_it_gave_to_later_ones_does_not()
+    public void Gateway_raises_the_floor_to_just_below_the_assigned_version_only_for_the_first_attempt()
     {
         _bench.Submit(Make.Put("v"));
-        _bench.Depose(_bench.Sent(), Make.Version(5, 7));
-        var second = _bench.Sent();
+        _bench.ReplyDeposed(_bench.TakeSingleRequest(), Make.Version(5, 7));
+        var second = _bench.TakeSingleRequest();
         Assert.Equal((2, Make.Version(5, 6)), (second.Request.Attempt, second.Request.Floor));
-        _bench.Depose(second, Make.Version(6, 3));
-        var third = _bench.Sent();
+        _bench.ReplyDeposed(second, Make.Version(6, 3));
+        var third = _bench.TakeSingleRequest();
         Assert.Equal((3, Make.Version(5, 6)), (third.Request.Attempt, third.Request.Floor));
     }
 
     [Fact]
-    public void An_attempt_waits_twice_as_long_as_the_one_in_vain_before_it()
+    public void Gateway_doubles_the_attempt_timeout_after_an_attempt_times_out()
     {
         _bench.Submit(Make.Put("v"), timeoutMs: 60_000);
-        Assert.Equal(1, _bench.Sent().Request.Attempt);
-        _bench.Pass(1100);
-        Assert.Equal(2, _bench.Sent().Request.Attempt);
-        _bench.Pass(1100);
-        Assert.Empty(_bench.AllSent());
-        _bench.Pass(1100);
-        Assert.Equal(3, _bench.Sent().Request.Attempt);
+        Assert.Equal(1, _bench.TakeSingleRequest().Request.Attempt);
+        _bench.AdvanceTime(1100);
+        Assert.Equal(2, _bench.TakeSingleRequest().Request.Attempt);
+        _bench.AdvanceTime(1100);
+        Assert.Empty(_bench.TakeAllRequests());
+        _bench.AdvanceTime(1100);
+        Assert.Equal(3, _bench.TakeSingleRequest().Request.Attempt);
     }
 
     // A gateway that cannot reach every member may be unable to reach the shard owner. Its requests may then be forwarded, so
     // attempts can arrive out of order.
     [Fact]
-    public void With_a_member_out_of_reach_requests_may_be_passed_on_and_need_a_strictly_higher_ballot_from_then_on()
+    public void Gateway_allows_forwarding_and_requires_a_strictly_higher_ballot_when_a_member_is_unreachable()
     {
         _bench.Gateway.SetReachable(0b0111);
         var call = _bench.Submit(Make.Put("v"));
-        var first = _bench.Sent();
-        Assert.Equal(RequestMode.PassOn | RequestMode.Strictly, first.Request.Mode);
+        var first = _bench.TakeSingleRequest();
+        Assert.Equal(RequestMode.Forward | RequestMode.RequireHigherBallot, first.Request.Mode);
         _bench.Gateway.SetReachable(0b1111);
         _bench.Reply(first, ReplyStatus.Deposed);
-        Assert.Equal(RequestMode.Strictly, _bench.Sent().Request.Mode);
+        Assert.Equal(RequestMode.RequireHigherBallot, _bench.TakeSingleRequest().Request.Mode);
         _bench.Submit(Make.Put("w"));
-        Assert.Equal(RequestMode.Any, _bench.Sent().Request.Mode);
+        Assert.Equal(RequestMode.Any, _bench.TakeSingleRequest().Request.Mode);
         Assert.False(call.Task.IsCompleted);
     }
 
     [Fact]
-    public void A_node_asks_itself_for_gets_and_the_owner_when_the_read_did_not_decide()
+    public void Node_gateway_sends_a_get_to_the_local_coordinator_and_then_to_the_owner_if_redirected()
     {
-        var bench = new GatewayBench(self: 2);
+        var bench = new GatewayHarness(self: 2);
         bench.Submit(Operation.Get);
-        var first = bench.Sent();
+        var first = bench.TakeSingleRequest();
         Assert.Equal((2, RequestMode.Any), (first.To, first.Request.Mode));
-        bench.Reply(first, ReplyStatus.AskHolder);
-        var second = bench.Sent();
+        bench.Reply(first, ReplyStatus.Redirect);
+        var second = bench.TakeSingleRequest();
         Assert.Equal((0, RequestMode.AsOwner, 1), (second.To, second.Request.Mode, second.Request.Attempt));
         bench.Submit(Make.Put("v"));
-        Assert.Equal(0, bench.Sent().To);
+        Assert.Equal(0, bench.TakeSingleRequest().To);
     }
 
     [Fact]
-    public void Busy_and_not_ready_coordinators_are_asked_again_after_a_while()
+    public void Gateway_resends_after_a_backoff_on_a_Busy_or_NotReady_reply()
     {
         foreach (var status in new[] { ReplyStatus.Busy, ReplyStatus.NotReady })
         {
             _bench.Submit(Make.Put("v"));
-            _bench.Reply(_bench.Sent(), status);
-            Assert.Empty(_bench.AllSent());
-            _bench.Pass(45);
-            var again = _bench.Sent();
-            Assert.Equal((0, 1), (again.To, again.Request.Attempt));
-            _bench.Done(again);
+            _bench.Reply(_bench.TakeSingleRequest(), status);
+            Assert.Empty(_bench.TakeAllRequests());
+            _bench.AdvanceTime(45);
+            var resent = _bench.TakeSingleRequest();
+            Assert.Equal((0, 1), (resent.To, resent.Request.Attempt));
+            _bench.ReplyDone(resent);
         }
     }
 
     [Fact]
-    public void Replies_to_another_attempt_or_from_another_member_change_nothing()
+    public void Gateway_ignores_failure_replies_for_an_earlier_attempt_or_from_another_member()
     {
         _bench.Submit(Make.Put("v"));
-        var first = _bench.Sent();
+        var first = _bench.TakeSingleRequest();
         _bench.Reply(first, ReplyStatus.Deposed, from: 3);
-        Assert.Empty(_bench.AllSent());
-        _bench.Pass(1100);
-        var second = _bench.Sent();
+        Assert.Empty(_bench.TakeAllRequests());
+        _bench.AdvanceTime(1100);
+        var second = _bench.TakeSingleRequest();
         _bench.Reply(first, ReplyStatus.Deposed);
         _bench.Reply((second.To, first.Request), ReplyStatus.NoQuorum);
-        Assert.Empty(_bench.AllSent());
-        Assert.Equal(1, _bench.Gateway.Pending);
+        Assert.Empty(_bench.TakeAllRequests());
+        Assert.Equal(1, _bench.Gateway.PendingCount);
     }
 
     [Fact]
-    public void A_request_that_others_may_have_tried_begins_with_attempt_two_and_their_id_and_floor()
+    public void Request_resubmitted_from_another_gateway_starts_at_attempt_2_with_the_original_ID_and_floor()
     {
-        var call = new PendingCall(Make.Key, Make.Put("v"), 5000) { Repeated = (new RequestId(50, 60), Make.Version(3, 3)) };
+        var call = new PendingCall(Make.Key, Make.Put("v"), 5000) { RetryOf = (new RequestId(50, 60), Make.Version(3, 3)) };
         _bench.Gateway.Submit(call);
-        var sent = _bench.Sent().Request;
+        var sent = _bench.TakeSingleRequest().Request;
         Assert.Equal((new RequestId(50, 60), 2, Make.Version(3, 3)), (sent.Id, sent.Attempt, sent.Floor));
-        var twin = new PendingCall(Make.Key, Make.Put("v"), 5000) { Repeated = call.Repeated };
-        _bench.Gateway.Submit(twin);
-        Assert.Equal(ResultKind.Unknown, GatewayBench.ResultOf(twin).Kind);
-        Assert.Equal(1, _bench.Gateway.Pending);
+        var duplicate = new PendingCall(Make.Key, Make.Put("v"), 5000) { RetryOf = call.RetryOf };
+        _bench.Gateway.Submit(duplicate);
+        Assert.Equal(ResultKind.Unknown, GatewayHarness.GetResult(duplicate).Kind);
+        Assert.Equal(1, _bench.Gateway.PendingCount);
     }
 }

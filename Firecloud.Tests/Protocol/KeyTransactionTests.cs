@@ -11,56 +11,56 @@ public class KeyTransactionTests
     private const long Now = 1_000_000;
 
     [Fact]
-    public void It_leaves_and_answers_what_its_operations_do_one_by_one() =>
+    public void Transaction_is_equivalent_to_running_its_operations_sequentially() =>
         Gen.Select(Gen.Int[0, 3], Operations.Array[0, 8])
             .Sample(
-                (start, operations) =>
+                (initialState, operations) =>
                 {
-                    var (one, all) = (Owner(start), Owner(start));
-                    var answers = operations.Select((operation, i) => one.Run((ulong)(10 + i), operation)).ToList();
+                    var (sequential, transactional) = (CreateOwner(initialState), CreateOwner(initialState));
+                    var replies = operations.Select((operation, i) => sequential.Run((ulong)(10 + i), operation)).ToList();
 
-                    var transaction = new KeyTransaction(Read(all, 100));
+                    var transaction = new KeyTransaction(Read(transactional, 100));
                     var results = operations.Select(o => transaction.Run(o, int.MaxValue, Now)).ToList();
-                    if (transaction.Write is { } write)
+                    if (transaction.CommitOperation is { } write)
                     {
-                        Assert.Null(write.Wrong);
-                        Assert.Equal(Outcome.Applied, all.Run(101, write).Outcome);
+                        Assert.Null(write.ValidationError);
+                        Assert.Equal(Outcome.Applied, transactional.Run(101, write).Outcome);
                     }
-                    Assert.Equal(answers.Select(Shown), results.Select(Shown));
-                    Assert.Equal(Shown(Read(one, 102)), Shown(Read(all, 102)));
+                    Assert.Equal(replies.Select(Format), results.Select(Format));
+                    Assert.Equal(Format(Read(sequential, 102)), Format(Read(transactional, 102)));
                 },
                 iter: 5000,
                 print: t => $"{t.Item1}: {string.Join("; ", t.Item2.Select(o => $"{o} {o.Update} {Make.Text(o.Value)}"))}"
             );
 
     [Fact]
-    public void Another_write_between_makes_it_begin_anew_with_what_is_there()
+    public void Transaction_fails_after_a_concurrent_write_and_can_restart_from_the_returned_value()
     {
-        var owner = Owner(1);
+        var owner = CreateOwner(1);
         var add = Operation.Increment(1);
         var transaction = new KeyTransaction(Read(owner, 10));
         transaction.Run(add, 100, Now);
         owner.Run(11, Make.Put("41"));
-        var refused = owner.Run(12, transaction.Write!);
-        Assert.Equal((Outcome.NotMatched, "41"), (refused.Outcome, Make.Text(refused.Value)));
+        var conflict = owner.Run(12, transaction.CommitOperation!);
+        Assert.Equal((Outcome.NotMatched, "41"), (conflict.Outcome, Make.Text(conflict.Value)));
 
-        transaction = new KeyTransaction(Result(refused));
+        transaction = new KeyTransaction(ToResult(conflict));
         Assert.Equal(42, transaction.Run(add, 100, Now).Number);
-        Assert.Equal(Outcome.Applied, owner.Run(13, transaction.Write!).Outcome);
+        Assert.Equal(Outcome.Applied, owner.Run(13, transaction.CommitOperation!).Outcome);
         Assert.Equal("42", Make.Text(Read(owner, 14).Value));
     }
 
     [Fact]
-    public void Where_nothing_changes_nothing_is_written()
+    public void Transaction_writes_nothing_if_the_key_ends_unchanged()
     {
-        var owner = Owner(0);
+        var owner = CreateOwner(0);
         var transaction = new KeyTransaction(Read(owner, 10));
         transaction.Run(Operation.Get, 100, Now);
-        Assert.Null(transaction.Write);
+        Assert.Null(transaction.CommitOperation);
         transaction.Run(Make.Put("v"), 100, Now);
-        Assert.NotNull(transaction.Write);
+        Assert.NotNull(transaction.CommitOperation);
         transaction.Run(Operation.Delete(), 100, Now);
-        Assert.Null(transaction.Write);
+        Assert.Null(transaction.CommitOperation);
     }
 
     private static readonly Gen<Operation> Operations = Gen.OneOf(
@@ -77,7 +77,7 @@ public class KeyTransactionTests
             .Select((change, condition, rule, expiryIf, flags) => Update(change, condition, rule, expiryIf, flags))
     );
 
-    private static Operation Update(int which, int condition, int rule, int expiryIf, int flags)
+    private static Operation Update(int changeIndex, int condition, int rule, int expiryIf, int flags)
     {
         var changes = new[]
         {
@@ -90,16 +90,16 @@ public class KeyTransactionTests
             UpdateChange.HashSet,
             UpdateChange.HashRemove,
         };
-        var change = changes[which];
+        var change = changes[changeIndex];
         var expiry =
             rule == 0 ? ExpiryRule.Keep
             : rule == 1 ? ExpiryRule.None
             : ExpiryRule.At;
         var value =
             change is UpdateChange.Keep or UpdateChange.Delete ? null
-            : HashEdit.Is(change) ? HashValue.Of([(Make.Bytes("f"), Make.Bytes($"{flags}"))])
+            : HashEdit.IsHashChange(change) ? HashValue.Encode([(Make.Bytes("f"), Make.Bytes($"{flags}"))])
             : Make.Bytes($"{flags}");
-        return Operation.Of(
+        return Operation.FromUpdate(
             new Update
             {
                 If = (UpdateCondition)condition,
@@ -107,7 +107,7 @@ public class KeyTransactionTests
                 Expiry = expiry,
                 ExpiryIf = flags % 4 == 0 ? (ExpiryConditions)expiryIf : ExpiryConditions.None,
                 ReturnsNew = flags % 2 == 0,
-                SparesHashes = flags > 11,
+                FailsOnHash = flags > 11,
             },
             value,
             expiry == ExpiryRule.At ? Now + (1000 * (1 + flags)) : 0
@@ -119,33 +119,33 @@ public class KeyTransactionTests
         };
     }
 
-    private static OwnerBench Owner(int start)
+    private static OwnerHarness CreateOwner(int initialState)
     {
-        var owner = new OwnerBench().Own();
+        var owner = new OwnerHarness().BecomeOwner();
         owner.Proposer.Context.WallMs = Now;
-        if (start > 0)
-            owner.Run(1, Make.Put("5") with { ExpiresAt = start == 2 ? Now + 500 : 0 });
-        if (start == 3)
-            owner.Run(2, Operation.Of(new Update { Change = UpdateChange.Delete }));
+        if (initialState > 0)
+            owner.Run(1, Make.Put("5") with { ExpiresAt = initialState == 2 ? Now + 500 : 0 });
+        if (initialState == 3)
+            owner.Run(2, Operation.FromUpdate(new Update { Change = UpdateChange.Delete }));
         return owner;
     }
 
-    private static OperationResult Read(OwnerBench owner, ulong number) =>
-        Result(owner.Run(number, Operation.Get with { ReturnsExpiry = true }));
+    private static OperationResult Read(OwnerHarness owner, ulong number) =>
+        ToResult(owner.Run(number, Operation.Get with { ReturnsExpiry = true }));
 
-    private static OperationResult Result(Reply reply) =>
+    private static OperationResult ToResult(Reply reply) =>
         new(ResultKind.Done)
         {
             Outcome = reply.Outcome,
             Value = reply.Value,
             ValueKnown = reply.ValueKnown,
-            Version = reply.Visible,
+            Version = reply.VisibleVersion,
             Number = reply.Number,
             ExpiresAt = reply.ExpiresAt,
         };
 
-    private static string Shown(Reply reply) => Shown(Result(reply));
+    private static string Format(Reply reply) => Format(ToResult(reply));
 
-    private static string Shown(OperationResult result) =>
+    private static string Format(OperationResult result) =>
         $"{result.Outcome} {result.ValueKnown} {Make.Text(result.Value)} {result.Number} {result.ExpiresAt}";
 }

@@ -6,100 +6,100 @@ namespace Firecloud.Tests.Protocol;
 
 public class MemoryBoundsTests
 {
-    private const int Memory = 1_000_000;
+    private const int MemoryLimit = 1_000_000;
     private const int ValueLength = 10_000;
 
     private static readonly string Value = new('v', ValueLength);
 
-    private readonly OwnerBench _owner = new OwnerBench(limits: OwnerBench.Limits with { Memory = Memory }).Own();
+    private readonly OwnerHarness _owner = new OwnerHarness(limits: OwnerHarness.Limits with { MaxMemoryBytes = MemoryLimit }).BecomeOwner();
 
     [Fact]
-    public void Keys_that_are_remembered_hold_a_quarter_of_it()
+    public void Key_cache_uses_at_most_a_quarter_of_the_memory_limit()
     {
         for (var i = 1ul; i <= 200; i++)
             Assert.Equal(ReplyStatus.Done, Write(i, 0, 1, 2, 3).Status);
         _owner.Flush();
-        Assert.InRange(_owner.Proposer.Context.Cache.Bytes, Memory / 8, Memory / 4);
-        Assert.InRange(_owner.Proposer.KeysCached, 10, 25);
-        _owner.Proposer.GiveUpAll();
+        Assert.InRange(_owner.Proposer.Context.Cache.Bytes, MemoryLimit / 8, MemoryLimit / 4);
+        Assert.InRange(_owner.Proposer.CachedKeyCount, 10, 25);
+        _owner.Proposer.StepDownAll();
         Assert.Equal(0, _owner.Proposer.Context.Cache.Bytes);
     }
 
     [Fact]
-    public void Writes_that_one_member_has_not_taken_hold_a_quarter_of_it()
+    public void Retransmit_backlog_uses_at_most_a_quarter_of_the_memory_limit()
     {
         for (var i = 1ul; i <= 200; i++)
             Assert.Equal(ReplyStatus.Done, Write(i, 0, 1, 2).Status);
-        Assert.InRange(_owner.Proposer.Context.Rounds.Bytes, Memory / 8, Memory / 4);
+        Assert.InRange(_owner.Proposer.Context.Calls.Bytes, MemoryLimit / 8, MemoryLimit / 4);
     }
 
     [Fact]
-    public void What_is_under_way_holds_half_of_it_and_then_requests_are_refused_as_busy()
+    public void Owner_replies_Busy_when_in_flight_writes_use_half_of_the_memory_limit()
     {
         for (var i = 1ul; i <= 200; i++)
             _owner.Submit(i, Make.Put(Value), new Key($"k{i}"));
-        Assert.InRange(_owner.Proposer.Context.Rounds.Bytes, Memory / 2, Memory / 2 + 2 * ValueLength);
+        Assert.InRange(_owner.Proposer.Context.Calls.Bytes, MemoryLimit / 2, MemoryLimit / 2 + 2 * ValueLength);
         Assert.Equal(ReplyStatus.Busy, _owner.ReplyTo(200)!.Status);
-        _owner.Settle();
-        Assert.Equal((ReplyStatus.Done, 0), (_owner.ReplyTo(1)!.Status, _owner.Proposer.Context.Rounds.Bytes));
+        _owner.DeliverAll();
+        Assert.Equal((ReplyStatus.Done, 0), (_owner.ReplyTo(1)!.Status, _owner.Proposer.Context.Calls.Bytes));
     }
 
     [Fact]
-    public void Writes_that_wait_for_a_lookup_are_counted()
+    public void Writes_waiting_for_a_Prepare_count_towards_the_memory_limit()
     {
         for (var i = 1ul; i <= 200; i++)
             _owner.Submit(i, Operation.CompareAndSet(null, Make.Bytes(Value)));
-        Assert.InRange(_owner.Proposer.Context.Rounds.Bytes, Memory / 2, Memory / 2 + 2 * ValueLength);
+        Assert.InRange(_owner.Proposer.Context.Calls.Bytes, MemoryLimit / 2, MemoryLimit / 2 + 2 * ValueLength);
         Assert.Equal(ReplyStatus.Busy, _owner.ReplyTo(200)!.Status);
     }
 
     [Fact]
-    public void Answers_that_will_come_are_counted_before_they_come()
+    public void Expected_replica_responses_count_towards_the_memory_limit_before_they_arrive()
     {
         var replicas = new Replicas();
         for (var i = 1ul; i <= 400; i++)
         {
             foreach (var store in replicas.Stores)
-                store.Keep(0, new Key($"k{i}"), new StoredRecord(Make.Written(Make.Version(1, i), Value), Heard: false));
+                store.StoreRecord(0, new Key($"k{i}"), new StoredRecord(Make.BlindWriteRecord(Make.Version(1, i), Value), IsUnaccepted: false));
         }
-        var owner = new OwnerBench(replicas, limits: OwnerBench.Limits with { Memory = Memory }).Own(Make.Ballot(1));
+        var owner = new OwnerHarness(replicas, limits: OwnerHarness.Limits with { MaxMemoryBytes = MemoryLimit }).BecomeOwner(Make.Ballot(1));
         for (var i = 1ul; i <= 20; i++)
         {
             owner.Submit(i, Operation.Get, new Key($"k{i}"));
-            owner.Settle();
+            owner.DeliverAll();
         }
         for (var i = 21ul; i <= 400; i++)
             owner.Submit(i, Operation.Get, new Key($"k{i}"));
-        Assert.InRange(owner.Proposer.Context.Rounds.Count, 20, 70);
+        Assert.InRange(owner.Proposer.Context.Calls.Count, 20, 70);
         Assert.Equal(ReplyStatus.Busy, owner.ReplyTo(400)!.Status);
     }
 
     [Fact]
-    public void Tombstones_that_keep_the_value_before_them_wait_within_an_eighth_of_it()
+    public void Tombstones_that_retain_the_previous_value_use_at_most_an_eighth_of_the_memory_limit()
     {
-        var owner = new OwnerBench(limits: OwnerBench.Limits with { Memory = Memory, DropAfterMs = 1000 }).Own();
+        var owner = new OwnerHarness(limits: OwnerHarness.Limits with { MaxMemoryBytes = MemoryLimit, TombstonePurgeDelayMs = 1000 }).BecomeOwner();
         for (var i = 1ul; i <= 100; i++)
         {
             var key = new Key($"k{i}");
             owner.Submit(2 * i, Make.Put(Value), key);
-            owner.Settle();
+            owner.DeliverAll();
             owner.Submit(2 * i + 1, Operation.Delete(returnsOld: true), key);
-            owner.Settle();
+            owner.DeliverAll();
             Assert.Equal(ReplyStatus.Done, owner.ReplyTo(2 * i + 1)!.Status);
         }
-        Assert.InRange(owner.Proposer.DropsWaiting, 5, Memory / 8 / ValueLength);
+        Assert.InRange(owner.Proposer.PendingPurgeCount, 5, MemoryLimit / 8 / ValueLength);
     }
 
     [Fact]
-    public void A_gateway_refuses_what_is_too_much_and_names_the_setting()
+    public void Gateway_refuses_calls_beyond_its_memory_limit_and_names_the_setting()
     {
-        var bench = new GatewayBench(limits: GatewayBench.Limits with { Memory = 5 * ValueLength });
+        var bench = new GatewayHarness(limits: GatewayHarness.Limits with { MaxPendingBytes = 5 * ValueLength });
         var calls = Enumerable.Range(0, 10).Select(_ => bench.Submit(Make.Put(Value))).ToArray();
         Assert.Equal(5, calls.Count(c => !c.Task.IsCompleted));
-        GatewayBench.AssertRefused(calls[^1], RefusalReason.Busy);
-        Assert.Contains("firecloud.gateway.memory", GatewayBench.ResultOf(calls[^1]).Message, StringComparison.Ordinal);
-        foreach (var sent in bench.AllSent())
-            bench.Done(sent);
+        GatewayHarness.AssertRefused(calls[^1], RefusalReason.Busy);
+        Assert.Contains("firecloud.gateway.memory", GatewayHarness.GetResult(calls[^1]).Message, StringComparison.Ordinal);
+        foreach (var sent in bench.TakeAllRequests())
+            bench.ReplyDone(sent);
         Assert.False(bench.Submit(Make.Put(Value)).Task.IsCompleted);
     }
 

@@ -8,60 +8,60 @@ namespace Firecloud.Tests.Protocol;
 public class OperationTests
 {
     private static readonly Record Absent = Record.None;
-    private static readonly Record Tombstone = Make.Written(Make.Version(1, 2), null);
-    private static readonly Record A = Make.Written(Make.Version(1, 1), "a");
+    private static readonly Record Tombstone = Make.BlindWriteRecord(Make.Version(1, 2), null);
+    private static readonly Record RecordA = Make.BlindWriteRecord(Make.Version(1, 1), "a");
 
     [Fact]
-    public void Put_writes_whatever_is_there()
+    public void Put_writes_regardless_of_the_current_record()
     {
-        foreach (var record in new[] { Absent, Tombstone, A })
+        foreach (var record in new[] { Absent, Tombstone, RecordA })
         {
-            Writes(Make.Put("b").Decide(record), "b");
+            AssertWrites(Make.Put("b").Decide(record), "b");
             Assert.True(Operation.Put(Make.Bytes("b"), true).Decide(record) is { Writes: true, KeepsPrevious: true });
         }
-        Assert.Equal(99, (Make.Put("b") with { ExpiresAt = 99 }).Decide(A).ExpiresAt);
+        Assert.Equal(99, (Make.Put("b") with { ExpiresAt = 99 }).Decide(RecordA).ExpiresAt);
         Assert.True(Make.Put("b").IsBlind);
         Assert.False(Operation.Put([], returnsOld: true).IsBlind);
     }
 
     [Fact]
-    public void Delete_writes_a_tombstone_but_returning_nothing_old_it_writes_nothing()
+    public void Delete_writes_a_tombstone_unless_it_requests_the_previous_value_of_an_absent_key()
     {
-        foreach (var record in new[] { Absent, Tombstone, A })
-            Writes(Operation.Delete().Decide(record), null);
-        Writes(Operation.Delete(returnsOld: true).Decide(A), null);
-        Says(Outcome.NotMatched, Operation.Delete(returnsOld: true).Decide(Absent));
-        Says(Outcome.NotMatched, Operation.Delete(returnsOld: true).Decide(Tombstone));
-        Assert.True(Operation.Delete().IsBlind && Operation.Delete().Removes);
+        foreach (var record in new[] { Absent, Tombstone, RecordA })
+            AssertWrites(Operation.Delete().Decide(record), null);
+        AssertWrites(Operation.Delete(returnsOld: true).Decide(RecordA), null);
+        AssertFails(Outcome.NotMatched, Operation.Delete(returnsOld: true).Decide(Absent));
+        AssertFails(Outcome.NotMatched, Operation.Delete(returnsOld: true).Decide(Tombstone));
+        Assert.True(Operation.Delete().IsBlind && Operation.Delete().DeletesKey);
         Assert.False(Operation.Delete(returnsOld: true).IsBlind);
     }
 
     [Fact]
-    public void Compare_and_set_by_value_writes_only_on_equal_bytes()
+    public void CompareAndSet_by_value_writes_only_if_the_bytes_are_equal()
     {
-        Writes(Operation.CompareAndSet(Make.Bytes("a"), Make.Bytes("b")).Decide(A), "b");
-        Writes(Operation.CompareAndSet(Make.Bytes("a"), null).Decide(A), null);
-        Writes(Operation.CompareAndSet((byte[]?)null, Make.Bytes("b")).Decide(Absent), "b");
-        Writes(Operation.CompareAndSet((byte[]?)null, Make.Bytes("b")).Decide(Tombstone), "b");
-        Says(Outcome.NotMatched, Operation.CompareAndSet(Make.Bytes("x"), Make.Bytes("b")).Decide(A));
-        Says(Outcome.NotMatched, Operation.CompareAndSet((byte[]?)null, Make.Bytes("b")).Decide(A));
-        Says(Outcome.NotMatched, Operation.CompareAndSet(Make.Bytes("a"), Make.Bytes("b")).Decide(Tombstone));
+        AssertWrites(Operation.CompareAndSet(Make.Bytes("a"), Make.Bytes("b")).Decide(RecordA), "b");
+        AssertWrites(Operation.CompareAndSet(Make.Bytes("a"), null).Decide(RecordA), null);
+        AssertWrites(Operation.CompareAndSet((byte[]?)null, Make.Bytes("b")).Decide(Absent), "b");
+        AssertWrites(Operation.CompareAndSet((byte[]?)null, Make.Bytes("b")).Decide(Tombstone), "b");
+        AssertFails(Outcome.NotMatched, Operation.CompareAndSet(Make.Bytes("x"), Make.Bytes("b")).Decide(RecordA));
+        AssertFails(Outcome.NotMatched, Operation.CompareAndSet((byte[]?)null, Make.Bytes("b")).Decide(RecordA));
+        AssertFails(Outcome.NotMatched, Operation.CompareAndSet(Make.Bytes("a"), Make.Bytes("b")).Decide(Tombstone));
         // An empty value is distinct from an absent key.
-        Says(Outcome.NotMatched, Operation.CompareAndSet([], Make.Bytes("b")).Decide(Absent));
-        Writes(Operation.CompareAndSet([], Make.Bytes("b")).Decide(Make.Written(Make.Version(1, 1), "")), "b");
+        AssertFails(Outcome.NotMatched, Operation.CompareAndSet([], Make.Bytes("b")).Decide(Absent));
+        AssertWrites(Operation.CompareAndSet([], Make.Bytes("b")).Decide(Make.BlindWriteRecord(Make.Version(1, 1), "")), "b");
     }
 
     [Fact]
-    public void Compare_and_set_by_version_compares_the_version_that_clients_see()
+    public void CompareAndSet_by_version_compares_the_client_visible_version()
     {
-        var rewritten = A.Rewritten(Make.Version(9, 9));
-        Writes(Operation.CompareAndSet(Make.Version(1, 1), Make.Bytes("b")).Decide(A), "b");
-        Writes(Operation.CompareAndSet(Make.Version(1, 1), Make.Bytes("b")).Decide(rewritten), "b");
-        Writes(Operation.CompareAndSet(EntryVersion.None, Make.Bytes("b")).Decide(Absent), "b");
-        Writes(Operation.CompareAndSet(EntryVersion.None, Make.Bytes("b")).Decide(Tombstone), "b");
-        Says(Outcome.NotMatched, Operation.CompareAndSet(Make.Version(9, 9), Make.Bytes("b")).Decide(rewritten));
-        Says(Outcome.NotMatched, Operation.CompareAndSet(Make.Version(1, 2), Make.Bytes("b")).Decide(Tombstone));
-        Says(Outcome.NotMatched, Operation.CompareAndSet(EntryVersion.None, Make.Bytes("b")).Decide(A));
+        var rewritten = RecordA.WithVersion(Make.Version(9, 9));
+        AssertWrites(Operation.CompareAndSet(Make.Version(1, 1), Make.Bytes("b")).Decide(RecordA), "b");
+        AssertWrites(Operation.CompareAndSet(Make.Version(1, 1), Make.Bytes("b")).Decide(rewritten), "b");
+        AssertWrites(Operation.CompareAndSet(EntryVersion.None, Make.Bytes("b")).Decide(Absent), "b");
+        AssertWrites(Operation.CompareAndSet(EntryVersion.None, Make.Bytes("b")).Decide(Tombstone), "b");
+        AssertFails(Outcome.NotMatched, Operation.CompareAndSet(Make.Version(9, 9), Make.Bytes("b")).Decide(rewritten));
+        AssertFails(Outcome.NotMatched, Operation.CompareAndSet(Make.Version(1, 2), Make.Bytes("b")).Decide(Tombstone));
+        AssertFails(Outcome.NotMatched, Operation.CompareAndSet(EntryVersion.None, Make.Bytes("b")).Decide(RecordA));
     }
 
     [Theory]
@@ -74,8 +74,8 @@ public class OperationTests
     [InlineData("9223372036854775807", long.MinValue, -1)]
     public void Increment_adds_to_decimal_text(string? value, long delta, long sum)
     {
-        var decision = Operation.Increment(delta).Decide(value is null ? Absent : Make.Written(Make.Version(1, 1), value));
-        Writes(decision, sum.ToString(System.Globalization.CultureInfo.InvariantCulture));
+        var decision = Operation.Increment(delta).Decide(value is null ? Absent : Make.BlindWriteRecord(Make.Version(1, 1), value));
+        AssertWrites(decision, sum.ToString(System.Globalization.CultureInfo.InvariantCulture));
         Assert.Equal(sum, decision.Number);
     }
 
@@ -84,8 +84,8 @@ public class OperationTests
     [InlineData("-9223372036854775808", -1)]
     [InlineData("1", long.MaxValue)]
     [InlineData("-9223372036854775808", long.MinValue)]
-    public void Increment_says_no_when_the_sum_overflows(string value, long delta) =>
-        Says(Outcome.NotANumber, Operation.Increment(delta).Decide(Make.Written(Make.Version(1, 1), value)));
+    public void Increment_fails_when_the_sum_overflows(string value, long delta) =>
+        AssertFails(Outcome.NotANumber, Operation.Increment(delta).Decide(Make.BlindWriteRecord(Make.Version(1, 1), value)));
 
     [Theory]
     [InlineData("")]
@@ -97,31 +97,31 @@ public class OperationTests
     [InlineData("1,000")]
     [InlineData("9223372036854775808")]
     [InlineData("0x10")]
-    public void Increment_says_no_when_the_value_is_not_a_whole_number(string value) =>
-        Says(Outcome.NotANumber, Operation.Increment(1).Decide(Make.Written(Make.Version(1, 1), value)));
+    public void Increment_fails_when_the_value_is_not_an_integer(string value) =>
+        AssertFails(Outcome.NotANumber, Operation.Increment(1).Decide(Make.BlindWriteRecord(Make.Version(1, 1), value)));
 
     [Fact]
     public void Increment_keeps_the_expiry()
     {
-        var record = Record.Blind(Make.Version(1, 1), Make.Id(1), Decision.Write(Make.Bytes("1"), 1234, false));
+        var record = Record.ForBlindWrite(Make.Version(1, 1), Make.Id(1), Decision.Write(Make.Bytes("1"), 1234, false));
         Assert.Equal(1234, Operation.Increment(1).Decide(record).ExpiresAt);
     }
 
     [Fact]
-    public void A_get_decides_nothing()
+    public void Get_is_not_a_write_and_throws_from_Decide()
     {
-        Assert.Throws<Firecloud.Protocol.InvariantViolationException>(() => Operation.Get.Decide(A));
+        Assert.Throws<Firecloud.Protocol.InvariantViolationException>(() => Operation.Get.Decide(RecordA));
         Assert.True(Operation.Get.IsGet);
-        Assert.False(Operation.Get.IsBlind || Operation.Get.Removes || Operation.Increment(1).Removes);
+        Assert.False(Operation.Get.IsBlind || Operation.Get.DeletesKey || Operation.Increment(1).DeletesKey);
     }
 
-    private static void Writes(Decision decision, string? value)
+    private static void AssertWrites(Decision decision, string? value)
     {
         Assert.True(decision.Writes);
         Assert.Equal((Outcome.Applied, value), (decision.Outcome, Make.Text(decision.Value)));
     }
 
-    private static void Says(Outcome outcome, Decision decision)
+    private static void AssertFails(Outcome outcome, Decision decision)
     {
         Assert.False(decision.Writes || decision.KeepsPrevious);
         Assert.Equal(outcome, decision.Outcome);

@@ -6,14 +6,14 @@ namespace Firecloud.Tests.Protocol;
 
 public class OwnerReadTests
 {
-    private readonly OwnerBench _owner = new OwnerBench().Own();
+    private readonly OwnerHarness _owner = new OwnerHarness().BecomeOwner();
 
     [Fact]
-    public void A_get_of_a_cached_key_is_answered_by_a_confirm_that_was_sent_after_it()
+    public void Get_of_a_cached_key_completes_after_a_quorum_acknowledges_a_new_Confirm()
     {
         _owner.Run(1, Make.Put("v"));
         var sent = Assert.Single(_owner.Submit(2, Operation.Get));
-        Assert.Equal((ReplicaAsk.Confirm, _owner.Ballot), (sent.Ask, sent.Ballot));
+        Assert.Equal((ReplicaOperation.Confirm, _owner.Ballot), (sent.Operation, sent.Ballot));
         _owner.Deliver(1, 2);
         Assert.Null(_owner.ReplyTo(2));
         _owner.Deliver(3);
@@ -21,90 +21,90 @@ public class OwnerReadTests
     }
 
     [Fact]
-    public void Gets_that_arrive_together_share_a_confirm_and_a_later_one_needs_its_own()
+    public void Concurrent_gets_share_a_Confirm_but_a_later_get_needs_a_new_Confirm()
     {
         _owner.Run(1, Make.Put("v"));
-        var together = _owner.Submit(
+        var sharedItems = _owner.Submit(
             Make.Request(2, Operation.Get, _owner.Ballot),
             Make.Request(3, Operation.Get, _owner.Ballot)
         );
-        Assert.Equal(ReplicaAsk.Confirm, Assert.Single(together).Ask);
+        Assert.Equal(ReplicaOperation.Confirm, Assert.Single(sharedItems).Operation);
         var later = Assert.Single(_owner.Submit(4, Operation.Get));
         foreach (var member in new[] { 0, 1 })
-            _owner.DeliverOnly(member, i => i.Round == together[0].Round);
+            _owner.DeliverOnly(member, i => i.CallId == sharedItems[0].CallId);
         Assert.Equal([Make.Id(2), Make.Id(3)], _owner.Replies.Skip(1).Select(r => r.Id));
         foreach (var member in new[] { 0, 1 })
-            _owner.DeliverOnly(member, i => i.Round == later.Round);
+            _owner.DeliverOnly(member, i => i.CallId == later.CallId);
         Assert.Equal(ReplyStatus.Done, _owner.ReplyTo(4)!.Status);
     }
 
     // A get must not return the value of an in-flight write before that write is chosen. Mutant: joinread.
     [Theory]
-    [InlineData(ReplicaAsk.Accept)]
-    [InlineData(ReplicaAsk.Confirm)]
-    public void A_get_that_joins_a_write_in_flight_is_answered_only_when_chosen_and_confirmed(object firstValue)
+    [InlineData(ReplicaOperation.Accept)]
+    [InlineData(ReplicaOperation.Confirm)]
+    public void Get_during_an_in_flight_write_waits_for_both_the_Accept_and_the_Confirm(object firstValue)
     {
-        var first = (ReplicaAsk)firstValue;
+        var first = (ReplicaOperation)firstValue;
         _owner.Submit(1, Make.Put("v"));
         _owner.Submit(2, Operation.Get);
         foreach (var member in new[] { 0, 1 })
-            _owner.DeliverOnly(member, i => i.Ask == first);
+            _owner.DeliverOnly(member, i => i.Operation == first);
         Assert.Null(_owner.ReplyTo(2));
         foreach (var member in new[] { 0, 1 })
-            _owner.DeliverOnly(member, i => i.Ask != first);
+            _owner.DeliverOnly(member, i => i.Operation != first);
         Assert.Equal((ReplyStatus.Done, "v"), (_owner.ReplyTo(2)!.Status, Make.Text(_owner.ReplyTo(2)!.Value)));
     }
 
     [Fact]
-    public void A_get_that_joins_a_write_is_not_answered_when_the_ballot_is_lost_before_its_confirm()
+    public void Get_during_an_in_flight_write_is_redirected_if_the_ballot_is_lost_before_the_Confirm()
     {
         _owner.Submit(1, Make.Put("v"));
         _owner.Submit(2, Operation.Get);
         foreach (var member in new[] { 0, 1 })
-            _owner.DeliverOnly(member, i => i.Ask == ReplicaAsk.Accept);
+            _owner.DeliverOnly(member, i => i.Operation == ReplicaOperation.Accept);
         _owner.Replicas.Stores[0].SetPromised(0, Make.Ballot(9, 1));
         _owner.Deliver(0, 1, 2, 3);
-        Assert.Equal((ReplyStatus.Done, ReplyStatus.AskHolder), (_owner.ReplyTo(1)!.Status, _owner.ReplyTo(2)!.Status));
+        Assert.Equal((ReplyStatus.Done, ReplyStatus.Redirect), (_owner.ReplyTo(1)!.Status, _owner.ReplyTo(2)!.Status));
     }
 
     [Fact]
-    public void A_get_of_an_unknown_key_looks_it_up_under_the_ballot()
+    public void Get_of_an_uncached_key_sends_a_Prepare_with_the_ballot_of_the_owner()
     {
-        _owner.Replicas.Hold(Make.Written(Make.Version(1, 1), "v"), 0, 1, 2, 3);
-        var owner = new OwnerBench(_owner.Replicas).Own(above: Make.Ballot(1, 3));
-        Assert.Equal(ReplicaAsk.Lookup, Assert.Single(owner.Submit(2, Operation.Get)).Ask);
-        owner.Settle();
+        _owner.Replicas.StoreAccepted(Make.BlindWriteRecord(Make.Version(1, 1), "v"), 0, 1, 2, 3);
+        var owner = new OwnerHarness(_owner.Replicas).BecomeOwner(above: Make.Ballot(1, 3));
+        Assert.Equal(ReplicaOperation.Prepare, Assert.Single(owner.Submit(2, Operation.Get)).Operation);
+        owner.DeliverAll();
         Assert.Equal((ReplyStatus.Done, "v"), (owner.ReplyTo(2)!.Status, Make.Text(owner.ReplyTo(2)!.Value)));
-        Assert.Equal(Make.Version(1, 1), owner.ReplyTo(2)!.Visible);
+        Assert.Equal(Make.Version(1, 1), owner.ReplyTo(2)!.VisibleVersion);
         Assert.All(owner.Replicas.Stores, s => Assert.Equal(owner.Ballot, s.GetPromised(0)));
     }
 
     [Fact]
-    public void An_absent_key_is_answered_without_writing_anything()
+    public void Get_of_an_absent_key_writes_nothing()
     {
         var reply = _owner.Run(1, Operation.Get);
-        Assert.Equal((ReplyStatus.Done, null, EntryVersion.None), (reply.Status, reply.Value, reply.Visible));
+        Assert.Equal((ReplyStatus.Done, null, EntryVersion.None), (reply.Status, reply.Value, reply.VisibleVersion));
         Assert.All(_owner.Replicas.Stores, s => Assert.Equal(0, s.Count));
     }
 
     // An earlier owner left a write on fewer replicas than a quorum. Mutants: anyread, nowriteback, nochosen.
     [Fact]
-    public void A_newest_version_that_no_quorum_holds_is_written_again_before_anyone_sees_it()
+    public void Owner_writes_back_the_latest_version_before_returning_it_if_no_quorum_accepted_it()
     {
         var replicas = new Replicas();
-        replicas.Hold(Make.Written(Make.Version(1, 1), "old"), 0, 2, 3);
-        replicas.Hold(Make.Written(Make.Version(1, 2), "new"), 1);
-        var owner = new OwnerBench(replicas).Own(above: Make.Ballot(1, 3));
+        replicas.StoreAccepted(Make.BlindWriteRecord(Make.Version(1, 1), "old"), 0, 2, 3);
+        replicas.StoreAccepted(Make.BlindWriteRecord(Make.Version(1, 2), "new"), 1);
+        var owner = new OwnerHarness(replicas).BecomeOwner(above: Make.Ballot(1, 3));
         owner.Submit(1, Operation.Get);
         owner.Deliver(0, 1);
         Assert.Null(owner.ReplyTo(1));
         foreach (var member in new[] { 0, 1, 2, 3 })
-            owner.DeliverOnly(member, i => i.Ask == ReplicaAsk.Confirm);
+            owner.DeliverOnly(member, i => i.Operation == ReplicaOperation.Confirm);
         Assert.Null(owner.ReplyTo(1));
-        owner.Settle();
+        owner.DeliverAll();
         var reply = owner.ReplyTo(1)!;
-        Assert.Equal((ReplyStatus.Done, "new", Make.Version(1, 2)), (reply.Status, Make.Text(reply.Value), reply.Visible));
-        Assert.All(replicas.Stores, s => Assert.Equal((owner.Ballot, "new"), Held(s)));
+        Assert.Equal((ReplyStatus.Done, "new", Make.Version(1, 2)), (reply.Status, Make.Text(reply.Value), reply.VisibleVersion));
+        Assert.All(replicas.Stores, s => Assert.Equal((owner.Ballot, "new"), GetStored(s)));
     }
 
     // A record with a higher ballot proves that a later owner exists, regardless of what the replica has promised. Mutant:
@@ -112,48 +112,48 @@ public class OwnerReadTests
     [Theory]
     [InlineData(false)]
     [InlineData(true)]
-    public void A_version_above_the_own_ballot_ends_the_ownership(bool isRead)
+    public void Owner_steps_down_when_a_replica_returns_a_version_with_a_higher_ballot(bool isRead)
     {
         var replicas = new Replicas();
-        var owner = new OwnerBench(replicas).Own(above: Make.Ballot(1));
-        replicas.HoldAbovePromise(Make.Written(Make.Version(9, 1), "a later owner's"), 2);
+        var owner = new OwnerHarness(replicas).BecomeOwner(above: Make.Ballot(1));
+        replicas.StoreAbovePromise(Make.BlindWriteRecord(Make.Version(9, 1), "a later owner's"), 2);
         owner.Submit(Make.Request(1, Operation.Get, owner.Ballot, mode: isRead ? RequestMode.Any : RequestMode.MustOwn));
         owner.Deliver(0, 2);
-        Assert.Equal((ReplyStatus.AskHolder, Make.Ballot(9)), (owner.ReplyTo(1)!.Status, owner.ReplyTo(1)!.Ballot));
-        Assert.Equal(0, owner.Proposer.ShardsHeld);
-        Assert.True(owner.Own().Ballot > Make.Ballot(9));
+        Assert.Equal((ReplyStatus.Redirect, Make.Ballot(9)), (owner.ReplyTo(1)!.Status, owner.ReplyTo(1)!.Ballot));
+        Assert.Equal(0, owner.Proposer.OwnedShardCount);
+        Assert.True(owner.BecomeOwner().Ballot > Make.Ballot(9));
     }
 
     // Replica 2 responds and then loses its state. The two replicas whose responses still count have no record of the key.
     // Mutant: newestcounted.
     [Fact]
-    public void What_an_outdated_life_answered_is_not_told()
+    public void Get_ignores_a_record_returned_by_a_stale_incarnation()
     {
         var replicas = new Replicas();
-        replicas.Hold(Make.Written(Make.Version(1, 1), "deleted and dropped since"), 2);
-        var owner = new OwnerBench(replicas).Own(above: Make.Ballot(1, 3));
+        replicas.StoreAccepted(Make.BlindWriteRecord(Make.Version(1, 1), "deleted and dropped since"), 2);
+        var owner = new OwnerHarness(replicas).BecomeOwner(above: Make.Ballot(1, 3));
         owner.Submit(1, Operation.Get);
         owner.Deliver(2);
         foreach (var store in replicas.Stores)
-            store.Lives = store.Lives.Raised(2, 1);
-        replicas.Stores[0].RaiseDropped(0, Make.Version(1, 2));
+            store.CrashVector = store.CrashVector.WithIncarnation(2, 1);
+        replicas.Stores[0].RaisePurgeWatermark(0, Make.Version(1, 2));
         owner.Deliver(0, 1);
-        owner.Settle();
+        owner.DeliverAll();
         Assert.Equal((ReplyStatus.Done, null), (owner.ReplyTo(1)!.Status, owner.ReplyTo(1)!.Value));
-        Assert.False(Held(replicas.Stores[0]).Ballot == owner.Ballot, "The deleted value must not be written back.");
+        Assert.False(GetStored(replicas.Stores[0]).Ballot == owner.Ballot, "The deleted value must not be written back.");
     }
 
     [Fact]
-    public void A_newest_version_that_a_quorum_holds_is_not_written_again()
+    public void Owner_does_not_write_back_a_version_that_a_quorum_has_accepted()
     {
         var replicas = new Replicas();
-        replicas.Hold(Make.Written(Make.Version(1, 1), "v"), 0, 1);
-        var owner = new OwnerBench(replicas).Own(above: Make.Ballot(1, 3));
+        replicas.StoreAccepted(Make.BlindWriteRecord(Make.Version(1, 1), "v"), 0, 1);
+        var owner = new OwnerHarness(replicas).BecomeOwner(above: Make.Ballot(1, 3));
         owner.Submit(1, Operation.Get);
         owner.Deliver(0, 1);
-        owner.Settle();
+        owner.DeliverAll();
         Assert.Equal("v", Make.Text(owner.ReplyTo(1)!.Value));
-        Assert.Equal(Make.Ballot(1), Held(replicas.Stores[0]).Ballot);
+        Assert.Equal(Make.Ballot(1), GetStored(replicas.Stores[0]).Ballot);
     }
 
     // The owner must write the record back if the quorum depends on a replica whose copy is unaccepted (copied by recovery or
@@ -161,70 +161,70 @@ public class OwnerReadTests
     [Theory]
     [InlineData(0)]
     [InlineData(1)]
-    public void A_heard_record_can_be_the_newest_but_never_counts_as_held(int heard)
+    public void Unaccepted_record_can_be_the_latest_version_but_does_not_count_towards_a_quorum(int unacceptedMember)
     {
         var replicas = new Replicas();
-        var record = Make.Written(Make.Version(1, 1), "v");
-        replicas.Hold(record, 0, 1);
-        replicas.Hear(record, heard);
-        var owner = new OwnerBench(replicas).Own(above: Make.Ballot(1, 3));
+        var record = Make.BlindWriteRecord(Make.Version(1, 1), "v");
+        replicas.StoreAccepted(record, 0, 1);
+        replicas.StoreUnaccepted(record, unacceptedMember);
+        var owner = new OwnerHarness(replicas).BecomeOwner(above: Make.Ballot(1, 3));
         owner.Submit(1, Operation.Get);
         owner.Deliver(0, 1);
-        owner.Settle();
+        owner.DeliverAll();
         Assert.Equal("v", Make.Text(owner.ReplyTo(1)!.Value));
-        Assert.Equal(owner.Ballot, Held(replicas.Stores[0]).Ballot);
-        Assert.False(replicas.Stores[heard].Get(0, Make.Key).Heard);
+        Assert.Equal(owner.Ballot, GetStored(replicas.Stores[0]).Ballot);
+        Assert.False(replicas.Stores[unacceptedMember].Get(0, Make.Key).IsUnaccepted);
     }
 
     [Fact]
-    public void A_compare_and_set_that_fails_needs_a_confirm_as_a_get_does_and_writes_nothing()
+    public void Failed_CompareAndSet_requires_a_Confirm_and_writes_nothing()
     {
         _owner.Run(1, Make.Put("v"));
         var sent = Assert.Single(_owner.Submit(2, Operation.CompareAndSet(Make.Bytes("x"), Make.Bytes("y"))));
-        Assert.Equal(ReplicaAsk.Confirm, sent.Ask);
+        Assert.Equal(ReplicaOperation.Confirm, sent.Operation);
         Assert.Null(_owner.ReplyTo(2));
-        _owner.Settle();
-        var no = _owner.ReplyTo(2)!;
-        Assert.Equal((Outcome.NotMatched, false, true, "v"), (no.Outcome, no.Kept, no.ValueKnown, Make.Text(no.Value)));
+        _owner.DeliverAll();
+        var failed = _owner.ReplyTo(2)!;
+        Assert.Equal((Outcome.NotMatched, false, true, "v"), (failed.Outcome, failed.IsOutcomeRecorded, failed.ValueKnown, Make.Text(failed.Value)));
     }
 
     [Fact]
-    public void A_get_at_a_coordinator_that_holds_no_ballot_is_a_read_of_all_and_promises_nothing()
+    public void Get_on_a_non_owner_uses_a_quorum_read_and_changes_no_promise()
     {
         var replicas = new Replicas();
-        replicas.Hold(Make.Written(Make.Version(1, 1), "v"), 0, 1, 2, 3);
-        var reader = new OwnerBench(replicas, self: 2);
-        Assert.Equal(ReplicaAsk.Read, Assert.Single(reader.Submit(1, Operation.Get)).Ask);
+        replicas.StoreAccepted(Make.BlindWriteRecord(Make.Version(1, 1), "v"), 0, 1, 2, 3);
+        var reader = new OwnerHarness(replicas, self: 2);
+        Assert.Equal(ReplicaOperation.Read, Assert.Single(reader.Submit(1, Operation.Get)).Operation);
         reader.Deliver(2, 3);
         Assert.Null(reader.ReplyTo(1));
         reader.Deliver(1);
         Assert.Equal((ReplyStatus.Done, "v"), (reader.ReplyTo(1)!.Status, Make.Text(reader.ReplyTo(1)!.Value)));
         Assert.All(replicas.Stores, s => Assert.Equal(Make.Ballot(1), s.GetPromised(0)));
-        Assert.Equal(0, reader.Proposer.ShardsHeld);
+        Assert.Equal(0, reader.Proposer.OwnedShardCount);
     }
 
     [Fact]
-    public void A_read_whose_newest_version_no_quorum_holds_waits_for_the_rest_and_then_goes_to_the_owner()
+    public void Quorum_read_waits_for_all_replicas_and_redirects_if_no_quorum_has_the_latest_version()
     {
         var replicas = new Replicas();
-        replicas.Hold(Make.Written(Make.Version(1, 1), "old"), 0, 2, 3);
-        replicas.Hold(Make.Written(Make.Version(1, 2), "new"), 1);
-        var reader = new OwnerBench(replicas, self: 2);
+        replicas.StoreAccepted(Make.BlindWriteRecord(Make.Version(1, 1), "old"), 0, 2, 3);
+        replicas.StoreAccepted(Make.BlindWriteRecord(Make.Version(1, 2), "new"), 1);
+        var reader = new OwnerHarness(replicas, self: 2);
         reader.Submit(1, Operation.Get);
         reader.Deliver(1, 0, 2);
         Assert.Null(reader.ReplyTo(1));
         reader.Deliver(3);
-        Assert.Equal(ReplyStatus.AskHolder, reader.ReplyTo(1)!.Status);
-        Assert.Equal(0, reader.Proposer.Context.Rounds.Count);
+        Assert.Equal(ReplyStatus.Redirect, reader.ReplyTo(1)!.Status);
+        Assert.Equal(0, reader.Proposer.Context.Calls.Count);
     }
 
     [Fact]
-    public void A_read_is_decided_by_an_answer_that_comes_after_the_quorum()
+    public void Inconclusive_quorum_read_is_resolved_by_a_later_response()
     {
         var replicas = new Replicas();
-        replicas.Hold(Make.Written(Make.Version(1, 1), "old"), 0);
-        replicas.Hold(Make.Written(Make.Version(1, 2), "new"), 1, 2, 3);
-        var reader = new OwnerBench(replicas, self: 2);
+        replicas.StoreAccepted(Make.BlindWriteRecord(Make.Version(1, 1), "old"), 0);
+        replicas.StoreAccepted(Make.BlindWriteRecord(Make.Version(1, 2), "new"), 1, 2, 3);
+        var reader = new OwnerHarness(replicas, self: 2);
         reader.Submit(1, Operation.Get);
         reader.Deliver(0, 1, 2);
         Assert.Null(reader.ReplyTo(1));
@@ -233,11 +233,11 @@ public class OwnerReadTests
     }
 
     [Fact]
-    public void A_read_that_stays_undecided_goes_to_the_owner_when_patience_ends()
+    public void Inconclusive_quorum_read_redirects_to_the_owner_after_the_timeout()
     {
         var replicas = new Replicas();
-        replicas.Hold(Make.Written(Make.Version(1, 2), "new"), 1);
-        var reader = new OwnerBench(replicas, self: 2);
+        replicas.StoreAccepted(Make.BlindWriteRecord(Make.Version(1, 2), "new"), 1);
+        var reader = new OwnerHarness(replicas, self: 2);
         reader.Proposer.OnTick(1000);
         reader.Submit(1, Operation.Get);
         reader.Deliver(0, 1);
@@ -246,13 +246,13 @@ public class OwnerReadTests
         Assert.Null(reader.ReplyTo(1));
         reader.Proposer.OnTick(1030);
         reader.Flush();
-        Assert.Equal(ReplyStatus.AskHolder, reader.ReplyTo(1)!.Status);
+        Assert.Equal(ReplyStatus.Redirect, reader.ReplyTo(1)!.Status);
     }
 
     [Fact]
-    public void A_read_without_a_quorum_of_answers_is_not_handed_over_by_impatience()
+    public void Quorum_read_does_not_redirect_on_timeout_before_a_quorum_has_responded()
     {
-        var reader = new OwnerBench(self: 2);
+        var reader = new OwnerHarness(self: 2);
         reader.Submit(1, Operation.Get);
         reader.Deliver(1, 2);
         reader.Proposer.OnTick(100_000);
@@ -261,24 +261,24 @@ public class OwnerReadTests
     }
 
     [Fact]
-    public void A_heard_record_does_not_decide_a_read()
+    public void Quorum_read_redirects_to_the_owner_if_all_records_are_unaccepted()
     {
         var replicas = new Replicas();
-        replicas.Hear(Make.Written(Make.Version(1, 1), "v"), 0, 1, 2, 3);
-        var reader = new OwnerBench(replicas, self: 2);
+        replicas.StoreUnaccepted(Make.BlindWriteRecord(Make.Version(1, 1), "v"), 0, 1, 2, 3);
+        var reader = new OwnerHarness(replicas, self: 2);
         reader.Submit(1, Operation.Get);
-        reader.Settle();
-        Assert.Equal(ReplyStatus.AskHolder, reader.ReplyTo(1)!.Status);
+        reader.DeliverAll();
+        Assert.Equal(ReplyStatus.Redirect, reader.ReplyTo(1)!.Status);
     }
 
     // Remote replicas omit large values from their responses, and an omitted value must not be treated as absent. Mutant:
     // withheldvalue.
     [Fact]
-    public void A_large_value_is_told_by_the_own_replica_wherever_its_answer_comes()
+    public void Quorum_read_returns_a_large_value_from_the_local_replica_for_any_response_order()
     {
         var large = new string('v', 5000);
         var replicas = new Replicas();
-        replicas.Hold(Make.Written(Make.Version(1, 1), large), 0, 1, 2, 3);
+        replicas.StoreAccepted(Make.BlindWriteRecord(Make.Version(1, 1), large), 0, 1, 2, 3);
         foreach (
             var order in (int[][])
                 [
@@ -289,7 +289,7 @@ public class OwnerReadTests
                 ]
         )
         {
-            var reader = new OwnerBench(replicas, self: 2);
+            var reader = new OwnerHarness(replicas, self: 2);
             reader.Submit(1, Operation.Get);
             reader.Deliver(order[..^1]);
             reader.Deliver(order[^1]);
@@ -300,34 +300,34 @@ public class OwnerReadTests
     [Theory]
     [InlineData(null)]
     [InlineData("old")]
-    public void A_large_value_that_the_own_replica_lacks_is_for_the_owner_to_tell(string? own)
+    public void Quorum_read_redirects_to_the_owner_if_the_local_replica_lacks_a_large_value(string? localValue)
     {
         var replicas = new Replicas();
-        if (own is not null)
-            replicas.Hold(Make.Written(Make.Version(1, 1), own), 2);
-        replicas.Hold(Make.Written(Make.Version(1, 2), new string('v', 5000)), 0, 1, 3);
-        var reader = new OwnerBench(replicas, self: 2);
+        if (localValue is not null)
+            replicas.StoreAccepted(Make.BlindWriteRecord(Make.Version(1, 1), localValue), 2);
+        replicas.StoreAccepted(Make.BlindWriteRecord(Make.Version(1, 2), new string('v', 5000)), 0, 1, 3);
+        var reader = new OwnerHarness(replicas, self: 2);
         reader.Submit(1, Operation.Get);
         reader.Deliver(0, 1);
         Assert.Null(reader.ReplyTo(1));
         reader.Deliver(2);
-        Assert.Equal(ReplyStatus.AskHolder, reader.ReplyTo(1)!.Status);
-        Assert.Equal(0, reader.Proposer.Context.Rounds.Count);
+        Assert.Equal(ReplyStatus.Redirect, reader.ReplyTo(1)!.Status);
+        Assert.Equal(0, reader.Proposer.Context.Calls.Count);
     }
 
     [Fact]
-    public void A_node_that_does_not_vote_leaves_large_values_to_the_owner()
+    public void Non_voting_node_redirects_a_get_of_a_large_value_to_the_owner()
     {
         var replicas = new Replicas();
-        replicas.Hold(Make.Written(Make.Version(1, 1), new string('v', 5000)), 0, 1, 2, 3);
-        var reader = new OwnerBench(replicas, self: 2);
+        replicas.StoreAccepted(Make.BlindWriteRecord(Make.Version(1, 1), new string('v', 5000)), 0, 1, 2, 3);
+        var reader = new OwnerHarness(replicas, self: 2);
         reader.Proposer.SetReachable(0b1011);
         reader.Submit(1, Operation.Get);
         reader.Deliver(0, 1);
-        Assert.Equal(ReplyStatus.AskHolder, reader.ReplyTo(1)!.Status);
+        Assert.Equal(ReplyStatus.Redirect, reader.ReplyTo(1)!.Status);
     }
 
-    private static (Ballot Ballot, string? Value) Held(Firecloud.Actors.Storage.MemoryRecordStore store)
+    private static (Ballot Ballot, string? Value) GetStored(Firecloud.Actors.Storage.MemoryRecordStore store)
     {
         var record = store.Get(0, Make.Key).Record;
         return (record.Version.Ballot, Make.Text(record.Value));

@@ -7,14 +7,14 @@ namespace Firecloud.Tests.Protocol;
 
 public class OwnerWriteTests
 {
-    private readonly OwnerBench _owner = new OwnerBench().Own();
+    private readonly OwnerHarness _owner = new OwnerHarness().BecomeOwner();
 
     [Fact]
-    public void A_blind_put_is_one_broadcast_to_all()
+    public void Blind_put_requires_a_single_Accept_broadcast()
     {
         var sent = Assert.Single(_owner.Submit(1, Make.Put("v")));
-        Assert.Equal((ReplicaAsk.Accept, _owner.Ballot, 1ul), (sent.Ask, sent.Ballot, sent.Record!.Version.Sequence));
-        _owner.Settle();
+        Assert.Equal((ReplicaOperation.Accept, _owner.Ballot, 1ul), (sent.Operation, sent.Ballot, sent.Record!.Version.Sequence));
+        _owner.DeliverAll();
         Assert.Equal(ReplyStatus.Done, _owner.ReplyTo(1)!.Status);
         Assert.Empty(_owner.Flush());
     }
@@ -22,7 +22,7 @@ public class OwnerWriteTests
     public static TheoryData<int> Subsets => [.. Enumerable.Range(0, 16)];
 
     [Theory, MemberData(nameof(Subsets))]
-    public void A_blind_put_is_done_exactly_when_a_quorum_has_taken_it(int members)
+    public void Blind_put_completes_if_and_only_if_a_quorum_accepts(int members)
     {
         _owner.Submit(1, Make.Put("v"));
         for (var i = 0; i < 4; i++)
@@ -36,21 +36,21 @@ public class OwnerWriteTests
     }
 
     [Fact]
-    public void One_members_answer_repeated_counts_once()
+    public void Owner_counts_duplicate_responses_from_a_member_only_once()
     {
         var sent = _owner.Submit(1, Make.Put("v"));
-        var answer = _owner.Answer(1, [.. sent]);
+        var response = _owner.GetResponse(1, [.. sent]);
         for (var i = 0; i < 5; i++)
-            _owner.Proposer.OnAnswer(answer);
+            _owner.Proposer.OnResponse(response);
         _owner.Flush();
         Assert.Empty(_owner.Replies);
     }
 
     [Fact]
-    public void Answers_of_a_member_that_another_answer_knows_a_later_life_of_do_not_count()
+    public void Owner_discards_a_response_if_another_response_reports_a_later_incarnation_of_its_sender()
     {
         _owner.Submit(1, Make.Put("v"));
-        _owner.Replicas.Stores[0].Lives = new Lives(4).Raised(1, 1);
+        _owner.Replicas.Stores[0].CrashVector = new CrashVector(4).WithIncarnation(1, 1);
         _owner.Deliver(1, 0);
         Assert.Empty(_owner.Replies);
         _owner.Deliver(2);
@@ -60,29 +60,29 @@ public class OwnerWriteTests
     [Theory]
     [InlineData(0ul, 1u)]
     [InlineData(100ul, 2u)]
-    public void Answers_to_another_boot_or_of_another_epoch_count_for_nothing(ulong boot, uint epoch)
+    public void Owner_ignores_responses_with_a_different_boot_ID_or_epoch(ulong boot, uint epoch)
     {
         var sent = _owner.Submit(1, Make.Put("v"));
         for (var i = 0; i < 4; i++)
-            _owner.Proposer.OnAnswer(_owner.Answer(i, [.. sent]) with { Boot = boot, Epoch = epoch });
+            _owner.Proposer.OnResponse(_owner.GetResponse(i, [.. sent]) with { Boot = boot, Epoch = epoch });
         _owner.Flush();
         Assert.Empty(_owner.Replies);
     }
 
     [Fact]
-    public void An_answer_of_the_wrong_kind_counts_for_nothing()
+    public void Owner_ignores_a_response_of_the_wrong_type()
     {
         var sent = _owner.Submit(1, Make.Put("v"));
-        var held = ReplicaAnswerItem.Held(sent[0].Round, StoredRecord.None, default);
+        var readResponse = ReplicaResponseItem.WithRecord(sent[0].CallId, StoredRecord.None, default);
         for (var i = 0; i < 4; i++)
-            _owner.Proposer.OnAnswer(new ReplicaAnswer(i, 1, 100, new Lives(4), [held]));
+            _owner.Proposer.OnResponse(new ReplicaResponse(i, 1, 100, new CrashVector(4), [readResponse]));
         _owner.Flush();
         Assert.Empty(_owner.Replies);
-        Assert.Equal(1, _owner.Proposer.Context.Rounds.Count);
+        Assert.Equal(1, _owner.Proposer.Context.Calls.Count);
     }
 
     [Fact]
-    public void Writes_of_one_key_are_pipelined_and_a_later_version_that_is_chosen_decides_the_earlier_ones()
+    public void Pipelined_writes_to_a_key_complete_when_a_later_version_is_chosen()
     {
         _owner.Submit(1, Make.Put("a"));
         _owner.Submit(2, Make.Put("b"));
@@ -90,14 +90,14 @@ public class OwnerWriteTests
             _owner.DeliverOnly(member, i => i.Record!.Version.Sequence == 2);
         Assert.Equal([Make.Id(1), Make.Id(2)], _owner.Replies.Select(r => r.Id));
         Assert.All(_owner.Replies, r => Assert.Equal(ReplyStatus.Done, r.Status));
-        Assert.True(_owner.ReplyTo(1)!.Visible < _owner.ReplyTo(2)!.Visible);
-        _owner.Settle();
+        Assert.True(_owner.ReplyTo(1)!.VisibleVersion < _owner.ReplyTo(2)!.VisibleVersion);
+        _owner.DeliverAll();
         Assert.Equal(2, _owner.Replies.Count);
         Assert.All(_owner.Replicas.Stores, s => Assert.Equal("b", Make.Text(s.Get(0, Make.Key).Record.Value)));
     }
 
     [Fact]
-    public void An_earlier_version_that_is_chosen_does_not_decide_a_later_one()
+    public void Pipelined_write_stays_pending_when_only_an_earlier_version_is_chosen()
     {
         _owner.Submit(1, Make.Put("a"));
         _owner.Submit(2, Make.Put("b"));
@@ -107,28 +107,28 @@ public class OwnerWriteTests
     }
 
     [Fact]
-    public void A_read_modify_write_of_a_cached_key_is_one_broadcast_also_on_a_write_in_flight()
+    public void Read_modify_write_of_a_cached_key_needs_one_broadcast_even_during_an_in_flight_write()
     {
         _owner.Submit(1, Make.Put("41"));
         var sent = Assert.Single(_owner.Submit(2, Operation.Increment(1)));
-        Assert.Equal((ReplicaAsk.Accept, "42"), (sent.Ask, Make.Text(sent.Record!.Value)));
-        _owner.Settle();
+        Assert.Equal((ReplicaOperation.Accept, "42"), (sent.Operation, Make.Text(sent.Record!.Value)));
+        _owner.DeliverAll();
         Assert.Equal(42, _owner.ReplyTo(2)!.Number);
     }
 
     [Fact]
-    public void A_read_modify_write_of_an_unknown_key_looks_it_up_first_and_nobody_overtakes_it()
+    public void Read_modify_write_of_an_uncached_key_sends_a_Prepare_and_later_writes_wait_in_order()
     {
-        Assert.Equal(ReplicaAsk.Lookup, Assert.Single(_owner.Submit(1, Operation.Increment(5))).Ask);
+        Assert.Equal(ReplicaOperation.Prepare, Assert.Single(_owner.Submit(1, Operation.Increment(5))).Operation);
         Assert.Empty(_owner.Submit(2, Make.Put("7")));
         Assert.Empty(_owner.Submit(3, Operation.Increment(1)));
-        _owner.Settle();
+        _owner.DeliverAll();
         Assert.Equal([5, 0, 8], [_owner.ReplyTo(1)!.Number, _owner.ReplyTo(2)!.Number, _owner.ReplyTo(3)!.Number]);
         Assert.Equal([Make.Id(1), Make.Id(2), Make.Id(3)], _owner.Replies.Select(r => r.Id));
     }
 
     [Fact]
-    public void A_put_returning_the_old_value_returns_it()
+    public void Put_returns_the_previous_value_only_if_requested()
     {
         _owner.Run(1, Make.Put("a"));
         var reply = _owner.Run(2, Operation.Put(Make.Bytes("b"), returnsOld: true));
@@ -138,7 +138,7 @@ public class OwnerWriteTests
     }
 
     [Fact]
-    public void A_refusal_ends_the_ownership_in_flight_is_deposed_and_what_waits_was_not_run()
+    public void Rejected_owner_steps_down_replies_Deposed_to_in_flight_writes_and_redirects_waiting_requests()
     {
         _owner.Submit(1, Make.Put("a"));
         _owner.Submit(2, Operation.Get);
@@ -147,117 +147,117 @@ public class OwnerWriteTests
         _owner.Replicas.Stores[1].SetPromised(0, Make.Ballot(9, 1));
         _owner.Deliver(1);
         Assert.Equal(
-            [(1, ReplyStatus.Deposed), (2, ReplyStatus.AskHolder), (3, ReplyStatus.AskHolder)],
+            [(1, ReplyStatus.Deposed), (2, ReplyStatus.Redirect), (3, ReplyStatus.Redirect)],
             _owner.Replies.Select(r => ((int)r.Id.Number, r.Status)).Order()
         );
         Assert.All(_owner.Replies, r => Assert.Equal(Make.Ballot(9, 1), r.Ballot));
-        Assert.Equal((0, 0, 0), (_owner.Proposer.ShardsHeld, _owner.Proposer.KeysCached, _owner.Proposer.Context.Rounds.Count));
+        Assert.Equal((0, 0, 0), (_owner.Proposer.OwnedShardCount, _owner.Proposer.CachedKeyCount, _owner.Proposer.Context.Calls.Count));
         // Late responses are ignored because their calls have been aborted.
         _owner.Deliver(0, 2, 3);
         Assert.Equal(3, _owner.Replies.Count);
     }
 
     [Fact]
-    public void The_next_ballot_is_above_the_one_that_beat_the_last()
+    public void Proposer_acquires_a_ballot_above_the_highest_observed_ballot()
     {
-        _owner.Proposer.Saw(0, Make.Ballot(9, 1));
-        _owner.Own();
+        _owner.Proposer.ObserveBallot(0, Make.Ballot(9, 1));
+        _owner.BecomeOwner();
         Assert.Equal((10ul, 0, 100ul), (_owner.Ballot.Round, _owner.Ballot.Node, _owner.Ballot.Boot));
     }
 
     [Fact]
-    public void A_write_is_sent_again_to_members_that_have_not_answered()
+    public void Owner_retransmits_a_write_to_members_that_have_not_responded()
     {
         _owner.Proposer.OnTick(1000);
         _owner.Submit(1, Make.Put("v"));
         _owner.Deliver(0, 1);
-        _owner.LoseMail();
+        _owner.DropPendingMessages();
         _owner.Proposer.OnTick(1400);
         _owner.Flush();
-        Assert.Empty(_owner.MailOf(2));
+        Assert.Empty(_owner.PendingFor(2));
         _owner.Proposer.OnTick(1500);
         _owner.Flush();
         Assert.Equal(
             (0, 0, 1, 1),
-            (_owner.MailOf(0).Count, _owner.MailOf(1).Count, _owner.MailOf(2).Count, _owner.MailOf(3).Count)
+            (_owner.PendingFor(0).Count, _owner.PendingFor(1).Count, _owner.PendingFor(2).Count, _owner.PendingFor(3).Count)
         );
-        _owner.Settle();
-        Assert.Equal(0, _owner.Proposer.Context.Rounds.Count);
+        _owner.DeliverAll();
+        Assert.Equal(0, _owner.Proposer.Context.Calls.Count);
         Assert.Equal("v", Make.Text(_owner.Replicas.Stores[3].Get(0, Make.Key).Record.Value));
         Assert.Single(_owner.Replies);
     }
 
     [Fact]
-    public void A_member_that_can_be_reached_again_gets_at_once_what_it_missed()
+    public void Owner_retransmits_missed_writes_immediately_when_a_member_becomes_reachable()
     {
         _owner.Proposer.SetReachable(0b0111);
         _owner.Submit(1, Make.Put("v"));
         _owner.Deliver(0, 1, 2);
-        _owner.LoseMail();
+        _owner.DropPendingMessages();
         _owner.Proposer.OnTick(10_000);
         _owner.Flush();
-        Assert.Empty(_owner.MailOf(3));
+        Assert.Empty(_owner.PendingFor(3));
         _owner.Proposer.SetReachable(0b1111);
         _owner.Flush();
-        Assert.Single(_owner.MailOf(3));
+        Assert.Single(_owner.PendingFor(3));
     }
 
     [Fact]
-    public void A_record_below_the_dropped_version_of_a_member_is_written_again_under_a_new_version()
+    public void Owner_rewrites_a_record_with_a_new_version_if_it_is_below_the_purge_watermark_of_a_member()
     {
         var sent = _owner.Submit(1, Make.Put("v"));
-        var tooOld = new ReplicaAnswerItem(ReplicaVerdict.TooOld, sent[0].Round);
-        _owner.Proposer.OnAnswer(new ReplicaAnswer(3, 1, 100, new Lives(4), [tooOld]));
-        var again = Assert.Single(_owner.Flush());
-        Assert.Equal((2ul, "v"), (again.Record!.Version.Sequence, Make.Text(again.Record.Value)));
-        Assert.Equal(sent[0].Record!.Writers, again.Record.Writers);
-        _owner.Settle();
+        var tooOld = new ReplicaResponseItem(ReplicaStatus.TooOld, sent[0].CallId);
+        _owner.Proposer.OnResponse(new ReplicaResponse(3, 1, 100, new CrashVector(4), [tooOld]));
+        var rewrite = Assert.Single(_owner.Flush());
+        Assert.Equal((2ul, "v"), (rewrite.Record!.Version.Sequence, Make.Text(rewrite.Record.Value)));
+        Assert.Equal(sent[0].Record!.RecentRequests, rewrite.Record.RecentRequests);
+        _owner.DeliverAll();
         Assert.Equal(ReplyStatus.Done, _owner.ReplyTo(1)!.Status);
     }
 
     // The member's disk was full, so the member missed a write. In the meantime, the tombstone of another key was written and
     // purged.
     [Fact]
-    public void A_member_that_had_no_room_takes_what_it_missed_though_a_later_tombstone_of_the_shard_was_dropped()
+    public void Member_receives_a_missed_write_even_after_a_later_tombstone_in_the_shard_was_purged()
     {
-        var owner = MissedBeforeADrop(OwnerBench.Limits);
+        var owner = CreateOwnerWithWriteMissedBeforePurge(OwnerHarness.Limits);
         owner.Proposer.OnTick(1000);
         owner.Flush();
-        owner.Settle();
+        owner.DeliverAll();
         Assert.Equal("v", Make.Text(owner.Replicas.Stores[3].Get(0, Make.Key).Record.Value));
-        Assert.Equal(0, owner.Proposer.Context.Rounds.Count);
+        Assert.Equal(0, owner.Proposer.Context.Calls.Count);
     }
 
     [Fact]
-    public void And_where_its_owner_does_not_know_the_key_any_more_the_next_comparison_of_records_brings_it()
+    public void Refresh_repairs_a_missed_write_below_the_purge_watermark_after_the_key_was_evicted()
     {
-        var owner = MissedBeforeADrop(OwnerBench.Limits with { MaxCachedKeys = 1 });
+        var owner = CreateOwnerWithWriteMissedBeforePurge(OwnerHarness.Limits with { MaxCachedKeys = 1 });
         owner.Submit(3, Make.Put("w"), new Key("third"));
-        owner.Settle();
+        owner.DeliverAll();
         for (var i = 0; i < 5; i++)
             owner.Flush();
-        Assert.Equal(1, owner.Proposer.KeysCached);
+        Assert.Equal(1, owner.Proposer.CachedKeyCount);
         owner.Proposer.OnTick(1000);
         owner.Flush();
-        owner.Settle();
+        owner.DeliverAll();
         // A leftover call would make the owner assume that the write is still in flight.
-        Assert.Equal(0, owner.Proposer.Context.Rounds.Count);
+        Assert.Equal(0, owner.Proposer.Context.Calls.Count);
         owner.Proposer.Refresh(Make.Key, isTombstone: false);
         owner.Flush();
-        owner.Settle();
+        owner.DeliverAll();
         Assert.Equal("v", Make.Text(owner.Replicas.Stores[3].Get(0, Make.Key).Record.Value));
     }
 
-    private static OwnerBench MissedBeforeADrop(ProposerLimits limits)
+    private static OwnerHarness CreateOwnerWithWriteMissedBeforePurge(ProposerLimits limits)
     {
-        var owner = new OwnerBench(limits: limits).Own();
+        var owner = new OwnerHarness(limits: limits).BecomeOwner();
         owner.Submit(1, Make.Put("v"));
         owner.Deliver(0, 1, 2);
-        owner.LoseMail();
+        owner.DropPendingMessages();
         owner.Submit(2, Operation.Delete(), new Key("other"));
-        owner.Settle();
-        Assert.False(owner.Replicas.Stores[3].GetDropped(0).IsNone);
-        Assert.False(owner.Replicas.Stores[3].Get(0, Make.Key).Record.Held);
+        owner.DeliverAll();
+        Assert.False(owner.Replicas.Stores[3].GetPurgeWatermark(0).IsNone);
+        Assert.False(owner.Replicas.Stores[3].Get(0, Make.Key).Record.Exists);
         return owner;
     }
 }

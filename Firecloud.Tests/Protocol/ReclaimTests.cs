@@ -6,83 +6,83 @@ namespace Firecloud.Tests.Protocol;
 
 public class ReclaimTests
 {
-    private static readonly ProposerLimits Limits = OwnerBench.Limits with { ReclaimAfterGets = 2 };
-    private static readonly ReplicaAsk[] Reclaimed = [ReplicaAsk.Read, ReplicaAsk.Read, ReplicaAsk.Lookup, ReplicaAsk.Confirm];
-    private static readonly ReplicaAsk[] OnlyRead = [ReplicaAsk.Read, ReplicaAsk.Read, ReplicaAsk.Read, ReplicaAsk.Read];
+    private static readonly ProposerLimits Limits = OwnerHarness.Limits with { ReclaimAfterGets = 2 };
+    private static readonly ReplicaOperation[] ReclaimSequence = [ReplicaOperation.Read, ReplicaOperation.Read, ReplicaOperation.Prepare, ReplicaOperation.Confirm];
+    private static readonly ReplicaOperation[] ReadOnlySequence = [ReplicaOperation.Read, ReplicaOperation.Read, ReplicaOperation.Read, ReplicaOperation.Read];
 
     private ulong _number;
 
     [Fact]
-    public void The_last_owner_takes_a_shard_back_after_its_restart_and_after_each_pause()
+    public void Previous_owner_reclaims_its_shard_after_a_restart_or_a_process_pause()
     {
-        var node = Restarted(self: 0, lastOwner: 0);
-        Assert.Equal(Reclaimed, FourGets(node));
-        node.Proposer.GiveUpAll();
-        Assert.Equal(Reclaimed, FourGets(node));
+        var node = CreateRestartedNode(self: 0, lastOwner: 0);
+        Assert.Equal(ReclaimSequence, RunFourGets(node));
+        node.Proposer.StepDownAll();
+        Assert.Equal(ReclaimSequence, RunFourGets(node));
     }
 
     [Fact]
-    public void Gets_do_not_depose_another_owner() => Assert.Equal(OnlyRead, FourGets(Restarted(self: 0, lastOwner: 1)));
+    public void Gets_do_not_depose_another_owner() => Assert.Equal(ReadOnlySequence, RunFourGets(CreateRestartedNode(self: 0, lastOwner: 1)));
 
     [Fact]
-    public void Nor_one_that_is_known_only_by_what_it_wrote()
+    public void Gets_do_not_depose_an_owner_that_is_known_only_from_a_stored_version()
     {
-        var node = Restarted(self: 0, lastOwner: 0);
-        node.Replicas.Hold(Make.Written(Make.Version(2, 1, node: 1), "v"), 0, 1, 2, 3);
-        Assert.Equal(OnlyRead, FourGets(node));
+        var node = CreateRestartedNode(self: 0, lastOwner: 0);
+        node.Replicas.StoreAccepted(Make.BlindWriteRecord(Make.Version(2, 1, node: 1), "v"), 0, 1, 2, 3);
+        Assert.Equal(ReadOnlySequence, RunFourGets(node));
     }
 
     [Fact]
-    public void Gets_do_not_wait_for_the_sync_of_the_new_promise()
+    public void Gets_do_not_wait_for_the_new_promise_to_be_synced_during_a_reclaim()
     {
-        var node = Restarted(self: 0, lastOwner: 0);
+        var node = CreateRestartedNode(self: 0, lastOwner: 0);
         for (var number = 1ul; number <= 4; number++)
         {
             node.Submit(number, Operation.Get);
-            node.DeliverOnly(0, i => i.Ask == ReplicaAsk.Read);
-            node.DeliverOnly(1, i => i.Ask == ReplicaAsk.Read);
+            node.DeliverOnly(0, i => i.Operation == ReplicaOperation.Read);
+            node.DeliverOnly(1, i => i.Operation == ReplicaOperation.Read);
             Assert.Equal(ReplyStatus.Done, node.ReplyTo(number)?.Status);
         }
-        Assert.Equal(ReplicaAsk.Confirm, Assert.Single(node.MailOf(1)).Ask);
+        Assert.Equal(ReplicaOperation.Confirm, Assert.Single(node.PendingFor(1)).Operation);
     }
 
     [Fact]
-    public void Who_only_stood_in_for_the_master_leaves_the_shard_to_it() =>
-        Assert.Equal(OnlyRead, FourGets(Restarted(self: 1, lastOwner: 1)));
+    public void Non_master_does_not_reclaim_a_shard_while_the_master_is_reachable() =>
+        Assert.Equal(ReadOnlySequence, RunFourGets(CreateRestartedNode(self: 1, lastOwner: 1)));
 
     [Fact]
-    public void Large_values_go_on_being_read_at_home()
+    public void Gets_of_large_values_keep_using_quorum_reads_and_do_not_reclaim_the_shard()
     {
         var large = new string('v', 5000);
-        Assert.Equal(OnlyRead, FourGets(Restarted(self: 0, lastOwner: 0, large), large));
+        Assert.Equal(ReadOnlySequence, RunFourGets(CreateRestartedNode(self: 0, lastOwner: 0, large), large));
     }
 
     [Fact]
-    public void No_promise_is_asked_for_while_a_disk_is_full()
+    public void Shard_is_not_reclaimed_while_a_disk_is_full()
     {
-        var node = Restarted(self: 0, lastOwner: 0);
-        node.Proposer.Context.Reach.Full = 0b0001;
-        Assert.Equal(OnlyRead, FourGets(node));
+        var node = CreateRestartedNode(self: 0, lastOwner: 0);
+        node.Proposer.Context.Reachability.DiskFullMembers = 0b0001;
+        Assert.Equal(ReadOnlySequence, RunFourGets(node));
     }
 
-    private static OwnerBench Restarted(int self, int lastOwner, string value = "v")
+    private static OwnerHarness CreateRestartedNode(int self, int lastOwner, string value = "v")
     {
-        var node = new OwnerBench(self: self, limits: Limits);
-        node.Replicas.Hold(Make.Written(Make.Version(1, 1, lastOwner), value), 0, 1, 2, 3);
-        node.Proposer.Saw(0, Make.Ballot(1, lastOwner));
+        var node = new OwnerHarness(self: self, limits: Limits);
+        node.Replicas.StoreAccepted(Make.BlindWriteRecord(Make.Version(1, 1, lastOwner), value), 0, 1, 2, 3);
+        node.Proposer.ObserveBallot(0, Make.Ballot(1, lastOwner));
         return node;
     }
 
     // Runs four gets and returns the replica operation that each get used.
-    private List<ReplicaAsk> FourGets(OwnerBench node, string value = "v")
+    private List<ReplicaOperation> RunFourGets(OwnerHarness node, string value = "v")
     {
-        var asked = new List<ReplicaAsk>();
+        var operations = new List<ReplicaOperation>();
         for (var i = 0; i < 4; i++)
         {
-            asked.Add(Assert.Single(node.Submit(++_number, Operation.Get)).Ask);
-            node.Settle();
+            operations.Add(Assert.Single(node.Submit(++_number, Operation.Get)).Operation);
+            node.DeliverAll();
             Assert.Equal(value, Make.Text(node.ReplyTo(_number)!.Value));
         }
-        return asked;
+        return operations;
     }
 }

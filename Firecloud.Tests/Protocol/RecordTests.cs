@@ -9,96 +9,96 @@ namespace Firecloud.Tests.Protocol;
 public class RecordTests
 {
     [Fact]
-    public void A_write_carries_the_last_four_ids_on_and_raises_forgotten_by_those_that_fall_off()
+    public void Record_keeps_the_last_four_request_IDs_and_raises_the_deduplication_watermark_on_eviction()
     {
         var record = Record.None;
         for (var i = 1ul; i <= 7; i++)
         {
-            record = record.After(Make.Version(1, i), Make.Id(i), Make.Put($"v{i}").Decide(record));
-            var kept = Math.Min(i, 4);
+            record = record.Apply(Make.Version(1, i), Make.Id(i), Make.Put($"v{i}").Decide(record));
+            var entryCount = Math.Min(i, 4);
             Assert.Equal(
-                Enumerable.Range(0, (int)kept).Select(n => Make.Id(i - kept + 1 + (ulong)n)),
-                record.Writers.Select(w => w.Id)
+                Enumerable.Range(0, (int)entryCount).Select(n => Make.Id(i - entryCount + 1 + (ulong)n)),
+                record.RecentRequests.Select(w => w.Id)
             );
-            Assert.Equal(i <= 4 ? EntryVersion.None : Make.Version(1, i - 4), record.Forgotten);
-            Assert.Equal(Make.Version(1, i), record.Visible);
+            Assert.Equal(i <= 4 ? EntryVersion.None : Make.Version(1, i - 4), record.DedupWatermark);
+            Assert.Equal(Make.Version(1, i), record.VisibleVersion);
         }
     }
 
     [Fact]
-    public void A_blind_write_starts_anew_and_has_forgotten_everything_below_itself()
+    public void Blind_write_resets_the_deduplication_list_and_sets_the_watermark_just_below_its_version()
     {
-        var record = Record.Blind(Make.Version(3, 1), Make.Id(1), Make.Put("v").Decide(Record.None));
-        Assert.Equal([new Writer(Make.Id(1), Make.Version(3, 1), Outcome.Applied, 0)], record.Writers);
-        Assert.Equal(Make.Version(3, 0), record.Forgotten);
-        Assert.True(record.Forgotten > Make.Version(2, ulong.MaxValue));
-        Assert.False(record.Forgotten.IsNone);
-        Assert.Equal((record.Version, record.Version, "v"), (record.Modified, record.Visible, Make.Text(record.Value)));
+        var record = Record.ForBlindWrite(Make.Version(3, 1), Make.Id(1), Make.Put("v").Decide(Record.None));
+        Assert.Equal([new DedupEntry(Make.Id(1), Make.Version(3, 1), Outcome.Applied, 0)], record.RecentRequests);
+        Assert.Equal(Make.Version(3, 0), record.DedupWatermark);
+        Assert.True(record.DedupWatermark > Make.Version(2, ulong.MaxValue));
+        Assert.False(record.DedupWatermark.IsNone);
+        Assert.Equal((record.Version, record.Version, "v"), (record.Modified, record.VisibleVersion, Make.Text(record.Value)));
     }
 
     [Fact]
-    public void A_rewrite_changes_nothing_that_a_client_sees()
+    public void Rewriting_a_record_preserves_all_client_visible_fields()
     {
-        var written = Make.Written(Make.Version(1, 1), "old")
-            .After(
+        var written = Make.BlindWriteRecord(Make.Version(1, 1), "old")
+            .Apply(
                 Make.Version(1, 2),
                 Make.Id(2),
-                Operation.Put(Make.Bytes("v"), true).Decide(Make.Written(Make.Version(1, 1), "old"))
+                Operation.Put(Make.Bytes("v"), true).Decide(Make.BlindWriteRecord(Make.Version(1, 1), "old"))
             );
-        var rewritten = written.Rewritten(Make.Version(5, 1));
+        var rewritten = written.WithVersion(Make.Version(5, 1));
         Assert.Equal(Make.Version(5, 1), rewritten.Version);
-        Assert.Equal((Make.Version(1, 2), Make.Version(1, 2)), (rewritten.Modified, rewritten.Visible));
-        Assert.Equal(written.Writers, rewritten.Writers);
+        Assert.Equal((Make.Version(1, 2), Make.Version(1, 2)), (rewritten.Modified, rewritten.VisibleVersion));
+        Assert.Equal(written.RecentRequests, rewritten.RecentRequests);
         Assert.Equal(
-            (written.Forgotten, written.KeepsPrevious, "old"),
-            (rewritten.Forgotten, rewritten.KeepsPrevious, Make.Text(rewritten.Previous))
+            (written.DedupWatermark, written.KeepsPrevious, "old"),
+            (rewritten.DedupWatermark, rewritten.KeepsPrevious, Make.Text(rewritten.Previous))
         );
     }
 
     [Fact]
-    public void A_buried_no_keeps_value_and_modified_under_a_new_version()
+    public void Recorded_failed_condition_keeps_the_value_and_visible_version_under_a_new_record_version()
     {
-        var record = Make.Written(Make.Version(1, 1), "v");
-        var no = record.After(Make.Version(1, 2), Make.Id(2), Operation.CompareAndSet(Make.Bytes("x"), null).Decide(record));
-        Assert.Equal((Make.Version(1, 2), Make.Version(1, 1), "v"), (no.Version, no.Visible, Make.Text(no.Value)));
-        Assert.Equal((Make.Id(2), Outcome.NotMatched), (no.Writers[^1].Id, no.Writers[^1].Outcome));
+        var record = Make.BlindWriteRecord(Make.Version(1, 1), "v");
+        var failed = record.Apply(Make.Version(1, 2), Make.Id(2), Operation.CompareAndSet(Make.Bytes("x"), null).Decide(record));
+        Assert.Equal((Make.Version(1, 2), Make.Version(1, 1), "v"), (failed.Version, failed.VisibleVersion, Make.Text(failed.Value)));
+        Assert.Equal((Make.Id(2), Outcome.NotMatched), (failed.RecentRequests[^1].Id, failed.RecentRequests[^1].Outcome));
     }
 
     [Fact]
-    public void The_value_before_is_kept_only_until_the_next_write()
+    public void Record_retains_the_previous_value_only_until_the_next_write()
     {
-        var first = Make.Written(Make.Version(1, 1), "a");
-        var second = first.After(Make.Version(1, 2), Make.Id(2), Operation.Put(Make.Bytes("b"), returnsOld: true).Decide(first));
+        var first = Make.BlindWriteRecord(Make.Version(1, 1), "a");
+        var second = first.Apply(Make.Version(1, 2), Make.Id(2), Operation.Put(Make.Bytes("b"), returnsOld: true).Decide(first));
         Assert.Equal((true, "a"), (second.KeepsPrevious, Make.Text(second.Previous)));
-        var third = second.After(Make.Version(1, 3), Make.Id(3), Make.Put("c").Decide(second));
+        var third = second.Apply(Make.Version(1, 3), Make.Id(3), Make.Put("c").Decide(second));
         Assert.Equal((false, null), (third.KeepsPrevious, third.Previous));
     }
 
     [Fact]
-    public void A_tombstone_is_held_without_a_version_for_clients()
+    public void Tombstone_exists_as_a_record_but_has_no_client_visible_version()
     {
-        var record = Make.Written(Make.Version(1, 1), null);
-        Assert.Equal((true, true, EntryVersion.None), (record.Held, record.IsTombstone, record.Visible));
-        Assert.Equal((false, false), (Record.None.Held, Record.None.IsTombstone));
+        var record = Make.BlindWriteRecord(Make.Version(1, 1), null);
+        Assert.Equal((true, true, EntryVersion.None), (record.Exists, record.IsTombstone, record.VisibleVersion));
+        Assert.Equal((false, false), (Record.None.Exists, Record.None.IsTombstone));
     }
 
     [Fact]
-    public void An_absent_key_has_forgotten_what_was_dropped()
+    public void Absent_record_uses_the_purge_watermark_as_its_deduplication_watermark()
     {
         Assert.Same(Record.None, Record.Absent(EntryVersion.None));
         var absent = Record.Absent(Make.Version(4, 2));
-        Assert.Equal((false, Make.Version(4, 2)), (absent.Held, absent.Forgotten));
-        var next = absent.After(Make.Version(5, 1), Make.Id(1), Make.Put("v").Decide(absent));
-        Assert.Equal(Make.Version(4, 2), next.Forgotten);
+        Assert.Equal((false, Make.Version(4, 2)), (absent.Exists, absent.DedupWatermark));
+        var next = absent.Apply(Make.Version(5, 1), Make.Id(1), Make.Put("v").Decide(absent));
+        Assert.Equal(Make.Version(4, 2), next.DedupWatermark);
     }
 
     [Fact]
-    public void Whatever_a_record_is_made_of_is_read_back_from_it()
+    public void Record_round_trips_every_combination_of_fields()
     {
         var version = Make.Version(4, 2);
         var other = Make.Version(2, 7);
-        var applied = new Writer(Make.Id(1), version, Outcome.Applied, 0);
-        Writer[][] lists =
+        var applied = new DedupEntry(Make.Id(1), version, Outcome.Applied, 0);
+        DedupEntry[][] lists =
         [
             [],
             [applied],
@@ -108,11 +108,11 @@ public class RecordTests
             [applied with { Id = default }],
             [applied with { Version = other }, applied],
         ];
-        var read = 0;
+        var combinations = 0;
         foreach (var modified in new[] { version, other, EntryVersion.None })
         foreach (var expiresAt in new[] { 0L, 5 })
-        foreach (var writers in lists)
-        foreach (var forgotten in new[] { EntryVersion.None, other, version.Before })
+        foreach (var entries in lists)
+        foreach (var watermark in new[] { EntryVersion.None, other, version.Predecessor })
         foreach (var (keeps, previous) in new[] { (false, null), (true, null), (true, Make.Bytes("p")) })
         {
             var record = new Record
@@ -120,18 +120,18 @@ public class RecordTests
                 Version = version,
                 Modified = modified,
                 ExpiresAt = expiresAt,
-                Writers = [.. writers],
-                Forgotten = forgotten,
+                RecentRequests = [.. entries],
+                DedupWatermark = watermark,
                 KeepsPrevious = keeps,
                 Previous = previous,
             };
             Assert.Equal(
-                (version, modified, expiresAt, forgotten, keeps, previous),
-                (record.Version, record.Modified, record.ExpiresAt, record.Forgotten, record.KeepsPrevious, record.Previous)
+                (version, modified, expiresAt, watermark, keeps, previous),
+                (record.Version, record.Modified, record.ExpiresAt, record.DedupWatermark, record.KeepsPrevious, record.Previous)
             );
-            Assert.Equal(writers, record.Writers);
-            read++;
+            Assert.Equal(entries, record.RecentRequests);
+            combinations++;
         }
-        Assert.Equal(378, read);
+        Assert.Equal(378, combinations);
     }
 }

@@ -7,52 +7,52 @@ namespace Firecloud.Tests.Protocol;
 public class RecoveryMemoryTests
 {
     private const int ChunkSize = 4096;
-    private const long MostHeld = 64 << 10;
+    private const long MaxBufferedBytes = 64 << 10;
 
     [Theory]
     [InlineData(1)] // All members respond at the same rate.
     [InlineData(10)] // The master responds only in every tenth round.
-    public void A_replica_takes_ten_times_its_memory_and_more(int pace)
+    public void Recovery_transfers_over_ten_times_its_memory_limit_with_bounded_memory_use(int masterInterval)
     {
-        var rig = new RecoveryRig(Make.Configuration(shards: 32), keys: 2000, ChunkSize, MostHeld, valueLength: 1000);
-        Assert.True(rig.Stores[0].Count * 1000 > 10 * 2 * MostHeld);
-        var (most, kept) = (0L, new Queue<StateChunk>());
+        var rig = new RecoveryHarness(Make.Configuration(shards: 32), keys: 2000, ChunkSize, MaxBufferedBytes, valueLength: 1000);
+        Assert.True(rig.Stores[0].Count * 1000 > 10 * 2 * MaxBufferedBytes);
+        var (peakBytes, delayedChunks) = (0L, new Queue<StateChunk>());
         var (written, round) = (0L, 0);
         rig.Run(
-            asked: questions =>
+            onRequests: requests =>
             {
                 // Memory use consists of in-flight chunks, records that await other members' responses, and records written since
                 // the last sync. That sync triggered the current requests.
-                var underWay = questions.OfType<StateQuestion>().Count() + kept.Count;
-                most = Math.Max(
-                    most,
-                    underWay * ChunkSize + rig.Recovery.BytesHeld + (rig.Recovery.RecordsTaken - written) * 1500
+                var inFlight = requests.OfType<StateTransferRequest>().Count() + delayedChunks.Count;
+                peakBytes = Math.Max(
+                    peakBytes,
+                    inFlight * ChunkSize + rig.Recovery.BufferedBytes + (rig.Recovery.RecordsCopied - written) * 1500
                 );
-                written = rig.Recovery.RecordsTaken;
-                if (++round % pace == 0)
-                    while (kept.TryDequeue(out var chunk))
+                written = rig.Recovery.RecordsCopied;
+                if (++round % masterInterval == 0)
+                    while (delayedChunks.TryDequeue(out var chunk))
                         rig.Recovery.OnChunk(chunk);
             },
             onChunk: chunk =>
             {
-                if (chunk.From == 0 && pace > 1)
-                    kept.Enqueue(chunk);
+                if (chunk.From == 0 && masterInterval > 1)
+                    delayedChunks.Enqueue(chunk);
                 else
                     rig.Recovery.OnChunk(chunk);
             }
         );
-        rig.AssertWhole();
-        Assert.InRange(most, MostHeld / 2, 3 * MostHeld);
+        rig.AssertComplete();
+        Assert.InRange(peakBytes, MaxBufferedBytes / 2, 3 * MaxBufferedBytes);
     }
 
     [Fact]
-    public void A_leaf_that_is_larger_than_the_memory_is_taken_all_the_same()
+    public void Recovery_transfers_a_leaf_that_exceeds_its_memory_limit()
     {
         // Each Merkle tree leaf holds about 31 KB, but the memory limit is 4 KB.
-        var rig = new RecoveryRig(Make.Configuration(), keys: 2000, ChunkSize, mostHeld: 4096, valueLength: 1000);
-        var most = 0L;
-        rig.Run(asked: _ => most = Math.Max(most, rig.Recovery.BytesHeld));
-        Assert.Equal(2000, rig.Lost.Count);
-        Assert.InRange(most, 1, 2 * 4096 + 2 * ChunkSize);
+        var rig = new RecoveryHarness(Make.Configuration(), keys: 2000, ChunkSize, maxBufferedBytes: 4096, valueLength: 1000);
+        var peakBytes = 0L;
+        rig.Run(onRequests: _ => peakBytes = Math.Max(peakBytes, rig.Recovery.BufferedBytes));
+        Assert.Equal(2000, rig.RecoveringStore.Count);
+        Assert.InRange(peakBytes, 1, 2 * 4096 + 2 * ChunkSize);
     }
 }

@@ -12,11 +12,11 @@ public class ScanTests
     private const int Shards = 3;
 
     [Fact]
-    public void Keys_that_a_quorum_holds_are_found_once_and_tombstones_are_not()
+    public void Scan_returns_each_quorum_accepted_key_once_and_skips_tombstones()
     {
-        var bench = new Bench(shards: Shards);
+        var bench = new ScanHarness(shards: Shards);
         for (var i = 0; i < 500; i++)
-            bench.Hold($"k{i}", Make.Version(1, 1), i % 3 == 0 ? null : $"v{i}", 0, 1, 2);
+            bench.StoreAccepted($"k{i}", Make.Version(1, 1), i % 3 == 0 ? null : $"v{i}", 0, 1, 2);
         var found = bench.Run(size: 200);
         Assert.All(found, k => Assert.True(k.IsDecided));
         Assert.Equal(
@@ -30,124 +30,124 @@ public class ScanTests
     [InlineData(true, 1, 2, 3)]
     [InlineData(false, 0)]
     [InlineData(false, 2, 3)]
-    public void A_newest_version_is_decided_where_its_holders_are_a_quorum(bool decided, params int[] holders)
+    public void Scan_marks_a_key_as_decided_only_if_a_quorum_has_its_latest_version(bool decided, params int[] holders)
     {
-        var bench = new Bench();
-        bench.Hold("k", Make.Version(1, 1), "old", 0, 1, 2, 3);
-        bench.Hold("k", Make.Version(1, 2), "new", holders);
+        var bench = new ScanHarness();
+        bench.StoreAccepted("k", Make.Version(1, 1), "old", 0, 1, 2, 3);
+        bench.StoreAccepted("k", Make.Version(1, 2), "new", holders);
         var key = Assert.Single(bench.Run());
         Assert.Equal(decided, key.IsDecided);
     }
 
     [Fact]
-    public void What_is_only_heard_does_not_count_and_is_asked_for()
+    public void Scan_does_not_count_unaccepted_records_towards_a_quorum()
     {
-        var bench = new Bench();
-        bench.Hold("k", Make.Version(1, 1), "v", 0);
-        bench.Hear("k", Make.Version(1, 1), "v", 1, 2, 3);
+        var bench = new ScanHarness();
+        bench.StoreAccepted("k", Make.Version(1, 1), "v", 0);
+        bench.StoreUnaccepted("k", Make.Version(1, 1), "v", 1, 2, 3);
         Assert.False(Assert.Single(bench.Run()).IsDecided);
     }
 
     [Fact]
-    public void What_one_member_still_holds_and_the_others_have_dropped_does_not_come_back()
+    public void Scan_does_not_resurrect_a_purged_key_from_the_stale_page_of_one_member()
     {
         ScannedKey Run(Rules rules)
         {
-            var bench = new Bench(rules: rules);
-            var owner = new OwnerBench(bench.Replicas).Own();
+            var bench = new ScanHarness(rules: rules);
+            var owner = new OwnerHarness(bench.Replicas).BecomeOwner();
             owner.Run(1, Make.Put("v"));
-            bench.Page(3); // Member 3 returns its page while it still stores the value.
+            bench.DeliverPage(3); // Member 3 returns its page while it still stores the value.
             owner.Run(2, Operation.Delete());
             // All members have accepted and then purged the tombstone.
-            Assert.All(bench.Replicas.Stores, s => Assert.False(s.Get(0, Make.Key).Record.Held));
-            bench.Page(0);
-            bench.Page(1);
-            bench.Page(2);
-            return Assert.Single(bench.Scan.Take(9));
+            Assert.All(bench.Replicas.Stores, s => Assert.False(s.Get(0, Make.Key).Record.Exists));
+            bench.DeliverPage(0);
+            bench.DeliverPage(1);
+            bench.DeliverPage(2);
+            return Assert.Single(bench.Scan.TakeKeys(9));
         }
 
         // The key is undecided, so the caller reads it with a get, which finds the key absent.
         Assert.False(Run(Rules.Protocol).IsDecided);
-        var trapped = Run(new AnyScan());
-        Assert.Equal((true, "v"), (trapped.IsDecided, Make.Text(trapped.Value)));
+        var mutantResult = Run(new ScanWithoutQuorumAgreement());
+        Assert.Equal((true, "v"), (mutantResult.IsDecided, Make.Text(mutantResult.Value)));
     }
 
     [Fact]
-    public void A_page_of_a_life_that_another_page_outdates_is_asked_for_again()
+    public void Scan_requests_a_page_again_if_it_came_from_a_stale_incarnation()
     {
-        var bench = new Bench();
-        bench.Hold("k", Make.Version(1, 1), "v", 0, 1, 2, 3);
-        bench.Page(0);
+        var bench = new ScanHarness();
+        bench.StoreAccepted("k", Make.Version(1, 1), "v", 0, 1, 2, 3);
+        bench.DeliverPage(0);
         foreach (var store in bench.Replicas.Stores)
-            store.Lives = new Lives([1, 0, 0, 0]);
-        bench.Page(1);
-        bench.Scan.Leave(2);
-        bench.Scan.Leave(3);
+            store.CrashVector = new CrashVector([1, 0, 0, 0]);
+        bench.DeliverPage(1);
+        bench.Scan.RemoveMember(2);
+        bench.Scan.RemoveMember(3);
         // Member 0 has lost its state since sending its page, so only one vote remains.
-        Assert.Empty(bench.Scan.Take(9));
-        Assert.True(bench.Scan.Wants(0));
-        bench.Page(0);
-        Assert.True(Assert.Single(bench.Scan.Take(9)).IsDecided);
+        Assert.Empty(bench.Scan.TakeKeys(9));
+        Assert.True(bench.Scan.NeedsPage(0));
+        bench.DeliverPage(0);
+        Assert.True(Assert.Single(bench.Scan.TakeKeys(9)).IsDecided);
     }
 
     [Fact]
-    public void Without_a_quorum_nothing_is_decided_and_who_comes_back_goes_on_where_the_scan_is()
+    public void Scan_pauses_without_a_quorum_and_resumes_at_its_position_when_members_return()
     {
-        var bench = new Bench(shards: Shards);
+        var bench = new ScanHarness(shards: Shards);
         for (var i = 0; i < 100; i++)
-            bench.Hold($"k{i}", Make.Version(1, 1), "v", 0, 1, 2, 3);
-        bench.Scan.Leave(3);
-        var found = bench.Some(size: 100, times: 3);
-        bench.Scan.Leave(0);
+            bench.StoreAccepted($"k{i}", Make.Version(1, 1), "v", 0, 1, 2, 3);
+        bench.Scan.RemoveMember(3);
+        var found = bench.RunRounds(size: 100, rounds: 3);
+        bench.Scan.RemoveMember(0);
         Assert.False(bench.Scan.HasQuorum);
-        Assert.Empty(bench.Scan.Take(1000));
-        bench.Scan.Join(3);
+        Assert.Empty(bench.Scan.TakeKeys(1000));
+        bench.Scan.AddMember(3);
         Assert.True(bench.Scan.HasQuorum);
-        found.AddRange(bench.Some(size: 100, times: 2));
-        bench.Scan.Join(0);
+        found.AddRange(bench.RunRounds(size: 100, rounds: 2));
+        bench.Scan.AddMember(0);
         found.AddRange(bench.Run(size: 100));
         Assert.Equal(100, found.Count);
         Assert.Equal(100, found.Select(k => k.Key).Distinct().Count());
     }
 
     [Fact]
-    public void Late_and_repeated_pages_change_nothing_and_impossible_ones_are_refused()
+    public void Scan_ignores_duplicate_pages_and_rejects_invalid_pages()
     {
-        var bench = new Bench();
+        var bench = new ScanHarness();
         for (var i = 0; i < 20; i++)
-            bench.Hold($"k{i}", Make.Version(1, 1), "v", 0, 1, 2, 3);
-        var page = bench.Read(1, bench.Scan.Next(1), 200);
-        Assert.True(bench.Scan.Add(page));
-        Assert.True(bench.Scan.Add(page));
-        Assert.Equal(page.UpTo, bench.Scan.Next(1));
+            bench.StoreAccepted($"k{i}", Make.Version(1, 1), "v", 0, 1, 2, 3);
+        var page = bench.Read(1, bench.Scan.GetNextPosition(1), 200);
+        Assert.True(bench.Scan.AddPage(page));
+        Assert.True(bench.Scan.AddPage(page));
+        Assert.Equal(page.UpTo, bench.Scan.GetNextPosition(1));
         Assert.Equal(20, bench.Run().Count);
 
-        Assert.False(bench.Scan.Add(page with { Epoch = 2 }));
-        Assert.False(bench.Scan.Add(page with { UpTo = page.After }));
-        Assert.False(bench.Scan.Add(page with { UpTo = new ScanPosition(2, 0, null) }));
-        Assert.False(bench.Scan.Add(page with { Entries = [.. page.Entries.Reverse()] }));
-        Assert.False(bench.Scan.Add(page with { After = page.UpTo, UpTo = page.UpTo.NextLeaf() }));
+        Assert.False(bench.Scan.AddPage(page with { Epoch = 2 }));
+        Assert.False(bench.Scan.AddPage(page with { UpTo = page.After }));
+        Assert.False(bench.Scan.AddPage(page with { UpTo = new ScanPosition(2, 0, null) }));
+        Assert.False(bench.Scan.AddPage(page with { Entries = [.. page.Entries.Reverse()] }));
+        Assert.False(bench.Scan.AddPage(page with { After = page.UpTo, UpTo = page.UpTo.NextLeaf() }));
     }
 
     [Fact]
-    public void A_page_is_bounded_and_an_empty_cluster_takes_few()
+    public void ScanServer_limits_the_page_size_and_covers_an_empty_store_in_few_pages()
     {
-        var bench = new Bench();
+        var bench = new ScanHarness();
         for (var i = 0; i < 3000; i++)
-            bench.Hold($"k{i}", Make.Version(1, 1), "v", 0);
+            bench.StoreAccepted($"k{i}", Make.Version(1, 1), "v", 0);
         Assert.Equal(256, bench.Read(0, default, int.MaxValue).Entries.Count);
         Assert.InRange(bench.Read(0, default, 500).Entries.Count, 1, 20);
         Assert.Single(bench.Read(0, default, 1).Entries);
-        var empty = new Bench(shards: 256);
+        var empty = new ScanHarness(shards: 256);
         Assert.Empty(empty.Run());
         // There are 256 × 64 leaves and a page covers 4,096, so each of the four members sends four pages.
-        Assert.Equal(4 * 4, empty.Pages);
+        Assert.Equal(4 * 4, empty.PageCount);
     }
 
     [Fact]
-    public void It_names_a_ballot_that_no_version_chosen_before_it_exceeds()
+    public void Scan_reports_the_highest_promised_ballot_across_shards()
     {
-        var bench = new Bench(shards: Shards);
+        var bench = new ScanHarness(shards: Shards);
         bench.Replicas.Stores[1].SetPromised(2, Make.Ballot(7));
         bench.Replicas.Stores[3].SetPromised(0, Make.Ballot(5));
         bench.Run();
@@ -155,33 +155,33 @@ public class ScanTests
     }
 
     [Fact]
-    public void Pages_of_any_size_in_any_order_give_what_the_whole_stores_give() =>
+    public void Scan_result_matches_the_store_contents_for_any_page_size_and_order() =>
         Gen.Int.Sample(
             seed =>
             {
                 var random = new Random(seed);
-                var bench = new Bench(shards: 1 + random.Next(4));
+                var bench = new ScanHarness(shards: 1 + random.Next(4));
                 for (var i = random.Next(60); i > 0; i--)
                 {
                     int[] members = [.. Enumerable.Range(0, 4).Where(_ => random.Next(3) > 0)];
                     var (version, value) = (Make.Version(1, (ulong)random.Next(1, 5)), random.Next(4) == 0 ? null : "v");
                     if (random.Next(5) > 0)
-                        bench.Hold($"k{random.Next(30)}", version, value, members);
+                        bench.StoreAccepted($"k{random.Next(30)}", version, value, members);
                     else
-                        bench.Hear($"k{random.Next(30)}", version, value, members);
+                        bench.StoreUnaccepted($"k{random.Next(30)}", version, value, members);
                 }
                 var found = bench.Run(random.Next(1, 400), random).ToDictionary(k => k.Key);
                 for (var i = 0; i < 30; i++)
                 {
                     var key = new Key($"k{i}");
-                    var answers = bench.Replicas.Stores.Select(s => s.Get(key.Shard(bench.Shards), key)).ToArray();
-                    var newest = answers.MaxBy(a => a.Record.Version).Record;
+                    var responses = bench.Replicas.Stores.Select(s => s.Get(key.Shard(bench.Shards), key)).ToArray();
+                    var newest = responses.MaxBy(a => a.Record.Version).Record;
                     var votes = Enumerable
                         .Range(0, 4)
-                        .Where(m => answers[m].Record.Version == newest.Version && !answers[m].Heard)
+                        .Where(m => responses[m].Record.Version == newest.Version && !responses[m].IsUnaccepted)
                         .Sum(m => m == 0 ? 2 : 1);
                     var expected =
-                        !newest.Held ? "absent"
+                        !newest.Exists ? "absent"
                         : votes < 3 ? "asked"
                         : newest.IsTombstone ? "absent"
                         : "there";
@@ -197,35 +197,35 @@ public class ScanTests
         );
 
     [Fact]
-    public void While_owners_write_delete_and_drop_no_deleted_key_comes_back_and_no_key_is_missed()
+    public void Scan_neither_resurrects_nor_misses_keys_during_concurrent_writes_deletes_and_purges()
     {
         for (var seed = 0; seed < 400; seed++)
-            Assert.True(RunsWell(seed, Rules.Protocol), $"seed {seed}");
-        Assert.Contains(Enumerable.Range(0, 400), seed => !RunsWell(seed, new AnyScan()));
+            Assert.True(IsScanResultValid(seed, Rules.Protocol), $"seed {seed}");
+        Assert.Contains(Enumerable.Range(0, 400), seed => !IsScanResultValid(seed, new ScanWithoutQuorumAgreement()));
     }
 
     // Chooses a value or tombstone for each of six keys, and then interleaves writes, deliveries and scan pages in a seeded
     // random order. Returns true if the scan result is valid.
-    private static bool RunsWell(int seed, Rules rules)
+    private static bool IsScanResultValid(int seed, Rules rules)
     {
         var random = new Random(seed);
-        var bench = new Bench(rules: rules);
-        var owner = new OwnerBench(bench.Replicas).Own();
+        var bench = new ScanHarness(rules: rules);
+        var owner = new OwnerHarness(bench.Replicas).BecomeOwner();
         Key[] keys = [.. Enumerable.Range(0, 6).Select(i => new Key($"k{i}"))];
         var number = 0ul;
         foreach (var key in keys)
         {
             owner.Submit(++number, Make.Put("old"), key);
             if (random.Next(2) == 0)
-                owner.Settle();
+                owner.DeliverAll();
             if (random.Next(2) == 0)
                 owner.Submit(++number, Operation.Delete(), key);
             owner.DeliverOnly(0, _ => true);
             // A quorum has now accepted the write, but the other members may not have.
             owner.DeliverOnly(1 + random.Next(3), _ => true);
         }
-        var atBegin = keys.ToDictionary(k => k, k => bench.Replicas.Stores[0].Get(0, k).Record);
-        var maybe = keys.ToDictionary(k => k, _ => (HashSet<string>)[]);
+        var initialRecords = keys.ToDictionary(k => k, k => bench.Replicas.Stores[0].Get(0, k).Record);
+        var concurrentValues = keys.ToDictionary(k => k, _ => (HashSet<string>)[]);
         var found = new List<ScannedKey>();
         while (!bench.Scan.IsDone)
         {
@@ -235,25 +235,25 @@ public class ScanTests
                 case 0:
                     var key = keys[random.Next(keys.Length)];
                     var value = random.Next(2) == 0 ? null : $"v{number}";
-                    maybe[key].Add(value ?? "absent");
+                    concurrentValues[key].Add(value ?? "absent");
                     owner.Submit(++number, value is null ? Operation.Delete() : Make.Put(value), key);
                     break;
                 case 1:
                     owner.DeliverOnly(member, _ => random.Next(2) == 0);
                     break;
                 case 2:
-                    owner.Settle();
+                    owner.DeliverAll();
                     break;
                 default:
-                    if (bench.Scan.Wants(member))
-                        bench.Page(member, random.Next(1, 300));
+                    if (bench.Scan.NeedsPage(member))
+                        bench.DeliverPage(member, random.Next(1, 300));
                     break;
             }
-            found.AddRange(bench.Scan.Take(3));
+            found.AddRange(bench.Scan.TakeKeys(3));
         }
         return keys.All(key =>
         {
-            var before = atBegin[key].Value is null ? "absent" : "old";
+            var before = initialRecords[key].Value is null ? "absent" : "old";
             var now = found.Where(f => f.Key == key).ToArray() switch
             {
                 [] => "absent",
@@ -261,25 +261,25 @@ public class ScanTests
                 [_] => before, // The key is undecided, so the caller would read it with a get.
                 _ => "twice",
             };
-            return now == before || maybe[key].Contains(now);
+            return now == before || concurrentValues[key].Contains(now);
         });
     }
 
     // A mutant that treats every scanned key as decided, even without a quorum. Mutant: anyread.
-    private sealed class AnyScan : Rules
+    private sealed class ScanWithoutQuorumAgreement : Rules
     {
-        public override bool ScanDecides(Votes votes, uint holders) => true;
+        public override bool ScanProvesChosen(Votes votes, uint acceptors) => true;
     }
 
-    private sealed class Bench
+    private sealed class ScanHarness
     {
-        public Bench(int shards = 1, Rules? rules = null)
+        public ScanHarness(int shards = 1, Rules? rules = null)
         {
             Shards = shards;
             Replicas = new Replicas(shards);
             Scan = new Scan(Replicas.Configuration, rules);
             for (var i = 0; i < 4; i++)
-                Scan.Join(i);
+                Scan.AddMember(i);
         }
 
         public int Shards { get; }
@@ -288,39 +288,39 @@ public class ScanTests
 
         public Scan Scan { get; }
 
-        public int Pages { get; private set; }
+        public int PageCount { get; private set; }
 
-        public void Hold(string key, EntryVersion version, string? value, params int[] members) =>
-            Keep(key, Make.Written(version, value), false, members);
+        public void StoreAccepted(string key, EntryVersion version, string? value, params int[] members) =>
+            StoreRecord(key, Make.BlindWriteRecord(version, value), false, members);
 
-        public void Hear(string key, EntryVersion version, string? value, params int[] members) =>
-            Keep(key, Make.Written(version, value), true, members);
+        public void StoreUnaccepted(string key, EntryVersion version, string? value, params int[] members) =>
+            StoreRecord(key, Make.BlindWriteRecord(version, value), true, members);
 
-        public ScanAnswer Read(int member, ScanPosition after, int size)
+        public ScanResponse Read(int member, ScanPosition after, int size)
         {
-            Pages++;
-            return ScanServer.Read(
+            PageCount++;
+            return ScanServer.ReadPage(
                 Replicas.Stores[member],
                 Replicas.Configuration,
                 member,
-                new ScanQuestion(1, 0, after, true),
+                new ScanRequest(1, 0, after, true),
                 size
             );
         }
 
-        public void Page(int member, int size = 1000) => Assert.True(Scan.Add(Read(member, Scan.Next(member), size)));
+        public void DeliverPage(int member, int size = 1000) => Assert.True(Scan.AddPage(Read(member, Scan.GetNextPosition(member), size)));
 
-        public List<ScannedKey> Some(int size, int times)
+        public List<ScannedKey> RunRounds(int size, int rounds)
         {
             var found = new List<ScannedKey>();
-            for (; times > 0; times--)
+            for (; rounds > 0; rounds--)
             {
                 for (var member = 0; member < 4; member++)
                 {
-                    if (Scan.Wants(member))
-                        Page(member, size);
+                    if (Scan.NeedsPage(member))
+                        DeliverPage(member, size);
                 }
-                found.AddRange(Scan.Take(int.MaxValue));
+                found.AddRange(Scan.TakeKeys(int.MaxValue));
             }
             return found;
         }
@@ -330,21 +330,21 @@ public class ScanTests
             var found = new List<ScannedKey>();
             while (!Scan.IsDone)
             {
-                var wanting = Enumerable.Range(0, 4).Where(Scan.Wants).ToArray();
-                if (wanting.Length > 0)
-                    Page(wanting[random?.Next(wanting.Length) ?? 0], size);
-                found.AddRange(Scan.Take(7));
+                var pendingMembers = Enumerable.Range(0, 4).Where(Scan.NeedsPage).ToArray();
+                if (pendingMembers.Length > 0)
+                    DeliverPage(pendingMembers[random?.Next(pendingMembers.Length) ?? 0], size);
+                found.AddRange(Scan.TakeKeys(7));
             }
             return found;
         }
 
-        private void Keep(string name, Record record, bool heard, int[] members)
+        private void StoreRecord(string name, Record record, bool isUnaccepted, int[] members)
         {
             var key = new Key(name);
             foreach (var store in members.Select(m => Replicas.Stores[m]))
             {
                 if (store.Get(key.Shard(Shards), key).Record.Version < record.Version)
-                    store.Keep(key.Shard(Shards), key, new StoredRecord(record, heard));
+                    store.StoreRecord(key.Shard(Shards), key, new StoredRecord(record, isUnaccepted));
             }
         }
     }

@@ -23,26 +23,26 @@ public class SteadyLoadTests
     [Theory]
     [InlineData(0)]
     [InlineData(1)]
-    public void Puts_and_deletes_of_one_client_never_wait_for_a_tombstone_to_go(int at)
+    public void Sequential_puts_and_deletes_are_not_delayed_by_tombstone_purges(int nodeIndex)
     {
-        var nodes = new TimedNodes(Limits, shards: 4);
-        var (number, longest) = (0, 0L);
-        Next();
+        var nodes = new VirtualTimeCluster(Limits, shards: 4);
+        var (number, maxLatencyMs) = (0, 0L);
+        SubmitNext();
         nodes.RunUntil(60_000);
-        _output.WriteLine($"Completed {number} operations with a maximum latency of {longest} ms.");
-        Assert.True(nodes.Stores[0].GetDropped(0) > default(Firecloud.Protocol.EntryVersion), "No tombstone was purged.");
-        Assert.InRange(longest, 1, 10);
+        _output.WriteLine($"Completed {number} operations with a maximum latency of {maxLatencyMs} ms.");
+        Assert.True(nodes.Stores[0].GetPurgeWatermark(0) > default(Firecloud.Protocol.EntryVersion), "No tombstone was purged.");
+        Assert.InRange(maxLatencyMs, 1, 10);
         Assert.True(number > 10_000, $"{number}");
 
-        void Next()
+        void SubmitNext()
         {
-            var call = nodes.Call(at, new Key($"k{number / 2}"), number % 2 == 0 ? Make.Put("v") : Operation.Delete());
+            var call = nodes.Call(nodeIndex, new Key($"k{number / 2}"), number % 2 == 0 ? Make.Put("v") : Operation.Delete());
             number++;
-            call.Then = () =>
+            call.OnCompleted = () =>
             {
                 Assert.Equal(ResultKind.Done, call.Result.Kind);
-                longest = Math.Max(longest, call.ToldAtMs - call.CalledAtMs);
-                Next();
+                maxLatencyMs = Math.Max(maxLatencyMs, call.CompletedAtMs - call.CalledAtMs);
+                SubmitNext();
             };
         }
     }
@@ -54,16 +54,16 @@ public class SteadyLoadTests
     [InlineData(3, true)]
     [InlineData(0, true)]
     [InlineData(-1, true)]
-    public void Where_answers_take_longer_than_an_attempt_every_request_is_done_by_its_first_owner(int down, bool blindly)
+    public void All_requests_complete_without_a_takeover_when_responses_take_longer_than_the_attempt_timeout(int failedMember, bool useBlindWrites)
     {
-        var nodes = new TimedNodes(Limits, shards: 1) { AnswerMs = 2000 };
-        if (down >= 0)
-            nodes.Silence(down);
+        var nodes = new VirtualTimeCluster(Limits, shards: 1) { ResponseDelayMs = 2000 };
+        if (failedMember >= 0)
+            nodes.FailMember(failedMember);
         var calls = new List<TimedCall>();
         for (var i = 0; i < 600; i++)
         {
             nodes.RunUntil(i * 50);
-            calls.Add(nodes.Call(1 + i % 2, new Key($"k{i % 5}"), blindly ? Make.Put($"{i}") : Operation.Increment(1)));
+            calls.Add(nodes.Call(1 + i % 2, new Key($"k{i % 5}"), useBlindWrites ? Make.Put($"{i}") : Operation.Increment(1)));
         }
         nodes.RunUntil(60_000);
         Assert.Equal(["600 Done"], calls.GroupBy(c => c.Result.Kind).Select(g => $"{g.Count()} {g.Key}"));
@@ -75,12 +75,12 @@ public class SteadyLoadTests
     [Theory]
     [InlineData(RequestMode.MustOwn, 1)]
     [InlineData(RequestMode.MustOwn, 4)]
-    [InlineData(RequestMode.PassOn, 4)]
+    [InlineData(RequestMode.Forward, 4)]
     [InlineData(RequestMode.MustOwn, 4, 5000)]
-    public void One_client_does_not_keep_others_writes_from_being_done(object modeValue, int asked, ulong above = 1)
+    public void Client_that_floods_increasing_ballots_does_not_block_the_writes_of_other_clients(object modeValue, int targetCount, ulong roundIncrement = 1)
     {
         var mode = (RequestMode)modeValue;
-        var nodes = new TimedNodes(Limits, shards: 1) { AnswerMs = 5 };
+        var nodes = new VirtualTimeCluster(Limits, shards: 1) { ResponseDelayMs = 5 };
         var calls = new List<TimedCall>();
         for (var i = 0; i < 10_000; i++)
         {
@@ -89,14 +89,14 @@ public class SteadyLoadTests
                 calls.Add(nodes.Call(i / 100 % 4, new Key($"k{i % 7}"), Make.Put($"{i}")));
             if (i < 1000)
                 continue;
-            var named = nodes.Nodes[0].Proposer.Owner(0).HighestSeen;
-            named = named with { Round = named.Round + above, Boot = 1 };
-            nodes.Attack(
-                i % asked,
+            var ballot = nodes.Nodes[0].Proposer.GetOwner(0).HighestSeen;
+            ballot = ballot with { Round = ballot.Round + roundIncrement, Boot = 1 };
+            nodes.SendUntrustedBatch(
+                i % targetCount,
                 new RequestBatch(
                     9,
                     (ulong)i,
-                    [Make.Request((ulong)i, Operation.Increment(1), named, attempt: 2, mode: mode, key: new Key("a"))]
+                    [Make.Request((ulong)i, Operation.Increment(1), ballot, attempt: 2, mode: mode, key: new Key("a"))]
                 )
             );
         }
@@ -106,7 +106,7 @@ public class SteadyLoadTests
                 ", ",
                 calls
                     .GroupBy(c => c.Result.Kind)
-                    .Select(g => $"{g.Count()} {g.Key}, at most {g.Max(c => c.ToldAtMs - c.CalledAtMs)} ms")
+                    .Select(g => $"{g.Count()} {g.Key}, at most {g.Max(c => c.CompletedAtMs - c.CalledAtMs)} ms")
             )
         );
         Assert.Equal(["100 Done"], calls.GroupBy(c => c.Result.Kind).Select(g => $"{g.Count()} {g.Key}"));

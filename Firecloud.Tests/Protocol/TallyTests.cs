@@ -7,10 +7,10 @@ namespace Firecloud.Tests.Protocol;
 
 public class TallyTests
 {
-    private static readonly Lives First = new(4);
+    private static readonly CrashVector InitialCrashVector = new(4);
 
     [Fact]
-    public void Every_set_of_answers_is_a_quorum_exactly_if_its_votes_are()
+    public void Tally_reports_a_quorum_if_and_only_if_the_responding_members_have_enough_votes()
     {
         var votes = Make.Votes();
         for (var set = 0u; set < 16; set++)
@@ -19,41 +19,41 @@ public class TallyTests
             for (var i = 0; i < 4; i++)
             {
                 if ((set >> i & 1) != 0)
-                    tally.Add(i, First);
+                    tally.Add(i, InitialCrashVector);
             }
-            Assert.Equal((set, set, votes.IsQuorum(set)), (tally.Answered, tally.Counted(votes), tally.IsQuorum(votes)));
-            for (var among = 0u; among < 16; among++)
-                Assert.Equal(votes.IsQuorum(set & among), tally.IsQuorum(votes, among));
+            Assert.Equal((set, set, votes.IsQuorum(set)), (tally.Responded, tally.GetCountedMembers(votes), tally.IsQuorum(votes)));
+            for (var subset = 0u; subset < 16; subset++)
+                Assert.Equal(votes.IsQuorum(set & subset), tally.IsQuorum(votes, subset));
         }
     }
 
     [Fact]
-    public void A_repeated_answer_counts_once()
+    public void Tally_counts_a_duplicate_response_only_once()
     {
         var votes = Make.Votes();
         var tally = default(Tally);
         for (var i = 0; i < 5; i++)
-            tally.Add(1, First);
-        Assert.Equal(0b0010u, tally.Counted(votes));
+            tally.Add(1, InitialCrashVector);
+        Assert.Equal(0b0010u, tally.GetCountedMembers(votes));
         Assert.False(tally.IsQuorum(votes));
-        tally.Add(2, First);
+        tally.Add(2, InitialCrashVector);
         Assert.False(tally.IsQuorum(votes));
-        tally.Add(0, First);
+        tally.Add(0, InitialCrashVector);
         Assert.True(tally.IsQuorum(votes));
         tally.Clear();
-        Assert.Equal(0u, tally.Answered);
+        Assert.Equal(0u, tally.Responded);
     }
 
     // Compares the tally with a naive implementation for every combination of four crash vectors whose incarnations are 0 or 1.
     [Fact]
-    public void Members_of_which_another_answer_knows_a_later_life_do_not_count()
+    public void Tally_excludes_a_member_if_another_response_reports_a_later_incarnation_of_that_member()
     {
         var votes = Make.Votes();
-        for (var known = 0; known < 1 << 16; known++)
+        for (var combination = 0; combination < 1 << 16; combination++)
         {
-            var vectors = new Lives[4];
+            var vectors = new CrashVector[4];
             for (var i = 0; i < 4; i++)
-                vectors[i] = new Lives([.. Enumerable.Range(0, 4).Select(j => known >> (4 * i + j) & 1)]);
+                vectors[i] = new CrashVector([.. Enumerable.Range(0, 4).Select(j => combination >> (4 * i + j) & 1)]);
             var tally = default(Tally);
             for (var i = 0; i < 4; i++)
                 tally.Add(i, vectors[i]);
@@ -63,46 +63,46 @@ public class TallyTests
                 if (vectors.All(v => v[i] <= vectors[i][i]))
                     expected |= 1u << i;
             }
-            if (tally.Counted(votes) != expected)
-                Assert.Fail($"{known:x4}: {tally.Counted(votes):b4}, expected {expected:b4}");
+            if (tally.GetCountedMembers(votes) != expected)
+                Assert.Fail($"{combination:x4}: {tally.GetCountedMembers(votes):b4}, expected {expected:b4}");
         }
     }
 
     [Fact]
-    public void An_answer_of_the_new_life_replaces_the_one_of_the_old_life()
+    public void Tally_replaces_the_response_of_an_old_incarnation_with_that_of_the_new_incarnation()
     {
         var votes = Make.Votes();
-        var later = First.Raised(1, 1);
+        var later = InitialCrashVector.WithIncarnation(1, 1);
         var tally = default(Tally);
-        tally.Add(1, First);
+        tally.Add(1, InitialCrashVector);
         tally.Add(0, later);
-        Assert.Equal(0b0001u, tally.Counted(votes));
+        Assert.Equal(0b0001u, tally.GetCountedMembers(votes));
         Assert.False(tally.IsQuorum(votes));
         tally.Add(1, later);
-        Assert.Equal(0b0011u, tally.Counted(votes));
+        Assert.Equal(0b0011u, tally.GetCountedMembers(votes));
         Assert.True(tally.IsQuorum(votes));
     }
 
     [Fact]
-    public void A_member_that_has_not_answered_outdates_nobody()
+    public void Tally_ignores_the_incarnations_of_members_that_have_not_responded()
     {
         var votes = Make.Votes(1, 1, 1);
         var tally = default(Tally);
-        tally.Add(0, new Lives([0, 5, 5]));
-        Assert.Equal(0b001u, tally.Counted(votes));
-        tally.Add(1, new Lives([0, 5, 0]));
-        Assert.Equal(0b011u, tally.Counted(votes));
+        tally.Add(0, new CrashVector([0, 5, 5]));
+        Assert.Equal(0b001u, tally.GetCountedMembers(votes));
+        tally.Add(1, new CrashVector([0, 5, 0]));
+        Assert.Equal(0b011u, tally.GetCountedMembers(votes));
     }
 
     [Fact]
-    public void Lives_only_grow()
+    public void CrashVector_entries_never_decrease()
     {
-        var lives = new Lives([1, 0, 2]);
-        Assert.Same(lives, lives.Raised(0, 1));
-        Assert.Equal(new Lives([1, 3, 2]), lives.Raised(1, 3));
-        Assert.Equal(new Lives([4, 0, 2]), lives.Merged(new Lives([4, 0, 1])));
-        Assert.Equal("1,0,2", lives.ToString());
-        Assert.Equal(new Lives([1, 0, 2]).GetHashCode(), lives.GetHashCode());
-        Assert.False(lives.Equals(new Lives(3)));
+        var crashVector = new CrashVector([1, 0, 2]);
+        Assert.Same(crashVector, crashVector.WithIncarnation(0, 1));
+        Assert.Equal(new CrashVector([1, 3, 2]), crashVector.WithIncarnation(1, 3));
+        Assert.Equal(new CrashVector([4, 0, 2]), crashVector.Merge(new CrashVector([4, 0, 1])));
+        Assert.Equal("1,0,2", crashVector.ToString());
+        Assert.Equal(new CrashVector([1, 0, 2]).GetHashCode(), crashVector.GetHashCode());
+        Assert.False(crashVector.Equals(new CrashVector(3)));
     }
 }

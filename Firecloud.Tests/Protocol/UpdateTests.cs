@@ -8,8 +8,8 @@ namespace Firecloud.Tests.Protocol;
 public class UpdateTests
 {
     private static readonly Record Absent = Record.None;
-    private static readonly Record Tombstone = Make.Written(Make.Version(1, 2), null);
-    private static readonly Record A = Make.Written(Make.Version(1, 1), "a");
+    private static readonly Record Tombstone = Make.BlindWriteRecord(Make.Version(1, 2), null);
+    private static readonly Record RecordA = Make.BlindWriteRecord(Make.Version(1, 1), "a");
 
     [Theory]
     [InlineData(UpdateCondition.None, true, true)]
@@ -17,17 +17,17 @@ public class UpdateTests
     [InlineData(UpdateCondition.Present, false, true)]
     [InlineData(UpdateCondition.ValueEquals, false, true)]
     [InlineData(UpdateCondition.VersionEquals, false, true)]
-    public void A_condition_holds_or_nothing_is_written(UpdateCondition condition, bool ifAbsent, bool ifPresent)
+    public void Update_writes_only_if_its_condition_holds(UpdateCondition condition, bool ifAbsent, bool ifPresent)
     {
         var operation = Set("b", new Update { If = condition, Change = UpdateChange.Set }) with
         {
             Expected = condition == UpdateCondition.ValueEquals ? Make.Bytes("a") : null,
-            ExpectedVersion = condition == UpdateCondition.VersionEquals ? A.Version : EntryVersion.None,
+            ExpectedVersion = condition == UpdateCondition.VersionEquals ? RecordA.Version : EntryVersion.None,
         };
-        foreach (var record in new[] { Absent, Tombstone, A })
+        foreach (var record in new[] { Absent, Tombstone, RecordA })
         {
             var decision = operation.Decide(record);
-            Assert.Equal(record == A ? ifPresent : ifAbsent, decision.Writes);
+            Assert.Equal(record == RecordA ? ifPresent : ifAbsent, decision.Writes);
             Assert.Equal(decision.Writes ? Outcome.Applied : Outcome.NotMatched, decision.Outcome);
             Assert.Equal(decision.Writes ? "b" : null, Make.Text(decision.Value));
         }
@@ -35,7 +35,7 @@ public class UpdateTests
             Assert.False((operation with { Expected = [] }).Decide(Absent).Writes);
         if (condition != UpdateCondition.VersionEquals)
             return;
-        Assert.False((operation with { ExpectedVersion = Make.Version(9, 9) }).Decide(A).Writes);
+        Assert.False((operation with { ExpectedVersion = Make.Version(9, 9) }).Decide(RecordA).Writes);
         Assert.True((operation with { ExpectedVersion = EntryVersion.None }).Decide(Tombstone).Writes);
     }
 
@@ -43,9 +43,9 @@ public class UpdateTests
     [InlineData(null, "xy", "xy")]
     [InlineData("", "", "")]
     [InlineData("a", "xy", "axy")]
-    public void Append_adds_to_the_end_and_tells_the_length(string? value, string part, string result)
+    public void Append_adds_to_the_end_of_the_value_and_returns_the_new_length(string? value, string part, string result)
     {
-        var decision = Set(part, new Update { Change = UpdateChange.Append }).Decide(Held(value));
+        var decision = Set(part, new Update { Change = UpdateChange.Append }).Decide(CreateRecord(value));
         Assert.Equal((result, result.Length), (Make.Text(decision.Value), (int)decision.Number));
     }
 
@@ -54,45 +54,45 @@ public class UpdateTests
     [InlineData("abc", 0, "x", "xbc")]
     [InlineData("abc", 2, "xy", "abxy")]
     [InlineData("abc", 5, "x", "abc\0\0x")]
-    public void SetRange_replaces_a_part_and_fills_with_zeros(string? value, int offset, string part, string result)
+    public void SetRange_overwrites_a_range_and_pads_with_zeros(string? value, int offset, string part, string result)
     {
-        var decision = Set(part, new Update { Change = UpdateChange.SetRange, Offset = offset }).Decide(Held(value));
+        var decision = Set(part, new Update { Change = UpdateChange.SetRange, Offset = offset }).Decide(CreateRecord(value));
         Assert.Equal((result, result.Length), (Make.Text(decision.Value), (int)decision.Number));
     }
 
     [Fact]
-    public void What_would_grow_over_the_limit_is_refused_before_anything_is_allocated()
+    public void Update_returns_TooLarge_before_allocating_a_value_over_the_size_limit()
     {
-        var abc = Held("abc");
+        var abc = CreateRecord("abc");
         Assert.Equal(5, Set("xy", new Update { Change = UpdateChange.Append }).Decide(abc, 5).Number);
-        Says(Outcome.TooLarge, Set("xyz", new Update { Change = UpdateChange.Append }).Decide(abc, 5));
-        Says(Outcome.TooLarge, Set("x", new Update { Change = UpdateChange.SetRange, Offset = 5 }).Decide(abc, 5));
-        Says(Outcome.TooLarge, Set("x", new Update { Change = UpdateChange.SetRange, Offset = int.MaxValue }).Decide(abc, 5));
-        Says(Outcome.TooLarge, Set("sixsix", new Update { Change = UpdateChange.Set }).Decide(abc, 5));
+        AssertFails(Outcome.TooLarge, Set("xyz", new Update { Change = UpdateChange.Append }).Decide(abc, 5));
+        AssertFails(Outcome.TooLarge, Set("x", new Update { Change = UpdateChange.SetRange, Offset = 5 }).Decide(abc, 5));
+        AssertFails(Outcome.TooLarge, Set("x", new Update { Change = UpdateChange.SetRange, Offset = int.MaxValue }).Decide(abc, 5));
+        AssertFails(Outcome.TooLarge, Set("sixsix", new Update { Change = UpdateChange.Set }).Decide(abc, 5));
         // The condition is evaluated before the size limit.
-        Says(
+        AssertFails(
             Outcome.NotMatched,
             Set("xyz", new Update { If = UpdateCondition.Absent, Change = UpdateChange.Append }).Decide(abc, 5)
         );
     }
 
     [Fact]
-    public void Keep_and_delete_need_a_value()
+    public void Keep_and_Delete_updates_require_an_existing_value()
     {
         foreach (var record in new[] { Absent, Tombstone })
         {
-            Says(Outcome.NotMatched, Operation.Of(new Update { Change = UpdateChange.Keep }).Decide(record));
-            Says(Outcome.NotMatched, Operation.Of(new Update { Change = UpdateChange.Delete }).Decide(record));
+            AssertFails(Outcome.NotMatched, Operation.FromUpdate(new Update { Change = UpdateChange.Keep }).Decide(record));
+            AssertFails(Outcome.NotMatched, Operation.FromUpdate(new Update { Change = UpdateChange.Delete }).Decide(record));
         }
-        Assert.Equal("a", Make.Text(Operation.Of(new Update { Change = UpdateChange.Keep }).Decide(A).Value));
+        Assert.Equal("a", Make.Text(Operation.FromUpdate(new Update { Change = UpdateChange.Keep }).Decide(RecordA).Value));
         Assert.True(
-            Operation.Of(new Update { Change = UpdateChange.Delete }).Decide(A) is { Writes: true, Value: null, ExpiresAt: 0 }
+            Operation.FromUpdate(new Update { Change = UpdateChange.Delete }).Decide(RecordA) is { Writes: true, Value: null, ExpiresAt: 0 }
         );
         Assert.True(
-            Operation.Of(new Update { Change = UpdateChange.Delete }) is { Removes: true, NeedsRoom: false, IsBlind: false }
+            Operation.FromUpdate(new Update { Change = UpdateChange.Delete }) is { DeletesKey: true, RequiresDiskSpace: false, IsBlind: false }
         );
         Assert.True(
-            Operation.Of(new Update { Change = UpdateChange.Keep }) is { Removes: false, NeedsRoom: true, IsBlind: false }
+            Operation.FromUpdate(new Update { Change = UpdateChange.Keep }) is { DeletesKey: false, RequiresDiskSpace: true, IsBlind: false }
         );
     }
 
@@ -102,14 +102,14 @@ public class UpdateTests
     [InlineData(ExpiryRule.None, 70, 0)]
     [InlineData(ExpiryRule.At, 0, 99)]
     [InlineData(ExpiryRule.At, 70, 99)]
-    public void An_expiry_is_kept_taken_away_or_set(ExpiryRule rule, long before, long after)
+    public void Update_keeps_clears_or_sets_the_expiration_according_to_its_rule(ExpiryRule rule, long before, long after)
     {
         foreach (var change in new[] { UpdateChange.Keep, UpdateChange.Set, UpdateChange.Append, UpdateChange.SetRange })
         {
             var value = change == UpdateChange.Keep ? null : Make.Bytes("b");
-            var operation = Operation.Of(new Update { Change = change, Expiry = rule }, value, rule == ExpiryRule.At ? 99 : 0);
-            Assert.Null(operation.Update!.Wrong(operation));
-            Assert.Equal(after, operation.Decide(Held("a", before)).ExpiresAt);
+            var operation = Operation.FromUpdate(new Update { Change = change, Expiry = rule }, value, rule == ExpiryRule.At ? 99 : 0);
+            Assert.Null(operation.Update!.Validate(operation));
+            Assert.Equal(after, operation.Decide(CreateRecord("a", before)).ExpiresAt);
         }
     }
 
@@ -121,9 +121,9 @@ public class UpdateTests
     [InlineData(ExpiryConditions.Later, false, true, false, false)]
     [InlineData(ExpiryConditions.Earlier, true, false, false, true)]
     [InlineData(ExpiryConditions.Set | ExpiryConditions.Earlier, false, false, false, true)]
-    public void Conditions_on_the_expiry(ExpiryConditions conditions, bool never, bool before, bool same, bool later)
+    public void Update_evaluates_expiration_conditions_against_the_current_expiration(ExpiryConditions conditions, bool never, bool before, bool same, bool later)
     {
-        var operation = Operation.Of(
+        var operation = Operation.FromUpdate(
             new Update
             {
                 Change = UpdateChange.Keep,
@@ -132,14 +132,14 @@ public class UpdateTests
             },
             expiresAt: 50
         );
-        bool[] writes = [.. new long[] { 0, 49, 50, 51 }.Select(at => operation.Decide(Held("a", at)).Writes)];
+        bool[] writes = [.. new long[] { 0, 49, 50, 51 }.Select(at => operation.Decide(CreateRecord("a", at)).Writes)];
         Assert.Equal([never, before, same, later], writes);
     }
 
     [Fact]
-    public void Persist_is_told_whether_there_was_an_expiry()
+    public void Update_that_clears_the_expiration_returns_NotMatched_if_none_is_set()
     {
-        var operation = Operation.Of(
+        var operation = Operation.FromUpdate(
             new Update
             {
                 Change = UpdateChange.Keep,
@@ -147,8 +147,8 @@ public class UpdateTests
                 ExpiryIf = ExpiryConditions.Set,
             }
         );
-        Says(Outcome.NotMatched, operation.Decide(A));
-        Assert.Equal(0, operation.Decide(Held("a", 50)).ExpiresAt);
+        AssertFails(Outcome.NotMatched, operation.Decide(RecordA));
+        Assert.Equal(0, operation.Decide(CreateRecord("a", 50)).ExpiresAt);
     }
 
     [Theory]
@@ -165,8 +165,8 @@ public class UpdateTests
     [InlineData("-1e-30", "0", "0")]
     [InlineData("9999999999999999999999999999", "0", "9999999999999999999999999999")]
     [InlineData("1e28", "-1e28", "0")]
-    public void AddDecimal_writes_without_exponent_and_zeros_at_the_end(string? value, string addend, string sum) =>
-        Assert.Equal(sum, Make.Text(Add(addend).Decide(Held(value)).Value));
+    public void AddDecimal_formats_the_sum_without_an_exponent_or_trailing_zeros(string? value, string addend, string sum) =>
+        Assert.Equal(sum, Make.Text(Add(addend).Decide(CreateRecord(value)).Value));
 
     [Theory]
     [InlineData("", "1")]
@@ -182,37 +182,37 @@ public class UpdateTests
     [InlineData("1e28", "1e28")]
     [InlineData("1", "1e4000")]
     [InlineData("1", "x")]
-    public void AddDecimal_says_no_where_there_is_no_number_or_too_large_a_one(string value, string addend) =>
-        Says(Outcome.NotANumber, Add(addend).Decide(Held(value)));
+    public void AddDecimal_fails_for_non_numeric_or_out_of_range_values(string value, string addend) =>
+        AssertFails(Outcome.NotANumber, Add(addend).Decide(CreateRecord(value)));
 
     [Fact]
-    public void What_does_not_fit_together_is_named()
+    public void Validation_error_of_an_update_identifies_the_inconsistent_argument()
     {
-        (Operation Operation, string Part)[] wrong =
+        (Operation Operation, string Part)[] invalidCases =
         [
-            (Operation.Of(new Update { Change = UpdateChange.Set }), "Set requires a value"),
-            (Operation.Of(new Update { Change = UpdateChange.Keep }, [1]), "Keep does not accept a value"),
+            (Operation.FromUpdate(new Update { Change = UpdateChange.Set }), "Set requires a value"),
+            (Operation.FromUpdate(new Update { Change = UpdateChange.Keep }, [1]), "Keep does not accept a value"),
             (Set("a", new Update { If = UpdateCondition.ValueEquals, Change = UpdateChange.Set }), "ValueEquals"),
             (Set("a", new Update { Change = UpdateChange.SetRange, Offset = -1 }), "offset is -1"),
             (Set("", new Update { Change = UpdateChange.SetRange }), "at least one byte"),
             (Set("a", new Update { Change = UpdateChange.Set, Expiry = ExpiryRule.At }), "expiration time is 0"),
             (Set("a", new Update { Change = UpdateChange.Set, ExpiryIf = (ExpiryConditions)16 }), "conditions 16"),
         ];
-        foreach (var (operation, part) in wrong)
-            Assert.Contains(part, operation.Update!.Wrong(operation), StringComparison.Ordinal);
+        foreach (var (operation, part) in invalidCases)
+            Assert.Contains(part, operation.Update!.Validate(operation), StringComparison.Ordinal);
     }
 
-    private static Operation Set(string value, Update update) => Operation.Of(update, Make.Bytes(value));
+    private static Operation Set(string value, Update update) => Operation.FromUpdate(update, Make.Bytes(value));
 
     private static Operation Add(string addend) => Set(addend, new Update { Change = UpdateChange.AddDecimal });
 
-    private static Record Held(string? value, long expiresAt = 0) =>
-        Record.Blind(
+    private static Record CreateRecord(string? value, long expiresAt = 0) =>
+        Record.ForBlindWrite(
             Make.Version(1, 1),
             Make.Id(900),
             Decision.Write(value is null ? null : Make.Bytes(value), expiresAt, false)
         );
 
-    private static void Says(Outcome outcome, Decision decision) =>
+    private static void AssertFails(Outcome outcome, Decision decision) =>
         Assert.True(!decision.Writes && decision.Outcome == outcome, $"{decision}");
 }

@@ -18,7 +18,7 @@ public class VersionTests
     private static readonly Gen<EntryVersion> Versions = Ballots.Select(Gen.ULong, (b, s) => new EntryVersion(b, s));
 
     // This generator uses small numbers so that ties in the leading fields are common.
-    private static readonly Gen<EntryVersion> Close =
+    private static readonly Gen<EntryVersion> SmallVersions =
         from epoch in Gen.UInt[0, 2]
         from round in Gen.ULong[0, 2]
         from node in Gen.Int[0, 2]
@@ -27,31 +27,31 @@ public class VersionTests
         select epoch == 0 ? EntryVersion.None : new EntryVersion(new Ballot(epoch, round, node, boot), sequence);
 
     [Fact]
-    public void Fields_decide_in_the_order_epoch_round_node_boot_sequence()
+    public void Versions_are_ordered_by_epoch_round_node_boot_and_sequence()
     {
-        EntryVersion[] rising =
+        EntryVersion[] ascending =
         [
             EntryVersion.None,
-            At(1, 0, 0, 1, 0),
-            At(1, 0, 0, 1, 9),
-            At(1, 0, 0, 2, 1),
-            At(1, 0, 1, 1, 1),
-            At(1, 1, 0, 1, 1),
-            At(2, 0, 0, 1, 1),
+            CreateVersion(1, 0, 0, 1, 0),
+            CreateVersion(1, 0, 0, 1, 9),
+            CreateVersion(1, 0, 0, 2, 1),
+            CreateVersion(1, 0, 1, 1, 1),
+            CreateVersion(1, 1, 0, 1, 1),
+            CreateVersion(2, 0, 0, 1, 1),
         ];
-        for (var i = 0; i < rising.Length; i++)
+        for (var i = 0; i < ascending.Length; i++)
         {
-            for (var j = 0; j < rising.Length; j++)
+            for (var j = 0; j < ascending.Length; j++)
             {
-                Assert.Equal(i.CompareTo(j), Math.Sign(rising[i].CompareTo(rising[j])));
-                Assert.Equal([j > i, i > j, j >= i, i >= j], Compare(rising[i], rising[j]));
+                Assert.Equal(i.CompareTo(j), Math.Sign(ascending[i].CompareTo(ascending[j])));
+                Assert.Equal([j > i, i > j, j >= i, i >= j], Compare(ascending[i], ascending[j]));
             }
         }
     }
 
     [Fact]
-    public void Order_of_versions_is_that_of_their_fields_as_a_tuple() =>
-        Gen.Select(Close, Close)
+    public void Version_order_matches_the_tuple_order_of_its_fields() =>
+        Gen.Select(SmallVersions, SmallVersions)
             .Sample(
                 (a, b) =>
                 {
@@ -62,7 +62,7 @@ public class VersionTests
             );
 
     [Fact]
-    public void A_ballot_of_an_earlier_boot_is_another_ballot()
+    public void Ballots_with_different_boot_IDs_are_distinct_and_ordered()
     {
         var (before, after) = (Make.Ballot(3, 1, boot: 5), Make.Ballot(3, 1, boot: 6));
         Assert.NotEqual(before, after);
@@ -70,19 +70,19 @@ public class VersionTests
     }
 
     [Fact]
-    public void Text_of_a_version_is_read_back() =>
+    public void Version_round_trips_through_its_text_format() =>
         Versions.Sample(version =>
         {
-            Assert.True(EntryVersion.TryParse(version.ToString(), out var read));
-            Assert.Equal(version, read);
+            Assert.True(EntryVersion.TryParse(version.ToString(), out var parsed));
+            Assert.Equal(version, parsed);
         });
 
     [Fact]
-    public void Text_of_no_version_is_read_back()
+    public void None_version_round_trips_as_the_text_none()
     {
         Assert.Equal(("none", "none"), (EntryVersion.None.ToString(), Ballot.None.ToString()));
-        Assert.True(EntryVersion.TryParse("none", out var read) && read.IsNone);
-        Assert.Equal("1.4.0.9f3c.17", At(1, 4, 0, 0x9f3c, 17).ToString());
+        Assert.True(EntryVersion.TryParse("none", out var parsed) && parsed.IsNone);
+        Assert.Equal("1.4.0.9f3c.17", CreateVersion(1, 4, 0, 0x9f3c, 17).ToString());
     }
 
     [Theory]
@@ -98,13 +98,13 @@ public class VersionTests
     [InlineData("1.2.3.4.")]
     [InlineData("4294967296.1.1.1.1")]
     [InlineData("1.18446744073709551616.1.1.1")]
-    public void Text_that_is_not_a_version_is_refused(string? text)
+    public void TryParse_rejects_malformed_version_text(string? text)
     {
         Assert.False(EntryVersion.TryParse(text, out var version));
         Assert.True(version.IsNone);
     }
 
-    private static EntryVersion At(uint epoch, ulong round, int node, ulong boot, ulong sequence) =>
+    private static EntryVersion CreateVersion(uint epoch, ulong round, int node, ulong boot, ulong sequence) =>
         new(new Ballot(epoch, round, node, boot), sequence);
 
     private static bool[] Compare(EntryVersion a, EntryVersion b) => [a < b, a > b, a <= b, a >= b];

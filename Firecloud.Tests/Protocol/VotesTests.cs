@@ -25,10 +25,10 @@ public class VotesTests
     [InlineData(0b1101, 4, true)]
     [InlineData(0b1110, 3, true)]
     [InlineData(0b1111, 5, true)]
-    public void Master_and_any_other_or_the_three_others_are_a_quorum(uint members, int votes, bool quorum)
+    public void Quorum_requires_the_master_plus_one_member_or_all_three_other_members(uint members, int votes, bool quorum)
     {
         var table = Make.Votes(2, 1, 1, 1);
-        Assert.Equal((votes, quorum), (table.Of(members), table.IsQuorum(members)));
+        Assert.Equal((votes, quorum), (table.CountVotes(members), table.IsQuorum(members)));
         Assert.Equal((5, 3, 0, 15u), (table.Total, table.Quorum, table.Master, table.AllMembers));
     }
 
@@ -55,7 +55,7 @@ public class VotesTests
     }
 
     [Fact]
-    public void In_a_two_two_partition_exactly_the_masters_side_is_a_quorum()
+    public void Only_the_side_with_the_master_has_a_quorum_in_a_two_two_partition()
     {
         var table = Make.Votes(2, 1, 1, 1);
         for (var side = 0u; side < 16; side++)
@@ -66,7 +66,7 @@ public class VotesTests
     }
 
     [Fact]
-    public void Any_single_member_may_fail()
+    public void Quorum_survives_the_failure_of_any_single_member()
     {
         var table = Make.Votes(2, 1, 1, 1);
         for (var down = 0; down < 4; down++)
@@ -82,15 +82,15 @@ public class VotesTests
         Assert.Equal(master, new Votes(votes).Master);
 
     [Fact]
-    public void Bad_tables_are_refused_with_the_value_and_the_limit()
+    public void Votes_rejects_an_invalid_assignment_and_reports_the_value_and_the_limit()
     {
-        Refused("has 0 members, but it must have between 1 and 8");
-        Refused("has 9 members, but it must have between 1 and 8", 1, 1, 1, 1, 1, 1, 1, 1, 1);
-        Refused("has -1 votes, but the number must be between 0 and 100", 2, -1, 1);
-        Refused("has 101 votes, but the number must be between 0 and 100", 101);
-        Refused("All members have 0 votes, so no quorum exists. Give at least one", 0, 0, 0);
+        AssertRejected("has 0 members, but it must have between 1 and 8");
+        AssertRejected("has 9 members, but it must have between 1 and 8", 1, 1, 1, 1, 1, 1, 1, 1, 1);
+        AssertRejected("has -1 votes, but the number must be between 0 and 100", 2, -1, 1);
+        AssertRejected("has 101 votes, but the number must be between 0 and 100", 101);
+        AssertRejected("All members have 0 votes, so no quorum exists. Give at least one", 0, 0, 0);
 
-        static void Refused(string message, params int[] votes)
+        static void AssertRejected(string message, params int[] votes)
         {
             var e = Assert.Throws<ArgumentException>(() => new Votes(votes));
             Assert.Contains(message, e.Message, StringComparison.Ordinal);

@@ -12,7 +12,7 @@ public sealed class WatchCompletenessTests
     private static readonly Change FirstWrite = new(Make.Key, Make.Version(1, 7));
     private static readonly OperationResult Absent = new(ResultKind.Done) { Outcome = Outcome.Applied };
 
-    private readonly HubBench _bench = new(Rules.Protocol);
+    private readonly WatchHubHarness _bench = new(Rules.Protocol);
 
     // Each member's log overflows at a different time. The hub must report a gap even if every response is marked complete,
     // because each member may have logged the same write in the part of its log that was lost.
@@ -22,7 +22,7 @@ public sealed class WatchCompletenessTests
     [InlineData(true, 20_000)]
     public void WatchHub_reports_a_gap_when_the_logs_overflow_one_after_another(bool isComplete, int intervalMs)
     {
-        var begun = _bench.Begin();
+        var initialResponse = _bench.StartWatch();
         var next = new long[4];
         for (var overflowed = 0; overflowed < 4; overflowed++)
         {
@@ -31,12 +31,12 @@ public sealed class WatchCompletenessTests
             {
                 _bench.NowMs += intervalMs;
                 var log = 10 + (ulong)member;
-                var page = new ChangesAnswer(member, 1, ulong.MaxValue, log, _bench.NowMs, next[member], [], isComplete);
-                _bench.Hub.OnChanges(page, _bench.NowMs);
+                var page = new ChangesResponse(member, 1, ulong.MaxValue, log, _bench.NowMs, next[member], [], isComplete);
+                _bench.Hub.OnChangesResponse(page, _bench.NowMs);
             }
         }
         Respond(after: 100_000, 0, 1, 2, 3);
-        Assert.True(_bench.GoOn(begun) is { Begins: true, Missed: null });
+        Assert.True(_bench.SendNext(initialResponse) is { IsNewChannel: true, Missed: null });
     }
 
     // The first response of member 0 arrives after the watch has started, and then member 1 restarts. The hub can avoid a gap
@@ -47,56 +47,56 @@ public sealed class WatchCompletenessTests
     [InlineData(0, 10, true)]
     public void WatchHub_counts_a_late_member_only_if_its_log_covers_the_whole_watch(long after, long ageMs, bool isGap)
     {
-        Assert.Null(_bench.Ask(new WatchQuestion([], 0, 0, null)));
+        Assert.Null(_bench.Send(new WatchRequest([], 0, 0, null)));
         Respond(after: 0, 1, 2, 3);
-        var begun = _bench.Take()!;
-        _bench.Answer(0, log: 10, after, ageMs);
-        _bench.Answer(1, log: 101, after: 0, ageMs: 10);
-        Assert.Equal(isGap, _bench.GoOn(begun) is { Begins: true, Missed: null });
+        var initialResponse = _bench.TakeResponse()!;
+        _bench.RespondWithChanges(0, log: 10, after, ageMs);
+        _bench.RespondWithChanges(1, log: 101, after: 0, ageMs: 10);
+        Assert.Equal(isGap, _bench.SendNext(initialResponse) is { IsNewChannel: true, Missed: null });
     }
 
     [Theory, InlineData(6000), InlineData(50_000)]
     public void WatchHub_reports_a_first_write_that_is_chosen_long_after_one_member_accepted_it(int delayMs)
     {
-        var begun = _bench.Begin();
-        _bench.Answer(1, log: 11, after: 0, ageMs: 60_000, FirstWrite);
+        var initialResponse = _bench.StartWatch();
+        _bench.RespondWithChanges(1, log: 11, after: 0, ageMs: 60_000, FirstWrite);
         ReadAbsentFor(delayMs);
-        _bench.Answer(0, log: 10, after: 0, ageMs: 60_000, FirstWrite);
-        _bench.Answer(2, log: 12, after: 0, ageMs: 60_000, FirstWrite);
-        AssertFirstWriteIsReported(begun);
+        _bench.RespondWithChanges(0, log: 10, after: 0, ageMs: 60_000, FirstWrite);
+        _bench.RespondWithChanges(2, log: 12, after: 0, ageMs: 60_000, FirstWrite);
+        AssertFirstWriteIsReported(initialResponse);
     }
 
     [Fact]
     public void WatchHub_reads_again_when_a_quorum_accepts_a_first_write_during_the_last_read()
     {
-        var begun = _bench.Begin();
-        _bench.Answer(1, log: 11, after: 0, ageMs: 60_000, FirstWrite);
+        var initialResponse = _bench.StartWatch();
+        _bench.RespondWithChanges(1, log: 11, after: 0, ageMs: 60_000, FirstWrite);
         ReadAbsentFor(4000);
         _bench.NowMs += 2000;
         Respond(after: 0, 0, 2, 3);
         Assert.Equal([Make.Key], _bench.Gets);
-        _bench.Answer(0, log: 10, after: 0, ageMs: 60_000, FirstWrite);
-        _bench.Hub.OnGot(Make.Key, Absent, _bench.NowMs);
-        AssertFirstWriteIsReported(begun);
+        _bench.RespondWithChanges(0, log: 10, after: 0, ageMs: 60_000, FirstWrite);
+        _bench.Hub.OnReadCompleted(Make.Key, Absent, _bench.NowMs);
+        AssertFirstWriteIsReported(initialResponse);
     }
 
     [Fact]
     public void WatchHub_reads_a_key_again_when_a_delayed_read_finds_it_absent()
     {
-        var begun = _bench.Begin();
-        _bench.Answer(1, log: 11, after: 0, ageMs: 60_000, FirstWrite);
+        var initialResponse = _bench.StartWatch();
+        _bench.RespondWithChanges(1, log: 11, after: 0, ageMs: 60_000, FirstWrite);
         Assert.Equal([Make.Key], _bench.Gets);
         _bench.NowMs += 6000;
         Respond(after: 0, 0, 2, 3);
-        _bench.Hub.OnGot(Make.Key, Absent, _bench.NowMs);
-        AssertFirstWriteIsReported(begun);
+        _bench.Hub.OnReadCompleted(Make.Key, Absent, _bench.NowMs);
+        AssertFirstWriteIsReported(initialResponse);
     }
 
     [Fact]
     public void WatchHub_stops_reading_a_key_whose_tombstone_was_purged()
     {
-        _bench.Begin();
-        _bench.Answer(1, log: 11, after: 0, ageMs: 60_000, FirstWrite);
+        _bench.StartWatch();
+        _bench.RespondWithChanges(1, log: 11, after: 0, ageMs: 60_000, FirstWrite);
         ReadAbsentFor(7000);
         _bench.NowMs += 1000;
         Assert.Empty(_bench.Gets);
@@ -109,21 +109,21 @@ public sealed class WatchCompletenessTests
     {
         var store = new MemoryRecordStore(1, 4) { Identity = new StoreIdentity(1) { ClusterId = 1 } };
         var configuration = Make.Configuration();
-        store.Identity = store.Identity with { Since = configuration.Members[0].Since };
-        var limits = new ReplicaLimits(48 << 10, new CatchUpLimits(1000, 10, 48 << 10));
+        store.Identity = store.Identity with { JoinedInEpoch = configuration.Members[0].JoinedInEpoch };
+        var limits = new ReplicaLimits(48 << 10, new AntiEntropyLimits(1000, 10, 48 << 10));
         var replica = new Replica(configuration, 0, store, limits, new Random(1));
         replica.SetView(new ReplicaView(NodeState.Voting, 15, 15, 0), 0);
-        var repair = new ReplicaItem(ReplicaAsk.Repair, 0, 0, default, Make.Key, Make.Written(FirstWrite.Version, "v"));
+        var repair = new ReplicaItem(ReplicaOperation.Repair, 0, 0, default, Make.Key, Make.BlindWriteRecord(FirstWrite.Version, "v"));
         replica.OnRequest(new ReplicaRequest(1, 1, 1, [repair]));
-        replica.OnChanges(new ChangesQuestion(1, 1, 0, 0, 1, true));
-        var page = Assert.Single(replica.Flush().AfterSync.Select(m => m.Message).OfType<ChangesAnswer>());
+        replica.OnChangesRequest(new ChangesRequest(1, 1, 0, 0, 1, true));
+        var page = Assert.Single(replica.Flush().AfterSync.Select(m => m.Message).OfType<ChangesResponse>());
         Assert.Equal([FirstWrite], page.Changes);
     }
 
     private void Respond(long after, params int[] members)
     {
         foreach (var member in members)
-            _bench.Answer(member, 10 + (ulong)member, after, ageMs: 60_000);
+            _bench.RespondWithChanges(member, 10 + (ulong)member, after, ageMs: 60_000);
     }
 
     private void ReadAbsentFor(int durationMs)
@@ -133,16 +133,16 @@ public sealed class WatchCompletenessTests
             _bench.NowMs += 1000;
             Respond(after: 0, 0, 2, 3);
             foreach (var key in _bench.Gets)
-                _bench.Hub.OnGot(key, Absent, _bench.NowMs);
+                _bench.Hub.OnReadCompleted(key, Absent, _bench.NowMs);
         }
     }
 
-    private void AssertFirstWriteIsReported(WatchAnswer begun)
+    private void AssertFirstWriteIsReported(WatchResponse initialResponse)
     {
         _bench.NowMs += 1000;
         Assert.Equal([Make.Key], _bench.Gets);
-        _bench.Got(Make.Key, FirstWrite.Version, "v");
-        var state = Assert.Single(_bench.GoOn(begun)!.States);
+        _bench.CompleteGet(Make.Key, FirstWrite.Version, "v");
+        var state = Assert.Single(_bench.SendNext(initialResponse)!.States);
         Assert.Equal((FirstWrite.Version, "v"), (state.Version, Make.Text(state.Value)));
     }
 }

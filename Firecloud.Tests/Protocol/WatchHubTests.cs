@@ -11,233 +11,233 @@ public sealed class WatchHubTests
     private static readonly Key Key = new("k");
 
     [Fact]
-    public void A_hole_in_the_logs_is_a_gap_where_those_without_are_no_quorum()
+    public void WatchHub_reports_a_gap_if_the_members_with_complete_logs_are_not_a_quorum()
     {
-        Assert.True(TellsGap(Rules.Protocol));
-        Assert.False(TellsGap(new PlantedRules.HolesAreNoGaps()));
+        Assert.True(ReportsGap(Rules.Protocol));
+        Assert.False(ReportsGap(new MutantRules.SuppressGapEvent()));
 
-        static bool TellsGap(Rules rules)
+        static bool ReportsGap(Rules rules)
         {
-            var bench = new HubBench(rules);
-            var begun = bench.Begin();
+            var bench = new WatchHubHarness(rules);
+            var initialResponse = bench.StartWatch();
             bench.NowMs += 5000;
             // Members 0 and 1 restart one after the other, so no change log contains their last accepted writes.
-            bench.Answer(0, log: 100, after: 0, ageMs: 10);
-            bench.Answer(1, log: 101, after: 0, ageMs: 10);
-            bench.Answer(2, log: 12, after: 0, ageMs: 6000);
-            bench.Answer(3, log: 13, after: 0, ageMs: 6000);
-            var told = bench.GoOn(begun);
-            return told is { Begins: true, Missed: null };
+            bench.RespondWithChanges(0, log: 100, after: 0, ageMs: 10);
+            bench.RespondWithChanges(1, log: 101, after: 0, ageMs: 10);
+            bench.RespondWithChanges(2, log: 12, after: 0, ageMs: 6000);
+            bench.RespondWithChanges(3, log: 13, after: 0, ageMs: 6000);
+            var response = bench.SendNext(initialResponse);
+            return response is { IsNewChannel: true, Missed: null };
         }
     }
 
     [Fact]
-    public void Holes_one_after_the_other_are_a_gap_though_each_member_is_followed_again()
+    public void WatchHub_reports_a_gap_if_all_members_lose_log_entries_in_turn()
     {
-        var bench = new HubBench(Rules.Protocol);
-        var begun = bench.Begin();
+        var bench = new WatchHubHarness(Rules.Protocol);
+        var initialResponse = bench.StartWatch();
         bench.NowMs += 5000;
         for (var member = 0; member < 4; member++)
-            bench.Answer(member, 10 + (ulong)member, after: 5000, ageMs: 10_100);
-        var told = bench.GoOn(begun);
-        Assert.True(told is { Begins: true, Missed: null });
+            bench.RespondWithChanges(member, 10 + (ulong)member, after: 5000, ageMs: 10_100);
+        var response = bench.SendNext(initialResponse);
+        Assert.True(response is { IsNewChannel: true, Missed: null });
     }
 
     [Fact]
     public void WatchHub_reports_no_gap_while_a_quorum_of_members_has_lost_no_log_entries()
     {
-        var bench = new HubBench(Rules.Protocol);
-        var begun = bench.Begin();
+        var bench = new WatchHubHarness(Rules.Protocol);
+        var initialResponse = bench.StartWatch();
         foreach (var member in new[] { 3, 2 })
         {
             bench.NowMs += 5000;
-            bench.Answer(member, 10 + (ulong)member, after: 5000, ageMs: 60_000);
+            bench.RespondWithChanges(member, 10 + (ulong)member, after: 5000, ageMs: 60_000);
             for (var other = 0; other < 4; other++)
-                bench.Answer(other, 10 + (ulong)other, after: other >= member ? 5000 : 0, ageMs: 60_000);
+                bench.RespondWithChanges(other, 10 + (ulong)other, after: other >= member ? 5000 : 0, ageMs: 60_000);
         }
-        var told = bench.GoOn(begun);
-        Assert.NotEqual(true, told?.Begins);
+        var response = bench.SendNext(initialResponse);
+        Assert.NotEqual(true, response?.IsNewChannel);
     }
 
     [Fact]
-    public void Keys_of_Firecloud_s_own_are_told_to_nobody_and_what_is_refused_keeps_nothing_awake()
+    public void WatchHub_ignores_reserved_keys_and_rejects_an_oversized_prefix()
     {
-        var bench = new HubBench(Rules.Protocol);
-        bench.Begin();
-        bench.Answer(1, log: 11, after: 0, ageMs: 6000, new Change(ReservedKeys.Create("configuration"), Version(1)));
+        var bench = new WatchHubHarness(Rules.Protocol);
+        bench.StartWatch();
+        bench.RespondWithChanges(1, log: 11, after: 0, ageMs: 6000, new Change(ReservedKeys.Create("configuration"), Version(1)));
         Assert.Empty(bench.Gets);
-        Assert.IsType<Firecloud.Protocol.Wire.AdminReply>(bench.AskAnything(new WatchQuestion(new byte[2000], 0, 0, null)));
+        Assert.IsType<Firecloud.Protocol.Wire.AdminReply>(bench.SendAndTakeRawResponse(new WatchRequest(new byte[2000], 0, 0, null)));
     }
 
     // A write that members 0 and 1 chose before member 0 restarted appears in none of the change logs that the hub receives.
     [Fact]
-    public void A_quorum_that_needs_a_member_with_a_hole_is_a_gap()
+    public void WatchHub_reports_a_gap_if_the_quorum_depends_on_a_member_with_missing_log_entries()
     {
-        var bench = new HubBench(Rules.Protocol);
-        var begun = bench.Begin();
+        var bench = new WatchHubHarness(Rules.Protocol);
+        var initialResponse = bench.StartWatch();
         bench.NowMs += 5000;
-        bench.Answer(0, log: 100, after: 0, ageMs: 10);
-        bench.Answer(3, log: 13, after: 0, ageMs: 10_100);
-        var told = bench.GoOn(begun);
+        bench.RespondWithChanges(0, log: 100, after: 0, ageMs: 10);
+        bench.RespondWithChanges(3, log: 13, after: 0, ageMs: 10_100);
+        var response = bench.SendNext(initialResponse);
         bench.NowMs += 500;
-        Assert.True((told ?? bench.Take()) is { Begins: true, Missed: null });
+        Assert.True((response ?? bench.TakeResponse()) is { IsNewChannel: true, Missed: null });
     }
 
     [Fact]
-    public void One_member_less_is_no_gap()
+    public void WatchHub_reports_no_gap_when_a_single_member_restarts()
     {
-        var bench = new HubBench(Rules.Protocol);
-        var begun = bench.Begin();
+        var bench = new WatchHubHarness(Rules.Protocol);
+        var initialResponse = bench.StartWatch();
         bench.NowMs += 5000;
-        bench.Answer(1, log: 11, after: 0, ageMs: 6000);
-        bench.Answer(3, log: 13, after: 0, ageMs: 6000);
-        bench.Answer(0, log: 100, after: 0, ageMs: 10);
-        bench.Answer(2, log: 12, after: 0, ageMs: 6000, new Change(Key, Version(1)));
+        bench.RespondWithChanges(1, log: 11, after: 0, ageMs: 6000);
+        bench.RespondWithChanges(3, log: 13, after: 0, ageMs: 6000);
+        bench.RespondWithChanges(0, log: 100, after: 0, ageMs: 10);
+        bench.RespondWithChanges(2, log: 12, after: 0, ageMs: 6000, new Change(Key, Version(1)));
         Assert.Equal([Key], bench.Gets);
-        bench.Got(Key, Version(1), "v");
-        var told = bench.GoOn(begun)!;
-        Assert.False(told.Begins);
-        Assert.Equal("v"u8.ToArray(), Assert.Single(told.States).Value);
+        bench.CompleteGet(Key, Version(1), "v");
+        var response = bench.SendNext(initialResponse)!;
+        Assert.False(response.IsNewChannel);
+        Assert.Equal("v"u8.ToArray(), Assert.Single(response.States).Value);
     }
 
     // A member may accept a write before the watch starts, and the votes of other members may choose that write afterwards.
     [Fact]
-    public void What_members_have_accepted_lately_is_looked_at_when_a_watch_begins()
+    public void ChangeLog_returns_recently_accepted_writes_to_a_new_watch()
     {
-        Assert.Single(Accepted(Rules.Protocol).Changes);
-        Assert.Empty(Accepted(new PlantedRules.NobodyLooksBack()).Changes);
+        Assert.Single(PollChanges(Rules.Protocol).Changes);
+        Assert.Empty(PollChanges(new MutantRules.WatchWithoutLookBack()).Changes);
 
-        static ChangesAnswer Accepted(Rules rules)
+        static ChangesResponse PollChanges(Rules rules)
         {
             var log = new ChangeLog(new Random(1), 0, new ChangeLogLimits(), rules);
             log.OnTick(0);
             log.Add(Key, Version(1));
-            log.OnQuestion(new ChangesQuestion(1, 1, 0, 0, 1, false));
+            log.OnRequest(new ChangesRequest(1, 1, 0, 0, 1, false));
             var outbox = new ReplicaOutbox(4, 0, 1000);
-            log.AnswerTo(outbox, 1);
+            log.SendDueResponses(outbox, 1);
             var output = new List<ReplicaMessage>();
             outbox.MoveTo(output);
-            return (ChangesAnswer)Assert.Single(output).Message;
+            return (ChangesResponse)Assert.Single(output).Message;
         }
     }
 
     [Fact]
-    public void Nobody_is_told_of_what_is_under_way_until_it_is_read()
+    public void WatchHub_reports_an_in_flight_write_only_after_a_get_returns_its_version()
     {
-        var bench = new HubBench(Rules.Protocol);
-        var begun = bench.Begin();
-        var next = new WatchQuestion([], begun.Channel, begun.UpTo, begun.Token);
-        bench.Answer(1, log: 11, after: 0, ageMs: 6000, new Change(Key, Version(7)));
-        Assert.Null(bench.Ask(next));
+        var bench = new WatchHubHarness(Rules.Protocol);
+        var initialResponse = bench.StartWatch();
+        var next = new WatchRequest([], initialResponse.Channel, initialResponse.UpTo, initialResponse.Token);
+        bench.RespondWithChanges(1, log: 11, after: 0, ageMs: 6000, new Change(Key, Version(7)));
+        Assert.Null(bench.Send(next));
         // The get still returns an older value. The hub reports that value, but the resume token does not advance past the
         // unresolved log entry.
-        bench.Got(Key, Version(3), "old");
-        var told = bench.Take()!;
-        Assert.Equal(Version(3), Assert.Single(told.States).Version);
-        Assert.Equal(0, told.Token!.Places.Single(p => p.Member == 1).Next);
+        bench.CompleteGet(Key, Version(3), "old");
+        var response = bench.TakeResponse()!;
+        Assert.Equal(Version(3), Assert.Single(response.States).Version);
+        Assert.Equal(0, response.Token!.Positions.Single(p => p.Member == 1).Next);
         bench.NowMs += 1000;
         Assert.Equal([Key], bench.Gets);
-        bench.Got(Key, Version(7), "new");
-        told = bench.Ask(next with { After = told.UpTo })!;
-        Assert.Equal(Version(7), Assert.Single(told.States).Version);
-        Assert.Equal(1, told.Token!.Places.Single(p => p.Member == 1).Next);
+        bench.CompleteGet(Key, Version(7), "new");
+        response = bench.Send(next with { After = response.UpTo })!;
+        Assert.Equal(Version(7), Assert.Single(response.States).Version);
+        Assert.Equal(1, response.Token!.Positions.Single(p => p.Member == 1).Next);
     }
 
     [Fact]
-    public void Who_reads_too_slowly_is_told_so_and_the_memory_has_its_bound()
+    public void WatchHub_reports_a_gap_to_a_slow_watcher_when_the_memory_limit_is_exceeded()
     {
-        var bench = new HubBench(Rules.Protocol, bytes: 10_000);
-        var begun = bench.Begin();
+        var bench = new WatchHubHarness(Rules.Protocol, bytes: 10_000);
+        var initialResponse = bench.StartWatch();
         for (var i = 0; i < 100; i++)
         {
             var key = new Key($"k{i}");
-            bench.Answer(1, log: 11, after: i, ageMs: 6000, new Change(key, Version(i + 1)));
-            bench.Got(key, Version(i + 1), new string('x', 1000));
+            bench.RespondWithChanges(1, log: 11, after: i, ageMs: 6000, new Change(key, Version(i + 1)));
+            bench.CompleteGet(key, Version(i + 1), new string('x', 1000));
         }
-        var told = bench.Ask(new WatchQuestion([], begun.Channel, begun.UpTo, null));
-        Assert.True(told is { Begins: true, Missed: null });
+        var response = bench.Send(new WatchRequest([], initialResponse.Channel, initialResponse.UpTo, null));
+        Assert.True(response is { IsNewChannel: true, Missed: null });
         // With a resume token, the watcher needs to reread only the keys that changed.
-        told = bench.GoOn(begun);
-        Assert.Equal(100, told!.Missed!.Count);
+        response = bench.SendNext(initialResponse);
+        Assert.Equal(100, response!.Missed!.Count);
     }
 
     [Fact]
-    public void Who_waits_while_more_changes_than_is_kept_misses_nothing()
+    public void WatchHub_reports_a_change_larger_than_its_buffer_to_a_waiting_watcher_as_a_missed_key()
     {
-        var bench = new HubBench(Rules.Protocol, bytes: 1000);
-        var begun = bench.Begin();
-        Assert.Null(bench.GoOn(begun));
-        bench.Answer(1, log: 11, after: 0, ageMs: 6000, new Change(Key, Version(1)));
-        bench.Got(Key, Version(1), new string('x', 2000));
-        Assert.Equal([Key], (bench.Take() ?? bench.Take())!.Missed);
+        var bench = new WatchHubHarness(Rules.Protocol, bytes: 1000);
+        var initialResponse = bench.StartWatch();
+        Assert.Null(bench.SendNext(initialResponse));
+        bench.RespondWithChanges(1, log: 11, after: 0, ageMs: 6000, new Change(Key, Version(1)));
+        bench.CompleteGet(Key, Version(1), new string('x', 2000));
+        Assert.Equal([Key], (bench.TakeResponse() ?? bench.TakeResponse())!.Missed);
     }
 
     [Fact]
-    public void One_client_and_one_machine_leave_prefixes_to_others_and_get_theirs_back()
+    public void WatchHub_limits_prefixes_per_client_and_per_machine_and_frees_idle_prefixes()
     {
-        var (bench, prefixes) = (new HubBench(Rules.Protocol), 0);
-        Assert.Equal(512, TakeAll("greedy", "a"));
-        Assert.Equal(896 - 512, Enumerable.Range(0, 100).Sum(port => TakeAll(port, "a")));
-        Assert.Equal(64, TakeAll("other", "b"));
-        bench.NowMs += WatchChannels.KeptMs;
+        var (bench, prefixes) = (new WatchHubHarness(Rules.Protocol), 0);
+        Assert.Equal(512, WatchUntilRejected("greedy", "a"));
+        Assert.Equal(896 - 512, Enumerable.Range(0, 100).Sum(port => WatchUntilRejected(port, "a")));
+        Assert.Equal(64, WatchUntilRejected("other", "b"));
+        bench.NowMs += WatchChannels.PrefixIdleTimeoutMs;
         Assert.Empty(bench.Gets);
-        bench.Hub.Answers.Clear();
-        Assert.Equal(512, TakeAll("greedy", "a"));
+        bench.Hub.Responses.Clear();
+        Assert.Equal(512, WatchUntilRejected("greedy", "a"));
 
-        int TakeAll(object client, string machine)
+        int WatchUntilRejected(object client, string machine)
         {
             var (taken, from) = (0, new Requester(client, machine, IsTrusted: false));
-            while (bench.AskAnything(new WatchQuestion(BitConverter.GetBytes(prefixes++), 0, 0, null), from) is null)
+            while (bench.SendAndTakeRawResponse(new WatchRequest(BitConverter.GetBytes(prefixes++), 0, 0, null), from) is null)
                 taken++;
             return taken;
         }
     }
 
     [Fact]
-    public void A_write_that_stays_undecided_is_looked_at_seldom()
+    public void WatchHub_backs_off_when_polling_a_write_that_stays_undecided()
     {
-        var bench = new HubBench(Rules.Protocol);
-        bench.Begin();
-        bench.Answer(1, log: 11, after: 0, ageMs: 6000, new Change(Key, Version(7)));
+        var bench = new WatchHubHarness(Rules.Protocol);
+        bench.StartWatch();
+        bench.RespondWithChanges(1, log: 11, after: 0, ageMs: 6000, new Change(Key, Version(7)));
         Assert.True(bench.Hub.IsBusy);
         for (var i = 0; i < 10; i++, bench.NowMs += 500)
-            bench.Got(Key, Version(3), "old");
+            bench.CompleteGet(Key, Version(3), "old");
         Assert.False(bench.Hub.IsBusy);
         Assert.Equal([Key], bench.Gets);
     }
 
     [Fact]
-    public void Places_of_states_that_were_replaced_count_as_memory()
+    public void WatchChannel_counts_the_entries_of_superseded_states_towards_its_memory_limit()
     {
         var channel = new WatchChannel([], 1);
         for (var i = 1; i <= 1000; i++)
-            channel.Tell(new WatchedState(Key, Version(i), true, [], 0), mostBytes: 10_000);
-        Assert.Equal((false, true), (channel.Has(1, 900), channel.Has(1, 990)));
+            channel.Publish(new WatchedState(Key, Version(i), true, [], 0), maxBytes: 10_000);
+        Assert.Equal((false, true), (channel.CanContinueFrom(1, 900), channel.CanContinueFrom(1, 990)));
     }
 
     [Fact]
-    public void A_value_is_no_news_after_its_key_was_read_as_gone_for_good()
+    public void WatchReader_rereads_a_key_instead_of_reporting_a_value_after_the_key_was_read_as_absent()
     {
-        var reader = new WatchReader(new WatchQuestion([], 0, 0, null));
+        var reader = new WatchReader(new WatchRequest([], 0, 0, null));
         reader.OnRead(Key, EntryVersion.None, 0);
-        var (news, toRead) = reader.Take(
-            new WatchAnswer(1, 1, null, false, null, [new WatchedState(Key, Version(4), true, [], 0)]),
+        var (events, toRead) = reader.ProcessResponse(
+            new WatchResponse(1, 1, null, false, null, [new WatchedState(Key, Version(4), true, [], 0)]),
             1
         );
-        Assert.Empty(news);
+        Assert.Empty(events);
         Assert.Equal([Key], toRead);
     }
 
     [Fact]
-    public void Who_comes_from_another_node_reads_himself_what_a_slow_get_may_yet_tell()
+    public void WatchHub_reports_keys_with_pending_gets_as_missed_to_a_watcher_resuming_from_another_node()
     {
-        var bench = new HubBench(Rules.Protocol);
-        var places = bench.Begin().Token!.Places;
-        bench.Answer(1, log: 11, after: 0, ageMs: 6000, new Change(Key, Version(4)));
-        var further = new WatchToken([.. places.Select(p => p.Member == 1 ? p with { Next = 1 } : p)]);
-        Assert.Null(bench.Ask(new WatchQuestion([], 0, 0, further)));
+        var bench = new WatchHubHarness(Rules.Protocol);
+        var positions = bench.StartWatch().Token!.Positions;
+        bench.RespondWithChanges(1, log: 11, after: 0, ageMs: 6000, new Change(Key, Version(4)));
+        var laterToken = new WatchToken([.. positions.Select(p => p.Member == 1 ? p with { Next = 1 } : p)]);
+        Assert.Null(bench.Send(new WatchRequest([], 0, 0, laterToken)));
         bench.NowMs += 1000;
-        Assert.Equal([Key], bench.Take()!.Missed);
+        Assert.Equal([Key], bench.TakeResponse()!.Missed);
     }
 
     private static EntryVersion Version(int sequence) => new(new Ballot(1, 1, 0, 1), (ulong)sequence);

@@ -24,9 +24,9 @@ public sealed class NotificationLossTests
         await using var writer = FirecloudClient.For(cluster.System(0));
         await using (var subscriber = await OpenAsync(cluster, 2, "SUBSCRIBE", "__keyspace@0__:short"))
         {
-            await cluster.CutAsync([1], [0, 2]);
+            await cluster.PartitionAsync([1], [0, 2]);
             Assert.True((await writer.PutAsync("short", "v", timeout: Timeout)).IsDone);
-            await cluster.CutAsync([1], [0, 2], heal: true);
+            await cluster.PartitionAsync([1], [0, 2], heal: true);
             Assert.Matches("^(closed|.*:short\", \"set\"])$", await ObserveAsync(subscriber.ReadAsync()));
         }
         await cluster.UntilAsync(1, s => s.Members.All(m => m is { Reachable: true, Voting: true }));
@@ -42,13 +42,13 @@ public sealed class NotificationLossTests
         Assert.True(await library.MoveNextAsync());
         using var memory = new MemoryCache(new MemoryCacheOptions());
         using var invalidation = new LocalCacheInvalidation(local, memory, "k");
-        var evicted = CacheEntry(memory);
+        var evicted = AddCacheEntry(memory);
         await invalidation.StartAsync(default);
         await evicted.WaitAsync(Timeout);
-        evicted = CacheEntry(memory);
+        evicted = AddCacheEntry(memory);
         var next = library.MoveNextAsync().AsTask();
 
-        await cluster.CutAsync([1], [0, 2]);
+        await cluster.PartitionAsync([1], [0, 2]);
         Assert.True((await writer.PutAsync("k", "v", timeout: Timeout)).IsDone);
         var observed = await Task.WhenAll(
             ObserveAsync(keyspace.ReadAsync()),
@@ -60,7 +60,7 @@ public sealed class NotificationLossTests
             ObserveAsync(LastEventAsync()),
             ObserveAsync(EvictedAsync())
         );
-        await cluster.CutAsync([1], [0, 2], heal: true);
+        await cluster.PartitionAsync([1], [0, 2], heal: true);
         Assert.True(await next.WaitAsync(Timeout));
         Assert.Equal(
             "closed closed closed [\"firecloud.watch\", \"gap\"] [\"invalidate\", nil] [\"invalidate\", nil] event: error evicted",
@@ -90,8 +90,8 @@ public sealed class NotificationLossTests
             var prefixes = Enumerable.Range(0, count).SelectMany(_ => new[] { "PREFIX", $"{number++}:" });
             clients.Add(await OpenAsync(cluster, 3, 0, ["CLIENT", "TRACKING", "ON", "BCAST", .. prefixes]));
         }
-        Assert.StartsWith("-ERR This user can subscribe to", await watch.AskAsync("FIRECLOUD.WATCH", "other:"), StringComparison.Ordinal);
-        await clients[0].AskAsync("SET", "first:1", "v");
+        Assert.StartsWith("-ERR This user can subscribe to", await watch.ExecuteAsync("FIRECLOUD.WATCH", "other:"), StringComparison.Ordinal);
+        await clients[0].ExecuteAsync("SET", "first:1", "v");
         Assert.Equal("[\"firecloud.watch\", \"set\", \"first:1\", \"v\"]", await ObserveAsync(watch.ReadAsync()));
         foreach (var client in clients)
             await client.DisposeAsync();
@@ -103,7 +103,7 @@ public sealed class NotificationLossTests
         var hash = PasswordHash.Create("sesame"u8.ToArray(), 1000);
         await using var cluster = await InProcessCluster.StartWithRespAsync($"users = [\"bob {hash} read app:\"]", Http, [1]);
         await using var client = await cluster.ConnectAsync();
-        await client.AskAsync("HELLO", "3", "AUTH", "bob", "sesame");
+        await client.ExecuteAsync("HELLO", "3", "AUTH", "bob", "sesame");
         var responses = await client.PipelineAsync(
             ["SUBSCRIBE", "__keyevent@0__:expired"],
             ["PSUBSCRIBE", "__keyevent@*__:expired"],
@@ -153,12 +153,12 @@ public sealed class NotificationLossTests
         await using var cluster = await InProcessCluster.StartAsync([1], Http);
         var web = await cluster.StartWebServerAsync(0);
         using var http = new HttpClient { Timeout = Timeout };
-        var unknown = Firecloud.Protocol.Wire.WatchTokens.Print(new([new(0, 1, 0)]));
+        var unknown = Firecloud.Protocol.Wire.WatchTokens.Format(new([new(0, 1, 0)]));
         var gap = await ReadAsync($"after={unknown}", 2);
         Assert.Equal("event: gap", gap[1]);
         Assert.Equal("event: gap", (await ReadAsync($"after={gap[0]["id: ".Length..]}", 2))[1]);
-        var current = await ReadAsync("", 1);
-        Assert.Equal(": keep-alive", (await ReadAsync($"after={current[0]["id: ".Length..]}", 1))[0]);
+        var caughtUp = await ReadAsync("", 1);
+        Assert.Equal(": keep-alive", (await ReadAsync($"after={caughtUp[0]["id: ".Length..]}", 1))[0]);
 
         async Task<string[]> ReadAsync(string query, int count)
         {
@@ -171,31 +171,31 @@ public sealed class NotificationLossTests
     }
 
     [Fact]
-    public async Task KeyWatches_isolates_a_failing_follower_and_refuses_followers_while_the_watch_is_down()
+    public async Task KeyWatches_isolates_a_failing_subscriber_and_refuses_subscribers_while_the_watch_is_down()
     {
         await using var cluster = await InProcessCluster.StartAsync([1]);
         var client = FirecloudClient.For(cluster.System(0));
         using var watches = new KeyWatches(() => client, TimeProvider.System);
-        var (failing, healthy) = (new Follower { Fails = true }, new Follower());
-        Assert.Null(await watches.FollowAsync(failing, new HashSet<string> { "k" }));
-        Assert.Null(await watches.FollowAsync(healthy, new HashSet<string> { "k" }));
+        var (failing, healthy) = (new FakeSubscriber { Fails = true }, new FakeSubscriber());
+        Assert.Null(await watches.SubscribeAsync(failing, new HashSet<string> { "k" }));
+        Assert.Null(await watches.SubscribeAsync(healthy, new HashSet<string> { "k" }));
         await client.PutAsync("k", "v");
         Assert.Equal("k", await ObserveAsync(healthy.Change.Task));
         Assert.Contains("test failure", await ObserveAsync(failing.Closed.Task), StringComparison.Ordinal);
         await client.DisposeAsync();
         await healthy.Gap.Task.WaitAsync(Timeout);
-        var refusal = await watches.FollowAsync(new Follower(), new HashSet<string> { "k" });
+        var refusal = await watches.SubscribeAsync(new FakeSubscriber(), new HashSet<string> { "k" });
         Assert.StartsWith("NOQUORUM", refusal, StringComparison.Ordinal);
     }
 
     [Fact]
-    public async Task KeyWatches_refuses_a_follower_when_the_client_cannot_be_created()
+    public async Task KeyWatches_refuses_a_subscriber_when_the_client_cannot_be_created()
     {
         using var watches = new KeyWatches(() => throw new InvalidOperationException("test failure"), TimeProvider.System);
-        var follower = new Follower();
-        var refusal = await watches.FollowAsync(follower, new HashSet<string> { "k" });
+        var subscriber = new FakeSubscriber();
+        var refusal = await watches.SubscribeAsync(subscriber, new HashSet<string> { "k" });
         Assert.Contains("test failure", refusal, StringComparison.Ordinal);
-        watches.Leave(follower);
+        watches.UnsubscribeAll(subscriber);
     }
 
     private static Task<RespTestClient> OpenAsync(InProcessCluster cluster, int protocol, params string[] command) =>
@@ -204,7 +204,7 @@ public sealed class NotificationLossTests
     private static async Task<RespTestClient> OpenAsync(InProcessCluster cluster, int protocol, int node, string[] command)
     {
         var client = await cluster.ConnectAsync(node, protocol);
-        Assert.Matches("^(\\+OK|\\[\"p?subscribe)", await client.AskAsync(command));
+        Assert.Matches("^(\\+OK|\\[\"p?subscribe)", await client.ExecuteAsync(command));
         return client;
     }
 
@@ -221,18 +221,18 @@ public sealed class NotificationLossTests
     }
 
     // Adds an entry to the cache and returns a task that completes when the entry is evicted.
-    private static Task CacheEntry(MemoryCache memory)
+    private static Task AddCacheEntry(MemoryCache memory)
     {
         var evicted = new TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously);
         memory.Set("entry", 0, new MemoryCacheEntryOptions().RegisterPostEvictionCallback((_, _, _, _) => evicted.SetResult()));
         return evicted.Task;
     }
 
-    private sealed class Follower : IKeyFollower
+    private sealed class FakeSubscriber : IKeySubscriber
     {
         public bool Fails { get; init; }
 
-        public bool HasLeft => false;
+        public bool IsDisconnected => false;
 
         public string User => "";
 
@@ -242,13 +242,13 @@ public sealed class NotificationLossTests
 
         public TaskCompletionSource Gap { get; } = new(TaskCreationOptions.RunContinuationsAsynchronously);
 
-        public void OnTold(string prefix, in WatchEvent told)
+        public void OnWatchEvent(string prefix, in WatchEvent watchEvent)
         {
-            if (Fails && told.Kind != WatchEventKind.Current)
+            if (Fails && watchEvent.Kind != WatchEventKind.CaughtUp)
                 throw new InvalidOperationException("test failure");
-            if (told.Kind == WatchEventKind.Set)
-                Change.TrySetResult(Encoding.UTF8.GetString(told.Key.Bytes));
-            if (told.Kind == WatchEventKind.Gap)
+            if (watchEvent.Kind == WatchEventKind.Set)
+                Change.TrySetResult(Encoding.UTF8.GetString(watchEvent.Key.Bytes));
+            if (watchEvent.Kind == WatchEventKind.Gap)
                 Gap.TrySetResult();
         }
 

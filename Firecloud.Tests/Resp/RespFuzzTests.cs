@@ -15,7 +15,7 @@ public sealed class RespFuzzTests(ITestOutputHelper output)
 {
     private const int MaxBytes = 1 << 16;
 
-    private static readonly byte[][] Pieces =
+    private static readonly byte[][] Fragments =
     [
         .. new[]
         {
@@ -50,53 +50,53 @@ public sealed class RespFuzzTests(ITestOutputHelper output)
     ];
 
     [Fact]
-    public void Any_bytes_are_parsed_the_same_however_they_are_cut() => Fuzz(defaultCases: 40_000);
+    public void Parser_result_is_independent_of_fragmentation() => Fuzz(defaultCases: 40_000);
 
     [Fact, Trait("Category", "Soak")]
     public void Parser_result_is_independent_of_fragmentation_for_200_000_inputs() => Fuzz(defaultCases: 200_000);
 
     private void Fuzz(int defaultCases)
     {
-        var cases = Number("FIRECLOUD_FUZZ_CASES", defaultCases);
-        var first = Number("FIRECLOUD_FUZZ_SEED", Environment.TickCount64 & 0xffffff);
+        var cases = GetEnvironmentNumber("FIRECLOUD_FUZZ_CASES", defaultCases);
+        var first = GetEnvironmentNumber("FIRECLOUD_FUZZ_SEED", Environment.TickCount64 & 0xffffff);
         output.WriteLine($"FIRECLOUD_FUZZ_SEED={first} FIRECLOUD_FUZZ_CASES={cases}");
         for (var seed = first; seed < first + cases; seed++)
         {
             var random = new Random((int)seed);
-            var bytes = Stream(random);
-            var whole = Digest(RespParserTests.Parse(bytes, _ => int.MaxValue / 2, MaxBytes));
-            var cut = Digest(RespParserTests.Parse(bytes, _ => random.Next(1, 9), MaxBytes));
-            if (whole != cut)
-                Assert.Fail($"Seed {seed}: the digest is {whole} for unfragmented input but {cut} for fragmented input. Input: {Convert.ToHexString(bytes)}");
+            var bytes = GenerateStream(random);
+            var unfragmented = Digest(RespParserTests.Parse(bytes, _ => int.MaxValue / 2, MaxBytes));
+            var fragmented = Digest(RespParserTests.Parse(bytes, _ => random.Next(1, 9), MaxBytes));
+            if (unfragmented != fragmented)
+                Assert.Fail($"Seed {seed}: the digest is {unfragmented} for unfragmented input but {fragmented} for fragmented input. Input: {Convert.ToHexString(bytes)}");
         }
     }
 
     [Fact]
-    public void Whatever_is_written_is_read_back()
+    public void Parser_round_trips_random_commands()
     {
         var seed = Environment.TickCount;
         output.WriteLine($"seed {seed}");
         var random = new Random(seed);
         for (var i = 0; i < 2000; i++)
         {
-            var commands = Enumerable.Range(0, random.Next(1, 5)).Select(_ => RandomWords(random)).ToList();
-            var bytes = commands.SelectMany(c => RespClient.Bytes(c)).ToArray();
+            var commands = Enumerable.Range(0, random.Next(1, 5)).Select(_ => RandomArguments(random)).ToList();
+            var bytes = commands.SelectMany(c => RespClient.EncodeCommand(c)).ToArray();
             var (read, error) = RespParserTests.Parse(bytes, _ => random.Next(1, 50));
             Assert.Null(error);
-            Assert.Equal(Text(commands), Text(read));
+            Assert.Equal(Format(commands), Format(read));
         }
 
-        static string Text(IEnumerable<byte[][]> commands) =>
+        static string Format(IEnumerable<byte[][]> commands) =>
             string.Join(';', commands.Select(c => string.Join(',', c.Select(Convert.ToHexString))));
     }
 
     [Fact]
-    public void Segments_of_any_size_read_the_same()
+    public void Parser_reads_the_same_commands_for_any_buffer_segment_size()
     {
         var bytes = Encoding.ASCII.GetBytes("*3\r\n$3\r\nSET\r\n$3\r\nkey\r\n$5\r\nvalue\r\nPING\r\n*1\r\n$4\r\nPING\r\n");
         for (var size = 1; size <= bytes.Length; size++)
         {
-            var (parser, input, read) = (new RespParser(MaxBytes), Segments(bytes, size), new List<string>());
+            var (parser, input, read) = (new RespParser(MaxBytes), SplitIntoSegments(bytes, size), new List<string>());
             while (parser.TryRead(ref input, out var command) == ParseStatus.Command)
                 read.Add(string.Join(' ', command.Select(Encoding.ASCII.GetString)));
             Assert.Equal(["SET key value", "PING", "PING"], read);
@@ -108,7 +108,7 @@ public sealed class RespFuzzTests(ITestOutputHelper output)
     /// Generates a slightly malformed stream from command fragments, valid commands, random bytes, and commands with modified,
     /// removed or duplicated bytes.
     /// </summary>
-    internal static byte[] Stream(Random random)
+    internal static byte[] GenerateStream(Random random)
     {
         using var bytes = new MemoryStream();
         for (var parts = random.Next(1, 6); parts > 0; parts--)
@@ -116,13 +116,13 @@ public sealed class RespFuzzTests(ITestOutputHelper output)
             switch (random.Next(4))
             {
                 case 0:
-                    bytes.Write(Pieces[random.Next(Pieces.Length)]);
+                    bytes.Write(Fragments[random.Next(Fragments.Length)]);
                     break;
                 case 1:
-                    bytes.Write(RespClient.Bytes(RandomWords(random)));
+                    bytes.Write(RespClient.EncodeCommand(RandomArguments(random)));
                     break;
                 case 2:
-                    bytes.Write(Mutated(random, RespClient.Bytes(RandomWords(random))));
+                    bytes.Write(Mutate(random, RespClient.EncodeCommand(RandomArguments(random))));
                     break;
                 default:
                     for (var i = random.Next(8); i > 0; i--)
@@ -133,7 +133,7 @@ public sealed class RespFuzzTests(ITestOutputHelper output)
         return bytes.ToArray();
     }
 
-    private static byte[] Mutated(Random random, byte[] bytes)
+    private static byte[] Mutate(Random random, byte[] bytes)
     {
         var list = new List<byte>(bytes);
         for (var changes = random.Next(1, 4); changes > 0 && list.Count > 0; changes--)
@@ -155,7 +155,7 @@ public sealed class RespFuzzTests(ITestOutputHelper output)
         return [.. list];
     }
 
-    private static byte[][] RandomWords(Random random)
+    private static byte[][] RandomArguments(Random random)
     {
         var words = new byte[random.Next(1, 5)][];
         for (var i = 0; i < words.Length; i++)
@@ -183,7 +183,7 @@ public sealed class RespFuzzTests(ITestOutputHelper output)
         return hash.GetCurrentHashAsUInt64();
     }
 
-    private static ReadOnlySequence<byte> Segments(byte[] bytes, int size)
+    private static ReadOnlySequence<byte> SplitIntoSegments(byte[] bytes, int size)
     {
         var first = new Segment(bytes.AsMemory(0, Math.Min(size, bytes.Length)), 0);
         var last = first;
@@ -192,10 +192,10 @@ public sealed class RespFuzzTests(ITestOutputHelper output)
         return new ReadOnlySequence<byte>(first, 0, last, last.Memory.Length);
     }
 
-    private static long Number(string variable, long otherwise) =>
+    private static long GetEnvironmentNumber(string variable, long defaultValue) =>
         long.TryParse(Environment.GetEnvironmentVariable(variable), CultureInfo.InvariantCulture, out var number)
             ? number
-            : otherwise;
+            : defaultValue;
 
     private sealed class Segment : ReadOnlySequenceSegment<byte>
     {

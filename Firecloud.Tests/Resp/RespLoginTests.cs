@@ -12,27 +12,27 @@ namespace Firecloud.Tests.Resp;
 
 public sealed class RespLoginTests
 {
-    private static readonly IPAddress Honest = IPAddress.Parse("192.0.2.1");
-    private static readonly IPAddress Attacker = IPAddress.Parse("192.0.2.66");
+    private static readonly IPAddress LegitimateAddress = IPAddress.Parse("192.0.2.1");
+    private static readonly IPAddress AttackerAddress = IPAddress.Parse("192.0.2.66");
 
     // Each password check blocks until the test releases it, so the test does not depend on timing.
     [Fact]
-    public async Task Addresses_take_turns_so_a_flood_from_one_delays_another_by_one_check()
+    public async Task PasswordCheckQueue_delays_a_login_by_at_most_one_check_during_a_flood_from_another_address()
     {
-        var (checks, order, gate) = (new PasswordChecks(), new ConcurrentQueue<string>(), new SemaphoreSlim(0));
-        var (honest, attacker) = (new LoginSource(Honest), new LoginSource(Attacker));
-        var flood = Enumerable.Range(0, 300).Select(i => Try(attacker, $"guess {i}")).ToList();
+        var (checks, order, gate) = (new PasswordCheckQueue(), new ConcurrentQueue<string>(), new SemaphoreSlim(0));
+        var (legitimate, attacker) = (new LoginSource(LegitimateAddress), new LoginSource(AttackerAddress));
+        var flood = Enumerable.Range(0, 300).Select(i => Enqueue(attacker, $"guess {i}")).ToList();
         // One check may already be running, and the queue accepts further checks up to the limit per address.
-        Assert.InRange(flood.Count(t => t is not null), PasswordChecks.MaxOfOne, PasswordChecks.MaxOfOne + 1);
-        var login = Try(honest, "honest");
+        Assert.InRange(flood.Count(t => t is not null), PasswordCheckQueue.MaxWaitingPerAddress, PasswordCheckQueue.MaxWaitingPerAddress + 1);
+        var login = Enqueue(legitimate, "honest");
         Assert.NotNull(login);
-        gate.Release(2 * PasswordChecks.MaxOfOne);
+        gate.Release(2 * PasswordCheckQueue.MaxWaitingPerAddress);
         Assert.True(await login);
         await Task.WhenAll(flood.OfType<Task<bool?>>());
         Assert.InRange(order.ToList().IndexOf("honest"), 0, 1);
 
-        Task<bool?>? Try(LoginSource source, string password) =>
-            checks.TryAsync(password, source, () => Check(password), CancellationToken.None);
+        Task<bool?>? Enqueue(LoginSource source, string password) =>
+            checks.TryEnqueueAsync(password, source, () => Check(password), CancellationToken.None);
 
         bool Check(string password)
         {
@@ -43,30 +43,30 @@ public sealed class RespLoginTests
     }
 
     [Fact]
-    public async Task Many_addresses_neither_fill_the_queue_nor_go_first_for_ever()
+    public async Task PasswordCheckQueue_does_not_starve_a_login_during_a_flood_from_many_addresses()
     {
-        var (checks, order, gate) = (new PasswordChecks(), new ConcurrentQueue<string>(), new SemaphoreSlim(0));
-        var honest = new LoginSource(Honest);
+        var (checks, order, gate) = (new PasswordCheckQueue(), new ConcurrentQueue<string>(), new SemaphoreSlim(0));
+        var legitimate = new LoginSource(LegitimateAddress);
         gate.Release(3);
-        foreach (var before in new[] { honest, new LoginSource(Attacker), new LoginSource(Attacker) })
-            await Try(before, $"before {order.Count}")!;
-        var sources = Enumerable.Range(0, 8).Select(_ => new LoginSource(Attacker)).ToArray();
+        foreach (var before in new[] { legitimate, new LoginSource(AttackerAddress), new LoginSource(AttackerAddress) })
+            await Enqueue(before, $"before {order.Count}")!;
+        var sources = Enumerable.Range(0, 8).Select(_ => new LoginSource(AttackerAddress)).ToArray();
         var flood = Enumerable
-            .Range(0, 8 * PasswordChecks.MaxOfOne)
-            .Select(i => Try(sources[i / PasswordChecks.MaxOfOne], $"guess {i}"))
+            .Range(0, 8 * PasswordCheckQueue.MaxWaitingPerAddress)
+            .Select(i => Enqueue(sources[i / PasswordCheckQueue.MaxWaitingPerAddress], $"guess {i}"))
             .ToList();
         Assert.Contains(null, flood);
-        var login = Try(honest, "honest");
+        var login = Enqueue(legitimate, "honest");
         Assert.NotNull(login);
         // Attempts that arrive later from previously unseen addresses must not starve the legitimate login.
-        var later = Enumerable.Range(0, 20).Select(i => Try(new LoginSource(Attacker), $"later {i}")).ToList();
+        var later = Enumerable.Range(0, 20).Select(i => Enqueue(new LoginSource(AttackerAddress), $"later {i}")).ToList();
         gate.Release(1000);
         Assert.True(await login);
         await Task.WhenAll(flood.Concat(later).OfType<Task<bool?>>());
         Assert.InRange(order.ToList().IndexOf("honest"), 3, 4);
 
-        Task<bool?>? Try(LoginSource source, string password) =>
-            checks.TryAsync(password, source, () => Check(password), CancellationToken.None);
+        Task<bool?>? Enqueue(LoginSource source, string password) =>
+            checks.TryEnqueueAsync(password, source, () => Check(password), CancellationToken.None);
 
         bool Check(string password)
         {
@@ -77,27 +77,27 @@ public sealed class RespLoginTests
     }
 
     [Fact]
-    public async Task What_nobody_waits_for_is_not_checked_and_equal_passwords_are_checked_once()
+    public async Task PasswordCheckQueue_skips_canceled_checks_and_verifies_identical_passwords_once()
     {
-        var (checks, done, gate) = (new PasswordChecks(), new ConcurrentQueue<string>(), new SemaphoreSlim(0));
-        using var gone = new CancellationTokenSource();
-        var first = Try("first", CancellationToken.None);
-        await UntilAsync(() => checks.IsBusy);
-        var (left, stayed) = (Try("left", gone.Token), Try("shared", gone.Token));
-        var shared = Enumerable.Range(0, 100).Select(_ => Try("shared", CancellationToken.None)).ToList();
-        await gone.CancelAsync();
-        await Assert.ThrowsAnyAsync<OperationCanceledException>(() => left);
-        await Assert.ThrowsAnyAsync<OperationCanceledException>(() => stayed);
+        var (checks, done, gate) = (new PasswordCheckQueue(), new ConcurrentQueue<string>(), new SemaphoreSlim(0));
+        using var cancellation = new CancellationTokenSource();
+        var first = Enqueue("first", CancellationToken.None);
+        await WaitUntilAsync(() => checks.IsBusy);
+        var (canceled, canceledShared) = (Enqueue("left", cancellation.Token), Enqueue("shared", cancellation.Token));
+        var shared = Enumerable.Range(0, 100).Select(_ => Enqueue("shared", CancellationToken.None)).ToList();
+        await cancellation.CancelAsync();
+        await Assert.ThrowsAnyAsync<OperationCanceledException>(() => canceled);
+        await Assert.ThrowsAnyAsync<OperationCanceledException>(() => canceledShared);
         gate.Release(10);
         await first;
         await Task.WhenAll(shared);
-        await UntilAsync(() => !checks.IsBusy);
+        await WaitUntilAsync(() => !checks.IsBusy);
         Assert.Equal(["first", "shared"], done);
 
-        Task<bool?> Try(string password, CancellationToken cancelled) =>
-            checks.TryAsync(
+        Task<bool?> Enqueue(string password, CancellationToken cancelled) =>
+            checks.TryEnqueueAsync(
                 password,
-                new LoginSource(Honest),
+                new LoginSource(LegitimateAddress),
                 () =>
                 {
                     gate.Wait();
@@ -109,7 +109,7 @@ public sealed class RespLoginTests
     }
 
     [Fact]
-    public async Task Wrong_passwords_cost_their_address_time_and_nobody_else()
+    public async Task Failed_logins_cause_exponential_backoff_only_for_their_source_address()
     {
         var time = new FakeTimeProvider();
         var users = new RespUsers(
@@ -119,90 +119,90 @@ public sealed class RespLoginTests
         Assert.NotNull((await LogInAsync("open sesame", IPAddress.Parse("192.0.2.2"))).User);
         // Repeating the same wrong password does not count as an additional guess.
         for (var i = 0; i < 100; i++)
-            Assert.Equal(RespErrors.WrongPassword, (await LogInAsync("old password", Attacker)).Error);
-        for (var i = 1; i < LoginSource.FreeFailures + 1; i++)
-            Assert.Equal(RespErrors.WrongPassword, (await LogInAsync($"guess {i}", Attacker)).Error);
+            Assert.Equal(RespErrors.WrongPassword, (await LogInAsync("old password", AttackerAddress)).Error);
+        for (var i = 1; i < LoginSource.FailuresBeforeThrottling + 1; i++)
+            Assert.Equal(RespErrors.WrongPassword, (await LogInAsync($"guess {i}", AttackerAddress)).Error);
         Assert.Equal(
-            $"BUSY Too many failed logins from {Attacker}. Retry in 200 ms.",
-            (await LogInAsync("another guess", Attacker)).Error
+            $"BUSY Too many failed logins from {AttackerAddress}. Retry in 200 ms.",
+            (await LogInAsync("another guess", AttackerAddress)).Error
         );
         // Even the correct password, which is cached by now, is rejected, because accepting it would let an attacker keep
         // guessing during the backoff.
-        Assert.StartsWith("BUSY ", (await LogInAsync("open sesame", Attacker)).Error, StringComparison.Ordinal);
-        Assert.NotNull((await LogInAsync("open sesame", Honest)).User);
-        for (var pause = 200; pause < 5000; pause *= 2)
+        Assert.StartsWith("BUSY ", (await LogInAsync("open sesame", AttackerAddress)).Error, StringComparison.Ordinal);
+        Assert.NotNull((await LogInAsync("open sesame", LegitimateAddress)).User);
+        for (var backoffMs = 200; backoffMs < 5000; backoffMs *= 2)
         {
-            time.Advance(TimeSpan.FromMilliseconds(pause));
-            Assert.Equal(RespErrors.WrongPassword, (await LogInAsync($"guess after {pause}", Attacker)).Error);
+            time.Advance(TimeSpan.FromMilliseconds(backoffMs));
+            Assert.Equal(RespErrors.WrongPassword, (await LogInAsync($"guess after {backoffMs}", AttackerAddress)).Error);
             Assert.Contains(
-                $" {Math.Min(5000, 2 * pause)} ms",
-                (await LogInAsync("too soon", Attacker)).Error,
+                $" {Math.Min(5000, 2 * backoffMs)} ms",
+                (await LogInAsync("too soon", AttackerAddress)).Error,
                 StringComparison.Ordinal
             );
         }
         time.Advance(TimeSpan.FromSeconds(5));
-        Assert.NotNull((await LogInAsync("open sesame", Attacker)).User);
+        Assert.NotNull((await LogInAsync("open sesame", AttackerAddress)).User);
 
-        Task<Login> LogInAsync(string password, IPAddress from) =>
+        Task<LoginResult> LogInAsync(string password, IPAddress from) =>
             users.LogInAsync("default", Encoding.UTF8.GetBytes(password), from, CancellationToken.None);
     }
 
     // The legitimate client shares its address with the attacker, for example because both are behind the same proxy.
     [Fact]
-    public async Task Who_has_logged_in_before_gets_in_again_while_others_at_its_address_guess()
+    public async Task Login_succeeds_during_backoff_for_a_user_that_previously_logged_in_from_the_same_address()
     {
         var users = new RespUsers(
             [new RespUserSettings("default", PasswordHash.Create("open sesame"u8.ToArray(), 1000), true, true, [])],
             new FakeTimeProvider()
         );
         Assert.NotNull((await LogInAsync("open sesame")).User);
-        for (var i = 0; i < LoginSource.FreeFailures + 1; i++)
+        for (var i = 0; i < LoginSource.FailuresBeforeThrottling + 1; i++)
             await LogInAsync($"guess {i}");
         Assert.StartsWith("BUSY ", (await LogInAsync("another guess")).Error, StringComparison.Ordinal);
         Assert.NotNull((await LogInAsync("open sesame")).User);
 
-        Task<Login> LogInAsync(string password) =>
-            users.LogInAsync("default", Encoding.UTF8.GetBytes(password), Attacker, CancellationToken.None);
+        Task<LoginResult> LogInAsync(string password) =>
+            users.LogInAsync("default", Encoding.UTF8.GetBytes(password), AttackerAddress, CancellationToken.None);
     }
 
     [Fact]
-    public async Task A_stranger_that_sends_much_or_goes_while_it_waits_is_waited_for_no_more()
+    public async Task ClientInput_cancels_a_pending_login_when_the_client_disconnects_or_sends_too_much()
     {
-        foreach (var goes in new[] { false, true })
+        foreach (var disconnects in new[] { false, true })
         {
             var pipe = new Pipe(new PipeOptions(pauseWriterThreshold: 1 << 20, resumeWriterThreshold: 1 << 19));
             var input = new ClientInput(pipe.Reader);
-            var waits = input.WhileReadingAsync(async gone =>
+            var pendingLogin = input.RunWhileReadingAsync(async cancellation =>
             {
-                await Task.Delay(Timeout.Infinite, gone);
+                await Task.Delay(Timeout.Infinite, cancellation);
                 return 0;
             });
-            await pipe.Writer.WriteAsync(new byte[ClientInput.MaxOfStrangers]);
-            Assert.False(waits.IsCompleted);
-            if (goes)
+            await pipe.Writer.WriteAsync(new byte[ClientInput.MaxUnauthenticatedBytes]);
+            Assert.False(pendingLogin.IsCompleted);
+            if (disconnects)
                 await pipe.Writer.CompleteAsync();
             else
                 await pipe.Writer.WriteAsync(new byte[1]);
-            await Assert.ThrowsAnyAsync<OperationCanceledException>(() => waits);
+            await Assert.ThrowsAnyAsync<OperationCanceledException>(() => pendingLogin);
         }
     }
 
     [Fact]
-    public async Task What_came_while_a_stranger_waited_is_read_afterwards()
+    public async Task ClientInput_preserves_data_received_during_a_pending_login()
     {
         var pipe = new Pipe();
         var input = new ClientInput(pipe.Reader);
-        var answer = new TaskCompletionSource<int>();
-        var waits = input.WhileReadingAsync(_ => answer.Task);
+        var response = new TaskCompletionSource<int>();
+        var pendingLogin = input.RunWhileReadingAsync(_ => response.Task);
         await pipe.Writer.WriteAsync("one two"u8.ToArray());
-        answer.SetResult(7);
-        Assert.Equal(7, await waits);
+        response.SetResult(7);
+        Assert.Equal(7, await pendingLogin);
         var all = (await input.ReadAsync()).Buffer;
         Assert.Equal("one two", Encoding.ASCII.GetString(all));
-        input.Advance(all, all.Slice(4), hasMore: true, isStranger: false);
+        input.Advance(all, all.Slice(4), hasMore: true, isUnauthenticated: false);
         all = (await input.ReadAsync()).Buffer;
         Assert.Equal("two", Encoding.ASCII.GetString(all));
-        input.Advance(all, all.Slice(3), hasMore: false, isStranger: false);
+        input.Advance(all, all.Slice(3), hasMore: false, isUnauthenticated: false);
         var next = input.ReadAsync();
         Assert.False(next.IsCompleted);
         await pipe.Writer.WriteAsync("three"u8.ToArray());
@@ -210,7 +210,7 @@ public sealed class RespLoginTests
     }
 
     [Fact]
-    public async Task Strangers_have_places_and_time_of_their_own()
+    public async Task Unauthenticated_connections_have_a_separate_limit_and_a_login_timeout()
     {
         var hash = PasswordHash.Create("open sesame"u8.ToArray(), 1000);
         await using var cluster = await InProcessCluster.StartWithRespAsync(
@@ -219,57 +219,57 @@ public sealed class RespLoginTests
             1
         );
         await using var client = await LogInAsync();
-        var strangers = new List<RespTestClient>();
+        var unauthenticatedClients = new List<RespTestClient>();
         for (var i = 0; i < 20; i++)
         {
-            strangers.Add(await cluster.ConnectAsync());
+            unauthenticatedClients.Add(await cluster.ConnectAsync());
             // Connection slots are assigned on several threads. Wait for a response to ensure that this connection is registered
             // before the next connection.
-            Assert.StartsWith("-NOAUTH", await strangers[^1].AskAsync("GET", "k"), StringComparison.Ordinal);
+            Assert.StartsWith("-NOAUTH", await unauthenticatedClients[^1].ExecuteAsync("GET", "k"), StringComparison.Ordinal);
         }
         await using var second = await LogInAsync();
-        Assert.Equal("+PONG", await client.AskAsync("PING"));
+        Assert.Equal("+PONG", await client.ExecuteAsync("PING"));
         // All client slots are in use, so a third client receives an error when it authenticates.
         await using var third = await cluster.ConnectAsync();
-        Assert.Equal("-ERR max number of clients reached", await third.AskAsync("AUTH", "open sesame"));
+        Assert.Equal("-ERR max number of clients reached", await third.ExecuteAsync("AUTH", "open sesame"));
         Assert.Null(await third.ReadAsync());
         // Unauthenticated connections are closed after the login timeout, but authenticated connections stay open.
-        foreach (var stranger in strangers)
+        foreach (var unauthenticated in unauthenticatedClients)
         {
-            Assert.Null(await stranger.ReadAsync());
-            await stranger.DisposeAsync();
+            Assert.Null(await unauthenticated.ReadAsync());
+            await unauthenticated.DisposeAsync();
         }
-        Assert.Equal("+PONG", await second.AskAsync("PING"));
-        Assert.Equal("+RESET", await second.AskAsync("RESET"));
+        Assert.Equal("+PONG", await second.ExecuteAsync("PING"));
+        Assert.Equal("+RESET", await second.ExecuteAsync("RESET"));
         await using var fourth = await LogInAsync();
 
         async Task<RespTestClient> LogInAsync()
         {
             var connected = await cluster.ConnectAsync();
-            Assert.Equal("+OK", await connected.AskAsync("AUTH", "open sesame"));
+            Assert.Equal("+OK", await connected.ExecuteAsync("AUTH", "open sesame"));
             return connected;
         }
     }
 
     [Fact]
-    public void Few_open_files_mean_few_clients()
+    public void ConnectionQuota_reduces_the_client_limit_when_the_open_file_limit_is_low()
     {
         var settings = NodeSettings
             .From(
                 Akka.Configuration.ConfigurationFactory.ParseString("firecloud {\nmembers = [\"a:1\"], votes = [1], node = 0\n}")
             )
             .Resp;
-        Assert.Equal(new PlaceCounts(10_000, 256, 32), PlaceCounts.For(settings, 524_288, 700));
-        var few = PlaceCounts.For(settings, 1024, 500);
-        Assert.InRange(few.Clients, 100, 460);
-        Assert.True(few.Clients + few.Strangers + few.Leaving + 500 < 1024);
-        var none = Assert.Throws<RespStartException>(() => PlaceCounts.For(settings, 256, 250));
-        Assert.Contains("ulimit -n", none.Message, StringComparison.Ordinal);
+        Assert.Equal(new ConnectionQuota(10_000, 256, 32), ConnectionQuota.Compute(settings, 524_288, 700));
+        var reduced = ConnectionQuota.Compute(settings, 1024, 500);
+        Assert.InRange(reduced.Clients, 100, 460);
+        Assert.True(reduced.Clients + reduced.Unauthenticated + reduced.Closing + 500 < 1024);
+        var error = Assert.Throws<RespStartException>(() => ConnectionQuota.Compute(settings, 256, 250));
+        Assert.Contains("ulimit -n", error.Message, StringComparison.Ordinal);
     }
 
-    private static async Task UntilAsync(Func<bool> holds)
+    private static async Task WaitUntilAsync(Func<bool> condition)
     {
-        for (var end = DateTime.UtcNow.AddSeconds(30); !holds(); await Task.Delay(1))
-            Assert.True(DateTime.UtcNow < end);
+        for (var deadline = DateTime.UtcNow.AddSeconds(30); !condition(); await Task.Delay(1))
+            Assert.True(DateTime.UtcNow < deadline);
     }
 }

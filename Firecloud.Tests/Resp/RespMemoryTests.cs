@@ -9,120 +9,120 @@ namespace Firecloud.Tests.Resp;
 
 public sealed class RespMemoryTests
 {
-    private const long Step = RespMemory.Step;
+    private const long GranularityBytes = RespMemory.GranularityBytes;
 
-    private static readonly IPAddress Here = IPAddress.Parse("192.0.2.1");
-    private static readonly IPAddress There = IPAddress.Parse("192.0.2.2");
+    private static readonly IPAddress FirstAddress = IPAddress.Parse("192.0.2.1");
+    private static readonly IPAddress SecondAddress = IPAddress.Parse("192.0.2.2");
 
     [Fact]
-    public void While_there_is_room_nobody_is_touched_and_who_holds_little_is_not_counted()
+    public void RespMemory_evicts_no_client_below_the_limit_and_ignores_usage_below_its_granularity()
     {
-        var memory = new RespMemory(10 * Step);
-        var (large, small) = (Holder(memory, "a", Here), Holder(memory, "b", Here));
-        Assert.True(small.Change(0, Step - 1));
+        var memory = new RespMemory(10 * GranularityBytes);
+        var (large, small) = (CreateAccount(memory, "a", FirstAddress), CreateAccount(memory, "b", FirstAddress));
+        Assert.True(small.Adjust(0, GranularityBytes - 1));
         Assert.Equal(0, memory.Bytes);
-        Assert.True(large.Change(0, (11 * Step) - 1));
-        Assert.Equal(10 * Step, memory.Bytes);
-        Assert.True(large.Change((11 * Step) - 1, 100));
+        Assert.True(large.Adjust(0, (11 * GranularityBytes) - 1));
+        Assert.Equal(10 * GranularityBytes, memory.Bytes);
+        Assert.True(large.Adjust((11 * GranularityBytes) - 1, 100));
         Assert.Equal(0, memory.Bytes);
     }
 
     // One user has a single large connection and the other user has many small connections. Eviction is based on the total per
     // user.
     [Fact]
-    public void Without_room_the_user_that_holds_most_loses_its_largest_connection_however_many_it_has()
+    public void RespMemory_evicts_connections_of_the_user_with_the_highest_total_usage()
     {
-        var memory = new RespMemory(100 * Step);
-        var honest = Holder(memory, "honest", Here);
-        Assert.True(honest.Change(0, 20 * Step));
-        var greedy = Enumerable.Range(0, 100).Select(_ => Holder(memory, "greedy", There)).ToList();
+        var memory = new RespMemory(100 * GranularityBytes);
+        var wellBehaved = CreateAccount(memory, "honest", FirstAddress);
+        Assert.True(wellBehaved.Adjust(0, 20 * GranularityBytes));
+        var greedy = Enumerable.Range(0, 100).Select(_ => CreateAccount(memory, "greedy", SecondAddress)).ToList();
         foreach (var connection in greedy)
-            connection.Change(0, Step);
-        Assert.Equal((100 * Step, 20), (memory.Bytes, greedy.Count(g => g.IsCut)));
-        Assert.True(honest.Change(20 * Step, 40 * Step));
-        Assert.Equal((100 * Step, 40), (memory.Bytes, greedy.Count(g => g.IsCut)));
-        Assert.False(honest.IsCut);
+            connection.Adjust(0, GranularityBytes);
+        Assert.Equal((100 * GranularityBytes, 20), (memory.Bytes, greedy.Count(g => g.IsEvicted)));
+        Assert.True(wellBehaved.Adjust(20 * GranularityBytes, 40 * GranularityBytes));
+        Assert.Equal((100 * GranularityBytes, 40), (memory.Bytes, greedy.Count(g => g.IsEvicted)));
+        Assert.False(wellBehaved.IsEvicted);
     }
 
     [Fact]
-    public void Of_one_user_the_address_that_holds_most_loses_a_connection()
+    public void RespMemory_evicts_from_the_address_with_the_highest_usage_within_one_user()
     {
-        var memory = new RespMemory(10 * Step);
-        var honest = Holder(memory, "app", Here);
-        var greedy = Enumerable.Range(0, 4).Select(_ => Holder(memory, "app", There)).ToList();
-        honest.Change(0, 3 * Step);
+        var memory = new RespMemory(10 * GranularityBytes);
+        var wellBehaved = CreateAccount(memory, "app", FirstAddress);
+        var greedy = Enumerable.Range(0, 4).Select(_ => CreateAccount(memory, "app", SecondAddress)).ToList();
+        wellBehaved.Adjust(0, 3 * GranularityBytes);
         foreach (var connection in greedy)
-            connection.Change(0, 2 * Step);
-        Assert.Equal((false, 1, 9 * Step), (honest.IsCut, greedy.Count(g => g.IsCut), memory.Bytes));
+            connection.Adjust(0, 2 * GranularityBytes);
+        Assert.Equal((false, 1, 9 * GranularityBytes), (wellBehaved.IsEvicted, greedy.Count(g => g.IsEvicted), memory.Bytes));
     }
 
     [Fact]
-    public void Who_has_gone_or_was_cut_off_holds_nothing_and_gets_no_more()
+    public void RespMemory_releases_the_memory_of_closed_and_evicted_clients_and_denies_them_more()
     {
-        var memory = new RespMemory(10 * Step);
-        var (gone, cut) = (Holder(memory, "a", Here), Holder(memory, "a", Here));
-        Assert.True(gone.Change(0, 5 * Step));
-        gone.Leave();
-        Assert.False(gone.Change(5 * Step, 9 * Step));
-        Assert.False(cut.Change(0, 11 * Step));
-        Assert.False(cut.Change(11 * Step, 0));
-        cut.Leave();
-        Assert.Equal((0, false, true), (memory.Bytes, gone.IsCut, cut.IsCut));
+        var memory = new RespMemory(10 * GranularityBytes);
+        var (closed, evicted) = (CreateAccount(memory, "a", FirstAddress), CreateAccount(memory, "a", FirstAddress));
+        Assert.True(closed.Adjust(0, 5 * GranularityBytes));
+        closed.Release();
+        Assert.False(closed.Adjust(5 * GranularityBytes, 9 * GranularityBytes));
+        Assert.False(evicted.Adjust(0, 11 * GranularityBytes));
+        Assert.False(evicted.Adjust(11 * GranularityBytes, 0));
+        evicted.Release();
+        Assert.Equal((0, false, true), (memory.Bytes, closed.IsEvicted, evicted.IsEvicted));
     }
 
     [Fact]
-    public void Of_a_command_what_is_there_counts_and_not_what_it_declares()
+    public void Parser_accounts_for_received_bytes_and_not_for_declared_lengths()
     {
         var parser = new RespParser(1 << 20);
         var input = new ReadOnlySequence<byte>(Encoding.ASCII.GetBytes("*3\r\n$3\r\nSET\r\n$5\r\nabcde\r\n$1000000\r\nxyz"));
         Assert.Equal(ParseStatus.NeedsMore, parser.TryRead(ref input, out _));
-        Assert.Equal((3 + 5 + (2 * RespParser.ArgumentCost), 3), (parser.Held, input.Length));
+        Assert.Equal((3 + 5 + (2 * RespParser.ArgumentOverheadBytes), 3), (parser.RetainedBytes, input.Length));
         parser = new RespParser(1 << 20);
         input = new ReadOnlySequence<byte>(Encoding.ASCII.GetBytes("*1\r\n$4\r\nPING\r\nGET k\r\n"));
         while (parser.TryRead(ref input, out _) == ParseStatus.Command)
         {
             // The parsed commands remain in flight, and their memory is counted, until Release is called.
         }
-        Assert.Equal(4 + 3 + 1 + (3 * RespParser.ArgumentCost), parser.Held);
+        Assert.Equal(4 + 3 + 1 + (3 * RespParser.ArgumentOverheadBytes), parser.RetainedBytes);
         parser.Release();
-        Assert.Equal(0, parser.Held);
+        Assert.Equal(0, parser.RetainedBytes);
     }
 
     // Forty connections each send 4 MB of an incomplete command and stay open. The server must evict all of them except one, and
     // a client that started to send a value earlier must be able to finish.
     [Fact]
-    public async Task A_client_is_served_while_another_half_sends_without_end()
+    public async Task Server_keeps_serving_a_client_while_others_send_large_incomplete_commands()
     {
         const int connections = 40,
             bytes = 4_000_000;
         await using var cluster = await InProcessCluster.StartWithRespAsync("memory = 8 MiB", 2, 1);
-        await using var honest = await cluster.ConnectAsync();
-        var set = RespClient.Bytes("SET"u8.ToArray(), "k"u8.ToArray(), new byte[1_000_000]);
-        await honest.SendAsync(set[..500_000]);
+        await using var wellBehaved = await cluster.ConnectAsync();
+        var set = RespClient.EncodeCommand("SET"u8.ToArray(), "k"u8.ToArray(), new byte[1_000_000]);
+        await wellBehaved.SendAsync(set[..500_000]);
         var greedy = new List<RespTestClient>();
         try
         {
-            byte[] half = [.. "*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$30000000\r\n"u8, .. new byte[bytes]];
+            byte[] incompleteCommand = [.. "*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$30000000\r\n"u8, .. new byte[bytes]];
             for (var i = 0; i < connections; i++)
             {
                 greedy.Add(await cluster.ConnectAsync());
-                await TrySendAsync(greedy[^1], half);
+                await TrySendAsync(greedy[^1], incompleteCommand);
             }
             // Two greedy connections and the well-behaved client together would exceed the limit of 8 MiB.
-            await UntilAsync(() => cluster.Resp(0).ClientCount == 2, "clients above the memory limit are evicted");
-            await UntilAsync(() => greedy.Any(g => g.Socket.Available > 0), "an evicted client receives an error message");
+            await WaitUntilAsync(() => cluster.Resp(0).ClientCount == 2, "clients above the memory limit are evicted");
+            await WaitUntilAsync(() => greedy.Any(g => g.Socket.Available > 0), "an evicted client receives an error message");
             Assert.StartsWith(
                 "-BUSY The memory limit for all clients (firecloud.resp.memory) was exceeded",
                 await greedy.First(g => g.Socket.Available > 0).ReadAsync(),
                 StringComparison.Ordinal
             );
-            await honest.SendAsync(set[500_000..]);
-            Assert.Equal("+OK", await honest.ReadAsync());
-            Assert.Equal(":1000000", await honest.AskAsync("STRLEN", "k"));
-            Assert.Contains("maxmemory_clients:8388608", await honest.AskAsync("INFO", "memory"), StringComparison.Ordinal);
+            await wellBehaved.SendAsync(set[500_000..]);
+            Assert.Equal("+OK", await wellBehaved.ReadAsync());
+            Assert.Equal(":1000000", await wellBehaved.ExecuteAsync("STRLEN", "k"));
+            Assert.Contains("maxmemory_clients:8388608", await wellBehaved.ExecuteAsync("INFO", "memory"), StringComparison.Ordinal);
             Assert.Contains(
                 $"evicted_clients:{connections - 1}",
-                await honest.AskAsync("INFO", "stats"),
+                await wellBehaved.ExecuteAsync("INFO", "stats"),
                 StringComparison.Ordinal
             );
         }
@@ -131,17 +131,17 @@ public sealed class RespMemoryTests
             foreach (var client in greedy)
                 await client.DisposeAsync();
         }
-        await UntilAsync(() => cluster.Resp(0).Memory.Bytes == 0, "the memory of disconnected clients is released");
+        await WaitUntilAsync(() => cluster.Resp(0).Memory.Bytes == 0, "the memory of disconnected clients is released");
     }
 
     // Each greedy client requests 16 MB and never reads the response.
     [Fact]
-    public async Task A_client_is_served_while_another_takes_no_answers()
+    public async Task Server_keeps_serving_a_client_while_others_do_not_read_their_responses()
     {
         await using var cluster = await InProcessCluster.StartWithRespAsync("memory = 40 MiB, output-timeout = 600 s", 2, 1);
-        await using var honest = await cluster.ConnectAsync();
-        Assert.Equal("+OK", await honest.AskAsync("SET", "k", new string('x', 1_000_000)));
-        var ask = RespClient.Bytes([.. Enumerable.Range(0, 17).Select(i => i == 0 ? "MGET"u8.ToArray() : "k"u8.ToArray())]);
+        await using var wellBehaved = await cluster.ConnectAsync();
+        Assert.Equal("+OK", await wellBehaved.ExecuteAsync("SET", "k", new string('x', 1_000_000)));
+        var request = RespClient.EncodeCommand([.. Enumerable.Range(0, 17).Select(i => i == 0 ? "MGET"u8.ToArray() : "k"u8.ToArray())]);
         var greedy = new List<RespTestClient>();
         try
         {
@@ -149,25 +149,25 @@ public sealed class RespMemoryTests
             {
                 greedy.Add(await cluster.ConnectAsync());
                 greedy[^1].Socket.ReceiveBufferSize = 4096;
-                await greedy[^1].SendAsync(ask);
+                await greedy[^1].SendAsync(request);
             }
-            await UntilAsync(
+            await WaitUntilAsync(
                 () => cluster.Resp(0).Counters.Evicted >= 10 && cluster.Resp(0).ClientCount <= 3,
                 () =>
                     $"clients above the memory limit are evicted ({cluster.Resp(0).Counters.Evicted} evicted, {cluster.Resp(0).ClientCount} connected, {cluster.Resp(0).Memory.Bytes} bytes in use)"
             );
-            Assert.Equal(1_000_002, (await honest.AskAsync("GET", "k")).Length);
+            Assert.Equal(1_000_002, (await wellBehaved.ExecuteAsync("GET", "k")).Length);
         }
         finally
         {
             foreach (var client in greedy)
                 await client.DisposeAsync();
         }
-        await UntilAsync(() => cluster.Resp(0).Memory.Bytes == 0, "the memory of disconnected clients is released");
+        await WaitUntilAsync(() => cluster.Resp(0).Memory.Bytes == 0, "the memory of disconnected clients is released");
     }
 
     /// <summary>Creates a client memory account that is not attached to a connection.</summary>
-    internal static RespHolder Holder(RespMemory memory, string user, IPAddress from) => new(memory, from, () => user, () => { });
+    internal static ClientMemoryAccount CreateAccount(RespMemory memory, string user, IPAddress from) => new(memory, from, () => user, () => { });
 
     // Ignores I/O errors, because the server may evict the client while the client is still sending.
     private static async Task TrySendAsync(RespTestClient client, byte[] bytes)
@@ -182,13 +182,13 @@ public sealed class RespMemoryTests
         }
     }
 
-    private static Task UntilAsync(Func<bool> holds, string what) => UntilAsync(holds, () => what);
+    private static Task WaitUntilAsync(Func<bool> condition, string description) => WaitUntilAsync(condition, () => description);
 
-    private static async Task UntilAsync(Func<bool> holds, Func<string> what)
+    private static async Task WaitUntilAsync(Func<bool> condition, Func<string> description)
     {
-        for (var end = DateTime.UtcNow.AddSeconds(30); !holds(); await Task.Delay(20))
+        for (var deadline = DateTime.UtcNow.AddSeconds(30); !condition(); await Task.Delay(20))
         {
-            Assert.True(DateTime.UtcNow < end, $"The condition was not met within 30 s: {what()}.");
+            Assert.True(DateTime.UtcNow < deadline, $"The condition was not met within 30 s: {description()}.");
         }
     }
 }

@@ -17,12 +17,12 @@ public sealed class RespParserTests
     [InlineData("SET k \"a b\\x41\\n\\\"\" 'it\\'s'\r\n", "SET|k|a bA\n\"|it's")]
     [InlineData("GET a\"b\" \r\n", "GET|ab")]
     [InlineData("*1\r\n$4\r\nPING\r\nPING\r\n*1\r\n$4\r\nPING\r\n", "PING;PING;PING")]
-    public void Commands_are_read_however_they_are_cut(string text, string commands)
+    public void Parser_reads_commands_for_any_fragment_size(string text, string commands)
     {
         var bytes = Encoding.Latin1.GetBytes(text);
-        for (var piece = 1; piece <= bytes.Length; piece++)
+        for (var fragmentSize = 1; fragmentSize <= bytes.Length; fragmentSize++)
         {
-            var (read, error) = Parse(bytes, _ => piece);
+            var (read, error) = Parse(bytes, _ => fragmentSize);
             Assert.Null(error);
             Assert.Equal(commands, string.Join(';', read.Select(c => string.Join('|', c.Select(Encoding.Latin1.GetString)))));
         }
@@ -41,14 +41,14 @@ public sealed class RespParserTests
     [InlineData("GET \"a\r\n", "unbalanced quotes in request")]
     [InlineData("GET 'a'b\r\n", "unbalanced quotes in request")]
     [InlineData("*3\r\n$600000\r\n", null)]
-    public void What_is_no_command_is_told_as_Redis_does(string text, string? error)
+    public void Parser_reports_malformed_input_with_the_same_error_as_Redis(string text, string? error)
     {
         var bytes = Encoding.Latin1.GetBytes(text);
-        for (var piece = 1; piece <= bytes.Length; piece++)
+        for (var fragmentSize = 1; fragmentSize <= bytes.Length; fragmentSize++)
         {
-            var (read, said) = Parse(bytes, _ => piece);
+            var (read, actualError) = Parse(bytes, _ => fragmentSize);
             Assert.Empty(read);
-            Assert.Equal(error is null ? null : "ERR Protocol error: " + error, said);
+            Assert.Equal(error is null ? null : "ERR Protocol error: " + error, actualError);
         }
     }
 
@@ -56,20 +56,20 @@ public sealed class RespParserTests
     [InlineData("", "too big inline request")]
     [InlineData("*", "too big mbulk count string")]
     [InlineData("*1\r\n$", "too big bulk count string")]
-    public void A_line_has_an_end(string begin, string error)
+    public void Parser_rejects_a_line_that_exceeds_the_maximum_length(string prefix, string error)
     {
-        var bytes = Encoding.Latin1.GetBytes(begin + new string('1', RespParser.MaxLine + 1));
+        var bytes = Encoding.Latin1.GetBytes(prefix + new string('1', RespParser.MaxLineLength + 1));
         Assert.Equal("ERR Protocol error: " + error, Parse(bytes, _ => 1000).Error);
     }
 
     [Fact]
-    public void A_command_has_a_bound_in_all()
+    public void Parser_rejects_a_command_whose_total_size_exceeds_the_limit()
     {
         var half = $"${MaxBytes / 2}\r\n{new string('x', MaxBytes / 2)}\r\n";
         var error = Parse(Encoding.Latin1.GetBytes("*2\r\n" + half + half), _ => 4096).Error;
         Assert.Contains($"larger than {MaxBytes} bytes (firecloud.resp.max-query-buffer)", error, StringComparison.Ordinal);
         // Each argument has a fixed overhead, so many empty arguments also exceed the limit.
-        var small = string.Concat(Enumerable.Repeat("$0\r\n\r\n", (MaxBytes / RespParser.ArgumentCost) + 1));
+        var small = string.Concat(Enumerable.Repeat("$0\r\n\r\n", (MaxBytes / RespParser.ArgumentOverheadBytes) + 1));
         Assert.Contains(
             "max-query-buffer",
             Parse(Encoding.Latin1.GetBytes($"*{RespParser.MaxArguments}\r\n{small}"), _ => 4096).Error,
@@ -78,7 +78,7 @@ public sealed class RespParserTests
     }
 
     [Fact]
-    public void What_is_only_announced_costs_no_memory()
+    public void Parser_does_not_allocate_memory_for_declared_but_unsent_data()
     {
         var text = Encoding.Latin1.GetBytes($"*{RespParser.MaxArguments}\r\n${MaxBytes - 64}\r\n");
         Parse(text, _ => text.Length);
@@ -91,11 +91,11 @@ public sealed class RespParserTests
     [Theory]
     [InlineData("*11\r\n", "unauthenticated multibulk length")]
     [InlineData("*2\r\n$16385\r\n", "unauthenticated bulk length")]
-    public void Strangers_may_send_little(string text, string error)
+    public void Parser_applies_lower_size_limits_to_unauthenticated_clients(string text, string error)
     {
-        var parser = new RespParser(MaxBytes) { IsStranger = true };
+        var parser = new RespParser(MaxBytes) { IsUnauthenticated = true };
         var input = new ReadOnlySequence<byte>(Encoding.Latin1.GetBytes(text));
-        Assert.Equal(ParseStatus.Broken, parser.TryRead(ref input, out _));
+        Assert.Equal(ParseStatus.Invalid, parser.TryRead(ref input, out _));
         Assert.Equal("ERR Protocol error: " + error, parser.Error);
     }
 
@@ -112,9 +112,9 @@ public sealed class RespParserTests
     [InlineData("1 ", null)]
     [InlineData("1e3", null)]
     [InlineData("", null)]
-    public void Numbers_have_one_form(string text, long? number)
+    public void RespNumber_accepts_only_canonical_64_bit_integers(string text, long? number)
     {
-        Assert.Equal(number is not null, RespNumber.TryRead(Encoding.ASCII.GetBytes(text), out var read));
+        Assert.Equal(number is not null, RespNumber.TryParse(Encoding.ASCII.GetBytes(text), out var read));
         Assert.Equal(number ?? 0, read);
     }
 
@@ -136,11 +136,11 @@ public sealed class RespParserTests
     [InlineData(@"[\]]", "]", true)]
     [InlineData("*a*b*", "xxaxxbxx", true)]
     [InlineData("A", "a", false)]
-    public void Patterns(string pattern, string text, bool matches) =>
+    public void Glob_matches_wildcards_character_classes_and_escapes(string pattern, string text, bool matches) =>
         Assert.Equal(matches, Glob.Matches(Encoding.Latin1.GetBytes(pattern), Encoding.Latin1.GetBytes(text)));
 
     [Fact]
-    public void A_pattern_of_many_stars_takes_no_time_to_speak_of()
+    public void Glob_does_not_backtrack_exponentially_on_a_pattern_with_many_wildcards()
     {
         var pattern = Encoding.ASCII.GetBytes(string.Concat(Enumerable.Repeat("*a", 200)) + "b");
         Assert.False(Glob.Matches(pattern, Encoding.ASCII.GetBytes(new string('a', 5000))));
@@ -150,7 +150,7 @@ public sealed class RespParserTests
     /// Feeds the input to a parser in fragments, as a network connection would, and returns the parsed commands and the parse
     /// error, if any.
     /// </summary>
-    internal static (List<byte[][]> Commands, string? Error) Parse(byte[] bytes, Func<int, int> piece, int maxBytes = MaxBytes)
+    internal static (List<byte[][]> Commands, string? Error) Parse(byte[] bytes, Func<int, int> fragmentSize, int maxBytes = MaxBytes)
     {
         var (parser, commands, at, end) = (new RespParser(maxBytes), new List<byte[][]>(), 0, 0);
         while (true)
@@ -160,10 +160,10 @@ public sealed class RespParserTests
             at = end - (int)input.Length;
             if (status == ParseStatus.Command)
                 commands.Add(command);
-            else if (status == ParseStatus.Broken || end == bytes.Length)
+            else if (status == ParseStatus.Invalid || end == bytes.Length)
                 return (commands, parser.Error);
             else
-                end = Math.Min(bytes.Length, end + Math.Max(1, piece(end)));
+                end = Math.Min(bytes.Length, end + Math.Max(1, fragmentSize(end)));
         }
     }
 }

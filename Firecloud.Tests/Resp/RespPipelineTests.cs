@@ -7,14 +7,14 @@ namespace Firecloud.Tests.Resp;
 public sealed class RespPipelineTests(ITestOutputHelper output)
 {
     [Fact]
-    public async Task A_pipeline_is_answered_in_order_and_sees_its_own_writes()
+    public async Task Pipeline_returns_responses_in_order_and_reads_its_own_writes()
     {
         await using var cluster = await InProcessCluster.StartWithRespAsync();
         // Connect to a node that does not own the keys, so that reads bypass the shard owner.
         await using var client = await cluster.ConnectAsync(node: 2);
         for (var round = 0; round < 20; round++)
         {
-            var answers = await client.PipelineAsync(
+            var responses = await client.PipelineAsync(
                 ["SET", "a", $"{round}"],
                 ["GET", "a"],
                 ["SET", "b", "x"],
@@ -49,7 +49,7 @@ public sealed class RespPipelineTests(ITestOutputHelper output)
                     "+OK",
                     "[\"2\", \"x\"]",
                 ],
-                answers
+                responses
             );
         }
     }
@@ -57,7 +57,7 @@ public sealed class RespPipelineTests(ITestOutputHelper output)
     // RespBatch coalesces adjacent writes and reads of the same key. The client must still see the results of sequential
     // execution.
     [Fact]
-    public async Task A_pipeline_on_few_keys_answers_as_one_command_after_the_other_would()
+    public async Task Pipeline_of_coalesced_reads_and_writes_matches_sequential_execution()
     {
         await using var cluster = await InProcessCluster.StartWithRespAsync();
         var seed = Environment.TickCount;
@@ -73,32 +73,32 @@ public sealed class RespPipelineTests(ITestOutputHelper output)
                 var key = $"k{random.Next(3)}";
                 var before = values.GetValueOrDefault(key);
                 var next = $"{round}.{i}";
-                var (words, after, answer) = random.Next(8) switch
+                var (arguments, after, response) = random.Next(8) switch
                 {
                     < 3 => (new[] { "GET", key }, before, before is null ? "nil" : $"\"{before}\""),
                     < 6 => (["SET", key, next], next, "+OK"),
                     6 => (["SET", key, next, "GET", "EX", "1000"], next, before is null ? "nil" : $"\"{before}\""),
                     _ => (["DEL", key], null, before is null ? ":0" : ":1"),
                 };
-                commands.Add(words);
-                expected.Add(answer);
+                commands.Add(arguments);
+                expected.Add(response);
                 values[key] = after;
             }
             Assert.Equal(expected, await client.PipelineAsync([.. commands]));
         }
         // Commands that arrive in one socket read are coalesced into one write and one read. The operating system may split the
         // pipeline into several socket reads.
-        var taken = cluster.Node(2).Counters.RequestsTaken;
+        var submittedBefore = cluster.Node(2).Counters.RequestsSubmitted;
         await client.PipelineAsync([
             .. Enumerable.Range(0, 100).Select(i => new[] { "SET", "k", $"{i}" }),
             .. Enumerable.Repeat(new[] { "GET", "k" }, 100),
         ]);
-        Assert.InRange(cluster.Node(2).Counters.RequestsTaken - taken, 2, 50);
+        Assert.InRange(cluster.Node(2).Counters.RequestsSubmitted - submittedBefore, 2, 50);
     }
 
     // Adjacent increments are coalesced into one operation, except for increments that would overflow.
     [Fact]
-    public async Task A_pipeline_of_increments_answers_as_one_after_the_other_would()
+    public async Task Pipeline_of_coalesced_increments_matches_sequential_execution()
     {
         await using var cluster = await InProcessCluster.StartWithRespAsync("", 2, 1);
         var seed = Environment.TickCount;
@@ -126,12 +126,12 @@ public sealed class RespPipelineTests(ITestOutputHelper output)
             }
             Assert.Equal(expected, await client.PipelineAsync([.. commands]));
         }
-        Assert.Equal("+OK", await client.AskAsync("SET", "n", "no number"));
-        var answers = await client.PipelineAsync(["INCR", "n"], ["INCR", "n"], ["GET", "n"]);
-        Assert.Equal(["-ERR value is not an integer or out of range", answers[0], "\"no number\""], answers);
-        var taken = cluster.Node(1).Counters.RequestsTaken;
+        Assert.Equal("+OK", await client.ExecuteAsync("SET", "n", "no number"));
+        var responses = await client.PipelineAsync(["INCR", "n"], ["INCR", "n"], ["GET", "n"]);
+        Assert.Equal(["-ERR value is not an integer or out of range", responses[0], "\"no number\""], responses);
+        var submittedBefore = cluster.Node(1).Counters.RequestsSubmitted;
         await client.PipelineAsync([.. Enumerable.Repeat(new[] { "INCR", "k" }, 1000)]);
-        Assert.Equal(":1001", await client.AskAsync("INCR", "k"));
-        Assert.InRange(cluster.Node(1).Counters.RequestsTaken - taken, 2, 100);
+        Assert.Equal(":1001", await client.ExecuteAsync("INCR", "k"));
+        Assert.InRange(cluster.Node(1).Counters.RequestsSubmitted - submittedBefore, 2, 100);
     }
 }

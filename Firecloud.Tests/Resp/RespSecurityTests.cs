@@ -9,7 +9,7 @@ namespace Firecloud.Tests.Resp;
 public sealed class RespSecurityTests
 {
     [Fact]
-    public async Task Users_have_passwords_rights_and_prefixes()
+    public async Task Server_enforces_the_password_access_level_and_key_prefixes_of_each_user()
     {
         var users = $"""
             users = ["default {Hash("open sesame")} admin", "reader {Hash("reader's own")} read", "app {Hash(
@@ -18,17 +18,17 @@ public sealed class RespSecurityTests
             """;
         await using var cluster = await InProcessCluster.StartWithRespAsync(users, 2, 1);
         await using var client = await cluster.ConnectAsync();
-        Assert.Equal($"-NOAUTH Authentication required. {AccessPolicy.Remedy}", await client.AskAsync("GET", "k"));
-        Assert.Equal($"-NOAUTH Authentication required. {AccessPolicy.Remedy}", await client.AskAsync("PING"));
+        Assert.Equal($"-NOAUTH Authentication required. {AccessPolicy.Remedy}", await client.ExecuteAsync("GET", "k"));
+        Assert.Equal($"-NOAUTH Authentication required. {AccessPolicy.Remedy}", await client.ExecuteAsync("PING"));
         Assert.StartsWith(
             "-NOAUTH HELLO must be called with the client already authenticated",
-            await client.AskAsync("HELLO", "3"),
+            await client.ExecuteAsync("HELLO", "3"),
             StringComparison.Ordinal
         );
-        Assert.Equal("-WRONGPASS invalid username-password pair or user is disabled.", await client.AskAsync("AUTH", "wrong"));
+        Assert.Equal("-WRONGPASS invalid username-password pair or user is disabled.", await client.ExecuteAsync("AUTH", "wrong"));
         Assert.Equal(
             "-WRONGPASS invalid username-password pair or user is disabled.",
-            await client.AskAsync("AUTH", "nobody", "open sesame")
+            await client.ExecuteAsync("AUTH", "nobody", "open sesame")
         );
         // Send AUTH and the commands that depend on it in the same pipeline.
         Assert.Equal(
@@ -39,31 +39,31 @@ public sealed class RespSecurityTests
         await using var reader = await cluster.ConnectAsync();
         Assert.Contains(
             "\"proto\": :3",
-            await reader.AskAsync("HELLO", "3", "AUTH", "reader", "reader's own"),
+            await reader.ExecuteAsync("HELLO", "3", "AUTH", "reader", "reader's own"),
             StringComparison.Ordinal
         );
-        Assert.Equal("\"v\"", await reader.AskAsync("GET", "k"));
-        Assert.Equal("-NOPERM User reader has no permissions to run the 'set' command", await reader.AskAsync("SET", "k", "w"));
-        Assert.Equal("-NOPERM User reader has no permissions to run the 'flushall' command", await reader.AskAsync("FLUSHALL"));
+        Assert.Equal("\"v\"", await reader.ExecuteAsync("GET", "k"));
+        Assert.Equal("-NOPERM User reader has no permissions to run the 'set' command", await reader.ExecuteAsync("SET", "k", "w"));
+        Assert.Equal("-NOPERM User reader has no permissions to run the 'flushall' command", await reader.ExecuteAsync("FLUSHALL"));
         Assert.Equal(
             "-NOPERM User reader has no permissions to run the 'client|list' command",
-            await reader.AskAsync("CLIENT", "LIST")
+            await reader.ExecuteAsync("CLIENT", "LIST")
         );
 
         await using var app = await cluster.ConnectAsync();
-        Assert.Equal("+OK", await app.AskAsync("AUTH", "app", "app's own"));
-        Assert.Equal("+OK", await app.AskAsync("MSET", "app:a", "1", "shared:b", "2"));
-        Assert.Equal("-NOPERM No permissions to access a key", await app.AskAsync("GET", "k"));
-        Assert.Equal("-NOPERM No permissions to access a key", await app.AskAsync("MSET", "app:a", "1", "k", "2"));
-        Assert.Equal("-NOPERM No permissions to access a key", await app.AskAsync("COPY", "app:a", "k"));
-        Assert.Equal("-NOPERM User app has no permissions to run the 'flushall' command", await app.AskAsync("FLUSHALL"));
-        Assert.DoesNotContain("\"k\"", await app.AskAsync("KEYS", "*"), StringComparison.Ordinal);
-        Assert.Equal("+RESET", await app.AskAsync("RESET"));
-        Assert.Equal($"-NOAUTH Authentication required. {AccessPolicy.Remedy}", await app.AskAsync("GET", "app:a"));
+        Assert.Equal("+OK", await app.ExecuteAsync("AUTH", "app", "app's own"));
+        Assert.Equal("+OK", await app.ExecuteAsync("MSET", "app:a", "1", "shared:b", "2"));
+        Assert.Equal("-NOPERM No permissions to access a key", await app.ExecuteAsync("GET", "k"));
+        Assert.Equal("-NOPERM No permissions to access a key", await app.ExecuteAsync("MSET", "app:a", "1", "k", "2"));
+        Assert.Equal("-NOPERM No permissions to access a key", await app.ExecuteAsync("COPY", "app:a", "k"));
+        Assert.Equal("-NOPERM User app has no permissions to run the 'flushall' command", await app.ExecuteAsync("FLUSHALL"));
+        Assert.DoesNotContain("\"k\"", await app.ExecuteAsync("KEYS", "*"), StringComparison.Ordinal);
+        Assert.Equal("+RESET", await app.ExecuteAsync("RESET"));
+        Assert.Equal($"-NOAUTH Authentication required. {AccessPolicy.Remedy}", await app.ExecuteAsync("GET", "app:a"));
     }
 
     [Fact]
-    public async Task A_long_command_of_a_stranger_is_not_read()
+    public async Task Server_closes_an_unauthenticated_connection_that_sends_an_oversized_command()
     {
         await using var cluster = await InProcessCluster.StartWithRespAsync(
             $"users = [\"default {Hash("open sesame")} admin\"]",
@@ -77,29 +77,29 @@ public sealed class RespSecurityTests
     }
 
     [Fact]
-    public async Task Protected_mode_serves_this_machine_only()
+    public async Task Protected_mode_accepts_only_local_clients_unless_users_are_configured()
     {
         await using (var open = await InProcessCluster.StartWithRespAsync("", 2, 1))
         {
-            Assert.False(open.Resp(0).TakesStrangers);
-            Assert.StartsWith("DENIED ", open.Resp(0).WhyNot(IPAddress.Parse("192.0.2.1")), StringComparison.Ordinal);
-            Assert.Null(open.Resp(0).WhyNot(IPAddress.Loopback));
+            Assert.False(open.Resp(0).AcceptsRemoteClients);
+            Assert.StartsWith("DENIED ", open.Resp(0).GetRejectionReason(IPAddress.Parse("192.0.2.1")), StringComparison.Ordinal);
+            Assert.Null(open.Resp(0).GetRejectionReason(IPAddress.Loopback));
         }
         await using var off = await InProcessCluster.StartWithRespAsync("protected-mode = off", 2, 1);
-        Assert.Null(off.Resp(0).WhyNot(IPAddress.Parse("192.0.2.1")));
+        Assert.Null(off.Resp(0).GetRejectionReason(IPAddress.Parse("192.0.2.1")));
         await using var users = await InProcessCluster.StartWithRespAsync(
             $"users = [\"default {Hash("open sesame")} admin\"]",
             2,
             1
         );
-        Assert.Null(users.Resp(0).WhyNot(IPAddress.Parse("192.0.2.1")));
+        Assert.Null(users.Resp(0).GetRejectionReason(IPAddress.Parse("192.0.2.1")));
         // Configuring users allows remote clients to connect, but anonymous access remains limited to local clients.
         await using var both = await InProcessCluster.StartWithRespAsync(
             $"users = [\"default {Hash("open sesame")} admin\"]",
             "firecloud.anonymous-access = read",
             [1]
         );
-        Assert.Null(both.Resp(0).AnonymousFor(IPAddress.Parse("192.0.2.1")));
+        Assert.Null(both.Resp(0).GetAnonymousPrincipal(IPAddress.Parse("192.0.2.1")));
         await using var local = await both.ConnectAsync();
         var replies = await local.PipelineAsync(
             ["AUTH", "open sesame"],
@@ -133,50 +133,50 @@ public sealed class RespSecurityTests
     [InlineData("keepalive = 3 h", "firecloud.resp.keepalive = 10800000 ms", "allowed range is 0 ms to 7200000 ms")]
     [InlineData("protected-mode = perhaps", "firecloud.resp.protected-mode = perhaps", "Expected on or off")]
     [InlineData("max-client = 1", "firecloud.resp.max-client is not a Firecloud setting", "firecloud.resp.max-clients")]
-    public void Bad_settings_are_refused_with_key_value_limit_and_remedy(string setting, string what, string remedy)
+    public void RespSettings_rejects_an_invalid_value_with_the_key_value_limit_and_remedy(string setting, string expectedProblem, string remedy)
     {
-        var e = Assert.ThrowsAny<ConfigurationException>(() => Read(setting));
-        Assert.Contains(what, e.Message, StringComparison.Ordinal);
+        var e = Assert.ThrowsAny<ConfigurationException>(() => ParseSettings(setting));
+        Assert.Contains(expectedProblem, e.Message, StringComparison.Ordinal);
         Assert.Contains(remedy, e.Message, StringComparison.Ordinal);
         Assert.DoesNotContain("secret", e.Message, StringComparison.Ordinal);
     }
 
     [Fact]
-    public void Users_are_read()
+    public void RespSettings_parses_users_and_rejects_duplicate_names_and_invalid_access_levels()
     {
         var hash = Hash("a password");
-        var users = Read($"users = [\"a {hash} read\", \"b {hash} admin x: y:\"]").Users;
+        var users = ParseSettings($"users = [\"a {hash} read\", \"b {hash} admin x: y:\"]").Users;
         Assert.Equal(
             [("a", false, false, 0), ("b", true, true, 2)],
-            users.Select(u => (u.Name, u.MayWrite, u.IsAdmin, u.Prefixes.Count))
+            users.Select(u => (u.Name, u.CanWrite, u.IsAdmin, u.Prefixes.Count))
         );
         Assert.True(users[0].Password.Matches("a password"u8));
         Assert.False(users[0].Password.Matches("a passwort"u8));
         Assert.Contains(
             "the user name appears twice",
-            Assert.ThrowsAny<ConfigurationException>(() => Read($"users = [\"a {hash} read\", \"a {hash} read\"]")).Message,
+            Assert.ThrowsAny<ConfigurationException>(() => ParseSettings($"users = [\"a {hash} read\", \"a {hash} read\"]")).Message,
             StringComparison.Ordinal
         );
         Assert.Contains(
             "'all' is not a valid access level",
-            Assert.ThrowsAny<ConfigurationException>(() => Read($"users = [\"a {hash} all\"]")).Message,
+            Assert.ThrowsAny<ConfigurationException>(() => ParseSettings($"users = [\"a {hash} all\"]")).Message,
             StringComparison.Ordinal
         );
     }
 
     [Fact]
-    public async Task The_host_prints_a_hash_that_the_settings_take()
+    public async Task Hash_password_command_prints_a_valid_salted_hash_and_rejects_short_passwords()
     {
-        var printed = await Command.RunAsync(Command.Host("hash-password"), "correct horse\n");
-        Assert.True(printed.ExitCode == 0, $"{printed}");
-        Assert.True(PasswordHash.TryParse(printed.Output.Trim(), out var hash));
+        var result = await Command.RunAsync(Command.Host("hash-password"), "correct horse\n");
+        Assert.True(result.ExitCode == 0, $"{result}");
+        Assert.True(PasswordHash.TryParse(result.Output.Trim(), out var hash));
         Assert.True(hash!.Matches("correct horse"u8));
-        Assert.NotEqual(printed.Output, (await Command.RunAsync(Command.Host("hash-password"), "correct horse\n")).Output);
+        Assert.NotEqual(result.Output, (await Command.RunAsync(Command.Host("hash-password"), "correct horse\n")).Output);
         var tooShort = await Command.RunAsync(Command.Host("hash-password"), "short\n");
         Assert.Equal((2, "firecloud: The password is too short (5 characters). Use at least 8 characters.\n"), (tooShort.ExitCode, tooShort.Errors));
     }
 
-    private static RespSettings Read(string setting) =>
+    private static RespSettings ParseSettings(string setting) =>
         NodeSettings
             .From(
                 ConfigurationFactory.ParseString(

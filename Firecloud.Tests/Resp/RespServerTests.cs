@@ -12,40 +12,40 @@ namespace Firecloud.Tests.Resp;
 public sealed class RespServerTests(ITestOutputHelper output)
 {
     [Fact]
-    public async Task More_commands_than_max_pipeline_are_served_part_by_part()
+    public async Task Server_executes_a_long_pipeline_in_batches_and_limits_the_keys_per_command()
     {
         await using var cluster = await InProcessCluster.StartWithRespAsync("max-pipeline = 8", 2, 1);
         await using var client = await cluster.ConnectAsync();
-        var answers = await client.PipelineAsync([.. Enumerable.Range(0, 500).Select(i => new[] { "SET", $"k{i}", $"{i}" })]);
-        Assert.All(answers, a => Assert.Equal("+OK", a));
+        var responses = await client.PipelineAsync([.. Enumerable.Range(0, 500).Select(i => new[] { "SET", $"k{i}", $"{i}" })]);
+        Assert.All(responses, a => Assert.Equal("+OK", a));
         var read = await client.PipelineAsync([.. Enumerable.Range(0, 500).Select(i => new[] { "GET", $"k{i}" })]);
         Assert.Equal(Enumerable.Range(0, 500).Select(i => $"\"{i}\""), read);
         Assert.Equal(
             "-ERR MGET was called with 9 keys, but the limit is 8 (firecloud.resp.max-pipeline). Use fewer keys per command.",
-            await client.AskAsync(["MGET", .. Enumerable.Range(0, 9).Select(i => $"k{i}")])
+            await client.ExecuteAsync(["MGET", .. Enumerable.Range(0, 9).Select(i => $"k{i}")])
         );
         Assert.Contains(
             "the limit is 8",
-            await client.AskAsync(["MSET", .. Enumerable.Range(0, 18).Select(i => $"k{i}")]),
+            await client.ExecuteAsync(["MSET", .. Enumerable.Range(0, 18).Select(i => $"k{i}")]),
             StringComparison.Ordinal
         );
     }
 
     [Fact]
-    public async Task What_one_node_writes_every_other_reads()
+    public async Task GET_returns_the_latest_value_written_through_another_node()
     {
         await using var cluster = await InProcessCluster.StartWithRespAsync();
         await using var first = await cluster.ConnectAsync(0);
         await using var last = await cluster.ConnectAsync(3, protocol: 3);
         for (var i = 0; i < 50; i++)
         {
-            Assert.Equal("+OK", await first.AskAsync("SET", "k", $"{i}"));
-            Assert.Equal($"\"{i}\"", await last.AskAsync("GET", "k"));
+            Assert.Equal("+OK", await first.ExecuteAsync("SET", "k", $"{i}"));
+            Assert.Equal($"\"{i}\"", await last.ExecuteAsync("GET", "k"));
         }
     }
 
     [Fact]
-    public async Task Scan_finds_every_key_once_whichever_node_goes_on()
+    public async Task SCAN_returns_every_key_once_when_the_cursor_moves_between_nodes()
     {
         await using var cluster = await InProcessCluster.StartWithRespAsync();
         await using var client = await cluster.ConnectAsync();
@@ -59,28 +59,28 @@ public sealed class RespServerTests(ITestOutputHelper output)
             do
             {
                 await using var other = await cluster.ConnectAsync(calls++ % 4);
-                var answer = await other.AskAsync("SCAN", cursor, "COUNT", count);
-                cursor = answer.Split('"')[1];
+                var response = await other.ExecuteAsync("SCAN", cursor, "COUNT", count);
+                cursor = response.Split('"')[1];
                 found.AddRange(
-                    answer[(answer.IndexOf(", [", StringComparison.Ordinal) + 3)..^2]
+                    response[(response.IndexOf(", [", StringComparison.Ordinal) + 3)..^2]
                         .Split(", ", StringSplitOptions.RemoveEmptyEntries)
                 );
             } while (cursor != "0");
             Assert.Equal(found.Count, found.Distinct().Count());
             Assert.Equal(keys, found.ToHashSet());
         }
-        Assert.Equal(111, (await client.AskAsync("KEYS", "k1*")).Split(", ").Length);
-        Assert.Equal("+OK", await client.AskAsync("FLUSHALL"));
-        Assert.Equal("[]", await client.AskAsync("KEYS", "*"));
+        Assert.Equal(111, (await client.ExecuteAsync("KEYS", "k1*")).Split(", ").Length);
+        Assert.Equal("+OK", await client.ExecuteAsync("FLUSHALL"));
+        Assert.Equal("[]", await client.ExecuteAsync("KEYS", "*"));
     }
 
     [Fact]
-    public async Task Without_a_quorum_the_errors_say_so_and_connections_go_on()
+    public async Task Server_returns_NOQUORUM_and_keeps_the_connection_open_when_no_quorum_is_reachable()
     {
         await using var cluster = await InProcessCluster.StartWithRespAsync();
         await using var client = await cluster.ConnectAsync(3);
-        Assert.Equal("+OK", await client.AskAsync("SET", "k", "v"));
-        await cluster.CutAsync([3], [0, 1, 2]);
+        Assert.Equal("+OK", await client.ExecuteAsync("SET", "k", "v"));
+        await cluster.PartitionAsync([3], [0, 1, 2]);
         await cluster.UntilAsync(3, s => !s.Serving);
         foreach (
             var command in new[]
@@ -100,18 +100,18 @@ public sealed class RespServerTests(ITestOutputHelper output)
             }
         )
         {
-            var answer = await client.AskAsync(command.Split(' '));
-            Assert.StartsWith("-NOQUORUM ", answer, StringComparison.Ordinal);
-            Assert.Contains("1 of the 3 required votes", answer, StringComparison.Ordinal);
+            var response = await client.ExecuteAsync(command.Split(' '));
+            Assert.StartsWith("-NOQUORUM ", response, StringComparison.Ordinal);
+            Assert.Contains("1 of the 3 required votes", response, StringComparison.Ordinal);
         }
-        Assert.Equal("+PONG", await client.AskAsync("PING"));
-        await cluster.CutAsync([3], [0, 1, 2], heal: true);
+        Assert.Equal("+PONG", await client.ExecuteAsync("PING"));
+        await cluster.PartitionAsync([3], [0, 1, 2], heal: true);
         await cluster.UntilAsync(3, s => s.Serving);
-        Assert.Equal("\"v\"", await client.AskAsync("GET", "k"));
+        Assert.Equal("\"v\"", await client.ExecuteAsync("GET", "k"));
     }
 
     [Fact]
-    public async Task Limits_end_the_connections_that_break_them()
+    public async Task Server_closes_connections_that_exceed_the_client_input_or_output_limit()
     {
         await using var cluster = await InProcessCluster.StartWithRespAsync(
             "max-clients = 3, max-query-buffer = 1 MiB, max-output = 1 MiB",
@@ -122,7 +122,7 @@ public sealed class RespServerTests(ITestOutputHelper output)
         await using (var second = await cluster.ConnectAsync())
         {
             await using var third = await cluster.ConnectAsync();
-            Assert.Equal("+PONG", await third.AskAsync("PING"));
+            Assert.Equal("+PONG", await third.ExecuteAsync("PING"));
             await using var fourth = await cluster.ConnectAsync();
             Assert.Equal("-ERR max number of clients reached", await fourth.ReadAsync());
             Assert.Null(await fourth.ReadAsync());
@@ -130,100 +130,100 @@ public sealed class RespServerTests(ITestOutputHelper output)
             Assert.Equal("-ERR Protocol error: invalid bulk length", await second.ReadAsync());
             Assert.Null(await second.ReadAsync());
         }
-        Assert.Equal("+OK", await client.AskAsync("SET", "k", new string('x', 1_000_000)));
+        Assert.Equal("+OK", await client.ExecuteAsync("SET", "k", new string('x', 1_000_000)));
         await using var greedy = await cluster.ConnectAsync();
-        await greedy.SendAsync(RespClient.Bytes("MGET"u8.ToArray(), "k"u8.ToArray(), "k"u8.ToArray()));
+        await greedy.SendAsync(RespClient.EncodeCommand("MGET"u8.ToArray(), "k"u8.ToArray(), "k"u8.ToArray()));
         Assert.Null(await greedy.ReadAsync());
-        Assert.Equal("+PONG", await client.AskAsync("PING"));
+        Assert.Equal("+PONG", await client.ExecuteAsync("PING"));
     }
 
     [Fact]
-    public async Task A_client_that_takes_no_answers_is_cut_off()
+    public async Task Server_disconnects_a_client_that_stops_reading_responses()
     {
         await using var cluster = await InProcessCluster.StartWithRespAsync("output-timeout = 300 ms", 2, 1);
         await using var client = await cluster.ConnectAsync();
-        Assert.Equal("+OK", await client.AskAsync("SET", "k", new string('x', 1_000_000)));
+        Assert.Equal("+OK", await client.ExecuteAsync("SET", "k", new string('x', 1_000_000)));
         await using var slow = await cluster.ConnectAsync();
         slow.Socket.ReceiveBufferSize = 4096;
-        var gets = Enumerable.Repeat(RespClient.Bytes("GET"u8.ToArray(), "k"u8.ToArray()), 40).SelectMany(b => b).ToArray();
+        var gets = Enumerable.Repeat(RespClient.EncodeCommand("GET"u8.ToArray(), "k"u8.ToArray()), 40).SelectMany(b => b).ToArray();
         await slow.SendAsync(gets);
-        for (var end = DateTime.UtcNow.AddSeconds(30); cluster.Resp(0).ClientCount > 1; await Task.Delay(20))
+        for (var deadline = DateTime.UtcNow.AddSeconds(30); cluster.Resp(0).ClientCount > 1; await Task.Delay(20))
         {
-            Assert.True(DateTime.UtcNow < end, "The server did not disconnect the slow client within 30 s.");
+            Assert.True(DateTime.UtcNow < deadline, "The server did not disconnect the slow client within 30 s.");
         }
-        Assert.Equal("+PONG", await client.AskAsync("PING"));
+        Assert.Equal("+PONG", await client.ExecuteAsync("PING"));
     }
 
     // The client reads a 12 MB response so slowly that the transfer takes more than twice the output timeout.
     [Fact]
-    public async Task A_client_that_takes_its_answers_slowly_is_served_to_the_end()
+    public async Task Server_sends_the_complete_response_to_a_client_that_reads_slowly()
     {
         const int values = 12,
             bytes = 1_000_000;
         await using var cluster = await InProcessCluster.StartWithRespAsync("output-timeout = 1 s", 2, 1);
         await using var client = await cluster.ConnectAsync();
-        Assert.Equal("+OK", await client.AskAsync("SET", "k", new string('x', bytes)));
+        Assert.Equal("+OK", await client.ExecuteAsync("SET", "k", new string('x', bytes)));
         using var slow = new TcpClient { ReceiveBufferSize = 64 * 1024 };
         await slow.ConnectAsync(IPAddress.Loopback, cluster.RespPort());
         await slow.Client.SendAsync(
-            RespClient.Bytes([.. Enumerable.Range(0, values + 1).Select(i => i == 0 ? "MGET"u8.ToArray() : "k"u8.ToArray())])
+            RespClient.EncodeCommand([.. Enumerable.Range(0, values + 1).Select(i => i == 0 ? "MGET"u8.ToArray() : "k"u8.ToArray())])
         );
-        var (buffer, taken) = (new byte[100_000], 0L);
+        var (buffer, receivedBytes) = (new byte[100_000], 0L);
         var expected =
             Encoding.ASCII.GetByteCount($"*{values}\r\n")
             + (values * (Encoding.ASCII.GetByteCount($"${bytes}\r\n") + bytes + 2L));
-        while (taken < expected)
+        while (receivedBytes < expected)
         {
             var count = await slow.Client.ReceiveAsync(buffer);
-            Assert.True(count > 0, $"The server closed the connection after {taken} bytes.");
-            taken += count;
+            Assert.True(count > 0, $"The server closed the connection after {receivedBytes} bytes.");
+            receivedBytes += count;
             await Task.Delay(20);
         }
-        Assert.Equal(expected, taken);
+        Assert.Equal(expected, receivedBytes);
     }
 
     [Fact]
-    public async Task A_value_that_is_too_long_for_the_store_is_refused_and_the_connection_goes_on()
+    public async Task Server_rejects_oversized_keys_and_values_and_keeps_the_connection_open()
     {
         await using var cluster = await InProcessCluster.StartWithRespAsync("", 2, 1);
         await using var client = await cluster.ConnectAsync();
-        var answers = await client.PipelineAsync(
+        var responses = await client.PipelineAsync(
             ["SET", "k", new string('x', (1 << 20) + 1)],
             ["MSET", "a", "1", "k", new string('x', (1 << 20) + 1)],
             ["EXISTS", "a"],
             ["GET", new string('k', 1025)],
             ["PING"]
         );
-        Assert.StartsWith("-ERR SET: The value has 1048577 bytes, but the limit is 1048576", answers[0], StringComparison.Ordinal);
-        Assert.StartsWith("-ERR MSET: The value has 1048577 bytes", answers[1], StringComparison.Ordinal);
-        Assert.Equal(":0", answers[2]);
-        Assert.StartsWith("-ERR GET: The key has 1025 bytes", answers[3], StringComparison.Ordinal);
-        Assert.Equal("+PONG", answers[4]);
-        Assert.Contains("reserved for internal use", await client.AskAsync("GET", "\0firecloud\0x"), StringComparison.Ordinal);
+        Assert.StartsWith("-ERR SET: The value has 1048577 bytes, but the limit is 1048576", responses[0], StringComparison.Ordinal);
+        Assert.StartsWith("-ERR MSET: The value has 1048577 bytes", responses[1], StringComparison.Ordinal);
+        Assert.Equal(":0", responses[2]);
+        Assert.StartsWith("-ERR GET: The key has 1025 bytes", responses[3], StringComparison.Ordinal);
+        Assert.Equal("+PONG", responses[4]);
+        Assert.Contains("reserved for internal use", await client.ExecuteAsync("GET", "\0firecloud\0x"), StringComparison.Ordinal);
     }
 
     [Fact]
-    public async Task Nobody_empties_the_store_unless_a_setting_allows_it()
+    public async Task FLUSHALL_and_FLUSHDB_are_rejected_when_allow_flushall_is_off()
     {
         await using var cluster = await InProcessCluster.StartWithRespAsync("allow-flushall = off", 2, 1);
         await using var client = await cluster.ConnectAsync();
-        Assert.Equal("+OK", await client.AskAsync("SET", "k", "v"));
+        Assert.Equal("+OK", await client.ExecuteAsync("SET", "k", "v"));
         foreach (var name in new[] { "FLUSHALL", "FLUSHDB" })
         {
             Assert.Equal(
                 $"-ERR {name} is disabled. Set firecloud.resp.allow-flushall = on for this node, or delete the keys with SCAN and DEL.",
-                await client.AskAsync(name)
+                await client.ExecuteAsync(name)
             );
         }
-        Assert.Equal("\"v\"", await client.AskAsync("GET", "k"));
+        Assert.Equal("\"v\"", await client.ExecuteAsync("GET", "k"));
     }
 
     [Fact]
-    public async Task A_client_that_sends_nothing_is_cut_off_where_that_is_set()
+    public async Task Idle_timeout_closes_an_idle_connection()
     {
         await using var cluster = await InProcessCluster.StartWithRespAsync("idle-timeout = 200 ms", 2, 1);
         await using var client = await cluster.ConnectAsync();
-        Assert.Equal("+PONG", await client.AskAsync("PING"));
+        Assert.Equal("+PONG", await client.ExecuteAsync("PING"));
         Assert.Null(await client.ReadAsync());
     }
 
@@ -234,82 +234,82 @@ public sealed class RespServerTests(ITestOutputHelper output)
     {
         await using var cluster = await InProcessCluster.StartWithRespAsync("idle-timeout = 1 s", 1);
         await using var subscriber = await cluster.ConnectAsync(0, 3);
-        Assert.Matches("^(\\+OK|\\[\"subscribe)", await subscriber.AskAsync(command, argument));
+        Assert.Matches("^(\\+OK|\\[\"subscribe)", await subscriber.ExecuteAsync(command, argument));
         await using var idle = await cluster.ConnectAsync();
-        Assert.Equal("+PONG", await idle.AskAsync("PING"));
+        Assert.Equal("+PONG", await idle.ExecuteAsync("PING"));
         Assert.Null(await idle.ReadAsync());
-        Assert.Equal("+PONG", await subscriber.AskAsync("PING"));
+        Assert.Equal("+PONG", await subscriber.ExecuteAsync("PING"));
     }
 
     // /proc/net/tcp has one line for each end of a connection. The sixth field starts with 02 while the TCP keepalive timer is
     // running.
     [Fact]
-    public async Task The_system_looks_after_clients_that_vanish()
+    public async Task Server_enables_TCP_keepalive_on_client_connections()
     {
         await using var cluster = await InProcessCluster.StartWithRespAsync("", 2, 1);
         await using var client = await cluster.ConnectAsync();
-        Assert.Equal("+PONG", await client.AskAsync("PING"));
-        var (server, own) = ($":{cluster.RespPort():X4}", $":{((IPEndPoint)client.Socket.LocalEndPoint!).Port:X4}");
-        for (var end = DateTime.UtcNow.AddSeconds(30); !await IsWatchedAsync(); await Task.Delay(20))
-            Assert.True(DateTime.UtcNow < end, "TCP keepalive is not enabled on the server socket.");
+        Assert.Equal("+PONG", await client.ExecuteAsync("PING"));
+        var (server, clientPort) = ($":{cluster.RespPort():X4}", $":{((IPEndPoint)client.Socket.LocalEndPoint!).Port:X4}");
+        for (var deadline = DateTime.UtcNow.AddSeconds(30); !await IsKeepAliveEnabledAsync(); await Task.Delay(20))
+            Assert.True(DateTime.UtcNow < deadline, "TCP keepalive is not enabled on the server socket.");
 
-        async Task<bool> IsWatchedAsync() =>
+        async Task<bool> IsKeepAliveEnabledAsync() =>
             (await File.ReadAllLinesAsync("/proc/net/tcp"))
                 .Select(l => l.Split(' ', StringSplitOptions.RemoveEmptyEntries))
                 .Any(w =>
                     w[1].EndsWith(server, StringComparison.Ordinal)
-                    && w[2].EndsWith(own, StringComparison.Ordinal)
+                    && w[2].EndsWith(clientPort, StringComparison.Ordinal)
                     && w[5].StartsWith("02:", StringComparison.Ordinal)
                 );
     }
 
     [Fact]
-    public async Task A_node_whose_port_is_in_use_does_not_start_and_says_so()
+    public async Task Node_fails_to_start_with_a_descriptive_error_when_the_RESP_port_is_in_use()
     {
-        using var taken = new System.Net.Sockets.TcpListener(System.Net.IPAddress.Loopback, 0);
-        taken.Start();
+        using var listener = new System.Net.Sockets.TcpListener(System.Net.IPAddress.Loopback, 0);
+        listener.Start();
         var file = Path.GetTempFileName();
         await File.WriteAllTextAsync(
             file,
-            $"firecloud {{\nmembers = [\"127.0.0.1:{FreePorts.Udp(1)[0]}\"], votes = [1], node = 0\nstorage.kind = memory\nresp.listen = \"{taken.LocalEndpoint}\"\n}}\n"
+            $"firecloud {{\nmembers = [\"127.0.0.1:{FreePorts.Udp(1)[0]}\"], votes = [1], node = 0\nstorage.kind = memory\nresp.listen = \"{listener.LocalEndpoint}\"\n}}\n"
         );
         var run = await Command.RunAsync(Command.Host("--config", file));
         File.Delete(file);
         Assert.True(run.ExitCode == 5, $"{run}");
         Assert.Contains(
-            $"Node 0 failed to start: Cannot listen on TCP {taken.LocalEndpoint} (firecloud.resp.listen)",
+            $"Node 0 failed to start: Cannot listen on TCP {listener.LocalEndpoint} (firecloud.resp.listen)",
             run.Errors,
             StringComparison.Ordinal
         );
     }
 
     [Fact]
-    public async Task Clients_see_and_end_each_other()
+    public async Task CLIENT_command_lists_and_kills_connections_and_suppresses_replies()
     {
         await using var cluster = await InProcessCluster.StartWithRespAsync("", 2, 1);
         await using var client = await cluster.ConnectAsync();
         await using var other = await cluster.ConnectAsync(protocol: 3);
-        Assert.Equal("+OK", await other.AskAsync("CLIENT", "SETNAME", "other"));
-        var id = (await other.AskAsync("CLIENT", "ID"))[1..];
-        Assert.Contains($"name=other", await client.AskAsync("CLIENT", "LIST", "ID", id), StringComparison.Ordinal);
-        Assert.Equal(":1", await client.AskAsync("CLIENT", "KILL", "ID", id));
+        Assert.Equal("+OK", await other.ExecuteAsync("CLIENT", "SETNAME", "other"));
+        var id = (await other.ExecuteAsync("CLIENT", "ID"))[1..];
+        Assert.Contains($"name=other", await client.ExecuteAsync("CLIENT", "LIST", "ID", id), StringComparison.Ordinal);
+        Assert.Equal(":1", await client.ExecuteAsync("CLIENT", "KILL", "ID", id));
         Assert.Null(await other.ReadAsync());
-        Assert.Equal(":0", await client.AskAsync("CLIENT", "KILL", "TYPE", "normal"));
+        Assert.Equal(":0", await client.ExecuteAsync("CLIENT", "KILL", "TYPE", "normal"));
         // CLIENT REPLY SKIP and CLIENT REPLY OFF suppress responses.
         await client.SendAsync([
-            .. RespClient.Bytes("CLIENT"u8.ToArray(), "REPLY"u8.ToArray(), "SKIP"u8.ToArray()),
-            .. RespClient.Bytes("PING"u8.ToArray()),
+            .. RespClient.EncodeCommand("CLIENT"u8.ToArray(), "REPLY"u8.ToArray(), "SKIP"u8.ToArray()),
+            .. RespClient.EncodeCommand("PING"u8.ToArray()),
         ]);
-        Assert.Equal("\"next\"", await client.AskAsync("PING", "next"));
+        Assert.Equal("\"next\"", await client.ExecuteAsync("PING", "next"));
         await client.SendAsync([
-            .. RespClient.Bytes("CLIENT"u8.ToArray(), "REPLY"u8.ToArray(), "OFF"u8.ToArray()),
-            .. RespClient.Bytes("PING"u8.ToArray()),
+            .. RespClient.EncodeCommand("CLIENT"u8.ToArray(), "REPLY"u8.ToArray(), "OFF"u8.ToArray()),
+            .. RespClient.EncodeCommand("PING"u8.ToArray()),
         ]);
-        Assert.Equal("+OK", await client.AskAsync("CLIENT", "REPLY", "ON"));
+        Assert.Equal("+OK", await client.ExecuteAsync("CLIENT", "REPLY", "ON"));
     }
 
     [Fact]
-    public async Task Whatever_comes_the_server_goes_on()
+    public async Task Server_keeps_serving_after_receiving_random_input()
     {
         await using var cluster = await InProcessCluster.StartWithRespAsync("", 2, 1);
         var seed = Environment.TickCount;
@@ -320,13 +320,13 @@ public sealed class RespServerTests(ITestOutputHelper output)
             await using var client = await cluster.ConnectAsync();
             try
             {
-                await client.SendAsync(RespFuzzTests.Stream(random));
+                await client.SendAsync(RespFuzzTests.GenerateStream(random));
                 if (i % 3 == 0)
                     await client.SendAsync(
-                        RespClient.Bytes([
+                        RespClient.EncodeCommand([
                             .. Enumerable
                                 .Range(0, random.Next(1, 5))
-                                .Select(n => n == 0 ? AnyName(random) : [(byte)random.Next(256)]),
+                                .Select(n => n == 0 ? RandomCommandName(random) : [(byte)random.Next(256)]),
                         ])
                     );
             }
@@ -336,22 +336,22 @@ public sealed class RespServerTests(ITestOutputHelper output)
             }
         }
         await using var last = await cluster.ConnectAsync();
-        Assert.Equal("+PONG", await last.AskAsync("PING"));
-        Assert.Equal("+OK", await last.AskAsync("SET", "k", "v"));
+        Assert.Equal("+PONG", await last.ExecuteAsync("PING"));
+        Assert.Equal("+OK", await last.ExecuteAsync("SET", "k", "v"));
 
-        static byte[] AnyName(Random random) =>
-            Encoding.ASCII.GetBytes(CommandTable.Served[random.Next(CommandTable.Served.Count)].Name);
+        static byte[] RandomCommandName(Random random) =>
+            Encoding.ASCII.GetBytes(CommandTable.Supported[random.Next(CommandTable.Supported.Count)].Name);
     }
 
     [Fact]
-    public async Task Refused_families_say_what_to_use_instead()
+    public async Task Unsupported_commands_return_an_error_that_suggests_an_alternative()
     {
         await using var cluster = await InProcessCluster.StartWithRespAsync("", 2, 1);
         await using var client = await cluster.ConnectAsync();
-        foreach (var (_, instead, names) in RefusedCommands.Families)
+        foreach (var (_, alternative, names) in UnsupportedCommands.Families)
         {
             foreach (var name in names)
-                Assert.Equal($"-ERR {name} is not supported by Firecloud. {instead}", await client.AskAsync(name, "x"));
+                Assert.Equal($"-ERR {name} is not supported by Firecloud. {alternative}", await client.ExecuteAsync(name, "x"));
         }
     }
 
@@ -361,16 +361,16 @@ public sealed class RespServerTests(ITestOutputHelper output)
     [InlineData("SET k stolen\r\nGET k\r\nhost: 127.0.0.1:7379\r\n\r\nSET k stolen\r\n")]
     [InlineData("PUT /x HTTP/1.0\r\n\r\nSET k stolen\r\n")]
     [InlineData("GET / HTTP/1.1\r\nX: y\r\n\r\nSET k stolen\r\n")]
-    public async Task Who_speaks_HTTP_is_cut_off_before_anything_runs(string request)
+    public async Task Server_closes_a_connection_that_sends_HTTP_without_executing_any_command(string request)
     {
         await using var cluster = await InProcessCluster.StartWithRespAsync("", 2, 1);
         await using var browser = await cluster.ConnectAsync();
         await browser.SendAsync(Encoding.ASCII.GetBytes(request));
         Assert.Null(await browser.ReadAsync());
         await using var client = await cluster.ConnectAsync();
-        Assert.Equal("nil", await client.AskAsync("GET", "k"));
+        Assert.Equal("nil", await client.ExecuteAsync("GET", "k"));
         // HTTP keywords are still valid as keys and values.
-        Assert.Equal("+OK", await client.AskAsync("SET", "POST", "HTTP/1.1"));
-        Assert.Equal("\"HTTP/1.1\"", await client.AskAsync("GET", "POST"));
+        Assert.Equal("+OK", await client.ExecuteAsync("SET", "POST", "HTTP/1.1"));
+        Assert.Equal("\"HTTP/1.1\"", await client.ExecuteAsync("GET", "POST"));
     }
 }

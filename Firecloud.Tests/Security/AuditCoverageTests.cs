@@ -34,8 +34,8 @@ public sealed partial class AuditCoverageTests
         foreach (var (commands, expected) in cases)
         {
             foreach (var command in commands.Split(';'))
-                await client.AskAsync(command.Split(' '));
-            Assert.Equal(expected, expected.Select(_ => NextEntry(inbox)).ToArray());
+                await client.ExecuteAsync(command.Split(' '));
+            Assert.Equal(expected, expected.Select(_ => ReadNextAuditEntry(inbox)).ToArray());
         }
     }
 
@@ -46,7 +46,7 @@ public sealed partial class AuditCoverageTests
         var web = await cluster.StartWebServerAsync(0);
         using var inbox = Subscribe(cluster);
         using var http = new HttpClient();
-        http.DefaultRequestHeaders.Add(WebAccess.ChangeHeader, "1");
+        http.DefaultRequestHeaders.Add(WebAccess.CsrfHeader, "1");
         var verbatim = new UriCreationOptions { DangerousDisablePathAndQueryCanonicalization = true };
         (string Path, int Bytes, HttpStatusCode Status, string Outcome)[] cases =
         [
@@ -58,7 +58,7 @@ public sealed partial class AuditCoverageTests
             using var value = new ByteArrayContent(new byte[bytes]);
             using var response = await http.PutAsync(new Uri($"http://{web.Address}{path}", verbatim), value);
             Assert.Equal(status, response.StatusCode);
-            Assert.Equal($"{outcome} PUT {path}", NextEntry(inbox));
+            Assert.Equal($"{outcome} PUT {path}", ReadNextAuditEntry(inbox));
         }
     }
 
@@ -69,16 +69,16 @@ public sealed partial class AuditCoverageTests
         return inbox;
     }
 
-    private static string NextEntry(Inbox inbox)
+    private static string ReadNextAuditEntry(Inbox inbox)
     {
         while (true)
         {
             var line = Assert.IsType<Info>(inbox.Receive(TimeSpan.FromSeconds(10)));
-            if (Entry().Match($"{line.Message}") is { Success: true } match)
+            if (AuditEntryPattern().Match($"{line.Message}") is { Success: true } match)
                 return match.Groups[1].Value;
         }
     }
 
     [GeneratedRegex(@"Audit: default at \S+ (.*)")]
-    private static partial Regex Entry();
+    private static partial Regex AuditEntryPattern();
 }

@@ -77,7 +77,7 @@ public sealed class AuthorizationMatrixTests
         );
         var resp = await cluster.StartRespServerAsync(0);
         var web = await cluster.StartWebServerAsync(0);
-        await using var texts = await Kv739Server.StartAsync(cluster.System(0), cluster.Node(0));
+        await using var kv739Server = await Kv739Server.StartAsync(cluster.System(0), cluster.Node(0));
         using var http = new HttpClient { BaseAddress = new Uri($"http://{web.Address}") };
         Assert.Equal(HttpStatusCode.OK, (await http.GetAsync("/livez")).StatusCode);
         Assert.Equal(HttpStatusCode.OK, (await http.GetAsync("/readyz")).StatusCode);
@@ -89,24 +89,24 @@ public sealed class AuthorizationMatrixTests
         var failures = new List<string>();
         foreach (var (user, level) in credentials)
         {
-            foreach (var (needed, commands) in RespActions)
-                Expect($"RESP {commands}", needed, await RespDenialAsync(resp.Address.Port, user, commands));
-            foreach (var (needed, method, path) in HttpActions)
-                Expect($"HTTP {method} {path}", needed, await HttpDenialAsync(http, user, method, path));
+            foreach (var (requiredLevel, commands) in RespActions)
+                Expect($"RESP {commands}", requiredLevel, await GetRespDenialAsync(resp.Address.Port, user, commands));
+            foreach (var (requiredLevel, method, path) in HttpActions)
+                Expect($"HTTP {method} {path}", requiredLevel, await GetHttpDenialAsync(http, user, method, path));
 
-            void Expect(string action, string needed, string? denial)
+            void Expect(string action, string requiredLevel, string? denial)
             {
-                if (Includes(level, needed) != denial is null)
+                if (Includes(level, requiredLevel) != denial is null)
                     failures.Add($"{action} as {user ?? "anonymous"}: {denial ?? "allowed"}");
                 else if (user is null && denial is not null && !ExplainsRemedy(denial))
                     failures.Add($"{action} does not explain the remedy: {denial}");
             }
         }
-        using var textClient = new TextAsker();
-        foreach (var (needed, request) in new[] { ("read", "GET [k] [1]"), ("write", "PUT [k] [v] [2]") })
+        using var textClient = new TextProtocolClient();
+        foreach (var (requiredLevel, request) in new[] { ("read", "GET [k] [1]"), ("write", "PUT [k] [v] [2]") })
         {
-            var response = await textClient.AskAsync(cluster.Ports[0], request);
-            if (Includes(kv739, needed) != response.StartsWith("OK", StringComparison.Ordinal))
+            var response = await textClient.RequestAsync(cluster.Ports[0], request);
+            if (Includes(kv739, requiredLevel) != response.StartsWith("OK", StringComparison.Ordinal))
                 failures.Add($"kv739 {request}: {response}");
         }
         Assert.True(failures.Count == 0, string.Join('\n', failures));
@@ -115,7 +115,7 @@ public sealed class AuthorizationMatrixTests
     // The transport normally drops messages from clients to the master actor. The test adds that actor to client-paths, to verify
     // that the node also checks authorization itself.
     [Fact]
-    public async Task Udp_admin_commands_require_the_members_secret_even_when_anonymous_access_is_admin()
+    public async Task Udp_admin_commands_require_the_cluster_secret_even_when_anonymous_access_is_admin()
     {
         await using var cluster = await InProcessCluster.StartAsync(
             [1],
@@ -126,15 +126,15 @@ public sealed class AuthorizationMatrixTests
             akka.remote.firecloud-udp.client-paths = ["/user/firecloud/clients", "/user/firecloud/master"]
             """
         );
-        var (node, timeout) = (cluster.NameOf(0), TimeSpan.FromSeconds(10));
+        var (node, timeout) = (cluster.GetEndpoint(0), TimeSpan.FromSeconds(10));
         foreach (var (secret, isDenied) in new[] { (TestSecrets.Clients, true), (TestSecrets.Members, false) })
         {
             await using var client = await FirecloudClient.ConnectAsync([node], new FirecloudClientOptions { Secret = secret });
             Assert.True((await client.PutAsync("k", "v")).IsDone);
             AdminReply[] replies =
             [
-                await client.Nodes.OrderAsync(node, AdminOrder.Bootstrap, timeout),
-                await client.Nodes.OrderAsync(node, new MemberRequest(MemberOrder.Remove, "127.0.0.1:1", ""), timeout),
+                await client.Nodes.ExecuteCommandAsync(node, AdminCommand.Bootstrap, timeout),
+                await client.Nodes.ExecuteCommandAsync(node, new MemberRequest(MembershipCommand.Remove, "127.0.0.1:1", ""), timeout),
             ];
             Assert.All(replies, r => Assert.Equal(isDenied, r.Message.Contains("members' secret", StringComparison.Ordinal)));
         }
@@ -150,33 +150,33 @@ public sealed class AuthorizationMatrixTests
         await cluster.UntilAsync(0, status => status.Serving);
         await using var member = Connect(TestSecrets.Members);
         Assert.True((await member.PutAsync("k", "v", timeout: TimeSpan.FromSeconds(30))).IsDone);
-        await using var derived = Connect(Secrets.ForClients(TestSecrets.Members));
+        await using var derived = Connect(Secrets.DeriveClientSecret(TestSecrets.Members));
         Assert.False((await derived.GetAsync("k", TimeSpan.FromSeconds(1))).IsDone);
         await cluster.UntilAsync(0, status => status.Counters["datagramsWrongKey"] > 0);
 
         FirecloudClient Connect(string secret) =>
-            FirecloudClient.Create([cluster.NameOf(0)], new FirecloudClientOptions { Secret = secret });
+            FirecloudClient.Create([cluster.GetEndpoint(0)], new FirecloudClientOptions { Secret = secret });
     }
 
-    private static bool Includes(string level, string needed) => Array.IndexOf(Levels, level) >= Array.IndexOf(Levels, needed);
+    private static bool Includes(string level, string requiredLevel) => Array.IndexOf(Levels, level) >= Array.IndexOf(Levels, requiredLevel);
 
     private static bool ExplainsRemedy(string denial) =>
         denial.Contains("firecloud.resp.users", StringComparison.Ordinal)
         && denial.Contains("firecloud.anonymous-access", StringComparison.Ordinal);
 
-    private static async Task<string?> RespDenialAsync(int port, string? user, string commands)
+    private static async Task<string?> GetRespDenialAsync(int port, string? user, string commands)
     {
         await using var client = await RespTestClient.ConnectAsync(port);
-        await client.AskAsync(user is null ? ["HELLO", "3"] : new[] { "HELLO", "3", "AUTH", user, Password });
+        await client.ExecuteAsync(user is null ? ["HELLO", "3"] : new[] { "HELLO", "3", "AUTH", user, Password });
         var replies = await client.PipelineAsync([.. commands.Split(';').Select(c => c.Split(' '))]);
         Assert.DoesNotContain("closed", replies);
         return replies.FirstOrDefault(r => r.Split(' ')[0] is "-NOAUTH" or "-NOPERM");
     }
 
-    private static async Task<string?> HttpDenialAsync(HttpClient http, string? user, string method, string path)
+    private static async Task<string?> GetHttpDenialAsync(HttpClient http, string? user, string method, string path)
     {
         using var request = new HttpRequestMessage(new HttpMethod(method), path);
-        request.Headers.Add(WebAccess.ChangeHeader, "1");
+        request.Headers.Add(WebAccess.CsrfHeader, "1");
         if (method is "PUT" or "POST")
             request.Content = new StringContent("{\"order\":\"abort\"}");
         if (user is not null)

@@ -11,7 +11,7 @@ namespace Firecloud.Tests.Settings;
 /// </summary>
 public sealed class EnvironmentSettingsTests
 {
-    private const string Literal = "kQ0WqO3mTz8sV1bYxR5nEw7uJc2LgHfA9dPiZt4K6Xo";
+    private const string LiteralSecret = "kQ0WqO3mTz8sV1bYxR5nEw7uJc2LgHfA9dPiZt4K6Xo";
 
     private static readonly Dictionary<string, string> Variables = new()
     {
@@ -26,9 +26,9 @@ public sealed class EnvironmentSettingsTests
     };
 
     [Fact]
-    public void Variables_are_settings()
+    public void EnvironmentSettings_maps_variables_to_settings()
     {
-        var config = SettingsLayer.Join(EnvironmentSettings.Read(Variables));
+        var config = SettingsLayer.Merge(EnvironmentSettings.Read(Variables));
         var settings = NodeSettings.From(config);
         Assert.Equal("b:2", $"{settings.Address}");
         Assert.Equal(3, settings.Configuration.Members.Count);
@@ -39,12 +39,12 @@ public sealed class EnvironmentSettingsTests
     }
 
     [Fact]
-    public void Lists_may_be_numbered_and_brackets_are_no_lists_elsewhere()
+    public void EnvironmentSettings_builds_lists_from_numbered_variables_and_keeps_brackets_in_string_settings()
     {
         var variables = Enumerable.Range(0, 11).ToDictionary(i => $"AKKA__CLUSTER__ROLES__{i}", i => $"r{i}");
         variables.Add("FIRECLOUD__STORAGE__DATA_DIR", "{address}");
         variables.Add("FIRECLOUD__HTTP__LISTEN", "[::]:9808");
-        var config = SettingsLayer.Join(EnvironmentSettings.Read(variables));
+        var config = SettingsLayer.Merge(EnvironmentSettings.Read(variables));
         Assert.Equal(Enumerable.Range(0, 11).Select(i => $"r{i}"), config.GetStringList("akka.cluster.roles"));
         Assert.Equal("{address}", config.GetString("firecloud.storage.data-dir"));
         Assert.Equal("[::]:9808", config.GetString("firecloud.http.listen"));
@@ -55,7 +55,7 @@ public sealed class EnvironmentSettingsTests
     [InlineData("AKKA__LOGLEVL", "INFO", "Did you mean akka.loglevel?")]
     [InlineData("FIRECLOUD__MEMBERS", "[\"a:1\"", "Add the missing ']'")]
     [InlineData("FIRECLOUD__MEMBER", "a:1", "Did you mean firecloud.members?")]
-    public void One_that_is_none_is_named(string name, string value, string error)
+    public void EnvironmentSettings_rejects_an_unknown_or_malformed_variable_and_reports_its_name(string name, string value, string error)
     {
     var thrown = Assert.Throws<ConfigurationException>(() => EnvironmentSettings.Read([KeyValuePair.Create(name, value)]));
     Assert.StartsWith($"Invalid environment variable {name}: ", thrown.Message, StringComparison.Ordinal);
@@ -63,30 +63,30 @@ public sealed class EnvironmentSettingsTests
     }
 
     [Fact]
-    public void Each_setting_is_printed_with_its_source_and_no_secret()
+    public void ConfigCommand_prints_each_setting_with_its_source_and_redacts_secrets()
     {
         var file = ConfigurationFactory.ParseString(
             $$"""
             firecloud.node = 2
-            firecloud.resp.users = ["ann  {{Literal}} write a b"]
+            firecloud.resp.users = ["ann  {{LiteralSecret}} write a b"]
             akka.actor.serialization-bindings { "My.Type, My" = json }
-            akka.remote.firecloud-udp.secrets = ["{{Literal}}", "file:/etc/firecloud/secret"]
-            akka.remote.firecloud-udp.client-secrets = [{ name = "billing", secret = "{{Literal}}" }]
+            akka.remote.firecloud-udp.secrets = ["{{LiteralSecret}}", "file:/etc/firecloud/secret"]
+            akka.remote.firecloud-udp.client-secrets = [{ name = "billing", secret = "{{LiteralSecret}}" }]
             """
         );
-        var lines = ConfigCommand.Lines([.. EnvironmentSettings.Read(Variables), new("a.conf", file)]).ToList();
-        Assert.DoesNotContain(lines, l => l.Contains(Literal, StringComparison.Ordinal));
-        Contains("firecloud.node = 1", "FIRECLOUD__NODE");
-        Contains("firecloud.members = [\"a:1\", \"b:2\", \"c:3\"]", "FIRECLOUD__MEMBERS");
-        Contains("akka.remote.firecloud-udp.secrets = [***, \"file:/etc/firecloud/secret\"]", "a.conf");
-        Contains("akka.remote.firecloud-udp.client-secrets = [***]", "a.conf");
-        Contains("firecloud.storage.scrub-rate = 4 MiB", "default");
-        Contains("akka.actor.serialization-bindings.\"My.Type, My\" = json", "a.conf");
+        var lines = ConfigCommand.FormatSettings([.. EnvironmentSettings.Read(Variables), new("a.conf", file)]).ToList();
+        Assert.DoesNotContain(lines, l => l.Contains(LiteralSecret, StringComparison.Ordinal));
+        AssertPrinted("firecloud.node = 1", "FIRECLOUD__NODE");
+        AssertPrinted("firecloud.members = [\"a:1\", \"b:2\", \"c:3\"]", "FIRECLOUD__MEMBERS");
+        AssertPrinted("akka.remote.firecloud-udp.secrets = [***, \"file:/etc/firecloud/secret\"]", "a.conf");
+        AssertPrinted("akka.remote.firecloud-udp.client-secrets = [***]", "a.conf");
+        AssertPrinted("firecloud.storage.scrub-rate = 4 MiB", "default");
+        AssertPrinted("akka.actor.serialization-bindings.\"My.Type, My\" = json", "a.conf");
         // The output must be a valid configuration, except for the lines that contain redacted secrets.
         var text = string.Join('\n', lines.Where(l => !l.Contains("***", StringComparison.Ordinal)));
         Assert.Equal("b:2", $"{NodeSettings.From(ConfigurationFactory.ParseString(text)).Address}");
 
-        void Contains(string setting, string source) =>
+        void AssertPrinted(string setting, string source) =>
             Assert.Contains(lines, l =>
                 l.StartsWith($"{setting} ", StringComparison.Ordinal) && l.EndsWith($"# {source}", StringComparison.Ordinal)
             );

@@ -10,26 +10,26 @@ namespace Firecloud.Tests.Settings;
 
 public class NodeSettingsTests
 {
-    private const string Good = """
+    private const string ValidConfig = """
         firecloud { members = ["a:1", "b:2", "c:3", "d:4"], node = 1 }
         """;
 
     [Fact]
-    public void A_folder_behind_a_link_is_the_one_it_leads_to_and_damaged_stores_beside_it_are_found()
+    public void StorageSettings_resolves_symbolic_links_and_finds_corrupt_stores_next_to_the_data_directory()
     {
         var root = Directory.CreateTempSubdirectory("firecloud-").FullName;
         try
         {
             var disk = Path.Combine(root, "disk", "node");
-            foreach (var folder in new[] { disk, disk + ".damaged-1" })
-                Directory.CreateDirectory(folder);
+            foreach (var directoryPath in new[] { disk, disk + ".damaged-1" })
+                Directory.CreateDirectory(directoryPath);
             Directory.CreateSymbolicLink(Path.Combine(root, "first"), disk + "/");
             Directory.CreateSymbolicLink(Path.Combine(root, "second"), Path.Combine(root, "first"));
             foreach (var name in new[] { "disk/node", "disk/node/", "first", "second/" })
             {
                 var storage = Read($"firecloud.storage.data-dir = \"{root}/{name}\"").Storage;
-                Assert.Equal(disk, storage.Folder);
-                Assert.Equal(disk + ".damaged-1", Assert.Single(storage.SetAside()));
+                Assert.Equal(disk, storage.DataDirectory);
+                Assert.Equal(disk + ".damaged-1", Assert.Single(storage.GetMovedAsideDirectories()));
             }
         }
         finally
@@ -39,7 +39,7 @@ public class NodeSettingsTests
     }
 
     [Fact]
-    public void Defaults_are_read()
+    public void NodeSettings_uses_the_defaults_for_omitted_settings()
     {
         var settings = Read("");
         Assert.Equal(
@@ -52,8 +52,8 @@ public class NodeSettingsTests
                 settings.Configuration.Votes.Quorum
             )
         );
-        Assert.Equal((1024, 1 << 20, 5000), (settings.Limits.Key, settings.Limits.Value, settings.RequestTimeoutMs));
-        Assert.Equal(new GatewayLimits(16384, 1500, 20, 300) { MaxBatches = 1, Memory = 128 << 20 }, settings.Gateway);
+        Assert.Equal((1024, 1 << 20, 5000), (settings.Limits.MaxKeyBytes, settings.Limits.MaxValueBytes, settings.RequestTimeoutMs));
+        Assert.Equal(new GatewayLimits(16384, 1500, 20, 300) { MaxBatches = 1, MaxPendingBytes = 128 << 20 }, settings.Gateway);
         Assert.Equal(settings.Gateway, FirecloudClientOptions.GatewayLimits);
         Assert.Equal(new Member("b", 2), settings.Address);
     }
@@ -134,10 +134,10 @@ public class NodeSettingsTests
     )]
     [InlineData("firecloud.frame-size = 2 MiB", "firecloud.frame-size = 2097152 B", "allowed range is 1024 B to 1048576 B")]
     [InlineData("firecloud.kv739 = perhaps", "firecloud.kv739 = perhaps", "Expected on or off")]
-    public void Bad_settings_are_refused_with_key_value_limit_and_remedy(string setting, string what, string remedy)
+    public void NodeSettings_rejects_an_invalid_setting_and_reports_the_key_value_limit_and_remedy(string setting, string expectedProblem, string remedy)
     {
         var e = Assert.ThrowsAny<ConfigurationException>(() => Read(setting));
-        Assert.Contains(what, e.Message, StringComparison.Ordinal);
+        Assert.Contains(expectedProblem, e.Message, StringComparison.Ordinal);
         Assert.Contains(remedy, e.Message, StringComparison.Ordinal);
         Assert.Equal(
             e.Message,
@@ -150,13 +150,13 @@ public class NodeSettingsTests
     [InlineData("20 ms", 2000)]
     [InlineData("200 ms", 2000)]
     [InlineData("60 s", 180_000)]
-    public void A_member_has_three_greetings_time_to_answer(string interval, int deafAfterMs) =>
-        Assert.Equal(deafAfterMs, Read($"firecloud.heartbeat-interval = {interval}").DeafAfterMs);
+    public void Unresponsive_timeout_is_three_heartbeat_intervals_but_at_least_two_seconds(string interval, int expectedTimeoutMs) =>
+        Assert.Equal(expectedTimeoutMs, Read($"firecloud.heartbeat-interval = {interval}").UnresponsiveTimeoutMs);
 
     [Fact]
-    public void The_fingerprint_tells_other_members_votes_and_shards_apart_but_not_the_node()
+    public void Fingerprint_depends_on_members_votes_and_shards_but_not_on_node_specific_settings()
     {
-        var prints = new[]
+        var fingerprints = new[]
         {
             Read(""),
             Read("firecloud.shards = 128"),
@@ -165,15 +165,15 @@ public class NodeSettingsTests
         }
             .Select(s => NodeSettings.Fingerprint(s.Configuration))
             .ToList();
-        Assert.Equal(prints.Count, prints.Distinct().Count());
+        Assert.Equal(fingerprints.Count, fingerprints.Distinct().Count());
         Assert.Equal(
-            prints[0],
+            fingerprints[0],
             NodeSettings.Fingerprint(Read("firecloud.node = 3\nfirecloud.request-timeout = 1 s").Configuration)
         );
     }
 
     [Fact]
-    public void The_systems_configuration_has_the_nodes_address_and_its_own_settings_win()
+    public void SystemConfig_contains_the_node_address_and_gives_precedence_to_user_settings()
     {
         var config = FirecloudNode.SystemConfig(Parse("akka.remote.firecloud-udp.max-peers = 17\nfirecloud.cluster = off"));
         Assert.Equal(
@@ -194,25 +194,25 @@ public class NodeSettingsTests
     [InlineData("0123456789x", "The key has 11 bytes, but the limit is 10 (firecloud.limits.key)")]
     [InlineData("\0firecloud\0", "the limit is 10")]
     [InlineData("ok", null)]
-    public void Sizes_are_refused_with_the_limits_name(string key, string? wrong)
+    public void SizeLimits_reports_a_violation_with_the_name_of_the_setting(string key, string? expectedError)
     {
         var limits = new SizeLimits(10, 20);
-        var said = limits.Violation(key.Length, 0);
-        if (wrong is null)
-            Assert.Null(said);
+        var violation = limits.Validate(key.Length, 0);
+        if (expectedError is null)
+            Assert.Null(violation);
         else
-            Assert.Contains(wrong, said, StringComparison.Ordinal);
-        Assert.Null(limits.Violation(1, 20));
+            Assert.Contains(expectedError, violation, StringComparison.Ordinal);
+        Assert.Null(limits.Validate(1, 20));
         Assert.Contains(
             "21 bytes, but the limit is 20 (firecloud.limits.value)",
-            limits.Violation(1, 21),
+            limits.Validate(1, 21),
             StringComparison.Ordinal
         );
-        Assert.Contains("reserved for internal use", limits.Violation(ReservedKeys.Create("x"), 0), StringComparison.Ordinal);
+        Assert.Contains("reserved for internal use", limits.Validate(ReservedKeys.Create("x"), 0), StringComparison.Ordinal);
     }
 
     private static NodeSettings Read(string setting) => NodeSettings.From(Parse(setting));
 
     private static Config Parse(string setting) =>
-        ConfigurationFactory.ParseString(setting).WithFallback(ConfigurationFactory.ParseString(Good));
+        ConfigurationFactory.ParseString(setting).WithFallback(ConfigurationFactory.ParseString(ValidConfig));
 }

@@ -21,8 +21,8 @@ public sealed partial class SettingTypesTests : IDisposable
 
     private static readonly List<(string Path, HoconValue Value)> Settings =
     [
-        .. UnknownKeys.Leaves(NodeSettings.Reference, "firecloud"),
-        .. UnknownKeys.Leaves(UdpTransport.DefaultConfig(), Udp),
+        .. UnknownKeys.GetLeaves(NodeSettings.Reference, "firecloud"),
+        .. UnknownKeys.GetLeaves(UdpTransport.DefaultConfig(), Udp),
     ];
 
     private static readonly string[] Sensitive = ["firecloud.resp.users", $"{Udp}.secrets", $"{Udp}.client-secrets"];
@@ -130,19 +130,19 @@ public sealed partial class SettingTypesTests : IDisposable
     [InlineData("Firecloud__Resp__Users__0", "FIRECLOUD__RESP__USERS")]
     [InlineData("FIRECLOUD_RESP__TLS__CLIENT_CA", "FIRECLOUD__RESP__TLS__CLIENT_CA")]
     [InlineData("AKKA_REMOTE_FIRECLOUD_UDP_SECRETS", "AKKA__REMOTE__FIRECLOUD_UDP__SECRETS")]
-    public void EnvironmentSettings_rejects_a_misspelled_security_variable_unless_the_right_one_is_set(string name, string right)
+    public void EnvironmentSettings_rejects_a_misspelled_security_variable_unless_the_correct_variable_is_set(string name, string correctName)
     {
         var error = Assert.Throws<ConfigurationException>(() => EnvironmentSettings.Read([new(name, "x")]));
-        Assert.Contains($"Rename it to {right}.", error.Message, StringComparison.Ordinal);
-        Assert.Single(EnvironmentSettings.Read([new(name, "x"), new(right, "x")]));
+        Assert.Contains($"Rename it to {correctName}.", error.Message, StringComparison.Ordinal);
+        Assert.Single(EnvironmentSettings.Read([new(name, "x"), new(correctName, "x")]));
     }
 
     [Theory]
     [InlineData("users = [app pbkdf2:1:x write]")]
     [InlineData("secrets = [$SECRET]")]
-    public void HoconText_rejects_an_unquoted_list_item_with_a_reserved_character(string text)
+    public void HoconValidator_rejects_an_unquoted_list_item_with_a_reserved_character(string text)
     {
-        var error = Assert.Throws<ConfigurationException>(() => HoconText.Check("a.conf", text));
+        var error = Assert.Throws<ConfigurationException>(() => HoconValidator.Check("a.conf", text));
         Assert.Contains("double quotes", error.Message, StringComparison.Ordinal);
     }
 
@@ -169,10 +169,10 @@ public sealed partial class SettingTypesTests : IDisposable
     {
         foreach (var (path, value) in Settings)
         {
-            string[] wrong = value.IsString()
+            string[] invalidValues = value.IsString()
                 ? [$"[{Marker}]", "[]", $"[[{Marker}]]"]
                 : [Marker, "\"\"", "off", $"[[{Marker}]]", "[[]]", "[null]", $"[] {Marker}"];
-            foreach (var each in wrong.Concat(["null", "{}", "{ a = 1 }"]).Concat(WrongContent(path, value)))
+            foreach (var each in invalidValues.Concat(["null", "{}", "{ a = 1 }"]).Concat(GetInvalidScalarValues(path, value)))
                 yield return (path, each);
         }
         foreach (var section in Sections())
@@ -186,8 +186,8 @@ public sealed partial class SettingTypesTests : IDisposable
     {
         foreach (var (path, value) in Settings)
         {
-            string[] wrong = value.IsString() ? ["null"] : ["null", $"[[{Marker}]]", "[null]", "{ a = 1 }"];
-            foreach (var each in wrong.Concat(WrongContent(path, value)))
+            string[] invalidValues = value.IsString() ? ["null"] : ["null", $"[[{Marker}]]", "[null]", "{ a = 1 }"];
+            foreach (var each in invalidValues.Concat(GetInvalidScalarValues(path, value)))
                 yield return (path, each);
             yield return ($"{path}.a", "1");
             if (value.IsString())
@@ -199,11 +199,11 @@ public sealed partial class SettingTypesTests : IDisposable
 
     // Returns values that have the right shape (list or single value) for the setting, but are not a valid boolean, number, size
     // or duration.
-    private static string[] WrongContent(string path, HoconValue value) =>
+    private static string[] GetInvalidScalarValues(string path, HoconValue value) =>
         path.EndsWith("serializers", StringComparison.Ordinal) || path == "firecloud.votes" ? [$"[{Marker}]"]
         : !value.IsString() ? []
         : value.GetString() is "on" or "off" or "auto" ? [Marker, "1", "\"\""]
-        : Quantity().IsMatch(value.GetString()) ? [Marker, "on", "NaN", "\"\""]
+        : QuantityPattern().IsMatch(value.GetString()) ? [Marker, "on", "NaN", "\"\""]
         : [];
 
     private static IEnumerable<string> Sections() =>
@@ -227,7 +227,7 @@ public sealed partial class SettingTypesTests : IDisposable
                 error is not ConfigurationException
                 || !error.Message.Contains($"{setting} = ", StringComparison.Ordinal)
                 || error.Message.Contains(Marker, StringComparison.Ordinal) != showsValue
-                || !Expectation().IsMatch(error.Message)
+                || !ExpectedTypePattern().IsMatch(error.Message)
             )
                 failures.Add($"{path} = {value} -> {error?.Message ?? "accepted"}");
         }
@@ -240,7 +240,7 @@ public sealed partial class SettingTypesTests : IDisposable
     private static Config ReadVariable(string path, string value)
     {
         var name = path.ToUpperInvariant().Replace(".", "__", StringComparison.Ordinal).Replace('-', '_');
-        return SettingsLayer.Join(EnvironmentSettings.Read([KeyValuePair.Create(name, value)]));
+        return SettingsLayer.Merge(EnvironmentSettings.Read([KeyValuePair.Create(name, value)]));
     }
 
     private Config ReadFile(string text)
@@ -250,8 +250,8 @@ public sealed partial class SettingTypesTests : IDisposable
     }
 
     [GeneratedRegex(@"^-?\d+( \w+)?$")]
-    private static partial Regex Quantity();
+    private static partial Regex QuantityPattern();
 
     [GeneratedRegex("[Ee]xpected (a|on or off)|Use a list of integers|must be")]
-    private static partial Regex Expectation();
+    private static partial Regex ExpectedTypePattern();
 }

@@ -7,7 +7,7 @@ namespace Firecloud.Tests.Simulator;
 public sealed class SimulationTests
 {
     [Fact]
-    public void Histories_are_linearizable_and_a_healthy_quorum_finishes() => Simulate(seeds: 1000);
+    public void Simulated_histories_are_linearizable_and_operations_complete_with_a_healthy_quorum() => Simulate(seeds: 1000);
 
     [Fact, Trait("Category", "Soak")]
     public void Simulation_finds_no_violation_in_10_000_runs() => Simulate(seeds: 10_000);
@@ -23,7 +23,7 @@ public sealed class SimulationTests
 
     // Regression test. With these seeds every response took longer than the attempt timeout, so the run never finished.
     [Theory, InlineData(500267536ul), InlineData(500574581ul)]
-    public void Runs_that_once_did_not_end_do(ulong seed)
+    public void Simulation_finishes_when_responses_take_longer_than_the_attempt_timeout(ulong seed)
     {
         var result = new Simulation(seed, Swarm.Broad).Run();
         Assert.True(result.IsOk, result.IsOk ? "" : result.Report());
@@ -35,53 +35,53 @@ public sealed class SimulationTests
         var traces = new HashSet<ulong>();
         for (var seed = 0ul; seed < 100; seed++)
         {
-            var (first, again) = (new Simulation(seed), new Simulation(seed) { Log = [] });
+            var (first, replay) = (new Simulation(seed), new Simulation(seed) { Log = [] });
             first.Run();
-            again.Run();
-            Assert.Equal((first.TraceHash, first.Events, first.NowMs), (again.TraceHash, again.Events, again.NowMs));
+            replay.Run();
+            Assert.Equal((first.TraceHash, first.EventCount, first.NowMs), (replay.TraceHash, replay.EventCount, replay.NowMs));
             Assert.True(traces.Add(first.TraceHash), $"Seed {seed} produced the same run as an earlier seed.");
         }
     }
 
     [Fact]
-    public void Runs_see_what_they_are_for()
+    public void Simulation_covers_unknown_outcomes_recoveries_unaccepted_records_and_expiration()
     {
-        var (done, unknown, lateDone, recovered, heard, expired) = (0, 0, 0, 0, 0, 0);
+        var (done, unknown, issuedAfterFaults, recovered, unaccepted, expired) = (0, 0, 0, 0, 0, 0);
         for (var seed = 0ul; seed < 400; seed++)
         {
-            var world = new Simulation(seed);
-            world.Run();
-            done += world.Workload.Asked.Count(a => a.Result.Kind == Firecloud.Protocol.ResultKind.Done);
-            unknown += world.Workload.Asked.Count(a => a.Result.Kind == Firecloud.Protocol.ResultKind.Unknown);
-            lateDone += world.Workload.Asked.Count(a => a.MustBeDone);
-            recovered += world.Nodes.Count(n => n.HasMemory && n.Store.Lives[n.Id] > 0);
-            expired += world.Nodes.Count(n =>
-                n.HasMemory && world.Keys.Any(k => HasExpired(n.Store.Get(k.Shard(world.Options.Shards), k).Record))
+            var simulation = new Simulation(seed);
+            simulation.Run();
+            done += simulation.Workload.Operations.Count(a => a.Result.Kind == Firecloud.Protocol.ResultKind.Done);
+            unknown += simulation.Workload.Operations.Count(a => a.Result.Kind == Firecloud.Protocol.ResultKind.Unknown);
+            issuedAfterFaults += simulation.Workload.Operations.Count(a => a.MustSucceed);
+            recovered += simulation.Nodes.Count(n => n.HasCompleteState && n.Store.CrashVector[n.Id] > 0);
+            expired += simulation.Nodes.Count(n =>
+                n.HasCompleteState && simulation.Keys.Any(k => HasExpired(n.Store.Get(k.Shard(simulation.Options.Shards), k).Record))
             );
-            heard += world.Nodes.Count(n =>
-                n.HasMemory && world.Keys.Any(k => n.Store.Get(k.Shard(world.Options.Shards), k).Heard)
+            unaccepted += simulation.Nodes.Count(n =>
+                n.HasCompleteState && simulation.Keys.Any(k => n.Store.Get(k.Shard(simulation.Options.Shards), k).IsUnaccepted)
             );
         }
         // A simulator that stopped injecting faults or issuing operations would still pass every other test.
         Assert.True(
-            done > 2000 && unknown > 20 && lateDone > 400 && recovered > 20 && heard > 5 && expired > 20,
-            $"Coverage is too low: done {done}, unknown {unknown}, issued after faults ended {lateDone}, recovered {recovered}, unaccepted {heard}, expired {expired}"
+            done > 2000 && unknown > 20 && issuedAfterFaults > 400 && recovered > 20 && unaccepted > 5 && expired > 20,
+            $"Coverage is too low: done {done}, unknown {unknown}, issued after faults ended {issuedAfterFaults}, recovered {recovered}, unaccepted {unaccepted}, expired {expired}"
         );
     }
 
     private static bool HasExpired(Firecloud.Protocol.Record record) =>
-        record.IsTombstone && record.Writers.Count > 0 && !record.IsAsLeftBy(record.Writers[^1]);
+        record.IsTombstone && record.RecentRequests.Count > 0 && !record.IsUnchangedSince(record.RecentRequests[^1]);
 
     [Fact]
-    public void Report_names_seed_options_and_the_shortest_history()
+    public void Failure_report_contains_the_seed_the_options_and_the_counterexample()
     {
-        var trap = Trap.Named("nofloor");
+        var mutant = Mutant.GetByName("nofloor");
         var result = Enumerable
             .Range(0, 1000)
-            .Select(s => trap.Run((ulong)s))
+            .Select(s => mutant.Run((ulong)s))
             .First(r => r.Failure == FailureKind.NotLinearizable);
         var report = result.Report();
-        Assert.Contains($"scripts/sim.sh --seed {result.World.Seed}", report, StringComparison.Ordinal);
+        Assert.Contains($"scripts/sim.sh --seed {result.Simulation.Seed}", report, StringComparison.Ordinal);
         Assert.Contains("shards=", report, StringComparison.Ordinal);
         Assert.Contains("No linearization exists for these", report, StringComparison.Ordinal);
     }

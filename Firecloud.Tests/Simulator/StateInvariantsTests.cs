@@ -9,134 +9,134 @@ namespace Firecloud.Tests.Simulator;
 
 public sealed class StateInvariantsTests
 {
-    private const ulong MostSchedules = 1000;
-    private const ulong Boot = 7;
-    private static readonly Key A = new("a");
-    private static readonly Ballot First = new(1, 1, 0, Boot);
-    private static readonly Ballot Second = new(1, 2, 3, Boot);
-    private static readonly Record Old = new() { Version = new EntryVersion(First, 1), Value = [1] };
-    private static readonly Record Tombstone = new() { Version = new EntryVersion(First, 2) };
+    private const ulong MaxSchedules = 1000;
+    private const ulong BootId = 7;
+    private static readonly Key TestKey = new("a");
+    private static readonly Ballot FirstBallot = new(1, 1, 0, BootId);
+    private static readonly Ballot SecondBallot = new(1, 2, 3, BootId);
+    private static readonly Record OldRecord = new() { Version = new EntryVersion(FirstBallot, 1), Value = [1] };
+    private static readonly Record Tombstone = new() { Version = new EntryVersion(FirstBallot, 2) };
 
-    private static readonly Configuration Four = new(
+    private static readonly Configuration FourMembers = new(
         [.. Enumerable.Range(0, 4).Select(i => new Member($"n{i}", 1000 + i))],
         new Votes([2, 1, 1, 1]),
         1
     );
 
-    private readonly StateInvariants _states = new(_ => Four);
+    private readonly StateInvariants _invariants = new(_ => FourMembers);
 
     [Theory]
     [InlineData(nameof(StateInvariant.PromisesAreKept), "lookupnopromise")]
-    [InlineData(nameof(StateInvariant.ChosenIsChosen), "nochosen")]
+    [InlineData(nameof(StateInvariant.ReportedVersionsAreChosen), "nochosen")]
     [InlineData(nameof(StateInvariant.RequestsAreDecidedOnce), "nofloor")]
-    [InlineData(nameof(StateInvariant.DroppedIsAcceptedByAll), "dropquorum")]
-    [InlineData(nameof(StateInvariant.NothingChosenIsLost), "unsynced")]
-    public void Random_schedules_of_a_planted_bug_break_it(string invariant, string trap)
+    [InlineData(nameof(StateInvariant.PurgedTombstonesAreAcceptedByAll), "dropquorum")]
+    [InlineData(nameof(StateInvariant.ChosenVersionsAreDurable), "unsynced")]
+    public void Mutant_violates_its_invariant_under_random_schedules(string invariant, string mutant)
     {
-        var which = Enum.Parse<StateInvariant>(invariant);
-        for (var seed = 0ul; seed < MostSchedules; seed++)
+        var expected = Enum.Parse<StateInvariant>(invariant);
+        for (var seed = 0ul; seed < MaxSchedules; seed++)
         {
-            if (!Trap.Named(trap).RunFocused(seed).World.Invariants!.Holds(which))
+            if (!Mutant.GetByName(mutant).RunFocused(seed).Simulation.Invariants!.Holds(expected))
                 return;
         }
-        Assert.Fail($"The mutant {trap} did not violate {invariant} within {MostSchedules} schedules.");
+        Assert.Fail($"The mutant {mutant} did not violate {invariant} within {MaxSchedules} schedules.");
     }
 
     [Fact]
-    public void Record_above_its_promise_is_noticed()
+    public void Invariants_detect_a_record_whose_ballot_exceeds_the_promise()
     {
-        Assert.Null(Scripts.Play("heardabove", Rules.Protocol).World.Invariants!.Broken);
+        Assert.Null(Scripts.Run("heardabove", Rules.Protocol).Simulation.Invariants!.FirstViolated);
         Assert.False(
             Scripts
-                .Play("heardabove", Trap.Named("heardabove").Make())
-                .World.Invariants!.Holds(StateInvariant.RecordsAreBelowPromises)
+                .Run("heardabove", Mutant.GetByName("heardabove").CreateRules())
+                .Simulation.Invariants!.Holds(StateInvariant.RecordsAreBelowPromises)
         );
     }
 
     [Fact]
-    public void Ballot_that_jumps_is_noticed()
+    public void Invariants_detect_an_excessive_ballot_jump()
     {
-        Ask(1, ReplicaAsk.Confirm, First);
-        Assert.Null(_states.Broken);
-        Ask(2, ReplicaAsk.Confirm, Second with { Round = 1000 });
-        Assert.Equal(StateInvariant.BallotsAreInBounds, _states.Broken);
+        SendRequest(1, ReplicaOperation.Confirm, FirstBallot);
+        Assert.Null(_invariants.FirstViolated);
+        SendRequest(2, ReplicaOperation.Confirm, SecondBallot with { Round = 1000 });
+        Assert.Equal(StateInvariant.BallotsAreInBounds, _invariants.FirstViolated);
     }
 
     [Fact]
-    public void Promise_that_is_broken_is_noticed_and_the_order_of_what_goes_out_together_is_none()
+    public void Invariants_detect_a_broken_promise_but_allow_reordering_within_one_output_batch()
     {
-        Ask(1, ReplicaAsk.Confirm, First);
-        Ask(2, ReplicaAsk.Confirm, Second);
-        Answer(2, ReplicaVerdict.Ok, StoredRecord.None, 1);
-        Answer(1, ReplicaVerdict.Ok, StoredRecord.None, 1);
-        Assert.Null(_states.Broken);
-        _states.BeginOutput();
-        Answer(1, ReplicaVerdict.Ok, StoredRecord.None, 1);
-        Assert.Equal(StateInvariant.PromisesAreKept, _states.Broken);
+        SendRequest(1, ReplicaOperation.Confirm, FirstBallot);
+        SendRequest(2, ReplicaOperation.Confirm, SecondBallot);
+        SendResponses(2, ReplicaStatus.Ok, StoredRecord.None, 1);
+        SendResponses(1, ReplicaStatus.Ok, StoredRecord.None, 1);
+        Assert.Null(_invariants.FirstViolated);
+        _invariants.BeginOutput();
+        SendResponses(1, ReplicaStatus.Ok, StoredRecord.None, 1);
+        Assert.Equal(StateInvariant.PromisesAreKept, _invariants.FirstViolated);
     }
 
     [Fact]
-    public void Promise_that_is_broken_to_the_same_coordinator_is_noticed_at_once()
+    public void Invariants_detect_a_broken_promise_to_the_same_coordinator_within_one_output_batch()
     {
-        Ask(1, ReplicaAsk.Confirm, First);
-        Ask(2, ReplicaAsk.Confirm, First with { Round = 2 });
-        Answer(2, ReplicaVerdict.Ok, StoredRecord.None, 1);
-        Assert.Null(_states.Broken);
-        Answer(1, ReplicaVerdict.Ok, StoredRecord.None, 1);
-        Assert.Equal(StateInvariant.PromisesAreKept, _states.Broken);
+        SendRequest(1, ReplicaOperation.Confirm, FirstBallot);
+        SendRequest(2, ReplicaOperation.Confirm, FirstBallot with { Round = 2 });
+        SendResponses(2, ReplicaStatus.Ok, StoredRecord.None, 1);
+        Assert.Null(_invariants.FirstViolated);
+        SendResponses(1, ReplicaStatus.Ok, StoredRecord.None, 1);
+        Assert.Equal(StateInvariant.PromisesAreKept, _invariants.FirstViolated);
     }
 
     [Fact]
-    public void Version_of_two_records_is_noticed()
+    public void Invariants_detect_two_different_records_with_the_same_version()
     {
-        Ask(1, ReplicaAsk.Accept, First, Old);
-        Assert.Null(_states.Broken);
-        Ask(2, ReplicaAsk.Accept, First, new Record { Version = Old.Version, Value = [2] });
-        Assert.Equal(StateInvariant.OneRecordPerVersion, _states.Broken);
+        SendRequest(1, ReplicaOperation.Accept, FirstBallot, OldRecord);
+        Assert.Null(_invariants.FirstViolated);
+        SendRequest(2, ReplicaOperation.Accept, FirstBallot, new Record { Version = OldRecord.Version, Value = [2] });
+        Assert.Equal(StateInvariant.OneRecordPerVersion, _invariants.FirstViolated);
     }
 
     [Fact]
-    public void Lookup_that_misses_what_is_chosen_is_noticed()
+    public void Invariants_detect_a_Prepare_quorum_that_misses_a_chosen_record()
     {
-        Ask(1, ReplicaAsk.Accept, First, Old);
-        Answer(1, ReplicaVerdict.Ok, StoredRecord.None, 0, 1);
-        Ask(2, ReplicaAsk.Lookup, Second);
-        Answer(2, ReplicaVerdict.Held, StoredRecord.None, 0);
-        Assert.Null(_states.Broken); // Member 0 has only two votes, which is not a quorum.
-        Answer(2, ReplicaVerdict.Held, StoredRecord.None, 2);
-        Assert.Equal(StateInvariant.LookupsMissNothing, _states.Broken);
+        SendRequest(1, ReplicaOperation.Accept, FirstBallot, OldRecord);
+        SendResponses(1, ReplicaStatus.Ok, StoredRecord.None, 0, 1);
+        SendRequest(2, ReplicaOperation.Prepare, SecondBallot);
+        SendResponses(2, ReplicaStatus.RecordReturned, StoredRecord.None, 0);
+        Assert.Null(_invariants.FirstViolated); // Member 0 has only two votes, which is not a quorum.
+        SendResponses(2, ReplicaStatus.RecordReturned, StoredRecord.None, 2);
+        Assert.Equal(StateInvariant.PrepareFindsChosenVersions, _invariants.FirstViolated);
     }
 
     [Fact]
-    public void Value_from_before_a_dropped_tombstone_is_noticed()
+    public void Invariants_detect_a_value_that_reappears_after_its_tombstone_was_purged()
     {
-        Ask(1, ReplicaAsk.Accept, First, Old);
-        Ask(2, ReplicaAsk.Accept, First, Tombstone);
-        Answer(2, ReplicaVerdict.Ok, StoredRecord.None, 0, 1, 2, 3);
-        Ask(0, ReplicaAsk.Drop, First, Tombstone);
-        Ask(3, ReplicaAsk.Lookup, Second);
-        Assert.Null(_states.Broken);
-        Answer(3, ReplicaVerdict.Held, new StoredRecord(Old, Heard: true), 1);
-        Assert.Equal(StateInvariant.NothingDroppedComesBack, _states.Broken);
+        SendRequest(1, ReplicaOperation.Accept, FirstBallot, OldRecord);
+        SendRequest(2, ReplicaOperation.Accept, FirstBallot, Tombstone);
+        SendResponses(2, ReplicaStatus.Ok, StoredRecord.None, 0, 1, 2, 3);
+        SendRequest(0, ReplicaOperation.Purge, FirstBallot, Tombstone);
+        SendRequest(3, ReplicaOperation.Prepare, SecondBallot);
+        Assert.Null(_invariants.FirstViolated);
+        SendResponses(3, ReplicaStatus.RecordReturned, new StoredRecord(OldRecord, IsUnaccepted: true), 1);
+        Assert.Equal(StateInvariant.PurgedKeysStayDeleted, _invariants.FirstViolated);
     }
 
-    private void Ask(ulong round, ReplicaAsk ask, Ballot ballot, Record? record = null) =>
-        _states.Sent(
+    private void SendRequest(ulong round, ReplicaOperation operation, Ballot ballot, Record? record = null) =>
+        _invariants.OnMessageSent(
             new ReplicaRequest(
                 ballot.Node,
                 1,
-                Boot,
-                [new ReplicaItem(ask, round, 0, ballot, ask == ReplicaAsk.Confirm ? default : A, record)]
+                BootId,
+                [new ReplicaItem(operation, round, 0, ballot, operation == ReplicaOperation.Confirm ? default : TestKey, record)]
             )
         );
 
-    private void Answer(ulong round, ReplicaVerdict verdict, StoredRecord stored, params int[] members)
+    private void SendResponses(ulong round, ReplicaStatus status, StoredRecord stored, params int[] members)
     {
         var item =
-            verdict == ReplicaVerdict.Held
-                ? ReplicaAnswerItem.Held(round, stored, default)
-                : new ReplicaAnswerItem(verdict, round);
+            status == ReplicaStatus.RecordReturned
+                ? ReplicaResponseItem.WithRecord(round, stored, default)
+                : new ReplicaResponseItem(status, round);
         foreach (var member in members)
-            _states.Sent(new ReplicaAnswer(member, 1, Boot, new Lives(4), [item]));
+            _invariants.OnMessageSent(new ReplicaResponse(member, 1, BootId, new CrashVector(4), [item]));
     }
 }

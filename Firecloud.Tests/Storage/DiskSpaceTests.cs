@@ -7,91 +7,91 @@ namespace Firecloud.Tests.Storage;
 
 public sealed class DiskSpaceTests : IDisposable
 {
-    private const long Buffer = 1 << 20;
-    private const long Reserve = 4 << 20;
-    private readonly string _folder = Directory.CreateTempSubdirectory("firecloud-space-").FullName;
+    private const long WriteBufferBytes = 1 << 20;
+    private const long ReserveBytes = 4 << 20;
+    private readonly string _directory = Directory.CreateTempSubdirectory("firecloud-space-").FullName;
     // The number of free bytes on the simulated disk when the reserve file does not exist.
-    private long _others = 100 << 20;
+    private long _freeBytesWithoutReserve = 100 << 20;
 
-    public void Dispose() => Directory.Delete(_folder, recursive: true);
+    public void Dispose() => Directory.Delete(_directory, recursive: true);
 
-    private bool HasReserve => File.Exists(Path.Combine(_folder, DiskSpace.Name));
+    private bool HasReserve => File.Exists(Path.Combine(_directory, DiskSpace.ReserveFileName));
 
-    private long Free => Math.Max(0, _others - (HasReserve ? Reserve : 0));
+    private long FreeBytes => Math.Max(0, _freeBytesWithoutReserve - (HasReserve ? ReserveBytes : 0));
 
     [Fact]
-    public void The_reserve_is_there_while_there_is_room()
+    public void DiskSpace_keeps_the_reserve_file_while_enough_space_is_free()
     {
         var space = Open();
-        Assert.Equal((false, false, true, Free), (space.IsFull, space.IsExhausted, HasReserve, space.FreeBytes));
-        Assert.Equal(Reserve, new FileInfo(Path.Combine(_folder, DiskSpace.Name)).Length);
+        Assert.Equal((false, false, true, FreeBytes), (space.IsFull, space.IsExhausted, HasReserve, space.FreeBytes));
+        Assert.Equal(ReserveBytes, new FileInfo(Path.Combine(_directory, DiskSpace.ReserveFileName)).Length);
     }
 
     [Fact]
-    public void Below_three_buffers_it_is_given_up_and_that_room_is_left()
+    public void DiskSpace_releases_the_reserve_when_less_than_three_write_buffers_are_free()
     {
         var space = Open();
-        _others = Reserve + 3 * Buffer;
-        space.Look(0);
+        _freeBytesWithoutReserve = ReserveBytes + 3 * WriteBufferBytes;
+        space.Refresh(0);
         Assert.False(space.IsFull);
-        space.Look(1); // A batch of one byte would leave less than three write buffers of free space.
-        Assert.Equal((true, false, false, Reserve + 3 * Buffer), (space.IsFull, space.IsExhausted, HasReserve, space.FreeBytes));
+        space.Refresh(1); // A batch of one byte would leave less than three write buffers of free space.
+        Assert.Equal((true, false, false, ReserveBytes + 3 * WriteBufferBytes), (space.IsFull, space.IsExhausted, HasReserve, space.FreeBytes));
     }
 
     [Fact]
-    public void It_comes_back_only_with_room_to_spare()
+    public void DiskSpace_recreates_the_reserve_only_when_six_write_buffers_would_remain_free()
     {
         var space = Open();
-        _others = 0;
-        space.Look(0);
+        _freeBytesWithoutReserve = 0;
+        space.Refresh(0);
         Assert.Equal((true, true), (space.IsFull, space.IsExhausted));
-        _others = Reserve + 6 * Buffer - 1;
-        space.Look(0);
+        _freeBytesWithoutReserve = ReserveBytes + 6 * WriteBufferBytes - 1;
+        space.Refresh(0);
         Assert.Equal((true, false, false), (space.IsFull, space.IsExhausted, HasReserve));
-        _others++;
-        space.Look(0);
-        Assert.Equal((false, false, true, 6 * Buffer), (space.IsFull, space.IsExhausted, HasReserve, space.FreeBytes));
+        _freeBytesWithoutReserve++;
+        space.Refresh(0);
+        Assert.Equal((false, false, true, 6 * WriteBufferBytes), (space.IsFull, space.IsExhausted, HasReserve, space.FreeBytes));
     }
 
     [Fact]
-    public void Exhausted_begins_below_two_buffers_and_ends_with_three()
+    public void DiskSpace_becomes_exhausted_below_two_free_write_buffers_and_recovers_at_three()
     {
         var space = Open();
-        var seen = new List<bool>();
-        foreach (var others in new[] { 2 * Buffer, 2 * Buffer - 1, 3 * Buffer - 1, 3 * Buffer, 2 * Buffer })
+        var exhaustedStates = new List<bool>();
+        foreach (var freeBytes in new[] { 2 * WriteBufferBytes, 2 * WriteBufferBytes - 1, 3 * WriteBufferBytes - 1, 3 * WriteBufferBytes, 2 * WriteBufferBytes })
         {
-            _others = others;
-            space.Look(0);
-            seen.Add(space.IsExhausted);
+            _freeBytesWithoutReserve = freeBytes;
+            space.Refresh(0);
+            exhaustedStates.Add(space.IsExhausted);
         }
-        Assert.Equal([false, true, true, false, false], seen);
-        space.Look(1);
+        Assert.Equal([false, true, true, false, false], exhaustedStates);
+        space.Refresh(1);
         Assert.True(space.IsExhausted);
     }
 
     [Fact]
-    public void A_reserve_of_another_size_or_cut_short_is_made_anew()
+    public void DiskSpace_recreates_a_reserve_file_that_is_incomplete_or_has_the_wrong_size()
     {
-        File.WriteAllBytes(Path.Combine(_folder, DiskSpace.Name), new byte[10]);
-        File.WriteAllBytes(Path.Combine(_folder, DiskSpace.NewName), new byte[10]);
+        File.WriteAllBytes(Path.Combine(_directory, DiskSpace.ReserveFileName), new byte[10]);
+        File.WriteAllBytes(Path.Combine(_directory, DiskSpace.TemporaryFileName), new byte[10]);
         var space = Open();
         Assert.False(space.IsFull);
-        Assert.Equal(Reserve, new FileInfo(Path.Combine(_folder, DiskSpace.Name)).Length);
-        Assert.False(File.Exists(Path.Combine(_folder, DiskSpace.NewName)));
-        _others = 0;
+        Assert.Equal(ReserveBytes, new FileInfo(Path.Combine(_directory, DiskSpace.ReserveFileName)).Length);
+        Assert.False(File.Exists(Path.Combine(_directory, DiskSpace.TemporaryFileName)));
+        _freeBytesWithoutReserve = 0;
         Assert.True(Open().IsFull);
         Assert.False(HasReserve);
     }
 
     [Fact]
-    public void A_reserve_smaller_than_three_buffers_is_refused()
+    public void Store_rejects_a_reserve_smaller_than_three_write_buffers()
     {
-        using var bench = new StoreFixture();
-        var refusal = Assert.Throws<ArgumentOutOfRangeException>(() =>
-            bench.Open(bench.Options with { ReserveBytes = (3 << 20) - 1 })
+        using var fixture = new StoreFixture();
+        var error = Assert.Throws<ArgumentOutOfRangeException>(() =>
+            fixture.Open(fixture.Options with { ReserveBytes = (3 << 20) - 1 })
         );
-        Assert.Contains("3145728", refusal.Message, StringComparison.Ordinal);
+        Assert.Contains("3145728", error.Message, StringComparison.Ordinal);
     }
 
-    private DiskSpace Open() => new(_folder, Reserve, Buffer, () => Free);
+    private DiskSpace Open() => new(_directory, ReserveBytes, WriteBufferBytes, () => FreeBytes);
 }

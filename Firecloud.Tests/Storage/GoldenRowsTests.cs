@@ -11,23 +11,23 @@ namespace Firecloud.Tests.Storage;
 
 public sealed class GoldenRowsTests : IDisposable
 {
-    private const ulong Boot = 0x0807060504030201;
+    private const ulong BootId = 0x0807060504030201;
 
-    private static readonly EntryVersion Version = new(new Ballot(1, 300, 2, Boot), 5);
+    private static readonly EntryVersion Version = new(new Ballot(1, 300, 2, BootId), 5);
     private static readonly RequestId Id = new(0x1817161514131211, 9);
 
-    private static readonly Record Full = new()
+    private static readonly Record RecordWithAllFields = new()
     {
         Version = Version,
         Modified = Version with { Sequence = 4 },
         Value = [0xAA, 0xBB],
         ExpiresAt = 3,
-        Writers =
+        RecentRequests =
         [
-            new Writer(Id, Version, Outcome.Applied, -2),
-            new Writer(Id, new EntryVersion(new Ballot(1, 1, 0, Boot), 7), Outcome.NotANumber, 0),
+            new DedupEntry(Id, Version, Outcome.Applied, -2),
+            new DedupEntry(Id, new EntryVersion(new Ballot(1, 1, 0, BootId), 7), Outcome.NotANumber, 0),
         ],
-        Forgotten = Version with { Sequence = 3 },
+        DedupWatermark = Version with { Sequence = 3 },
         KeepsPrevious = true,
         Previous = [0xCC],
     };
@@ -57,24 +57,24 @@ public sealed class GoldenRowsTests : IDisposable
         "T 000000021A746F6D6273746F6E65 0BB234C6BE728A9C 01AC0202010203040506070805",
     ];
 
-    private readonly StoreFixture _bench = new() { LeavesPerRow = 2 };
+    private readonly StoreFixture _fixture = new() { LeavesPerRow = 2 };
 
-    public void Dispose() => _bench.Dispose();
+    public void Dispose() => _fixture.Dispose();
 
     [Fact]
-    public async Task Rows_are_written_as_ever()
+    public async Task Store_writes_rows_that_match_the_golden_bytes()
     {
-        using (var store = _bench.Open())
+        using (var store = _fixture.Open())
         {
-            store.Identity = new StoreIdentity(Boot)
+            store.Identity = new StoreIdentity(BootId)
             {
                 ClusterId = 2,
-                Founders = [3, 4],
-                ReplacesLost = true,
+                InitialStoreIds = [3, 4],
+                ReplacesLostStore = true,
             };
-            store.Lives = new Lives([0, 1, 0, 200]);
-            store.RaiseDropped(3, Version);
-            StoreFixture.Put(store, new Key("full"), Full, heard: true);
+            store.CrashVector = new CrashVector([0, 1, 0, 200]);
+            store.RaisePurgeWatermark(3, Version);
+            StoreFixture.Put(store, new Key("full"), RecordWithAllFields, isUnaccepted: true);
             StoreFixture.Put(store, new Key("plain"), StoreFixture.Value(1, "v"));
             StoreFixture.Put(store, new Key("tombstone"), new Record { Version = Version, Modified = Version });
             await store.SyncAsync();
@@ -83,19 +83,19 @@ public sealed class GoldenRowsTests : IDisposable
             await store.SyncAsync();
         }
         var rows = new List<string>();
-        _bench.Change(db =>
+        _fixture.ModifyDatabase(db =>
         {
             using var row = db.NewIterator();
             for (row.SeekToFirst(); row.Valid(); row.Next())
-                rows.Add(Text(row.Key(), row.Value()));
+                rows.Add(FormatRow(row.Key(), row.Value()));
         });
         Assert.Equal(Golden, rows);
     }
 
-    private static string Text(byte[] key, byte[] value)
+    private static string FormatRow(byte[] key, byte[] value)
     {
-        byte[] sum = value[..RocksLayout.SumLength],
-            rest = value[RocksLayout.SumLength..];
-        return $"{(char)key[0]} {Convert.ToHexString(key[1..])} {Convert.ToHexString(sum)} {Convert.ToHexString(rest)}";
+        byte[] checksum = value[..RocksLayout.ChecksumLength],
+            rest = value[RocksLayout.ChecksumLength..];
+        return $"{(char)key[0]} {Convert.ToHexString(key[1..])} {Convert.ToHexString(checksum)} {Convert.ToHexString(rest)}";
     }
 }

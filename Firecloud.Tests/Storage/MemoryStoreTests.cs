@@ -10,100 +10,100 @@ namespace Firecloud.Tests.Storage;
 
 public sealed class MemoryStoreTests(ITestOutputHelper output)
 {
-    private const int MostKeys = 2000;
+    private const int KeyCount = 2000;
 
     private readonly MemoryRecordStore _store = new(StoreFixture.Shards, StoreFixture.Members);
     private readonly Dictionary<Key, StoredRecord> _model = [];
     private ulong _sequence;
 
     [Fact]
-    public void Any_sequence_of_writes_leaves_what_a_dictionary_has()
+    public void MemoryRecordStore_matches_a_reference_dictionary_after_random_writes()
     {
         var seed = Environment.TickCount;
         output.WriteLine($"seed {seed}");
         var random = new Random(seed);
         for (var step = 0; step < 60_000; step++)
         {
-            var key = StoreFixture.KeyOf(random.Next(MostKeys));
+            var key = StoreFixture.KeyOf(random.Next(KeyCount));
             if (random.Next(5) == 0 && _model.Remove(key))
-                _store.Forget(StoreFixture.ShardOf(key), key);
+                _store.DiscardRecord(StoreFixture.ShardOf(key), key);
             else
-                Put(key, Any(random));
+                Put(key, RandomRecord(random));
             if (step % 10_000 == 9_999)
-                AssertSame();
+                AssertMatchesModel();
         }
     }
 
     // Each value is longer than the previous value, so that no record can be overwritten in place.
     [Fact]
-    public void Room_of_what_was_written_over_is_used_again()
+    public void MemoryRecordStore_reuses_the_memory_of_overwritten_records()
     {
         for (var length = 100; length < 4000; length += 100)
         {
-            for (var i = 0; i < MostKeys; i++)
-                Put(StoreFixture.KeyOf(i), Written(new byte[length]));
-            var held = MostKeys * (length + 60L);
-            Assert.InRange(_store.HeapBytes, held, held * 3 / 2 + (1 << 20));
+            for (var i = 0; i < KeyCount; i++)
+                Put(StoreFixture.KeyOf(i), CreateRecord(new byte[length]));
+            var liveBytes = KeyCount * (length + 60L);
+            Assert.InRange(_store.HeapBytes, liveBytes, liveBytes * 3 / 2 + (1 << 20));
         }
-        AssertSame();
-        for (var i = 0; i < MostKeys; i++)
-            _store.Forget(StoreFixture.ShardOf(StoreFixture.KeyOf(i)), StoreFixture.KeyOf(i));
+        AssertMatchesModel();
+        for (var i = 0; i < KeyCount; i++)
+            _store.DiscardRecord(StoreFixture.ShardOf(StoreFixture.KeyOf(i)), StoreFixture.KeyOf(i));
         Assert.Equal(0, _store.Count);
         Assert.InRange(_store.HeapBytes, 0, 1 << 20);
     }
 
     [Fact]
-    public void A_plain_put_takes_little_beside_key_and_value()
+    public void MemoryRecordStore_uses_at_most_45_bytes_of_overhead_for_a_plain_put()
     {
         const int keys = 100_000;
         for (var i = 0; i < keys; i++)
-            Put(StoreFixture.KeyOf(i), Written(new byte[100]));
+            Put(StoreFixture.KeyOf(i), CreateRecord(new byte[100]));
         var payload = _model.Keys.Sum(k => k.Length + 100L);
         Assert.InRange((_store.HeapBytes - payload) / (double)keys, 20, 45);
     }
 
-    private StoredRecord Any(Random random)
+    private StoredRecord RandomRecord(Random random)
     {
-        var any = StoreFixture.Any(random, Make.Version(1, ++_sequence));
+        var randomRecord = StoreFixture.RandomRecord(random, Make.Version(1, ++_sequence));
         return random.Next(4) switch
         {
-            0 => any,
+            0 => randomRecord,
             // Depending on its size, the record is stored as a separate object or packed into a block.
-            1 => Written(new byte[random.Next(2 * RecordHeap.MostPacked)]),
-            _ => Written(new byte[random.Next(200)]) with { Heard = any.Heard },
+            1 => CreateRecord(new byte[random.Next(2 * RecordHeap.MaxPackedBytes)]),
+            _ => CreateRecord(new byte[random.Next(200)]) with { IsUnaccepted = randomRecord.IsUnaccepted },
         };
     }
 
-    private StoredRecord Written(byte[] value)
+    private StoredRecord CreateRecord(byte[] value)
     {
         var version = Make.Version(1, ++_sequence);
-        return new StoredRecord(Record.Blind(version, Make.Id(_sequence), Decision.Write(value, 0, false)), Heard: false);
+        return new StoredRecord(Record.ForBlindWrite(version, Make.Id(_sequence), Decision.Write(value, 0, false)), IsUnaccepted: false);
     }
 
     private void Put(Key key, StoredRecord stored)
     {
         var shard = StoreFixture.ShardOf(key);
         _store.SetPromised(shard, stored.Record.Version.Ballot);
-        _store.Replace(shard, key, _store.GetFacts(shard, key), stored);
+        _store.Replace(shard, key, _store.GetMetadata(shard, key), stored);
         _model[key] = stored;
     }
 
-    private void AssertSame()
+    private void AssertMatchesModel()
     {
         Assert.Equal(_model.Count, _store.Count);
-        var held = Enumerable.Range(0, StoreFixture.Shards).SelectMany(shard => _store.Keys(shard));
-        Assert.Equal(_model.Keys.ToHashSet(), held.ToHashSet());
-        var trees = Enumerable.Range(0, StoreFixture.Shards).Select(_ => new HashTree()).ToArray();
+        var storedKeys = Enumerable.Range(0, StoreFixture.Shards).SelectMany(shard => _store.GetKeys(shard));
+        Assert.Equal(_model.Keys.ToHashSet(), storedKeys.ToHashSet());
+        var trees = Enumerable.Range(0, StoreFixture.Shards).Select(_ => new MerkleTree()).ToArray();
         foreach (var (key, stored) in _model)
         {
             StoreFixture.AssertSame(stored, _store.Get(StoreFixture.ShardOf(key), key));
-            Assert.Equal(RecordFacts.Of(key, stored), _store.GetFacts(StoreFixture.ShardOf(key), key));
-            trees[StoreFixture.ShardOf(key)].Replace(key.Leaf, 0, stored.Record.Digest(key));
+            Assert.Equal(RecordMetadata.From(key, stored), _store.GetMetadata(StoreFixture.ShardOf(key), key));
+            trees[StoreFixture.ShardOf(key)].Replace(key.Leaf, 0, stored.Record.ComputeDigest(key));
         }
         for (var shard = 0; shard < trees.Length; shard++)
         {
-            for (var leaf = 0; leaf < HashTree.Leaves; leaf++)
-                Assert.Equal(trees[shard][leaf], _store.LeafHash(shard, leaf));
+            for (var leaf = 0; leaf < MerkleTree.LeafCount; leaf++)
+                Assert.Equal(trees[shard][leaf], _store.GetLeafHash(shard, leaf));
         }
     }
 }

@@ -8,97 +8,97 @@ namespace Firecloud.Tests.Storage;
 
 public sealed class NewerStoreTests : IDisposable
 {
-    private readonly StoreFixture _bench = new();
+    private readonly StoreFixture _fixture = new();
 
-    public void Dispose() => _bench.Dispose();
+    public void Dispose() => _fixture.Dispose();
 
     [
         Theory,
         InlineData('P', "Promised"),
-        InlineData('D', nameof(RocksTable.Dropped)),
-        InlineData('L', nameof(RocksTable.Lives)),
+        InlineData('D', nameof(RocksTable.PurgeWatermark)),
+        InlineData('L', nameof(RocksTable.CrashVector)),
         InlineData('J', "Leaves"),
         InlineData('F', "Leaf"),
         InlineData('H', "Header"),
         InlineData('N', "Batch")
     ]
-    public async Task A_value_that_is_whole_and_not_understood_is_refused_and_the_folder_kept(char table, string word)
+    public async Task Store_refuses_to_open_but_keeps_the_directory_when_a_row_with_a_valid_checksum_cannot_be_decoded(char table, string tableName)
     {
         if (table == 'F')
-            _bench.LeavesPerRow = 0; // Store each Merkle tree leaf in its own row.
+            _fixture.LeavesPerRow = 0; // Store each Merkle tree leaf in its own row.
         await FillAsync();
-        _bench.Change(db => Lengthen(db, table));
-        var refusal = Assert.Throws<StoreRefusedException>(() => RocksRecordStore.OpenOrBeginAnew(_bench.Options).Dispose());
-        Assert.Contains(word, refusal.Message, StringComparison.Ordinal);
-        Assert.Contains("newer version of Firecloud", refusal.Message, StringComparison.Ordinal);
-        Assert.Empty(StoreFolder.SetAsideFrom(_bench.Folder));
+        _fixture.ModifyDatabase(db => AppendUnknownByte(db, table));
+        var error = Assert.Throws<StoreRefusedException>(() => RocksRecordStore.OpenOrRecreate(_fixture.Options).Dispose());
+        Assert.Contains(tableName, error.Message, StringComparison.Ordinal);
+        Assert.Contains("newer version of Firecloud", error.Message, StringComparison.Ordinal);
+        Assert.Empty(StoreDirectory.GetMovedAside(_fixture.DataDirectory));
     }
 
     [Fact]
-    public async Task A_record_that_is_not_understood_is_refused_when_it_is_read()
+    public async Task Store_refuses_to_read_a_record_in_an_unknown_format()
     {
         await FillAsync();
-        _bench.Change(db => Lengthen(db, 'R'));
-        using var store = _bench.Open();
-        var refusal = Assert.Throws<StoreRefusedException>(() =>
+        _fixture.ModifyDatabase(db => AppendUnknownByte(db, 'R'));
+        using var store = _fixture.Open();
+        var error = Assert.Throws<StoreRefusedException>(() =>
             store.Get(StoreFixture.ShardOf(StoreFixture.KeyOf(1)), StoreFixture.KeyOf(1))
         );
-        Assert.Contains("key-1", refusal.Message, StringComparison.Ordinal);
+        Assert.Contains("key-1", error.Message, StringComparison.Ordinal);
     }
 
     [Fact]
-    public void A_table_of_a_newer_database_is_no_damage()
+    public void RocksErrors_does_not_treat_a_file_from_a_newer_RocksDB_version_as_corruption()
     {
-        const string Words = "Corruption: Unknown Footer version. Maybe this file was created with newer version of RocksDB?";
-        Assert.IsType<StoreRefusedException>(RocksErrors.OfOpening("folder", new IOException(Words)));
-        Assert.IsType<StoreRefusedException>(RocksErrors.OfReading("place", new IOException(Words)));
+        const string RocksDbMessage = "Corruption: Unknown Footer version. Maybe this file was created with newer version of RocksDB?";
+        Assert.IsType<StoreRefusedException>(RocksErrors.FromOpenError("folder", new IOException(RocksDbMessage)));
+        Assert.IsType<StoreRefusedException>(RocksErrors.FromReadError("place", new IOException(RocksDbMessage)));
     }
 
     [Fact]
-    public async Task A_store_that_begins_where_another_was_lost_keeps_that_in_mind()
+    public async Task Store_records_durably_that_it_replaces_a_lost_store()
     {
         await FillAsync();
         Assert.False(ReplacesLost());
-        StoreFolder.MarkDamaged(_bench.Folder, "simulated corruption");
+        StoreDirectory.MarkCorrupt(_fixture.DataDirectory, "simulated corruption");
         Assert.True(ReplacesLost());
         // The flag must survive both the deletion of the directory that was moved aside and an interrupted recovery into the new
         // store.
-        foreach (var aside in StoreFolder.SetAsideFrom(_bench.Folder))
-            Directory.Delete(aside, recursive: true);
+        foreach (var movedAside in StoreDirectory.GetMovedAside(_fixture.DataDirectory))
+            Directory.Delete(movedAside, recursive: true);
         Assert.True(ReplacesLost());
-        using (var store = _bench.Open())
+        using (var store = _fixture.Open())
         {
-            store.Identity = store.Identity with { IsRecovering = true, ReplacesLost = false };
+            store.Identity = store.Identity with { IsRecovering = true, ReplacesLostStore = false };
             await store.SyncAsync();
         }
         Assert.True(ReplacesLost());
-        Assert.Empty(StoreFolder.LostBefore(_bench.Folder));
+        Assert.Empty(StoreDirectory.GetPreviousStores(_fixture.DataDirectory));
     }
 
-    private static void Lengthen(RocksDb db, char table)
+    private static void AppendUnknownByte(RocksDb db, char table)
     {
         using var rows = db.NewIterator();
         for (rows.Seek([(byte)table]); rows.Valid() && rows.Key()[0] == table; rows.Next())
         {
             byte[] key = rows.Key(),
-                content = [.. rows.Value().AsSpan(RocksLayout.SumLength), 0x7F];
-            byte[] value = [.. BitConverter.GetBytes(RocksLayout.SumOf(key, content)), .. content];
+                content = [.. rows.Value().AsSpan(RocksLayout.ChecksumLength), 0x7F];
+            byte[] value = [.. BitConverter.GetBytes(RocksLayout.ComputeChecksum(key, content)), .. content];
             db.Put(key, value);
         }
     }
 
     private bool ReplacesLost()
     {
-        using var store = RocksRecordStore.OpenOrBeginAnew(_bench.Options);
-        return store.Identity.ReplacesLost;
+        using var store = RocksRecordStore.OpenOrRecreate(_fixture.Options);
+        return store.Identity.ReplacesLostStore;
     }
 
     private async Task FillAsync()
     {
-        using var store = _bench.Open();
+        using var store = _fixture.Open();
         StoreFixture.Put(store, StoreFixture.KeyOf(1), StoreFixture.Value(1, "x"));
-        store.Lives = store.Lives.Raised(0, 1);
-        store.RaiseDropped(0, Make.Version(1, 1));
+        store.CrashVector = store.CrashVector.WithIncarnation(0, 1);
+        store.RaisePurgeWatermark(0, Make.Version(1, 1));
         await store.SyncAsync();
     }
 }

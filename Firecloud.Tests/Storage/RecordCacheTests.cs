@@ -11,30 +11,30 @@ public sealed class RecordCacheTests
     [InlineData(1, 4096, 20)]
     [InlineData(2, 4096, 200)]
     [InlineData(3, 65536, 200)]
-    public void It_tells_the_newest_record_or_nothing_however_often_it_is_written_over(int seed, int bytes, int keys)
+    public void RecordCache_never_returns_a_stale_record_after_overwrites(int seed, int bytes, int keys)
     {
         var (random, cache, newest) = (new Random(seed), new RecordCache(bytes), new Dictionary<Key, StoredRecord>());
-        var found = 0;
+        var hits = 0;
         for (var i = 1ul; i <= 30_000; i++)
         {
             var key = StoreFixture.KeyOf(random.Next(keys));
-            Assert.Equal(cache.TryGet(key, out _), cache.TryGetFacts(key, out var facts));
-            if (cache.TryGet(key, out var told))
+            Assert.Equal(cache.TryGet(key, out _), cache.TryGetMetadata(key, out var metadata));
+            if (cache.TryGet(key, out var cached))
             {
-                StoreFixture.AssertSame(newest[key], told);
-                Assert.Equal(RecordFacts.Of(key, told), facts);
-                found++;
+                StoreFixture.AssertSame(newest[key], cached);
+                Assert.Equal(RecordMetadata.From(key, cached), metadata);
+                hits++;
             }
             var version = Make.Version(1, i);
             newest[key] = random.Next(8) switch
             {
                 0 => StoredRecord.None,
                 // Some of these records are too large to be cached.
-                1 => new StoredRecord(Record.OfBlindPut(version, Make.Id(i), new byte[random.Next(2000)]), false),
-                _ => StoreFixture.Any(random, version),
+                1 => new StoredRecord(Record.ForBlindPut(version, Make.Id(i), new byte[random.Next(2000)]), false),
+                _ => StoreFixture.RandomRecord(random, version),
             };
             cache.Set(key, newest[key]);
         }
-        Assert.InRange(found, 1000, 29_000);
+        Assert.InRange(hits, 1000, 29_000);
     }
 }

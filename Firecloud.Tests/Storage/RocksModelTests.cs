@@ -12,27 +12,27 @@ public sealed class RocksModelTests
     public static TheoryData<int> Seeds => [.. Enumerable.Range(1, 16)];
 
     [Theory, MemberData(nameof(Seeds))]
-    public async Task Any_sequence_leaves_what_the_model_has(int seed)
+    public async Task Store_matches_the_model_after_random_writes_syncs_restarts_and_crashes(int seed)
     {
-        using var run = new Run(seed);
+        using var run = new ModelRun(seed);
         for (var step = 0; step < 250; step++)
             await run.StepAsync();
-        await run.EndAsync();
+        await run.VerifyFinalStateAsync();
     }
 
-    private sealed class Run(int seed) : IDisposable
+    private sealed class ModelRun(int seed) : IDisposable
     {
         private readonly Random _random = new(seed);
-        private readonly StoreFixture _bench = new()
+        private readonly StoreFixture _fixture = new()
         {
             LeafRows = seed % 2 == 0 ? 1 + seed % 5 : 4096,
             LeavesPerRow = seed % 4 == 0 ? 2 : 512,
         };
         private readonly SimStore _model = new(StoreFixture.Shards, StoreFixture.Members, Rules.Protocol);
-        private readonly SemaphoreSlim _disk = new(0);
+        private readonly SemaphoreSlim _diskGate = new(0);
         private RocksRecordStore? _store;
         private Task? _sync;
-        private int _syncing;
+        private int _writesAtSyncStart;
         private ulong _version;
 
         public async Task StepAsync()
@@ -41,10 +41,10 @@ public sealed class RocksModelTests
             switch (_random.Next(40))
             {
                 case 0:
-                    Begin();
+                    StartSync();
                     break;
                 case 1 or 2:
-                    await FinishAsync();
+                    await FinishSyncAsync();
                     break;
                 case 3:
                     StoreFixture.AssertSame(_model, _store);
@@ -56,14 +56,14 @@ public sealed class RocksModelTests
                     Crash();
                     break;
                 case 6:
-                    Both(s => s.Lives = s.Lives.Raised(_version % 2 == 0 ? 1 : 2, (int)_version + 1));
+                    ApplyToModelAndStore(s => s.CrashVector = s.CrashVector.WithIncarnation(_version % 2 == 0 ? 1 : 2, (int)_version + 1));
                     _version++;
                     break;
                 case 7:
-                    Both(s => s.SetPromised(0, Make.Ballot(++_version)));
+                    ApplyToModelAndStore(s => s.SetPromised(0, Make.Ballot(++_version)));
                     break;
                 case 8:
-                    Both(s => s.RaiseDropped(3, Make.Version(++_version, 1)));
+                    ApplyToModelAndStore(s => s.RaisePurgeWatermark(3, Make.Version(++_version, 1)));
                     break;
                 case < 14:
                     Remove();
@@ -75,9 +75,9 @@ public sealed class RocksModelTests
             Assert.Equal(_model.Count, _store.Count);
         }
 
-        public async Task EndAsync()
+        public async Task VerifyFinalStateAsync()
         {
-            await FinishAsync();
+            await FinishSyncAsync();
             StoreFixture.AssertSame(_model, _store!);
             await ReopenAsync();
             StoreFixture.AssertSame(_model, _store!);
@@ -85,19 +85,19 @@ public sealed class RocksModelTests
 
         public void Dispose()
         {
-            _disk.Release(1000);
-            _bench.Dispose();
-            _disk.Dispose();
+            _diskGate.Release(1000);
+            _fixture.Dispose();
+            _diskGate.Dispose();
         }
 
         private RocksRecordStore Open()
         {
-            var store = _bench.Open();
-            store.BeforeWrite = _disk.Wait;
+            var store = _fixture.Open();
+            store.BeforeWrite = _diskGate.Wait;
             return store;
         }
 
-        private void Both(Action<IRecordStore> write)
+        private void ApplyToModelAndStore(Action<IRecordStore> write)
         {
             var before = _version;
             write(_model);
@@ -111,49 +111,49 @@ public sealed class RocksModelTests
         private void Put()
         {
             var key = StoreFixture.KeyOf(_random.Next(30));
-            var stored = StoreFixture.Any(_random, Make.Version(9, ++_version));
-            Both(s => s.Keep(StoreFixture.ShardOf(key), key, stored));
+            var stored = StoreFixture.RandomRecord(_random, Make.Version(9, ++_version));
+            ApplyToModelAndStore(s => s.StoreRecord(StoreFixture.ShardOf(key), key, stored));
         }
 
         private void Remove()
         {
-            var tombstones = _model.Tombstones(int.MaxValue);
+            var tombstones = _model.GetTombstones(int.MaxValue);
             if (tombstones.Count == 0)
                 return;
             var (shard, key, _) = tombstones[_random.Next(tombstones.Count)];
-            Both(s => s.Remove(shard, key));
+            ApplyToModelAndStore(s => s.RemoveTombstone(shard, key));
         }
 
         // Starts a sync that stays blocked until the test releases it. The pending sync must not affect reads and writes in the
         // meantime.
-        private void Begin()
+        private void StartSync()
         {
             if (_sync is not null)
                 return;
             Assert.Equal(_model.IsDirty, _store!.IsDirty);
             if (!_store.IsDirty)
                 return;
-            _syncing = _model.Written;
+            _writesAtSyncStart = _model.WrittenCount;
             _sync = _store.SyncAsync().AsTask();
             Assert.False(_store.IsDirty);
         }
 
-        private async Task FinishAsync()
+        private async Task FinishSyncAsync()
         {
             if (_sync is null)
-                Begin();
+                StartSync();
             if (_sync is null)
                 return;
-            _disk.Release();
+            _diskGate.Release();
             await _sync;
-            _model.Synced(_syncing);
+            _model.MarkSynced(_writesAtSyncStart);
             _sync = null;
         }
 
         private async Task ReopenAsync()
         {
-            await FinishAsync();
-            await FinishAsync();
+            await FinishSyncAsync();
+            await FinishSyncAsync();
             _store!.Dispose();
             _store = Open();
             StoreFixture.AssertSame(_model, _store);
@@ -161,10 +161,10 @@ public sealed class RocksModelTests
 
         private void Crash()
         {
-            _bench.Crash();
+            _fixture.Crash();
             _model.Crash();
             if (_sync is not null)
-                _disk.Release();
+                _diskGate.Release();
             _sync = null;
             _store!.Dispose();
             _store = Open();

@@ -9,14 +9,14 @@ namespace Firecloud.Tests.Storage;
 
 public sealed class RocksSpaceTests(ITestOutputHelper output) : IDisposable
 {
-    private readonly StoreFixture _bench = new();
+    private readonly StoreFixture _fixture = new();
 
-    public void Dispose() => _bench.Dispose();
+    public void Dispose() => _fixture.Dispose();
 
     [Fact]
-    public async Task Deleted_and_dropped_values_give_their_room_back()
+    public async Task Store_reclaims_disk_space_after_values_are_deleted_and_their_tombstones_purged()
     {
-        var store = _bench.Open(_bench.Options with { FlushLeftoversAfter = TimeSpan.FromMilliseconds(1) });
+        var store = _fixture.Open(_fixture.Options with { IdleFlushDelay = TimeSpan.FromMilliseconds(1) });
         var random = new Random(1);
         var bytes = new byte[8 << 10];
         await WriteAsync(store, 3000, i =>
@@ -24,70 +24,70 @@ public sealed class RocksSpaceTests(ITestOutputHelper output) : IDisposable
             random.NextBytes(bytes);
             return StoreFixture.Value((ulong)i + 1, Convert.ToBase64String(bytes));
         });
-        var before = Size();
+        var before = GetSizeOnDisk();
         Assert.True(before > 20 << 20, $"The store has only {before} bytes, but the test requires more than 20 MiB.");
         await WriteAsync(store, 3000, i => StoreFixture.Value((ulong)i + 10_000, null));
-        foreach (var (shard, key, _) in store.Tombstones(10_000))
-            store.Remove(shard, key);
+        foreach (var (shard, key, _) in store.GetTombstones(10_000))
+            store.RemoveTombstone(shard, key);
         await store.SyncAsync();
         Assert.Equal(0, store.Count);
-        for (var watch = Stopwatch.StartNew(); Size() > before / 4; await Task.Delay(50))
+        for (var stopwatch = Stopwatch.StartNew(); GetSizeOnDisk() > before / 4; await Task.Delay(50))
         {
-            Assert.True(watch.Elapsed < TimeSpan.FromMinutes(1), $"The store still uses {Size()} of the original {before} bytes after {watch.Elapsed}.");
+            Assert.True(stopwatch.Elapsed < TimeSpan.FromMinutes(1), $"The store still uses {GetSizeOnDisk()} of the original {before} bytes after {stopwatch.Elapsed}.");
             store.Poll();
         }
     }
 
     [Fact]
-    public async Task The_last_of_what_deletes_does_not_wait_in_memory_for_other_writes()
+    public async Task Store_flushes_deletions_from_the_memtable_without_waiting_for_further_writes()
     {
-        var store = _bench.Open(_bench.Options with { FlushLeftoversAfter = TimeSpan.Zero });
+        var store = _fixture.Open(_fixture.Options with { IdleFlushDelay = TimeSpan.Zero });
         await WriteAsync(store, 100, i => StoreFixture.Value((ulong)i + 1, new string('v', 2_000)));
         // Delete 200 KB, which is more than one eighth of a write buffer.
         await WriteAsync(store, 100, i => StoreFixture.Value((ulong)i + 1_000, null));
-        Assert.NotEqual("0", store.Property("rocksdb.num-entries-active-mem-table"));
+        Assert.NotEqual("0", store.GetProperty("rocksdb.num-entries-active-mem-table"));
         store.Poll();
-        Assert.Equal("0", store.Property("rocksdb.num-entries-active-mem-table"));
+        Assert.Equal("0", store.GetProperty("rocksdb.num-entries-active-mem-table"));
     }
 
     // Set FIRECLOUD_STORE_KEYS=300000 to use this test as a benchmark. The printed timings are informational only.
     [Fact]
-    public async Task A_look_at_the_tombstones_does_not_step_over_those_that_were_dropped()
+    public async Task Store_lists_tombstones_without_rescanning_purged_tombstones()
     {
-        var keys = int.TryParse(Environment.GetEnvironmentVariable("FIRECLOUD_STORE_KEYS"), out var asked) ? asked : 3_000;
-        var options = _bench.Options with { WriteBufferBytes = 32 << 20, ReserveBytes = 96 << 20 };
-        var store = _bench.Open(options);
+        var keys = int.TryParse(Environment.GetEnvironmentVariable("FIRECLOUD_STORE_KEYS"), out var configuredKeys) ? configuredKeys : 3_000;
+        var options = _fixture.Options with { WriteBufferBytes = 32 << 20, ReserveBytes = 96 << 20 };
+        var store = _fixture.Open(options);
         for (var done = 0; done < keys; done += 1000)
         {
             for (var i = 0; i < 1000; i++)
                 StoreFixture.Put(store, StoreFixture.KeyOf(done + i), StoreFixture.Value(1, null));
             await store.SyncAsync();
-            foreach (var (shard, key, _) in store.Tombstones(1000))
-                store.Remove(shard, key);
+            foreach (var (shard, key, _) in store.GetTombstones(1000))
+                store.RemoveTombstone(shard, key);
             await store.SyncAsync();
         }
         StoreFixture.Put(store, StoreFixture.KeyOf(1), StoreFixture.Value(2, null));
         await store.SyncAsync();
-        var watch = Stopwatch.StartNew();
-        Assert.Single(store.Tombstones(300));
-        output.WriteLine($"Listing up to 300 tombstones after purging {keys}: {watch.Elapsed.TotalMilliseconds:f2} ms");
+        var stopwatch = Stopwatch.StartNew();
+        Assert.Single(store.GetTombstones(300));
+        output.WriteLine($"Listing up to 300 tombstones after purging {keys}: {stopwatch.Elapsed.TotalMilliseconds:f2} ms");
         Assert.Equal(1, store.TombstoneScans);
-        _bench.Crash();
-        store = _bench.Open(options with { Folder = _bench.Folder });
+        _fixture.Crash();
+        store = _fixture.Open(options with { DataDirectory = _fixture.DataDirectory });
         foreach (var time in new[] { "first", "second" })
         {
-            watch.Restart();
-            Assert.Single(store.Tombstones(300));
-            output.WriteLine($"Listing tombstones after reopening, {time} call: {watch.Elapsed.TotalMilliseconds:f2} ms");
+            stopwatch.Restart();
+            Assert.Single(store.GetTombstones(300));
+            output.WriteLine($"Listing tombstones after reopening, {time} call: {stopwatch.Elapsed.TotalMilliseconds:f2} ms");
         }
         Assert.Equal(1, store.TombstoneScans);
     }
 
     [Theory, InlineData(1), InlineData(2), InlineData(3)]
-    public async Task More_tombstones_than_are_held_are_all_found(int seed)
+    public async Task Store_lists_all_tombstones_when_they_exceed_the_tombstone_cache(int seed)
     {
         var random = new Random(seed);
-        var store = _bench.Open(_bench.Options with { TombstonesHeld = 10 });
+        var store = _fixture.Open(_fixture.Options with { MaxCachedTombstones = 10 });
         var expected = new Dictionary<string, Firecloud.Protocol.EntryVersion>();
         for (var step = 0; step < 600; step++)
         {
@@ -95,7 +95,7 @@ public sealed class RocksSpaceTests(ITestOutputHelper output) : IDisposable
             var version = Make.Version(1, (ulong)step + 1);
             if (random.Next(3) > 0 && step < 400)
             {
-                store.Keep(StoreFixture.ShardOf(key), key, new(Make.Written(version, random.Next(3) == 0 ? "x" : null), false));
+                store.StoreRecord(StoreFixture.ShardOf(key), key, new(Make.BlindWriteRecord(version, random.Next(3) == 0 ? "x" : null), false));
                 if (store.Get(StoreFixture.ShardOf(key), key).Record.IsTombstone)
                     expected[key.ToString()] = version;
                 else
@@ -103,15 +103,15 @@ public sealed class RocksSpaceTests(ITestOutputHelper output) : IDisposable
             }
             else
             {
-                var found = store.Tombstones(random.Next(1, 15));
+                var found = store.GetTombstones(random.Next(1, 15));
                 Assert.Equal(expected.Count == 0, found.Count == 0);
-                foreach (var (shard, gone, its) in found)
+                foreach (var (shard, tombstoneKey, tombstoneVersion) in found)
                 {
-                    Assert.Equal(expected[gone.ToString()], its);
+                    Assert.Equal(expected[tombstoneKey.ToString()], tombstoneVersion);
                     if (random.Next(2) == 0 && step < 400)
                         continue;
-                    store.Remove(shard, gone);
-                    expected.Remove(gone.ToString());
+                    store.RemoveTombstone(shard, tombstoneKey);
+                    expected.Remove(tombstoneKey.ToString());
                 }
             }
             if (random.Next(5) == 0)
@@ -131,6 +131,6 @@ public sealed class RocksSpaceTests(ITestOutputHelper output) : IDisposable
         await store.SyncAsync();
     }
 
-    private long Size() =>
-        _bench.Files("*").Where(f => Path.GetFileName(f) != DiskSpace.Name).Sum(f => File.Exists(f) ? new FileInfo(f).Length : 0);
+    private long GetSizeOnDisk() =>
+        _fixture.Files("*").Where(f => Path.GetFileName(f) != DiskSpace.ReserveFileName).Sum(f => File.Exists(f) ? new FileInfo(f).Length : 0);
 }

@@ -6,17 +6,17 @@ namespace Firecloud.Tests.Storage;
 public class RocksStoreOptionsTests
 {
     [Fact]
-    public void Members_have_write_buffers_of_different_sizes_within_what_was_set()
+    public void RocksStoreOptions_staggers_write_buffer_sizes_across_members_within_the_configured_size()
     {
-        var sizes = Enumerable.Range(0, 4).Select(member => Of(member).OwnWriteBufferBytes).ToList();
+        var sizes = Enumerable.Range(0, 4).Select(member => CreateOptions(member).EffectiveWriteBufferBytes).ToList();
         Assert.Equal([32L << 20, 28 << 20, 24 << 20, 20 << 20], sizes);
-        Assert.Equal(sizes[1], Of(5).OwnWriteBufferBytes);
+        Assert.Equal(sizes[1], CreateOptions(5).EffectiveWriteBufferBytes);
     }
 
-    private static RocksStoreOptions Of(int member) =>
+    private static RocksStoreOptions CreateOptions(int member) =>
         new()
         {
-            Folder = "",
+            DataDirectory = "",
             Member = member,
             Votes = [2, 1, 1, 1, 1, 1],
             Shards = 1,

@@ -8,37 +8,37 @@ namespace Firecloud.Tests.Storage;
 
 public sealed class StoreConformanceTests : IDisposable
 {
-    private static readonly Key K = StoreFixture.KeyOf(1);
-    private readonly StoreFixture _bench = new();
+    private static readonly Key TestKey = StoreFixture.KeyOf(1);
+    private readonly StoreFixture _fixture = new();
 
-    public void Dispose() => _bench.Dispose();
+    public void Dispose() => _fixture.Dispose();
 
     [Theory, InlineData("memory"), InlineData("rocks")]
-    public async Task A_new_store_is_empty(string kind)
+    public async Task Store_is_initially_empty(string kind)
     {
-        var store = _bench.Open(kind);
+        var store = _fixture.Open(kind);
         StoreFixture.AssertSame(new MemoryRecordStore(StoreFixture.Shards, StoreFixture.Members), store);
-        Assert.False(store.Get(StoreFixture.ShardOf(K), K).Record.Held);
+        Assert.False(store.Get(StoreFixture.ShardOf(TestKey), TestKey).Record.Exists);
         Assert.False(store.IsDirty);
         await store.SyncAsync();
     }
 
     [Theory, InlineData("memory"), InlineData("rocks")]
-    public async Task What_was_written_is_read_before_and_after_the_sync(string kind)
+    public async Task Store_returns_written_records_before_and_after_a_sync(string kind)
     {
-        var store = _bench.Open(kind);
+        var store = _fixture.Open(kind);
         foreach (var sync in new[] { false, true })
         {
             for (var i = 0; i < 50; i++)
             {
-                var stored = StoreFixture.Any(new Random(i), Make.Version(sync ? 3UL : 2UL, (ulong)i + 1));
-                store.Keep(StoreFixture.ShardOf(StoreFixture.KeyOf(i)), StoreFixture.KeyOf(i), stored);
+                var stored = StoreFixture.RandomRecord(new Random(i), Make.Version(sync ? 3UL : 2UL, (ulong)i + 1));
+                store.StoreRecord(StoreFixture.ShardOf(StoreFixture.KeyOf(i)), StoreFixture.KeyOf(i), stored);
             }
             if (sync)
                 await store.SyncAsync();
             for (var i = 0; i < 50; i++)
             {
-                var stored = StoreFixture.Any(new Random(i), Make.Version(sync ? 3UL : 2UL, (ulong)i + 1));
+                var stored = StoreFixture.RandomRecord(new Random(i), Make.Version(sync ? 3UL : 2UL, (ulong)i + 1));
                 StoreFixture.AssertSame(stored, store.Get(StoreFixture.ShardOf(StoreFixture.KeyOf(i)), StoreFixture.KeyOf(i)));
             }
             Assert.Equal(50, store.Count);
@@ -47,25 +47,25 @@ public sealed class StoreConformanceTests : IDisposable
 
     // A recovering member relies on this order to merge the records that it receives from the other members.
     [Theory, InlineData("memory"), InlineData("rocks")]
-    public async Task Keys_of_a_shard_come_leaf_by_leaf_also_what_is_not_synced(string kind)
+    public async Task Store_lists_the_keys_of_a_shard_in_Merkle_leaf_order_including_unsynced_keys(string kind)
     {
-        var store = _bench.Open(kind);
+        var store = _fixture.Open(kind);
         for (var i = 0; i < 300; i++)
         {
             StoreFixture.Put(store, StoreFixture.KeyOf(i), StoreFixture.Value((ulong)i + 1, "a"));
             if (i == 200)
                 await store.SyncAsync();
         }
-        var all = Enumerable.Range(0, StoreFixture.Shards).Select(shard => store.Keys(shard)).ToArray();
+        var all = Enumerable.Range(0, StoreFixture.Shards).Select(shard => store.GetKeys(shard)).ToArray();
         Assert.Equal(300, all.Sum(keys => keys.Count));
         Assert.All(all, keys => Assert.Equal(keys.Select(k => k.Leaf).Order(), keys.Select(k => k.Leaf)));
     }
 
     [Theory, InlineData("memory"), InlineData("rocks")]
-    public async Task A_key_is_forgotten_with_its_value_and_its_expiry(string kind)
+    public async Task Store_removes_the_value_and_expiration_of_a_discarded_key(string kind)
     {
-        var store = _bench.Open(kind);
-        var shard = StoreFixture.ShardOf(K);
+        var store = _fixture.Open(kind);
+        var shard = StoreFixture.ShardOf(TestKey);
         var record = new Record
         {
             Version = Make.Version(1, 1),
@@ -73,78 +73,78 @@ public sealed class StoreConformanceTests : IDisposable
             Value = [1],
             ExpiresAt = 5,
         };
-        store.Keep(shard, K, new StoredRecord(record, Heard: true));
+        store.StoreRecord(shard, TestKey, new StoredRecord(record, IsUnaccepted: true));
         await store.SyncAsync();
-        Assert.Equal([K], store.Expired(10, 9));
-        store.Forget(shard, K);
-        store.Forget(shard, K);
+        Assert.Equal([TestKey], store.GetExpiredKeys(10, 9));
+        store.DiscardRecord(shard, TestKey);
+        store.DiscardRecord(shard, TestKey);
         await store.SyncAsync();
-        Assert.Empty(store.Expired(10, 9));
-        Assert.Equal((0L, false, 0ul), (store.Count, store.Get(shard, K).Record.Held, store.LeafHash(shard, K.Leaf)));
+        Assert.Empty(store.GetExpiredKeys(10, 9));
+        Assert.Equal((0L, false, 0ul), (store.Count, store.Get(shard, TestKey).Record.Exists, store.GetLeafHash(shard, TestKey.Leaf)));
     }
 
     [Theory, InlineData("memory"), InlineData("rocks")]
-    public async Task A_tombstone_is_counted_and_listed_until_it_is_removed(string kind)
+    public async Task Store_counts_and_lists_a_tombstone_until_it_is_purged(string kind)
     {
-        var store = _bench.Open(kind);
-        var shard = StoreFixture.ShardOf(K);
-        StoreFixture.Put(store, K, StoreFixture.Value(1, "a"));
-        Assert.Empty(store.Tombstones(9));
+        var store = _fixture.Open(kind);
+        var shard = StoreFixture.ShardOf(TestKey);
+        StoreFixture.Put(store, TestKey, StoreFixture.Value(1, "a"));
+        Assert.Empty(store.GetTombstones(9));
         await store.SyncAsync();
-        var empty = new HashTree()[K.Leaf];
-        StoreFixture.Put(store, K, StoreFixture.Value(2, null));
+        var empty = new MerkleTree()[TestKey.Leaf];
+        StoreFixture.Put(store, TestKey, StoreFixture.Value(2, null));
         await store.SyncAsync();
-        Assert.Equal((shard, K, Make.Version(1, 2)), Assert.Single(store.Tombstones(9)));
-        Assert.Empty(store.Tombstones(0));
+        Assert.Equal((shard, TestKey, Make.Version(1, 2)), Assert.Single(store.GetTombstones(9)));
+        Assert.Empty(store.GetTombstones(0));
         Assert.Equal(1, store.Count);
-        store.Remove(shard, K);
-        Assert.Empty(store.Tombstones(9));
+        store.RemoveTombstone(shard, TestKey);
+        Assert.Empty(store.GetTombstones(9));
         await store.SyncAsync();
-        Assert.Equal((0, false), (store.Count, store.Get(shard, K).Record.Held));
-        Assert.Empty(store.Tombstones(9));
-        Assert.Empty(store.Keys(shard));
-        Assert.Equal(empty, store.LeafHash(shard, K.Leaf));
+        Assert.Equal((0, false), (store.Count, store.Get(shard, TestKey).Record.Exists));
+        Assert.Empty(store.GetTombstones(9));
+        Assert.Empty(store.GetKeys(shard));
+        Assert.Equal(empty, store.GetLeafHash(shard, TestKey.Leaf));
     }
 
     [Theory, InlineData("memory"), InlineData("rocks")]
-    public async Task A_tombstone_written_over_is_none_any_more(string kind)
+    public async Task Store_stops_listing_a_tombstone_that_is_overwritten(string kind)
     {
-        var store = _bench.Open(kind);
-        StoreFixture.Put(store, K, StoreFixture.Value(1, null));
+        var store = _fixture.Open(kind);
+        StoreFixture.Put(store, TestKey, StoreFixture.Value(1, null));
         await store.SyncAsync();
-        StoreFixture.Put(store, K, StoreFixture.Value(2, "a"));
-        StoreFixture.Put(store, K, StoreFixture.Value(3, "b"));
-        Assert.Empty(store.Tombstones(9));
+        StoreFixture.Put(store, TestKey, StoreFixture.Value(2, "a"));
+        StoreFixture.Put(store, TestKey, StoreFixture.Value(3, "b"));
+        Assert.Empty(store.GetTombstones(9));
         await store.SyncAsync();
-        Assert.Empty(store.Tombstones(9));
+        Assert.Empty(store.GetTombstones(9));
     }
 
     [Theory, InlineData("memory"), InlineData("rocks")]
-    public void What_breaks_the_contract_is_a_bug(string kind)
+    public void Store_throws_InvariantViolationException_when_a_caller_violates_the_contract(string kind)
     {
-        var store = _bench.Open(kind);
-        StoreFixture.Put(store, K, StoreFixture.Value(1, "a"));
+        var store = _fixture.Open(kind);
+        StoreFixture.Put(store, TestKey, StoreFixture.Value(1, "a"));
         store.SetPromised(0, Make.Ballot(5));
-        var shard = StoreFixture.ShardOf(K);
-        Assert.Throws<InvariantViolationException>(() => store.Remove(shard, K));
-        Assert.Throws<InvariantViolationException>(() => store.Replace(shard, K, default, StoredRecord.None));
+        var shard = StoreFixture.ShardOf(TestKey);
+        Assert.Throws<InvariantViolationException>(() => store.RemoveTombstone(shard, TestKey));
+        Assert.Throws<InvariantViolationException>(() => store.Replace(shard, TestKey, default, StoredRecord.None));
         Assert.Throws<InvariantViolationException>(() => store.SetPromised(0, Make.Ballot(4)));
     }
 
     [Theory, InlineData("memory"), InlineData("rocks")]
-    public void A_dropped_version_only_rises(string kind)
+    public void Store_never_lowers_the_purge_watermark(string kind)
     {
-        var store = _bench.Open(kind);
-        store.RaiseDropped(2, Make.Version(3, 1));
-        store.RaiseDropped(2, Make.Version(2, 9));
-        Assert.Equal(Make.Version(3, 1), store.GetDropped(2));
-        Assert.True(store.GetDropped(1).IsNone);
+        var store = _fixture.Open(kind);
+        store.RaisePurgeWatermark(2, Make.Version(3, 1));
+        store.RaisePurgeWatermark(2, Make.Version(2, 9));
+        Assert.Equal(Make.Version(3, 1), store.GetPurgeWatermark(2));
+        Assert.True(store.GetPurgeWatermark(1).IsNone);
     }
 
     [Theory, InlineData("memory"), InlineData("rocks")]
-    public async Task What_has_expired_is_listed_until_it_is_written_over(string kind)
+    public async Task Store_lists_an_expired_key_until_it_is_overwritten(string kind)
     {
-        var store = _bench.Open(kind);
+        var store = _fixture.Open(kind);
         foreach (var sync in new[] { false, true })
         {
             var first = sync ? 100 : 0;
@@ -153,36 +153,36 @@ public sealed class StoreConformanceTests : IDisposable
             Put(store, first + 5, version: 1, expiresAt: 0);
             if (sync)
                 await store.SyncAsync();
-            Assert.Equal([$"{first + 3}", $"{first + 4}"], Names(store.Expired(47, 9)));
-            Assert.Single(store.Expired(47, 1));
-            Assert.Empty(store.Expired(45, 9));
-            Assert.Equal(5, store.Expired(50, 9).Count);
+            Assert.Equal([$"{first + 3}", $"{first + 4}"], SortedNames(store.GetExpiredKeys(47, 9)));
+            Assert.Single(store.GetExpiredKeys(47, 1));
+            Assert.Empty(store.GetExpiredKeys(45, 9));
+            Assert.Equal(5, store.GetExpiredKeys(50, 9).Count);
             Put(store, first + 4, version: 2, expiresAt: 60); // Postpone the expiration.
             Put(store, first + 3, version: 2, expiresAt: 0); // Remove the expiration.
-            StoreFixture.Put(store, Named(first + 2), StoreFixture.Value(2, null));
+            StoreFixture.Put(store, CreateKey(first + 2), StoreFixture.Value(2, null));
             if (sync)
                 await store.SyncAsync();
-            Assert.Equal([$"{first}", $"{first + 1}"], Names(store.Expired(50, 9)));
+            Assert.Equal([$"{first}", $"{first + 1}"], SortedNames(store.GetExpiredKeys(50, 9)));
             // This expiration time is earlier than every time that was queried so far.
             Put(store, first + 2, version: 3, expiresAt: 10);
             if (sync)
                 await store.SyncAsync();
-            Assert.Contains($"{first + 2}", Names(store.Expired(10, 9)));
+            Assert.Contains($"{first + 2}", SortedNames(store.GetExpiredKeys(10, 9)));
             foreach (var i in new[] { 0, 1, 2 })
-                StoreFixture.Put(store, Named(first + i), StoreFixture.Value(4, null));
+                StoreFixture.Put(store, CreateKey(first + i), StoreFixture.Value(4, null));
             if (sync)
                 await store.SyncAsync();
-            Assert.Empty(store.Expired(59, 9));
-            Assert.Equal($"{first + 4}", Assert.Single(Names(store.Expired(60, 9))));
-            StoreFixture.Put(store, Named(first + 4), StoreFixture.Value(4, null));
-            Assert.Empty(store.Expired(long.MaxValue, 9));
+            Assert.Empty(store.GetExpiredKeys(59, 9));
+            Assert.Equal($"{first + 4}", Assert.Single(SortedNames(store.GetExpiredKeys(60, 9))));
+            StoreFixture.Put(store, CreateKey(first + 4), StoreFixture.Value(4, null));
+            Assert.Empty(store.GetExpiredKeys(long.MaxValue, 9));
         }
     }
 
     [Fact]
-    public async Task What_expires_is_found_after_a_restart()
+    public async Task Store_lists_expired_keys_after_a_restart()
     {
-        using (var store = _bench.Open())
+        using (var store = _fixture.Open())
         {
             Put(store, 1, version: 1, expiresAt: 50);
             Put(store, 2, version: 1, expiresAt: -50);
@@ -190,20 +190,20 @@ public sealed class StoreConformanceTests : IDisposable
             Put(store, 1, version: 2, expiresAt: 60);
             await store.SyncAsync();
         }
-        using var again = _bench.Open();
-        Assert.Equal("2", Assert.Single(Names(again.Expired(59, 9))));
-        Assert.Equal(["1", "2"], Names(again.Expired(60, 9)));
+        using var reopened = _fixture.Open();
+        Assert.Equal("2", Assert.Single(SortedNames(reopened.GetExpiredKeys(59, 9))));
+        Assert.Equal(["1", "2"], SortedNames(reopened.GetExpiredKeys(60, 9)));
     }
 
-    private static Key Named(int i) => new($"{i}");
+    private static Key CreateKey(int i) => new($"{i}");
 
-    private static IEnumerable<string> Names(IReadOnlyList<Key> keys) =>
+    private static IEnumerable<string> SortedNames(IReadOnlyList<Key> keys) =>
         keys.Select(k => k.ToString()).Order(StringComparer.Ordinal);
 
     private static void Put(IRecordStore store, int i, ulong version, long expiresAt) =>
         StoreFixture.Put(
             store,
-            Named(i),
+            CreateKey(i),
             new Record
             {
                 Version = Make.Version(1, version),

@@ -9,15 +9,15 @@ namespace Firecloud.Tests.Transport;
 public class ConformanceTests(ITestOutputHelper output)
 {
     [Fact]
-    public async Task Two_systems_exchange_messages_in_order()
+    public async Task Transport_delivers_messages_between_two_actor_systems_in_order()
     {
         await using var a = UdpSystem.Start();
         await using var b = UdpSystem.Start();
         for (var i = 0; i < 5_000; i++)
-            a.At(b, "recorder").Tell(i);
+            a.SelectActor(b, "recorder").Tell(i);
         await UdpSystem.Until(() => b.Received.Count >= 5_000, "5,000 messages");
         Assert.Equal(Enumerable.Range(0, 5_000).Cast<object>(), b.Received);
-        var peer = await a.Peer(b);
+        var peer = await a.GetPeerStatistics(b);
         Assert.True(peer.Reachable);
         output.WriteLine($"{peer}");
     }
@@ -33,7 +33,7 @@ public class ConformanceTests(ITestOutputHelper output)
     {
         await using var a = UdpSystem.Start();
         await using var b = UdpSystem.Start();
-        var echo = await a.At(b, "echo").ResolveOne(UdpSystem.Timeout);
+        var echo = await a.SelectActor(b, "echo").ResolveOne(UdpSystem.Timeout);
         for (var i = 0; i < 5 * percent; i++)
             await echo.Ask<string>("x");
         var times = new List<double>();
@@ -45,7 +45,7 @@ public class ConformanceTests(ITestOutputHelper output)
         }
         times.Sort();
         output.WriteLine($"ask: p50 {times[times.Count / 2]:0} us, p99 {times[times.Count * 99 / 100]:0} us");
-        var recorder = await a.At(b, "recorder").ResolveOne(UdpSystem.Timeout);
+        var recorder = await a.SelectActor(b, "recorder").ResolveOne(UdpSystem.Timeout);
         foreach (var (size, fullCount) in new[] { (64, 50_000), (1_024, 20_000), (16_384, 4_000), (262_144, 200) })
         {
             var count = fullCount * percent / 100;
@@ -56,11 +56,11 @@ public class ConformanceTests(ITestOutputHelper output)
                 recorder.Tell(body);
             while (b.Received.Count < count && watch.Elapsed < UdpSystem.Timeout)
                 await Task.Delay(1);
-            Assert.True(b.Received.Count == count, $"{b.Received.Count} of {count} messages of {size} B; {await a.Peer(b)}");
+            Assert.True(b.Received.Count == count, $"{b.Received.Count} of {count} messages of {size} B; {await a.GetPeerStatistics(b)}");
             output.WriteLine(
                 $"{size} B: {count / watch.Elapsed.TotalSeconds:0} msg/s, {count * (double)size / watch.Elapsed.TotalSeconds / 1e6:0} MB/s"
             );
         }
-        output.WriteLine($"{await a.Peer(b)}");
+        output.WriteLine($"{await a.GetPeerStatistics(b)}");
     }
 }

@@ -13,8 +13,8 @@ namespace Firecloud.Tests.Transport;
 
 public sealed class FastPathTests
 {
-    private const string Off = "\nakka.remote.firecloud-udp.fast-path = off\n";
-    private const string On = "\nakka.remote.firecloud-udp.fast-path = on\n";
+    private const string FastPathOff = "\nakka.remote.firecloud-udp.fast-path = off\n";
+    private const string FastPathOn = "\nakka.remote.firecloud-udp.fast-path = on\n";
 
     // The lock files record the evaluated version ranges, which are the ranges that `dotnet pack` writes into the packages.
     [Theory]
@@ -41,19 +41,19 @@ public sealed class FastPathTests
     [Fact]
     public async Task Self_check_passes_with_the_loaded_Akka_and_enables_the_fast_path()
     {
-        await using var node = UdpSystem.Start(hocon: FrameWaysTests.Frames);
+        await using var node = UdpSystem.Start(hocon: FrameFastPathTests.FrameSerializerHocon);
         var system = (ExtendedActorSystem)node.System;
         Assert.Null(new FastPathCheck(system, new AkkaCodec(system)).FindMismatch());
-        Assert.True(FrameWays.Of(system).IsEnabled);
+        Assert.True(FrameFastPath.For(system).IsEnabled);
     }
 
     [Fact]
     public async Task Self_check_detects_each_change_of_the_codec()
     {
-        await using var node = UdpSystem.Start(hocon: FrameWaysTests.Frames);
+        await using var node = UdpSystem.Start(hocon: FrameFastPathTests.FrameSerializerHocon);
         var system = (ExtendedActorSystem)node.System;
         var real = new ChangedCodec(new AkkaCodec(system));
-        var other = FrameWaysTests.RecorderOf(node);
+        var other = FrameFastPathTests.GetRecorder(node);
         (ChangedCodec Codec, string Expected)[] changes =
         [
             // Appends an unknown protobuf field.
@@ -84,9 +84,9 @@ public sealed class FastPathTests
     public async Task Transport_warns_once_and_uses_Akka_when_the_self_check_fails(bool throws)
     {
         const string Logger = "\nakka.loggers = [\"Akka.TestKit.TestEventListener, Akka.TestKit\"]\n";
-        await using var node = UdpSystem.Start(hocon: FrameWaysTests.Frames + Logger);
+        await using var node = UdpSystem.Start(hocon: FrameFastPathTests.FrameSerializerHocon + Logger);
         using var kit = new TestKit(node.System);
-        FrameWays.Of(node.System).SelfCheck = _ => throws ? throw new MissingMethodException("injected") : "injected";
+        FrameFastPath.For(node.System).SelfCheck = _ => throws ? throw new MissingMethodException("injected") : "injected";
         await kit
             .EventFilter.Warning(pattern: new("^F117 .*injected.*fast-path = off"))
             .ExpectOneAsync(UdpSystem.Timeout, () => AssertAkkaCarriesFramesAsync(node));
@@ -95,34 +95,34 @@ public sealed class FastPathTests
     [Fact]
     public async Task Transport_uses_Akka_and_skips_the_self_check_when_the_fast_path_is_off()
     {
-        await using var node = UdpSystem.Start(hocon: FrameWaysTests.Frames + Off);
+        await using var node = UdpSystem.Start(hocon: FrameFastPathTests.FrameSerializerHocon + FastPathOff);
         var checks = 0;
-        FrameWays.Of(node.System).SelfCheck = _ => $"check {++checks}";
+        FrameFastPath.For(node.System).SelfCheck = _ => $"check {++checks}";
         await AssertAkkaCarriesFramesAsync(node);
         Assert.Equal(0, checks);
     }
 
     // Akka's mailboxes are unbounded, so without this limit a coordinator would encode all large replies at the same time.
     [Fact]
-    public async Task HasRoom_limits_the_bytes_inside_Akka_when_the_fast_path_is_off()
+    public async Task HasCapacity_limits_the_bytes_queued_in_Akka_when_the_fast_path_is_off()
     {
-        await using var node = UdpSystem.Start(hocon: FrameWaysTests.Frames + Off);
-        await using var peer = UdpSystem.Start(hocon: FrameWaysTests.Frames);
-        await node.TalkWith(peer);
-        var (ways, akka) = (FrameWays.Of(node.System), new FrameWaysTests.Ghost(peer.System, "recorder"));
-        var recorder = ways.To(akka);
+        await using var node = UdpSystem.Start(hocon: FrameFastPathTests.FrameSerializerHocon + FastPathOff);
+        await using var peer = UdpSystem.Start(hocon: FrameFastPathTests.FrameSerializerHocon);
+        await node.PingBothDirections(peer);
+        var (fastPath, akka) = (FrameFastPath.For(node.System), new FrameFastPathTests.RecordingActorRef(peer.System, "recorder"));
+        var recorder = fastPath.Wrap(akka);
         recorder.Tell(new Frame(new byte[600_000]), ActorRefs.NoSender);
-        Assert.True(ways.HasRoom(peer.Address));
+        Assert.True(fastPath.HasCapacity(peer.Address));
         recorder.Tell(new Frame(new byte[600_000]), ActorRefs.NoSender);
-        Assert.False(ways.HasRoom(peer.Address));
-        foreach (var (message, _) in akka.Told)
-            node.At(peer, "recorder").Tell(message);
+        Assert.False(fastPath.HasCapacity(peer.Address));
+        foreach (var (message, _) in akka.Messages)
+            node.SelectActor(peer, "recorder").Tell(message);
         await UdpSystem.Until(() => peer.Received.Count == 2, "both frames");
-        Assert.True(ways.HasRoom(peer.Address));
+        Assert.True(fastPath.HasCapacity(peer.Address));
     }
 
     [Fact]
-    public void Backlog_counts_only_unserialized_frames_while_it_never_becomes_empty()
+    public void AkkaBacklog_counts_only_the_bytes_of_frames_that_are_not_yet_serialized()
     {
         var backlog = new AkkaBacklog();
         Frame[] frames = [new(new byte[100]), new(new byte[20]), new(new byte[3])];
@@ -154,8 +154,8 @@ public sealed class FastPathTests
     [Fact]
     public async Task Nodes_and_clients_interoperate_when_their_fast_path_settings_differ()
     {
-        await using var cluster = await InProcessCluster.StartAsync([1, 1, 1], Off);
-        var nodes = Enumerable.Range(0, 3).Select(cluster.NameOf).ToArray();
+        await using var cluster = await InProcessCluster.StartAsync([1, 1, 1], FastPathOff);
+        var nodes = Enumerable.Range(0, 3).Select(cluster.GetEndpoint).ToArray();
         var options = new FirecloudClientOptions
         {
             ConnectTimeout = UdpSystem.Timeout,
@@ -167,26 +167,26 @@ public sealed class FastPathTests
         await AssertTransfersAsync(slow, fast, "before");
 
         await cluster.CrashAsync(1);
-        cluster.StartNode(1, On);
-        foreach (var node in cluster.Up)
+        cluster.StartNode(1, FastPathOn);
+        foreach (var node in cluster.RunningNodes)
             await cluster.UntilAsync(node, s => s.Members.All(m => m is { Reachable: true, Voting: true }));
-        Assert.Equal([false, true, false], cluster.Up.Select(node => FrameWays.Of(cluster.System(node)).IsEnabled));
+        Assert.Equal([false, true, false], cluster.RunningNodes.Select(node => FrameFastPath.For(cluster.System(node)).IsEnabled));
 
-        await cluster.CutAsync([0], [1]);
+        await cluster.PartitionAsync([0], [1]);
         await cluster.UntilAsync(0, s => s.Members[1].Route == $"via {nodes[2]}");
         await cluster.UntilAsync(1, s => s.Members[0].Route == $"via {nodes[2]}");
-        var relayed = (await UdpTransport.StatisticsOf(cluster.System(2)))!.Relayed;
+        var relayed = (await UdpTransport.GetStatisticsAsync(cluster.System(2)))!.Relayed;
         await AssertTransfersAsync(slow, fast, "slow");
         await AssertTransfersAsync(fast, slow, "fast");
-        Assert.True((await UdpTransport.StatisticsOf(cluster.System(2)))!.Relayed > relayed);
+        Assert.True((await UdpTransport.GetStatisticsAsync(cluster.System(2)))!.Relayed > relayed);
 
         // Without node 2, every quorum has one node with the fast path enabled and one with it disabled.
-        await cluster.CutAsync([0], [1], heal: true);
+        await cluster.PartitionAsync([0], [1], heal: true);
         await cluster.UntilAsync(0, s => s.Members[1].Route == "direct");
         await cluster.UntilAsync(1, s => s.Members[0].Route == "direct");
         await cluster.CrashAsync(2);
         await AssertTransfersAsync(fast, slow, "after");
-        Assert.True((await slow.GetAsync("before-1000000")).Result!.Value.Span.SequenceEqual(ValueOf(1_000_000)));
+        Assert.True((await slow.GetAsync("before-1000000")).Result!.Value.Span.SequenceEqual(CreateValue(1_000_000)));
     }
 
     [Theory]
@@ -194,7 +194,7 @@ public sealed class FastPathTests
     [InlineData(false)]
     public void Client_option_sets_the_transport_setting(bool fastPath)
     {
-        var config = ClientSystem.ConfigOf(new FirecloudClientOptions { FastPath = fastPath });
+        var config = ClientSystem.BuildConfig(new FirecloudClientOptions { FastPath = fastPath });
         Assert.Equal(fastPath, new UdpSettings(config.GetConfig(UdpSettings.Section)).FastPath);
     }
 
@@ -202,14 +202,14 @@ public sealed class FastPathTests
     {
         foreach (var size in (int[])[1, 1_000, 100_000, 1_000_000])
         {
-            var put = await writer.PutAsync($"{prefix}-{size}", ValueOf(size));
+            var put = await writer.PutAsync($"{prefix}-{size}", CreateValue(size));
             Assert.True(put.IsDone, $"{put}");
             var entry = (await reader.GetAsync($"{prefix}-{size}")).Result!;
-            Assert.True(entry.Value.Span.SequenceEqual(ValueOf(size)), $"{size} bytes");
+            Assert.True(entry.Value.Span.SequenceEqual(CreateValue(size)), $"{size} bytes");
         }
     }
 
-    private static byte[] ValueOf(int size)
+    private static byte[] CreateValue(int size)
     {
         var value = new byte[size];
         new Random(size).NextBytes(value);
@@ -221,18 +221,18 @@ public sealed class FastPathTests
     // to the real recorder.
     private static async Task AssertAkkaCarriesFramesAsync(UdpSystem node)
     {
-        await using var peer = UdpSystem.Start(hocon: FrameWaysTests.Frames);
-        var ways = FrameWays.Of(node.System);
-        var (inbound, outbound) = (new FrameWaysTests.Ghost(node.System, "recorder"), new FrameWaysTests.Ghost(peer.System, "x"));
-        ways.Open(inbound);
-        await node.TalkWith(peer);
+        await using var peer = UdpSystem.Start(hocon: FrameFastPathTests.FrameSerializerHocon);
+        var fastPath = FrameFastPath.For(node.System);
+        var (inbound, outbound) = (new FrameFastPathTests.RecordingActorRef(node.System, "recorder"), new FrameFastPathTests.RecordingActorRef(peer.System, "x"));
+        fastPath.Register(inbound);
+        await node.PingBothDirections(peer);
 
-        ways.To(outbound).Tell(new Frame((byte[])[1]), ActorRefs.NoSender);
-        Assert.Equal([1], Assert.IsType<Frame>(Assert.Single(outbound.Told).Message).Bytes.ToArray());
+        fastPath.Wrap(outbound).Tell(new Frame((byte[])[1]), ActorRefs.NoSender);
+        Assert.Equal([1], Assert.IsType<Frame>(Assert.Single(outbound.Messages).Message).Bytes.ToArray());
 
-        FrameWays.Of(peer.System).To(inbound).Tell(new Frame((byte[])[2]), ActorRefs.NoSender);
-        await UdpSystem.Until(() => !node.Received.IsEmpty || !inbound.Told.IsEmpty, "the frame");
-        Assert.Empty(inbound.Told);
+        FrameFastPath.For(peer.System).Wrap(inbound).Tell(new Frame((byte[])[2]), ActorRefs.NoSender);
+        await UdpSystem.Until(() => !node.Received.IsEmpty || !inbound.Messages.IsEmpty, "the frame");
+        Assert.Empty(inbound.Messages);
         Assert.Equal([2], Assert.IsType<Frame>(Assert.Single(node.Received)).Bytes.ToArray());
     }
 

@@ -12,12 +12,12 @@ public class FaultTests(ITestOutputHelper output)
     [Theory]
     [InlineData(1)]
     [InlineData(16)]
-    public async Task Loss_duplicates_and_reordering_do_not_show(int perCall)
+    public async Task Transport_delivers_messages_once_and_in_order_despite_loss_duplication_and_reordering(int datagramsPerCall)
     {
-        var hocon = $"akka.remote.firecloud-udp.datagrams-per-call = {perCall}";
+        var hocon = $"akka.remote.firecloud-udp.datagrams-per-call = {datagramsPerCall}";
         await using var a = UdpSystem.Start(hocon: hocon);
         await using var b = UdpSystem.Start(hocon: hocon);
-        await a.AskUntilAnswered(b);
+        await a.AskUntilResponse(b);
         var fault = new LinkFault
         {
             DropIn = 0.05,
@@ -26,9 +26,9 @@ public class FaultTests(ITestOutputHelper output)
             Reorder = 0.05,
             Seed = 7,
         };
-        await a.Fault(b, fault);
-        await b.Fault(a, fault);
-        var recorder = await a.At(b, "recorder").ResolveOne(UdpSystem.Timeout);
+        await a.SetFault(b, fault);
+        await b.SetFault(a, fault);
+        var recorder = await a.SelectActor(b, "recorder").ResolveOne(UdpSystem.Timeout);
         for (var i = 0; i < 2_000; i++)
             recorder.Tell(i % 50 == 0 ? new string('x', 40_000) + i : i);
         await UdpSystem.Until(() => b.Received.Count >= 2_000, "2,000 messages under loss");
@@ -39,7 +39,7 @@ public class FaultTests(ITestOutputHelper output)
             m is string s ? int.Parse(s.TrimStart('x'), System.Globalization.CultureInfo.InvariantCulture) : (int)m
         );
         Assert.Equal(Enumerable.Range(0, 2_001), seen);
-        var peer = await a.Peer(b);
+        var peer = await a.GetPeerStatistics(b);
         Assert.True(peer.Lost > 0);
         output.WriteLine($"{peer}");
     }
@@ -51,8 +51,8 @@ public class FaultTests(ITestOutputHelper output)
     [Trait("Category", "Soak")]
     public Task Akka_cluster_heals_a_long_two_two_partition_without_quarantine() => PartitionAndHeal(TimeSpan.FromSeconds(5));
 
-    /// <param name="hold">How long the partition continues after Akka.Cluster has detected it.</param>
-    private static async Task PartitionAndHeal(TimeSpan hold)
+    /// <param name="partitionDuration">How long the partition continues after Akka.Cluster has detected it.</param>
+    private static async Task PartitionAndHeal(TimeSpan partitionDuration)
     {
         const string Hocon = ClusterHocon + UdpSystem.FailureDetection;
         await using var a = UdpSystem.Start(hocon: Hocon);
@@ -61,37 +61,37 @@ public class FaultTests(ITestOutputHelper output)
         await using var d = UdpSystem.Start(hocon: Hocon);
         UdpSystem[] nodes = [a, b, c, d];
         var uids = nodes.Select(n => AddressUidExtension.Uid(n.System)).ToArray();
-        var alarms = nodes.Select(n => n.Subscribe(typeof(QuarantinedEvent), typeof(ThisActorSystemQuarantinedEvent))).ToArray();
+        var quarantineEvents = nodes.Select(n => n.Subscribe(typeof(QuarantinedEvent), typeof(ThisActorSystemQuarantinedEvent))).ToArray();
         var clusters = nodes.Select(n => Akka.Cluster.Cluster.Get(n.System)).ToArray();
         await clusters[0].JoinAsync(a.Address).WaitAsync(UdpSystem.Timeout);
         await Task.WhenAll(clusters[1..].Select(cluster => cluster.JoinAsync(a.Address))).WaitAsync(UdpSystem.Timeout);
         await UdpSystem.Until(() => clusters.All(cluster => cluster.State.Members.Count == 4), "every node knows all members");
-        await AllPairs(nodes);
-        await Cut(nodes, LinkFault.Cut);
+        await PingAllPairs(nodes);
+        await SetPartitionFault(nodes, LinkFault.Partition);
         await UdpSystem.Until(() => clusters.All(cluster => cluster.State.Unreachable.Count >= 2), "the partition is detected");
-        await Task.Delay(hold);
-        await Cut(nodes, null);
-        await AllPairs(nodes);
+        await Task.Delay(partitionDuration);
+        await SetPartitionFault(nodes, null);
+        await PingAllPairs(nodes);
         await UdpSystem.Until(() => clusters.All(cluster => cluster.State.Unreachable.IsEmpty), "all members are reachable");
         Assert.All(clusters, cluster => Assert.Equal(4, cluster.State.Members.Count));
-        Assert.All(alarms, events => Assert.Empty(events));
+        Assert.All(quarantineEvents, events => Assert.Empty(events));
         Assert.Equal(uids, nodes.Select(n => AddressUidExtension.Uid(n.System)));
     }
 
-    private static async Task Cut(UdpSystem[] nodes, LinkFault? fault)
+    private static async Task SetPartitionFault(UdpSystem[] nodes, LinkFault? fault)
     {
         foreach (var x in nodes[..2])
         {
             foreach (var y in nodes[2..])
             {
-                await x.Fault(y, fault);
-                await y.Fault(x, fault);
+                await x.SetFault(y, fault);
+                await y.SetFault(x, fault);
             }
         }
     }
 
-    private static Task<TimeSpan[]> AllPairs(UdpSystem[] nodes) =>
-        Task.WhenAll(from x in nodes from y in nodes where x != y select x.AskUntilAnswered(y));
+    private static Task<TimeSpan[]> PingAllPairs(UdpSystem[] nodes) =>
+        Task.WhenAll(from x in nodes from y in nodes where x != y select x.AskUntilResponse(y));
 
     private const string ClusterHocon = """
         akka.actor.provider = cluster

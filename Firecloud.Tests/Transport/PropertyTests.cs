@@ -10,7 +10,7 @@ namespace Firecloud.Tests.Transport;
 public class PropertyTests
 {
     [Fact]
-    public void Any_bytes_are_a_sane_acknowledgement_or_refused() =>
+    public void AckFrame_parses_arbitrary_bytes_into_valid_ranges_or_rejects_them() =>
         Gen
             .Byte.Array[0, 60]
             .Sample(bytes =>
@@ -28,9 +28,9 @@ public class PropertyTests
             });
 
     [Fact]
-    public void Any_packets_that_arrived_are_acknowledged_newest_first() =>
+    public void ACK_frame_contains_the_highest_ranges_of_received_packet_numbers() =>
         Gen.Long[0, 3_000]
-            .Array[1, AckRanges.MaxKept]
+            .Array[1, AckRanges.MaxTrackedRanges]
             .Sample(numbers =>
             {
                 var (ranges, seen) = (new AckRanges(), new HashSet<long>());
@@ -46,38 +46,38 @@ public class PropertyTests
                     .SelectMany(r => Enumerable.Range((int)r.Start, (int)r.Length))
                     .Select(n => (long)n);
                 Assert.True(read.ToHashSet().SetEquals(seen.Where(n => n >= lowest)));
-                Assert.True(frame.Ranges.Length == AckRanges.MaxPerFrame || lowest == seen.Min());
+                Assert.True(frame.Ranges.Length == AckRanges.MaxRangesPerFrame || lowest == seen.Min());
             });
 
     [Fact]
-    public void A_range_set_is_a_set() =>
+    public void RangeSet_behaves_like_a_HashSet_for_any_sequence_of_operations() =>
         Gen.Select(Gen.Bool, Gen.Long[0, 80], Gen.Long[0, 15])
             .Array[0, 80]
             .Sample(steps =>
             {
-                var (ranges, plain) = (new RangeSet(), new HashSet<long>());
-                foreach (var (adds, start, length) in steps)
+                var (ranges, expected) = (new RangeSet(), new HashSet<long>());
+                foreach (var (isAdd, start, length) in steps)
                 {
                     var numbers = Enumerable.Range((int)start, (int)length).Select(n => (long)n).ToList();
-                    if (adds)
-                        Assert.Equal(numbers.Count(plain.Add), ranges.Add(start, start + length));
+                    if (isAdd)
+                        Assert.Equal(numbers.Count(expected.Add), ranges.Add(start, start + length));
                     else
                     {
                         ranges.Remove(start, start + length);
-                        plain.ExceptWith(numbers);
+                        expected.ExceptWith(numbers);
                     }
                 }
-                Assert.Equal(plain.Count, Enumerable.Range(0, ranges.Count).Sum(i => ranges[i].Length));
-                Assert.All(plain, n => Assert.True(ranges.Contains(n)));
+                Assert.Equal(expected.Count, Enumerable.Range(0, ranges.Count).Sum(i => ranges[i].Length));
+                Assert.All(expected, n => Assert.True(ranges.Contains(n)));
             });
 
     // Each generated step gives the outcome and the max size of one segment. The outcomes are: 0, delivered; 1, lost and detected
     // as lost; 2, declared lost but delivered late; 3, delivered but the acknowledgement is lost.
     [Fact]
-    public void A_stream_arrives_whole_within_its_windows_whatever_happens_to_pieces() =>
+    public void Stream_delivers_all_messages_within_its_window_despite_lost_and_late_segments() =>
         Gen.Select(Gen.Int[0, 5_000].Array[1, 12], Gen.Select(Gen.Int[0, 3], Gen.Int[1, 1_500]).Array[1, 100])
             .Sample(
-                (sizes, fates) =>
+                (sizes, outcomes) =>
                 {
                     const int Window = 4_000;
                     var (sender, receiver) = (
@@ -91,22 +91,22 @@ public class PropertyTests
                     for (var step = 0; !sender.IsFlushed; step++)
                     {
                         Assert.True(step < 100_000, "The stream was not flushed within 100,000 steps.");
-                        var (fate, room) = step < fates.Length ? fates[step] : (0, 1_500);
-                        var count = sender.Take(buffer.AsSpan(0, room), out var offset);
+                        var (outcome, maxSegmentBytes) = step < outcomes.Length ? outcomes[step] : (0, 1_500);
+                        var count = sender.TakeSegment(buffer.AsSpan(0, maxSegmentBytes), out var offset);
                         if (count == 0 || step % 3 == 2)
                         {
-                            foreach (var (at, data) in late)
-                                Assert.True(receiver.TryReceive(at, data, completed));
-                            while (late.TryDequeue(out var piece))
-                                sender.OnAcked(piece.Offset, piece.Data.Length);
+                            foreach (var (lateOffset, data) in late)
+                                Assert.True(receiver.TryReceive(lateOffset, data, completed));
+                            while (late.TryDequeue(out var segment))
+                                sender.OnAcked(segment.Offset, segment.Data.Length);
                         }
                         if (count == 0)
                             continue;
-                        if (fate is 0 or 3)
+                        if (outcome is 0 or 3)
                             Assert.True(receiver.TryReceive(offset, buffer.AsSpan(0, count), completed));
-                        if (fate == 2)
+                        if (outcome == 2)
                             late.Enqueue((offset, buffer[..count]));
-                        if (fate == 0)
+                        if (outcome == 0)
                             sender.OnAcked(offset, count);
                         else
                             sender.OnLost(offset, count);

@@ -18,27 +18,27 @@ public sealed class SpiTests : IAsyncLifetime
 {
     private const string Section = "akka.remote.firecloud-udp";
     private readonly ActorSystem _system = ActorSystem.Create("spi", "akka { loglevel = OFF, stdout-loglevel = OFF }");
-    private readonly List<Side> _sides = [];
+    private readonly List<TestTransport> _transports = [];
 
     public Task InitializeAsync() => Task.CompletedTask;
 
     public async Task DisposeAsync()
     {
-        foreach (var side in _sides)
+        foreach (var side in _transports)
             await side.Transport.ManagementCommand(new Crash());
         await _system.Terminate();
     }
 
     [Fact]
-    public async Task A_system_that_has_ended_takes_no_command_and_lets_nobody_wait()
+    public async Task Statistics_request_returns_null_after_the_actor_system_has_terminated()
     {
         var a = UdpSystem.Start();
         await a.DisposeAsync();
-        Assert.Null(await UdpTransport.StatisticsOf(a.System).WaitAsync(UdpSystem.Timeout));
+        Assert.Null(await UdpTransport.GetStatisticsAsync(a.System).WaitAsync(UdpSystem.Timeout));
     }
 
     [Fact]
-    public async Task Associate_to_an_invalid_address_faults_and_does_not_throw()
+    public async Task Associate_to_an_invalid_address_fails_with_InvalidAssociationException()
     {
         var a = await Start();
         await Assert.ThrowsAsync<InvalidAssociationException>(() =>
@@ -48,7 +48,7 @@ public sealed class SpiTests : IAsyncLifetime
     }
 
     [Fact]
-    public async Task Listen_on_a_used_port_faults_and_says_what_to_do()
+    public async Task Listen_on_a_port_in_use_fails_with_an_error_that_names_the_address_and_the_setting()
     {
         var a = await Start();
         var error = await Assert.ThrowsAnyAsync<Exception>(() => NewTransport($"port = {a.Address.Port}").Listen());
@@ -57,7 +57,7 @@ public sealed class SpiTests : IAsyncLifetime
     }
 
     [Fact]
-    public async Task Associate_under_another_name_of_the_peer_faults_and_names_the_right_one()
+    public async Task Associate_to_a_host_alias_fails_with_an_error_that_names_the_address_of_the_peer()
     {
         var (a, b) = (await Start(), await Start());
         var error = await Assert.ThrowsAsync<InvalidAssociationException>(() =>
@@ -69,21 +69,21 @@ public sealed class SpiTests : IAsyncLifetime
     [Theory]
     [InlineData(1)]
     [InlineData(16)]
-    public async Task Messages_keep_their_boundaries_up_to_the_maximum_and_six(int perCall)
+    public async Task Association_preserves_message_boundaries_up_to_six_bytes_above_the_max_payload(int datagramsPerCall)
     {
-        var (a, b) = (await Start($"datagrams-per-call = {perCall}"), await Start($"datagrams-per-call = {perCall}"));
-        var (ours, theirs) = await Connect(a, b);
+        var (a, b) = (await Start($"datagrams-per-call = {datagramsPerCall}"), await Start($"datagrams-per-call = {datagramsPerCall}"));
+        var (local, remote) = await Connect(a, b);
         var max = (int)a.Transport.MaximumPayloadBytes;
         int[] sizes = [0, 1, 63, 64, 1_200, 16_384, 65_536, 1_000_000, max, max + 6, 0, 5];
         foreach (var size in sizes)
-            Assert.True(ours.Handle.Write(ByteString.CopyFrom(Pattern(size))));
-        Assert.True(theirs.Handle.Write(ByteString.CopyFromUtf8("back")));
-        await UdpSystem.Until(() => theirs.Payloads.Count == sizes.Length && ours.Payloads.Count == 1, "all messages");
-        Assert.All(sizes.Zip(theirs.Payloads), pair =>
-            Assert.True(Pattern(pair.First).AsSpan().SequenceEqual(pair.Second.Span), $"{pair.First}")
+            Assert.True(local.Handle.Write(ByteString.CopyFrom(CreatePayload(size))));
+        Assert.True(remote.Handle.Write(ByteString.CopyFromUtf8("back")));
+        await UdpSystem.Until(() => remote.Payloads.Count == sizes.Length && local.Payloads.Count == 1, "all messages");
+        Assert.All(sizes.Zip(remote.Payloads), pair =>
+            Assert.True(CreatePayload(pair.First).AsSpan().SequenceEqual(pair.Second.Span), $"{pair.First}")
         );
-        var together = perCall > 1 && OperatingSystem.IsLinux() && Environment.Is64BitProcess;
-        if (together)
+        var isBatched = datagramsPerCall > 1 && OperatingSystem.IsLinux() && Environment.Is64BitProcess;
+        if (isBatched)
             Assert.True(Statistics(a).SendCalls < Statistics(a).DatagramsOut, $"{Statistics(a)}");
         else
             await UdpSystem.Until(() => Statistics(a) is var s && s.SendCalls == s.DatagramsOut, "one system call per datagram");
@@ -92,66 +92,66 @@ public sealed class SpiTests : IAsyncLifetime
     [Theory]
     [InlineData(1)]
     [InlineData(64)]
-    public async Task Concurrent_writers_lose_and_repeat_nothing(int perCall)
+    public async Task Association_delivers_the_messages_of_concurrent_writers_once_and_in_order(int datagramsPerCall)
     {
-        var (a, b) = (await Start($"datagrams-per-call = {perCall}"), await Start($"datagrams-per-call = {perCall}"));
-        var (ours, theirs) = await Connect(a, b);
+        var (a, b) = (await Start($"datagrams-per-call = {datagramsPerCall}"), await Start($"datagrams-per-call = {datagramsPerCall}"));
+        var (local, remote) = await Connect(a, b);
         const int Writers = 8,
-            Each = 2_000;
+            MessagesPerWriter = 2_000;
         await Task.WhenAll(
             Enumerable
                 .Range(0, Writers)
                 .Select(w =>
                     Task.Run(() =>
                     {
-                        for (var i = 0; i < Each; i++)
-                            Assert.True(ours.Handle.Write(ByteString.CopyFromUtf8($"{w} {i}")));
+                        for (var i = 0; i < MessagesPerWriter; i++)
+                            Assert.True(local.Handle.Write(ByteString.CopyFromUtf8($"{w} {i}")));
                     })
                 )
         );
-        await UdpSystem.Until(() => theirs.Payloads.Count >= Writers * Each, "all messages");
-        foreach (var writer in theirs.Payloads.Select(p => p.ToStringUtf8().Split(' ')).GroupBy(p => p[0]))
+        await UdpSystem.Until(() => remote.Payloads.Count >= Writers * MessagesPerWriter, "all messages");
+        foreach (var writer in remote.Payloads.Select(p => p.ToStringUtf8().Split(' ')).GroupBy(p => p[0]))
         {
-            Assert.Equal(Enumerable.Range(0, Each).Select(i => $"{i}"), writer.Select(p => p[1]));
+            Assert.Equal(Enumerable.Range(0, MessagesPerWriter).Select(i => $"{i}"), writer.Select(p => p[1]));
         }
     }
 
     [Fact]
-    public async Task Two_associations_of_one_pair_are_independent()
+    public async Task Associations_between_the_same_two_nodes_are_independent()
     {
         var (a, b) = (await Start(), await Start());
-        var (first, firstThere) = await Connect(a, b);
-        var (second, secondThere) = await Connect(a, b);
-        var (back, backThere) = await Connect(b, a);
+        var (first, firstRemote) = await Connect(a, b);
+        var (second, secondRemote) = await Connect(a, b);
+        var (reverse, reverseRemote) = await Connect(b, a);
         Assert.NotEqual(first.Handle, second.Handle);
         first.Handle.Write(ByteString.CopyFromUtf8("1"));
         second.Handle.Write(ByteString.CopyFromUtf8("2"));
-        back.Handle.Write(ByteString.CopyFromUtf8("3"));
+        reverse.Handle.Write(ByteString.CopyFromUtf8("3"));
         Close(first);
         await UdpSystem.Until(
-            () => firstThere.Ended == 1 && secondThere.Payloads.Count == 1 && backThere.Payloads.Count == 1,
+            () => firstRemote.DisassociatedCount == 1 && secondRemote.Payloads.Count == 1 && reverseRemote.Payloads.Count == 1,
             "the first association closes and the other two deliver their messages"
         );
         Assert.True(second.Handle.Write(ByteString.CopyFromUtf8("still here")));
-        await UdpSystem.Until(() => secondThere.Payloads.Count == 2, "the second association still delivers messages");
-        Assert.Equal((0, 0), (secondThere.Ended, backThere.Ended));
+        await UdpSystem.Until(() => secondRemote.Payloads.Count == 2, "the second association still delivers messages");
+        Assert.Equal((0, 0), (secondRemote.DisassociatedCount, reverseRemote.DisassociatedCount));
     }
 
     [Fact]
-    public async Task What_was_written_before_Disassociate_arrives_before_the_end_which_comes_once()
+    public async Task Disassociate_delivers_pending_messages_and_then_notifies_the_peer_once()
     {
         var (a, b) = (await Start(), await Start());
         for (var round = 0; round < 50; round++)
         {
-            var (ours, theirs) = await Connect(a, b);
+            var (local, remote) = await Connect(a, b);
             for (var i = 0; i < 20; i++)
-                ours.Handle.Write(ByteString.CopyFrom(Pattern(i * 200)));
-            Close(ours);
-            Close(ours);
-            await UdpSystem.Until(() => theirs.Ended > 0, "Disassociated");
-            Assert.Equal(20, theirs.Payloads.Count);
-            Assert.Equal((DisassociateInfo.Unknown, 1, 0), (theirs.Info, theirs.Ended, ours.Ended));
-            await UdpSystem.Until(() => !ours.Handle.Write(ByteString.Empty), "writes to the closed association are rejected");
+                local.Handle.Write(ByteString.CopyFrom(CreatePayload(i * 200)));
+            Close(local);
+            Close(local);
+            await UdpSystem.Until(() => remote.DisassociatedCount > 0, "Disassociated");
+            Assert.Equal(20, remote.Payloads.Count);
+            Assert.Equal((DisassociateInfo.Unknown, 1, 0), (remote.Info, remote.DisassociatedCount, local.DisassociatedCount));
+            await UdpSystem.Until(() => !local.Handle.Write(ByteString.Empty), "writes to the closed association are rejected");
         }
         await UdpSystem.Until(
             () => Statistics(a).Peers[0].Associations == 0 && Statistics(b).Peers[0].Associations == 0,
@@ -161,38 +161,38 @@ public sealed class SpiTests : IAsyncLifetime
     }
 
     [Fact]
-    public async Task Shutdown_flushes_and_ends_the_peers_associations_at_once()
+    public async Task Shutdown_flushes_pending_messages_and_closes_the_associations_of_the_peer()
     {
         var (a, b) = (await Start("shutdown-flush = 10 s"), await Start());
-        var (ours, theirs) = await Connect(a, b);
+        var (local, remote) = await Connect(a, b);
         for (var i = 0; i < 100; i++)
-            ours.Handle.Write(ByteString.CopyFrom(Pattern(10_000)));
+            local.Handle.Write(ByteString.CopyFrom(CreatePayload(10_000)));
         Assert.True(await a.Transport.Shutdown());
-        await UdpSystem.Until(() => theirs.Ended == 1, "Disassociated");
-        Assert.Equal(100, theirs.Payloads.Count);
+        await UdpSystem.Until(() => remote.DisassociatedCount == 1, "Disassociated");
+        Assert.Equal(100, remote.Payloads.Count);
         await Assert.ThrowsAsync<InvalidAssociationException>(() => a.Transport.Associate(b.Address));
         Assert.True(await a.Transport.Shutdown());
     }
 
     [Fact]
-    public async Task A_restarted_peer_ends_old_associations_and_gets_nothing_of_them()
+    public async Task Peer_restart_closes_old_associations_without_delivering_their_messages()
     {
         var (a, b) = (await Start(), await Start());
-        var (ours, _) = await Connect(a, b);
+        var (local, _) = await Connect(a, b);
         await b.Transport.ManagementCommand(new Crash());
         for (var i = 0; i < 10; i++)
-            ours.Handle.Write(ByteString.CopyFromUtf8("old"));
+            local.Handle.Write(ByteString.CopyFromUtf8("old"));
         var again = await Start($"port = {b.Address.Port}");
-        await UdpSystem.Until(() => ours.Ended == 1, "the old association closes");
-        var (fresh, theirs) = await Connect(a, again);
+        await UdpSystem.Until(() => local.DisassociatedCount == 1, "the old association closes");
+        var (fresh, remote) = await Connect(a, again);
         fresh.Handle.Write(ByteString.CopyFromUtf8("new"));
-        await UdpSystem.Until(() => !theirs.Payloads.IsEmpty, "a message on the new association");
+        await UdpSystem.Until(() => !remote.Payloads.IsEmpty, "a message on the new association");
         Assert.Equal(["new"], again.Accepted.SelectMany(end => end.Payloads).Select(p => p.ToStringUtf8()));
-        Assert.Equal((DisassociateInfo.Unknown, 1), (ours.Info, ours.Ended));
+        Assert.Equal((DisassociateInfo.Unknown, 1), (local.Info, local.DisassociatedCount));
     }
 
     [Fact]
-    public async Task Sessions_come_back_after_every_restart_over_a_bad_network()
+    public async Task Transport_reconnects_after_every_peer_restart_over_a_faulty_network()
     {
         var fault = new LinkFault
         {
@@ -210,16 +210,16 @@ public sealed class SpiTests : IAsyncLifetime
             port = b.Address.Port!.Value;
             await a.Transport.ManagementCommand(new SetLinkFault(b.Address, fault));
             // Both sides start a handshake concurrently.
-            var ways = new[] { Connect(a, b), Connect(b, a) };
+            var connections = new[] { Connect(a, b), Connect(b, a) };
             var text = new string('x', 500);
-            foreach (var (ours, theirs) in await Task.WhenAll(ways))
+            foreach (var (local, remote) in await Task.WhenAll(connections))
             {
                 for (var i = 0; i < 50; i++)
-                    ours.Handle.Write(ByteString.CopyFromUtf8($"{round} {i} {text}"));
-                await UdpSystem.Until(() => theirs.Payloads.Count >= 50, $"round {round}: 50 messages");
+                    local.Handle.Write(ByteString.CopyFromUtf8($"{round} {i} {text}"));
+                await UdpSystem.Until(() => remote.Payloads.Count >= 50, $"round {round}: 50 messages");
                 var expected = Enumerable.Range(0, 50).Select(i => $"{round} {i} {text}");
-                Assert.Equal(expected, theirs.Payloads.Select(p => p.ToStringUtf8()));
-                Assert.Equal((0, 0), (ours.Ended, theirs.Ended));
+                Assert.Equal(expected, remote.Payloads.Select(p => p.ToStringUtf8()));
+                Assert.Equal((0, 0), (local.DisassociatedCount, remote.DisassociatedCount));
             }
             await b.Transport.ManagementCommand(new Crash());
         }
@@ -227,10 +227,10 @@ public sealed class SpiTests : IAsyncLifetime
     }
 
     [Fact]
-    public async Task An_association_that_nobody_listens_to_is_closed()
+    public async Task Transport_closes_an_association_that_has_no_listener()
     {
         var (a, b) = (await Start("unclaimed-after = 100 ms"), await Start("unclaimed-after = 100 ms"));
-        b.Claims = false;
+        b.RegistersListeners = false;
         await a.Transport.Associate(b.Address);
         await UdpSystem.Until(() => b.Accepted.Count == 1, "the association is open");
         await UdpSystem.Until(
@@ -240,27 +240,27 @@ public sealed class SpiTests : IAsyncLifetime
     }
 
     [Fact]
-    public async Task An_idle_session_is_forgotten_and_comes_back_when_it_is_needed()
+    public async Task Transport_closes_an_idle_session_and_reconnects_on_demand()
     {
         var (a, b) = (await Start("idle-session-reap = 100 ms"), await Start());
-        var (ours, _) = await Connect(a, b);
-        Close(ours);
+        var (local, _) = await Connect(a, b);
+        Close(local);
         await UdpSystem.Until(
             () => Statistics(a).Peers.All(p => !p.Connected) && Statistics(b).Peers.All(p => !p.Connected),
             "both sides close the idle session"
         );
-        var (again, theirs) = await Connect(a, b);
+        var (again, remote) = await Connect(a, b);
         again.Handle.Write(ByteString.CopyFromUtf8("x"));
-        await UdpSystem.Until(() => theirs.Payloads.Count == 1, "a message in the new session");
+        await UdpSystem.Until(() => remote.Payloads.Count == 1, "a message in the new session");
     }
 
     [Theory]
     [InlineData(1)]
     [InlineData(16)]
-    public async Task Garbage_changes_nothing_but_counters(int perCall)
+    public async Task Transport_counts_invalid_datagrams_without_disrupting_sessions_or_amplifying_traffic(int datagramsPerCall)
     {
-        var (a, b) = (await Start(), await Start($"datagrams-per-call = {perCall}"));
-        var (ours, theirs) = await Connect(a, b);
+        var (a, b) = (await Start(), await Start($"datagrams-per-call = {datagramsPerCall}"));
+        var (local, remote) = await Connect(a, b);
         using var attacker = new UdpClient(new IPEndPoint(IPAddress.Loopback, 0));
         var random = new Random(1);
         var target = new IPEndPoint(IPAddress.Loopback, b.Address.Port!.Value);
@@ -280,25 +280,25 @@ public sealed class SpiTests : IAsyncLifetime
                     )
                     .Write(datagram);
                 if (i % 3 == 1 && datagram.Length > 28)
-                    ChecksumSeal.Instance.Close(datagram);
+                    ChecksumSeal.Instance.Seal(datagram);
             }
             await attacker.SendAsync(datagram, target);
             sent += datagram.Length;
         }
-        ours.Handle.Write(ByteString.CopyFromUtf8("through"));
-        await UdpSystem.Until(() => theirs.Payloads.Count == 1 && Statistics(b).UnknownSession > 0, "the valid message arrives after the invalid datagrams");
+        local.Handle.Write(ByteString.CopyFromUtf8("through"));
+        await UdpSystem.Until(() => remote.Payloads.Count == 1 && Statistics(b).UnknownSession > 0, "the valid message arrives after the invalid datagrams");
         var statistics = Statistics(b);
         Assert.True(statistics.Malformed > 0 && statistics.WrongChecksum > 0);
         Assert.Equal(0, statistics.InternalErrors);
-        Assert.Equal((1, 0), (statistics.Peers.Count, theirs.Ended));
-        var answered = 0L;
+        Assert.Equal((1, 0), (statistics.Peers.Count, remote.DisassociatedCount));
+        var responseBytes = 0L;
         while (attacker.Available > 0)
-            answered += (await attacker.ReceiveAsync()).Buffer.Length;
-        Assert.True(answered <= sent, $"The transport amplified traffic by responding with {answered} bytes to {sent} bytes.");
+            responseBytes += (await attacker.ReceiveAsync()).Buffer.Length;
+        Assert.True(responseBytes <= sent, $"The transport amplified traffic by responding with {responseBytes} bytes to {sent} bytes.");
     }
 
     [Fact]
-    public async Task Text_datagrams_reach_the_handler_whatever_it_throws()
+    public async Task Transport_keeps_delivering_text_datagrams_after_the_handler_throws()
     {
         var a = await Start();
         using var client = new UdpClient(new IPEndPoint(IPAddress.Loopback, 0));
@@ -319,8 +319,8 @@ public sealed class SpiTests : IAsyncLifetime
         );
         await client.SendAsync("PUT [k] [v]"u8.ToArray());
         await client.SendAsync("GET [k]"u8.ToArray());
-        var answer = await client.ReceiveAsync().WaitAsync(UdpSystem.Timeout);
-        Assert.Equal("OK GET [k]"u8.ToArray(), answer.Buffer);
+        var response = await client.ReceiveAsync().WaitAsync(UdpSystem.Timeout);
+        Assert.Equal("OK GET [k]"u8.ToArray(), response.Buffer);
         Assert.Equal((3, 1, 0), (Statistics(a).TextDatagrams, Statistics(a).TextHandlerErrors, Statistics(a).InternalErrors));
     }
 
@@ -336,22 +336,22 @@ public sealed class SpiTests : IAsyncLifetime
     [InlineData("datagrams-per-call = 65", "datagrams-per-call = 65: must be 1 to 64")]
     [InlineData("fast-path = auto", "fast-path = auto: must be on or off")]
     [InlineData("ack-delay = often", "ack-delay = often: must be a duration")]
-    public void Bad_settings_are_refused_with_key_value_and_limit(string hocon, string expected)
+    public void Transport_rejects_an_invalid_setting_with_its_key_value_and_limit(string hocon, string expected)
     {
         var error = Assert.Throws<ConfigurationException>(() => NewTransport(hocon));
         Assert.Contains($"{Section}.{expected}", error.Message, StringComparison.Ordinal);
     }
 
-    private static byte[] Pattern(int size)
+    private static byte[] CreatePayload(int size)
     {
         var bytes = new byte[size];
         new Random(size).NextBytes(bytes);
         return bytes;
     }
 
-    private static void Close(End end) => end.Handle.Disassociate("test", Akka.Event.NoLogger.Instance);
+    private static void Close(AssociationEndpoint end) => end.Handle.Disassociate("test", Akka.Event.NoLogger.Instance);
 
-    private static TransportStatistics Statistics(Side side)
+    private static TransportStatistics Statistics(TestTransport side)
     {
         TransportStatistics? result = null;
         side.Transport.ManagementCommand(new GetStatistics(s => result = s)).Wait();
@@ -367,47 +367,47 @@ public sealed class SpiTests : IAsyncLifetime
                 .GetConfig(Section)
         );
 
-    private async Task<Side> Start(string hocon = "")
+    private async Task<TestTransport> Start(string hocon = "")
     {
         var transport = NewTransport(hocon);
         var (address, listener) = await transport.Listen();
-        var side = new Side(transport, address);
+        var side = new TestTransport(transport, address);
         listener.SetResult(side);
-        _sides.Add(side);
+        _transports.Add(side);
         return side;
     }
 
-    private static async Task<(End Ours, End Theirs)> Connect(Side from, Side to)
+    private static async Task<(AssociationEndpoint Local, AssociationEndpoint Remote)> Connect(TestTransport from, TestTransport to)
     {
-        var known = to.Accepted.Count;
-        var ours = new End(await from.Transport.Associate(to.Address));
-        await UdpSystem.Until(() => to.Accepted.Count > known, "the inbound association");
-        return (ours, to.Accepted.Last());
+        var acceptedBefore = to.Accepted.Count;
+        var local = new AssociationEndpoint(await from.Transport.Associate(to.Address));
+        await UdpSystem.Until(() => to.Accepted.Count > acceptedBefore, "the inbound association");
+        return (local, to.Accepted.Last());
     }
 
-    private sealed class Side(UdpTransport transport, Address address) : IAssociationEventListener
+    private sealed class TestTransport(UdpTransport transport, Address address) : IAssociationEventListener
     {
         public UdpTransport Transport { get; } = transport;
 
         public Address Address { get; } = address;
 
-        public ConcurrentQueue<End> Accepted { get; } = new();
+        public ConcurrentQueue<AssociationEndpoint> Accepted { get; } = new();
 
-        public bool Claims { get; set; } = true;
+        public bool RegistersListeners { get; set; } = true;
 
         public void Notify(IAssociationEvent ev)
         {
             if (ev is InboundAssociation { Association: var handle })
-                Accepted.Enqueue(new End(handle, Claims));
+                Accepted.Enqueue(new AssociationEndpoint(handle, RegistersListeners));
         }
     }
 
-    private sealed class End : IHandleEventListener
+    private sealed class AssociationEndpoint : IHandleEventListener
     {
-        public End(AssociationHandle handle, bool claim = true)
+        public AssociationEndpoint(AssociationHandle handle, bool registerListener = true)
         {
             Handle = handle;
-            if (claim)
+            if (registerListener)
                 handle.ReadHandlerSource.SetResult(this);
         }
 
@@ -415,7 +415,7 @@ public sealed class SpiTests : IAsyncLifetime
 
         public ConcurrentQueue<ByteString> Payloads { get; } = new();
 
-        public int Ended { get; private set; }
+        public int DisassociatedCount { get; private set; }
 
         public DisassociateInfo? Info { get; private set; }
 
@@ -432,12 +432,12 @@ public sealed class SpiTests : IAsyncLifetime
         {
             if (ev is InboundPayload payload)
             {
-                Assert.Equal(0, Ended);
+                Assert.Equal(0, DisassociatedCount);
                 Payloads.Enqueue(payload.Payload);
                 return;
             }
             Info = (DisassociateInfo)InfoField.GetValue(ev)!;
-            Ended++;
+            DisassociatedCount++;
         }
     }
 }

@@ -15,7 +15,7 @@ internal sealed class UdpSystem : IAsyncDisposable
     /// <summary>Restores the transport's own failure detection, for tests that wait until a peer is unreachable.</summary>
     public const string FailureDetection = "\nakka.remote.firecloud-udp.unreachable-after = 350 ms\n";
 
-    private const string Base = """
+    private const string BaseHocon = """
         akka {
           loglevel = WARNING
           stdout-loglevel = OFF
@@ -73,7 +73,7 @@ internal sealed class UdpSystem : IAsyncDisposable
                 name,
                 ConfigurationFactory
                     .ParseString($"{hocon}\nakka.remote.firecloud-udp.port = {port}")
-                    .WithFallback(ConfigurationFactory.ParseString(Base))
+                    .WithFallback(ConfigurationFactory.ParseString(BaseHocon))
                     .WithFallback(UdpTransport.DefaultConfig())
             )
         );
@@ -82,7 +82,7 @@ internal sealed class UdpSystem : IAsyncDisposable
     /// Returns a selection for an actor of another system. The selection has no actor UID, so it remains valid when that system
     /// restarts.
     /// </summary>
-    public ActorSelection At(UdpSystem other, string actor) => System.ActorSelection($"{other.Address}/user/{actor}");
+    public ActorSelection SelectActor(UdpSystem other, string actor) => System.ActorSelection($"{other.Address}/user/{actor}");
 
     /// <summary>Collects the events of the given types that this system publishes from now on.</summary>
     public ConcurrentQueue<object> Subscribe(params Type[] types)
@@ -96,20 +96,20 @@ internal sealed class UdpSystem : IAsyncDisposable
 
     public Task Manage(object command) => UdpTransport.Manage(System, command);
 
-    public Task Fault(UdpSystem other, LinkFault? fault) => Manage(new SetLinkFault(other.Address, fault));
+    public Task SetFault(UdpSystem other, LinkFault? fault) => Manage(new SetLinkFault(other.Address, fault));
 
-    public async Task<TransportStatistics> Statistics() => (await UdpTransport.StatisticsOf(System))!;
+    public async Task<TransportStatistics> Statistics() => (await UdpTransport.GetStatisticsAsync(System))!;
 
-    public async Task<PeerStatistics> Peer(UdpSystem other) =>
+    public async Task<PeerStatistics> GetPeerStatistics(UdpSystem other) =>
         (await Statistics()).Peers.Single(p => other.Address.Equals(p.Peer));
 
     /// <summary>Repeats a request to the peer's echo actor until a response arrives, and returns the elapsed time.</summary>
-    public Task<TimeSpan> AskUntilAnswered(UdpSystem other, TimeSpan? limit = null) =>
-        AskUntilAnswered(At(other, "echo"), "hi", limit);
+    public Task<TimeSpan> AskUntilResponse(UdpSystem other, TimeSpan? limit = null) =>
+        AskUntilResponse(SelectActor(other, "echo"), "hi", limit);
 
     /// <summary>Repeats a request until a response arrives, and returns the elapsed time.</summary>
     /// <remarks>Earlier requests stay pending, so a slow response counts too.</remarks>
-    public static async Task<TimeSpan> AskUntilAnswered(ICanTell target, object request, TimeSpan? limit = null)
+    public static async Task<TimeSpan> AskUntilResponse(ICanTell target, object request, TimeSpan? limit = null)
     {
         var watch = global::System.Diagnostics.Stopwatch.StartNew();
         using var done = new CancellationTokenSource();
@@ -125,21 +125,21 @@ internal sealed class UdpSystem : IAsyncDisposable
     }
 
     /// <summary>Waits until each of the two systems has received a response from the other.</summary>
-    public async Task TalkWith(UdpSystem other)
+    public async Task PingBothDirections(UdpSystem other)
     {
-        await AskUntilAnswered(other);
-        await other.AskUntilAnswered(this);
+        await AskUntilResponse(other);
+        await other.AskUntilResponse(this);
     }
 
     /// <summary>
     /// Waits until a condition is true. On timeout, fails the test with the given description of the condition.
     /// </summary>
-    public static async Task Until(Func<bool> condition, string what, double seconds = 60)
+    public static async Task Until(Func<bool> condition, string description, double timeoutSeconds = 60)
     {
         var watch = global::System.Diagnostics.Stopwatch.StartNew();
         while (!condition())
         {
-            Assert.True(watch.Elapsed.TotalSeconds < seconds, $"Timed out after {seconds} s while waiting for: {what}");
+            Assert.True(watch.Elapsed.TotalSeconds < timeoutSeconds, $"Timed out after {timeoutSeconds} s while waiting for: {description}");
             await Task.Delay(5);
         }
     }

@@ -21,16 +21,16 @@ public sealed class WallClockTests(ITestOutputHelper output)
         await using var a = Start();
         var b = Start();
         var events = Subscribe(a);
-        await a.AskUntilAnswered(b);
+        await a.AskUntilResponse(b);
         var watch = Stopwatch.StartNew();
         await b.Manage(new Crash());
         await UdpSystem.Until(() => events.OfType<PeerUnreachable>().Any(), "PeerUnreachable", 2);
         output.WriteLine($"The crash was detected after {watch.ElapsedMilliseconds} ms");
         Assert.True(watch.ElapsedMilliseconds < 600, $"Detecting the crash took {watch.ElapsedMilliseconds} ms, but the limit is 600 ms.");
         await b.System.Terminate();
-        await using var again = Start(b.Address.Port!.Value);
-        var took = await a.AskUntilAnswered(again, TimeSpan.FromSeconds(3));
-        output.WriteLine($"The restarted peer responded after {took.TotalMilliseconds:0} ms");
+        await using var restarted = Start(b.Address.Port!.Value);
+        var elapsed = await a.AskUntilResponse(restarted, TimeSpan.FromSeconds(3));
+        output.WriteLine($"The restarted peer responded after {elapsed.TotalMilliseconds:0} ms");
         await UdpSystem.Until(() => events.Last() is PeerReachable, "PeerReachable", 2);
     }
 
@@ -43,21 +43,21 @@ public sealed class WallClockTests(ITestOutputHelper output)
         await using var a = Start();
         await using var b = Start();
         var (fromA, fromB) = (Subscribe(a), Subscribe(b));
-        await a.AskUntilAnswered(b);
-        await b.AskUntilAnswered(a);
-        var before = (await a.Peer(b)).Associations;
-        await a.Fault(b, new LinkFault { DropIn = dropIn, DropOut = dropOut });
+        await a.AskUntilResponse(b);
+        await b.AskUntilResponse(a);
+        var before = (await a.GetPeerStatistics(b)).Associations;
+        await a.SetFault(b, new LinkFault { DropIn = dropIn, DropOut = dropOut });
         await UdpSystem.Until(
             () => fromA.LastOrDefault() is PeerUnreachable && fromB.LastOrDefault() is PeerUnreachable,
             "both sides detect the partition",
             2
         );
         for (var i = 0; i < 100; i++)
-            a.At(b, "recorder").Tell(i);
-        await UdpSystem.Until(() => a.Peer(b).Result.MessagesDropped >= 100, "messages are dropped", 2);
+            a.SelectActor(b, "recorder").Tell(i);
+        await UdpSystem.Until(() => a.GetPeerStatistics(b).Result.MessagesDropped >= 100, "messages are dropped", 2);
         // The partition lasts long enough for the probe interval to reach its max of 100 ms.
         await Task.Delay(200);
-        await a.Fault(b, null);
+        await a.SetFault(b, null);
         var watch = Stopwatch.StartNew();
         await UdpSystem.Until(
             () => fromA.LastOrDefault() is PeerReachable && fromB.LastOrDefault() is PeerReachable,
@@ -66,9 +66,9 @@ public sealed class WallClockTests(ITestOutputHelper output)
         );
         output.WriteLine($"The peers were reachable again after {watch.ElapsedMilliseconds} ms");
         Assert.True(watch.ElapsedMilliseconds < 400, $"Recovering from the partition took {watch.ElapsedMilliseconds} ms, but the limit is 400 ms.");
-        await a.AskUntilAnswered(b, TimeSpan.FromSeconds(3));
-        await b.AskUntilAnswered(a, TimeSpan.FromSeconds(3));
-        Assert.Equal(before, (await a.Peer(b)).Associations);
+        await a.AskUntilResponse(b, TimeSpan.FromSeconds(3));
+        await b.AskUntilResponse(a, TimeSpan.FromSeconds(3));
+        Assert.Equal(before, (await a.GetPeerStatistics(b)).Associations);
         Assert.Empty(b.Received);
     }
 
@@ -77,10 +77,10 @@ public sealed class WallClockTests(ITestOutputHelper output)
     {
         await using var a = Start();
         await using var b = Start();
-        await a.AskUntilAnswered(b);
+        await a.AskUntilResponse(b);
         var (fromA, fromB) = (Subscribe(a), Subscribe(b));
         using var stop = new CancellationTokenSource();
-        var hogs = Enumerable
+        var busyTasks = Enumerable
             .Range(0, 4 * Environment.ProcessorCount)
             .Select(_ =>
                 Task.Run(() =>
@@ -99,8 +99,8 @@ public sealed class WallClockTests(ITestOutputHelper output)
             done.SetResult();
         }).Start();
         await done.Task;
-        await Task.WhenAll(hogs);
-        await a.AskUntilAnswered(b, TimeSpan.FromSeconds(3));
+        await Task.WhenAll(busyTasks);
+        await a.AskUntilResponse(b, TimeSpan.FromSeconds(3));
         Assert.Empty(fromA);
         Assert.Empty(fromB);
     }

@@ -10,7 +10,7 @@ namespace Firecloud.Tests.Web;
 public sealed class WebLoginTests
 {
     [Fact]
-    public async Task Where_there_is_a_secret_nobody_changes_members_without_a_login()
+    public async Task HTTP_API_rejects_anonymous_membership_changes_when_a_cluster_secret_is_configured()
     {
         await using var cluster = await InProcessCluster.StartAsync(
             [1],
@@ -18,15 +18,15 @@ public sealed class WebLoginTests
         );
         var server = await cluster.StartWebServerAsync(0);
         using var browser = new HttpClient { BaseAddress = new Uri($"http://{server.Address}") };
-        browser.DefaultRequestHeaders.Add(WebAccess.ChangeHeader, "1");
-        using var order = new StringContent("{\"order\":\"abort\"}");
-        Assert.Equal(HttpStatusCode.Forbidden, (await browser.PostAsync("/api/v1/members", order)).StatusCode);
+        browser.DefaultRequestHeaders.Add(WebAccess.CsrfHeader, "1");
+        using var command = new StringContent("{\"order\":\"abort\"}");
+        Assert.Equal(HttpStatusCode.Forbidden, (await browser.PostAsync("/api/v1/members", command)).StatusCode);
         browser.DefaultRequestHeaders.Add("X-Forwarded-For", "192.0.2.1");
         Assert.Equal(HttpStatusCode.Forbidden, (await browser.GetAsync("/api/v1/status")).StatusCode);
     }
 
     [Fact]
-    public async Task Users_are_those_of_the_Redis_protocol_with_their_rights()
+    public async Task HTTP_API_enforces_the_same_users_and_permissions_as_the_Redis_protocol()
     {
         var hash = PasswordHash.Create("sesame"u8.ToArray(), 1000);
         await using var cluster = await InProcessCluster.StartAsync(
@@ -35,13 +35,13 @@ public sealed class WebLoginTests
         );
         var server = await cluster.StartWebServerAsync(0);
         using var browser = new HttpClient { BaseAddress = new Uri($"http://{server.Address}") };
-        browser.DefaultRequestHeaders.Add(WebAccess.ChangeHeader, "1");
+        browser.DefaultRequestHeaders.Add(WebAccess.CsrfHeader, "1");
 
         Assert.Equal(HttpStatusCode.OK, (await browser.GetAsync("/readyz")).StatusCode);
-        var stranger = await browser.GetAsync("/");
+        var unauthenticated = await browser.GetAsync("/");
         Assert.Equal(
             (HttpStatusCode.Unauthorized, "Basic"),
-            (stranger.StatusCode, stranger.Headers.WwwAuthenticate.Single().Scheme)
+            (unauthenticated.StatusCode, unauthenticated.Headers.WwwAuthenticate.Single().Scheme)
         );
         Assert.Equal(HttpStatusCode.Unauthorized, await PutAsync("ann", "wrong", "app:a"));
         Assert.Equal(HttpStatusCode.OK, await PutAsync("ann", "sesame", "app:a"));
@@ -52,8 +52,8 @@ public sealed class WebLoginTests
 
         async Task<HttpStatusCode> PutAsync(string user, string password, string key)
         {
-            var both = Convert.ToBase64String(Encoding.UTF8.GetBytes($"{user}:{password}"));
-            browser.DefaultRequestHeaders.Authorization = new AuthenticationHeaderValue("Basic", both);
+            var credentials = Convert.ToBase64String(Encoding.UTF8.GetBytes($"{user}:{password}"));
+            browser.DefaultRequestHeaders.Authorization = new AuthenticationHeaderValue("Basic", credentials);
             using var value = new StringContent("v");
             return (await browser.PutAsync($"/api/v1/keys/{key}", value)).StatusCode;
         }

@@ -10,7 +10,7 @@ namespace Firecloud.Tests.Web;
 public sealed class WebWatchTests : IAsyncLifetime, IDisposable
 {
     private readonly HttpClient _browser = new();
-    private readonly List<HttpResponseMessage> _open = [];
+    private readonly List<HttpResponseMessage> _openResponses = [];
     private InProcessCluster _cluster = null!;
     private WebServer _server = null!;
 
@@ -23,7 +23,7 @@ public sealed class WebWatchTests : IAsyncLifetime, IDisposable
         );
         _server = await _cluster.StartWebServerAsync(0);
         _browser.BaseAddress = new Uri($"http://{_server.Address}");
-        _browser.DefaultRequestHeaders.Add(WebAccess.ChangeHeader, "1");
+        _browser.DefaultRequestHeaders.Add(WebAccess.CsrfHeader, "1");
     }
 
     public async Task DisposeAsync()
@@ -33,21 +33,21 @@ public sealed class WebWatchTests : IAsyncLifetime, IDisposable
 
     public void Dispose()
     {
-        _open.ForEach(r => r.Dispose());
+        _openResponses.ForEach(r => r.Dispose());
         _browser.Dispose();
     }
 
     [Fact]
-    public async Task A_user_is_told_of_its_own_keys_and_of_their_changes()
+    public async Task Watch_reports_only_the_keys_and_changes_that_the_user_may_read()
     {
         await PutAsync("hidden", "0");
         await PutAsync("app:a", "1");
         using var events = new StreamReader(await (await WatchAsync("bob")).Content.ReadAsStreamAsync());
-        Assert.Contains("set data: {\"key\":\"app:a\",\"value\":\"1\"", await NextAsync(events), StringComparison.Ordinal);
-        Assert.Contains("event: caughtup", await NextAsync(events), StringComparison.Ordinal);
+        Assert.Contains("set data: {\"key\":\"app:a\",\"value\":\"1\"", await ReadEventAsync(events), StringComparison.Ordinal);
+        Assert.Contains("event: caughtup", await ReadEventAsync(events), StringComparison.Ordinal);
         await PutAsync("hidden", "2");
         await PutAsync("app:b", "3");
-        Assert.Contains("set data: {\"key\":\"app:b\",\"value\":\"3\"", await NextAsync(events), StringComparison.Ordinal);
+        Assert.Contains("set data: {\"key\":\"app:b\",\"value\":\"3\"", await ReadEventAsync(events), StringComparison.Ordinal);
     }
 
     [Fact]
@@ -55,7 +55,7 @@ public sealed class WebWatchTests : IAsyncLifetime, IDisposable
     {
         await PutAsync("%FF", "a\n\nevent: gap");
         using var events = new StreamReader(await (await WatchAsync("ann")).Content.ReadAsStreamAsync());
-        Assert.Contains("""{"keyBase64":"/w==","value":"a\n\nevent: gap",""", await NextAsync(events), StringComparison.Ordinal);
+        Assert.Contains("""{"keyBase64":"/w==","value":"a\n\nevent: gap",""", await ReadEventAsync(events), StringComparison.Ordinal);
         Assert.Contains("\"keysBase64\":[\"/w==\"]", await _browser.GetStringAsync("/api/v1/keys"), StringComparison.Ordinal);
     }
 
@@ -64,18 +64,18 @@ public sealed class WebWatchTests : IAsyncLifetime, IDisposable
     {
         await PutAsync("a", "1");
         using var first = new StreamReader(await (await WatchAsync("ann")).Content.ReadAsStreamAsync());
-        var listed = await NextAsync(first);
+        var listed = await ReadEventAsync(first);
         Assert.Matches(@"^id: \S+ event: set", listed);
         Assert.Equal(HttpStatusCode.OK, (await _browser.DeleteAsync("/api/v1/keys/a")).StatusCode);
 
         _browser.DefaultRequestHeaders.Add("Last-Event-ID", listed.Split(' ')[1]);
         using var resumed = new StreamReader(await (await WatchAsync("ann")).Content.ReadAsStreamAsync());
-        Assert.Contains("event: gap", await NextAsync(resumed), StringComparison.Ordinal);
-        Assert.Contains("event: caughtup", await NextAsync(resumed), StringComparison.Ordinal);
+        Assert.Contains("event: gap", await ReadEventAsync(resumed), StringComparison.Ordinal);
+        Assert.Contains("event: caughtup", await ReadEventAsync(resumed), StringComparison.Ordinal);
     }
 
     [Fact]
-    public async Task One_user_gets_half_of_the_watches()
+    public async Task Watch_endpoint_limits_each_user_to_half_of_the_available_watches()
     {
         for (var i = 0; i < 32; i++)
             Assert.Equal(HttpStatusCode.OK, (await WatchAsync("bob", "?changes")).StatusCode);
@@ -84,7 +84,7 @@ public sealed class WebWatchTests : IAsyncLifetime, IDisposable
     }
 
     // Reads the next server-sent event and returns its lines joined with spaces.
-    private static async Task<string> NextAsync(StreamReader events)
+    private static async Task<string> ReadEventAsync(StreamReader events)
     {
         var lines = new List<string>();
         while (await events.ReadLineAsync().WaitAsync(TimeSpan.FromSeconds(30)) is { Length: > 0 } line)
@@ -95,8 +95,8 @@ public sealed class WebWatchTests : IAsyncLifetime, IDisposable
     private async Task<HttpResponseMessage> WatchAsync(string user, string query = "")
     {
         LogIn(user);
-        _open.Add(await _browser.GetAsync($"/api/v1/watch{query}", HttpCompletionOption.ResponseHeadersRead));
-        return _open[^1];
+        _openResponses.Add(await _browser.GetAsync($"/api/v1/watch{query}", HttpCompletionOption.ResponseHeadersRead));
+        return _openResponses[^1];
     }
 
     private async Task PutAsync(string key, string value)

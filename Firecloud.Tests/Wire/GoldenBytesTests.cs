@@ -24,12 +24,12 @@ public class GoldenBytesTests
         Modified = Version with { Sequence = 4 },
         Value = [0xAA, 0xBB],
         ExpiresAt = 3,
-        Writers =
+        RecentRequests =
         [
-            new Writer(Id, Version, Outcome.Applied, -2),
-            new Writer(Id, new EntryVersion(new Ballot(1, 1, 0, Boot), 7), Outcome.NotANumber, 0),
+            new DedupEntry(Id, Version, Outcome.Applied, -2),
+            new DedupEntry(Id, new EntryVersion(new Ballot(1, 1, 0, Boot), 7), Outcome.NotANumber, 0),
         ],
-        Forgotten = Version with { Sequence = 3 },
+        DedupWatermark = Version with { Sequence = 3 },
         KeepsPrevious = true,
         Previous = [0xCC],
     };
@@ -43,10 +43,10 @@ public class GoldenBytesTests
                 1,
                 Boot,
                 [
-                    new(ReplicaAsk.Lookup, 1, 200, Ballot, Key, null),
-                    new(ReplicaAsk.Accept, 2, 200, Ballot, Key, Record),
-                    new(ReplicaAsk.Confirm, 3, 200, Ballot, default, null),
-                    new(ReplicaAsk.Read, 4, 200, default, Key, null),
+                    new(ReplicaOperation.Prepare, 1, 200, Ballot, Key, null),
+                    new(ReplicaOperation.Accept, 2, 200, Ballot, Key, Record),
+                    new(ReplicaOperation.Confirm, 3, 200, Ballot, default, null),
+                    new(ReplicaOperation.Read, 4, 200, default, Key, null),
                 ]
             ),
             "0101 0000000000000000 0201 0102030405060708 040101C801AC0202676F0202C801AC0202676F3F0501AC0202 0102030405060708 "
@@ -55,17 +55,17 @@ public class GoldenBytesTests
         ),
         (
             "replica response: ok, record, absent, refused, too old",
-            new ReplicaAnswer(
+            new ReplicaResponse(
                 3,
                 1,
                 Boot,
-                new Lives([0, 1, 0, 200]),
+                new CrashVector([0, 1, 0, 200]),
                 [
-                    new(ReplicaVerdict.Ok, 1),
-                    ReplicaAnswerItem.Held(2, new StoredRecord(Record, Heard: true), Version),
-                    ReplicaAnswerItem.Held(3, StoredRecord.None, default),
-                    ReplicaAnswerItem.Refused(4, Ballot),
-                    new(ReplicaVerdict.TooOld, 5),
+                    new(ReplicaStatus.Ok, 1),
+                    ReplicaResponseItem.WithRecord(2, new StoredRecord(Record, IsUnaccepted: true), Version),
+                    ReplicaResponseItem.WithRecord(3, StoredRecord.None, default),
+                    ReplicaResponseItem.Refused(4, Ballot),
+                    new(ReplicaStatus.TooOld, 5),
                 ]
             ),
             "0102 0000000000000000 0301 0102030405060708 000100C80105010102027F01AC0202 0102030405060708 0501AC0202 "
@@ -75,12 +75,12 @@ public class GoldenBytesTests
         ),
         (
             "replica response: record with its value withheld",
-            new ReplicaAnswer(
+            new ReplicaResponse(
                 3,
                 1,
                 Boot,
-                new Lives([0, 0, 0, 0]),
-                [ReplicaAnswerItem.Held(2, new StoredRecord(Record, Heard: true).WithoutValue(), default)]
+                new CrashVector([0, 0, 0, 0]),
+                [ReplicaResponseItem.WithRecord(2, new StoredRecord(Record, IsUnaccepted: true).WithoutValue(), default)]
             ),
             "0102 0000000000000000 0301 0102030405060708 00000000010202E001AC0202 0102030405060708 0500"
         ),
@@ -125,17 +125,17 @@ public class GoldenBytesTests
                         Ballot = Ballot,
                         Chosen = Version,
                         Outcome = Outcome.Applied,
-                        Visible = Version,
+                        VisibleVersion = Version,
                         Value = [0xAA],
                         ValueKnown = true,
                         Number = 1,
-                        Kept = true,
+                        IsOutcomeRecorded = true,
                     },
                     new()
                     {
                         Id = Id,
                         Attempt = 2,
-                        Status = ReplyStatus.OtherBallot,
+                        Status = ReplyStatus.BallotMismatch,
                         Shard = 200,
                         Ballot = Ballot,
                     },
@@ -160,23 +160,23 @@ public class GoldenBytesTests
         ),
         (
             "heartbeat response",
-            new Welcome(1, Boot, 2, 3, 4, [5, 6], true, false),
+            new HeartbeatResponse(1, Boot, 2, 3, 4, [5, 6], true, false),
             "011F 0000000000000000 01 0102030405060708 "
                 + "020000000000000003000000000000000400000000000000010205000000000000000600000000000000 00 00"
         ),
         (
             "heartbeat",
-            new Hello(1, Boot, 0xF1) { Marks = [new(0, 0), new(Boot, 300), new(2, 1), new(0, 0)] },
+            new Heartbeat(1, Boot, 0xF1) { StoreWatermarks = [new(0, 0), new(Boot, 300), new(2, 1), new(0, 0)] },
             "011E 0000000000000000 "
                 + "01 0102030405060708 F100000000000000 04 0000000000000000 00 0102030405060708 AC02 0200000000000000 01 0000000000000000 00"
         ),
         (
             "heartbeat response with a watermark from a member that lost its state",
-            new Welcome(1, Boot, 2, 3, 0, [], false, true)
+            new HeartbeatResponse(1, Boot, 2, 3, 0, [], false, true)
             {
                 NewestBatch = 300,
-                Life = 2,
-                ReplacesLost = true,
+                Incarnation = 2,
+                ReplacesLostStore = true,
             },
             "011F 0000000000000000 01 0102030405060708 0200000000000000 0300000000000000 0000000000000000 06 00 AC02 02"
         ),
@@ -195,9 +195,9 @@ public class GoldenBytesTests
                 1,
                 Boot,
                 [
-                    new(ReplicaAsk.Drop, 0, 200, Ballot, Key, new Record { Version = Version, Modified = Version }),
+                    new(ReplicaOperation.Purge, 0, 200, Ballot, Key, new Record { Version = Version, Modified = Version }),
                     new(
-                        ReplicaAsk.Repair,
+                        ReplicaOperation.Repair,
                         0,
                         200,
                         default,
@@ -214,42 +214,42 @@ public class GoldenBytesTests
             "0101000000000000000002010102030405060708020500C801AC0202676F200500000600C80102676F2101AC"
                 + "020201020304050607080501AA0000"
         ),
-        ("incarnation request", new LifeQuestion(1, Boot), "010C0000000000000000010102030405060708"),
-        ("incarnation response", new LifeAnswer(1, Boot, new Lives([0, 1, 0, 200])), "010D0000000000000000010102030405060708000100C801"),
-        ("register incarnation", new LifeAnnouncement(1, Boot, 2), "010E000000000000000001010203040506070802"),
+        ("incarnation request", new IncarnationRequest(1, Boot), "010C0000000000000000010102030405060708"),
+        ("incarnation response", new IncarnationResponse(1, Boot, new CrashVector([0, 1, 0, 200])), "010D0000000000000000010102030405060708000100C801"),
+        ("register incarnation", new RegisterIncarnation(1, Boot, 2), "010E000000000000000001010203040506070802"),
         (
             "register incarnation ack",
-            new LifeNoted(1, Boot, new Lives([0, 1, 0, 200]), [Ballot, default]),
+            new RegisterIncarnationAck(1, Boot, new CrashVector([0, 1, 0, 200]), [Ballot, default]),
             "010F0000000000000000010102030405060708000100C8010201AC0202010203040506070800"
         ),
-        ("state transfer request", new StateQuestion(1, Boot, 200, 3), "01100000000000000000010102030405060708C80103"),
+        ("state transfer request", new StateTransferRequest(1, Boot, 200, 3), "01100000000000000000010102030405060708C80103"),
         (
             "state chunk",
-            new StateChunk(1, Boot, new Lives([0, 1, 0, 0]), 200, 3, -1, [new(Key, new StoredRecord(Record, true))], Version),
+            new StateChunk(1, Boot, new CrashVector([0, 1, 0, 0]), 200, 3, -1, [new(Key, new StoredRecord(Record, true))], Version),
             "0111000000000000000001010203040506070800010000C80103000102676F7F01AC02020102030405060708"
                 + "0501AC020201020304050607080402AABB0601CC01AC02020102030405060708030281111213141516171809"
                 + "0503031112131415161718090101000102030405060708070001AC0202010203040506070805"
         ),
         (
             "tree request",
-            new TreeQuestion(1, Boot, [5, 6]),
+            new TreeRequest(1, Boot, [5, 6]),
             "011200000000000000000101020304050607080205000000000000000600000000000000"
         ),
         (
             "tree response",
-            new TreeAnswer(1, Boot, 3, [new ShardLeaves(200, [5, 6])]),
+            new TreeResponse(1, Boot, 3, [new ShardLeaves(200, [5, 6])]),
             "011300000000000000000101020304050607080301C8010205000000000000000600000000000000"
         ),
-        ("versions request", new VersionsQuestion(1, Boot, [(200, 63)]), "0114000000000000000001010203040506070801C8013F"),
+        ("versions request", new VersionsRequest(1, Boot, [(200, 63)]), "0114000000000000000001010203040506070801C8013F"),
         (
             "versions response",
-            new VersionsAnswer(1, Boot, [new KeyVersion(Key, Version, 7)]),
+            new VersionsResponse(1, Boot, [new KeyVersion(Key, Version, 7)]),
             "011500000000000000000101020304050607080102676F01AC02020102030405060708050700000000000000"
         ),
-        ("records request", new RecordsQuestion(1, Boot, [Key]), "011600000000000000000101020304050607080102676F"),
+        ("records request", new RecordsRequest(1, Boot, [Key]), "011600000000000000000101020304050607080102676F"),
         (
             "records response",
-            new RecordsAnswer(1, Boot, [new(Key, new StoredRecord(Record, false))]),
+            new RecordsResponse(1, Boot, [new(Key, new StoredRecord(Record, false))]),
             "011700000000000000000101020304050607080102676F3F01AC020201020304050607080501AC0202010203"
                 + "04050607080402AABB0601CC01AC020201020304050607080302811112131415161718090503031112131415"
                 + "1617180901010001020304050607080700"
@@ -264,7 +264,7 @@ public class GoldenBytesTests
                 [
                     Request(Operation.Get with { ReturnsExpiry = true }),
                     Request(
-                        Operation.Of(
+                        Operation.FromUpdate(
                             new Update
                             {
                                 If = UpdateCondition.Absent,
@@ -276,7 +276,7 @@ public class GoldenBytesTests
                         )
                     ),
                     Request(
-                        Operation.Of(
+                        Operation.FromUpdate(
                             new Update
                             {
                                 If = UpdateCondition.ValueEquals,
@@ -292,7 +292,7 @@ public class GoldenBytesTests
                         }
                     ),
                     Request(
-                        Operation.Of(
+                        Operation.FromUpdate(
                             new Update
                             {
                                 If = UpdateCondition.VersionEquals,
@@ -306,9 +306,9 @@ public class GoldenBytesTests
                             ExpectedVersion = Version,
                         }
                     ),
-                    Request(Operation.Of(new Update { Change = UpdateChange.Append }, [0xCC])),
-                    Request(Operation.Of(new Update { Change = UpdateChange.Delete })),
-                    Request(Operation.Of(new Update { Change = UpdateChange.AddDecimal }, "1.5"u8.ToArray())),
+                    Request(Operation.FromUpdate(new Update { Change = UpdateChange.Append }, [0xCC])),
+                    Request(Operation.FromUpdate(new Update { Change = UpdateChange.Delete })),
+                    Request(Operation.FromUpdate(new Update { Change = UpdateChange.AddDecimal }, "1.5"u8.ToArray())),
                 ]
             ),
             "0103 0000000000000000 0102030405060708 0107 1112131415161718 09020901AC0202 0102030405060708 01AC0202 "
@@ -327,14 +327,14 @@ public class GoldenBytesTests
                 Boot,
                 [
                     Request(
-                        Operation.Of(new Update { If = UpdateCondition.DigestDiffers, Change = UpdateChange.Delete }) with
+                        Operation.FromUpdate(new Update { If = UpdateCondition.DigestDiffers, Change = UpdateChange.Delete }) with
                         {
                             Expected = [1, 2, 3, 4, 5, 6, 7, 8],
                         }
                     ),
-                    Request(Operation.Of(new Update { Change = UpdateChange.SetBit, Offset = 200 }, [1])),
-                    Request(Operation.Of(new Update { Change = UpdateChange.HashSet }, HashValue.Of([([0xAA], [0xBB])]))),
-                    Request(Operation.Of(new Update { Change = UpdateChange.Set, SparesHashes = true }, [0xCC])),
+                    Request(Operation.FromUpdate(new Update { Change = UpdateChange.SetBit, Offset = 200 }, [1])),
+                    Request(Operation.FromUpdate(new Update { Change = UpdateChange.HashSet }, HashValue.Encode([([0xAA], [0xBB])]))),
+                    Request(Operation.FromUpdate(new Update { Change = UpdateChange.Set, FailsOnHash = true }, [0xCC])),
                 ]
             ),
             "01030000000000000000030000000000000081848CA0D0C0C1830804"
@@ -358,7 +358,7 @@ public class GoldenBytesTests
                         Ballot = Ballot,
                         Chosen = Version,
                         Outcome = Outcome.Applied,
-                        Visible = Version,
+                        VisibleVersion = Version,
                         Value = [0xAA],
                         ValueKnown = true,
                         Number = 1,
@@ -380,21 +380,21 @@ public class GoldenBytesTests
                 + "05010B01AC0202 0102030405060708 0501AA02D804 01 1112131415161718 0901C80101AC0202 0102030405060708 01AC0202 "
                 + "0102030405060708 0504000000"
         ),
-        ("admin request", new AdminRequest(AdminOrder.ForceRecovery), "0119000000000000000001"),
+        ("admin request", new AdminRequest(AdminCommand.ForceRecovery), "0119000000000000000001"),
         ("admin reply", new AdminReply(true, "ok"), "011A000000000000000001026F6B"),
         ("unknown admin reply", new AdminReply(false, "ok") { IsUnknown = true }, "011A000000000000000002026F6B"),
         (
             "scan request",
-            new ScanQuestion(1, Boot, new ScanPosition(200, 63, Key), true),
+            new ScanRequest(1, Boot, new ScanPosition(200, 63, Key), true),
             "011B0000000000000000010102030405060708C8013F03676F01"
         ),
         (
             "scan response",
-            new ScanAnswer(
+            new ScanResponse(
                 1,
                 1,
                 Boot,
-                new Lives([0, 1, 0, 0]),
+                new CrashVector([0, 1, 0, 0]),
                 default,
                 new ScanPosition(256, 0, null),
                 Ballot,
@@ -410,10 +410,10 @@ public class GoldenBytesTests
         ),
         (
             "configuration update",
-            new ConfigurationNews(
+            new ConfigurationUpdate(
                 new ConfigurationRecord(
                     new Configuration(
-                        [new Member("a", 1), Member.Nobody, new Member("c", 300) { Since = 3 }],
+                        [new Member("a", 1), Member.Vacant, new Member("c", 300) { JoinedInEpoch = 3 }],
                         new Votes([2, 0, 1], 5),
                         256,
                         3
@@ -427,27 +427,27 @@ public class GoldenBytesTests
             ),
             "0120 0000000000000000 010304800203016101010200000100 0163AC02030101030101010101 0161010101"
         ),
-        ("configuration update request", new ConfigurationQuestion(3, 4), "0121 0000000000000000 0304"),
+        ("configuration update request", new ConfigurationUpdateRequest(3, 4), "0121 0000000000000000 0304"),
         (
             "member request",
-            new MemberRequest(MemberOrder.Replace, "a:1", "b:2", 1, IsDryRun: true),
+            new MemberRequest(MembershipCommand.Replace, "a:1", "b:2", 1, IsDryRun: true),
             "0122 0000000000000000 0103613A3103623A320101"
         ),
-        ("keys request", new KeysQuestion(300, 5, [0x61]), "0123 0000000000000000 AC02050161"),
-        ("changes request", new ChangesQuestion(2, 1, 7, 300, 5, true), "0125000000000000000002010700000000000000AC020501"),
+        ("keys request", new KeysRequest(300, 5, [0x61]), "0123 0000000000000000 AC02050161"),
+        ("changes request", new ChangesRequest(2, 1, 7, 300, 5, true), "0125000000000000000002010700000000000000AC020501"),
         (
             "changes response",
-            new ChangesAnswer(2, 1, 5, 7, 9, 300, [new(Key, Version)], false),
+            new ChangesResponse(2, 1, 5, 7, 9, 300, [new(Key, Version)], false),
             "01260000000000000000020105070000000000000009AC02000102676F01AC0202010203040506070805"
         ),
         (
             "watch request",
-            new WatchQuestion([0x61], 7, 300, new WatchToken([new LogPlace(2, 7, 300)])),
+            new WatchRequest([0x61], 7, 300, new WatchToken([new LogPosition(2, 7, 300)])),
             "0127000000000000000001610700000000000000AC020101020700000000000000AC02"
         ),
         (
             "watch response",
-            new WatchAnswer(
+            new WatchResponse(
                 7,
                 300,
                 new WatchToken([]),
@@ -458,28 +458,28 @@ public class GoldenBytesTests
             "012800000000000000000700000000000000AC0207000102676F0302676F0701AC020201020304050607080501"
                 + "AA0602676F0401AC020201020304050607080502676F0001AC0202010203040506070805"
         ),
-        ("keys response", new KeysAnswer(0, [new Key("ab"), new Key("c")]), "0124 0000000000000000 00020261620163"),
+        ("keys response", new KeysResponse(0, [new Key("ab"), new Key("c")]), "0124 0000000000000000 00020261620163"),
     ];
 
     public static TheoryData<string> Names => [.. Golden.Select(g => g.Name)];
 
     [Theory, MemberData(nameof(Names))]
-    public void Bytes_on_the_wire_stay_as_they_are(string name)
+    public void Encoded_message_matches_its_golden_bytes(string name)
     {
         var (_, message, hex) = Golden.Single(g => g.Name == name);
         var bytes = RandomMessages.Codec.Encode(message);
-        var now = Convert.ToHexString(bytes);
-        Assert.True(now == hex.Replace(" ", "", StringComparison.Ordinal), $"The encoding of '{name}' has changed to {now}.");
+        var actualHex = Convert.ToHexString(bytes);
+        Assert.True(actualHex == hex.Replace(" ", "", StringComparison.Ordinal), $"The encoding of '{name}' has changed to {actualHex}.");
         Assert.Equal(RandomMessages.Text(message), RandomMessages.Text(RandomMessages.Codec.Decode(bytes)));
     }
 
     [Fact]
-    public void Every_kind_has_golden_bytes() =>
+    public void Every_message_kind_has_golden_bytes() =>
         Assert.Equal(
             Enum.GetValues<MessageKind>(),
             Golden.Select(g => (MessageKind)RandomMessages.Codec.Encode(g.Message)[1]).Distinct().Order()
         );
 
     private static Request Request(Operation operation) =>
-        new(Id, Key, operation, 2, Ballot, Version, RequestMode.AsOwner | RequestMode.Strictly);
+        new(Id, Key, operation, 2, Ballot, Version, RequestMode.AsOwner | RequestMode.RequireHigherBallot);
 }

@@ -9,13 +9,13 @@ public sealed class OnlyConfirmsTests
     [Theory]
     [InlineData(1u)]
     [InlineData(300u)]
-    public void A_frame_with_anything_but_Confirms_may_need_the_disk(uint epoch)
+    public void HasOnlyConfirms_is_true_only_for_a_complete_frame_of_Confirm_requests(uint epoch)
     {
-        var confirm = new ReplicaItem(ReplicaAsk.Confirm, 1, 0, new Ballot(epoch, 500, 2, 7), default, null);
-        var lookup = confirm with { Ask = ReplicaAsk.Lookup, Key = Make.Key };
+        var confirm = new ReplicaItem(ReplicaOperation.Confirm, 1, 0, new Ballot(epoch, 500, 2, 7), default, null);
+        var prepare = confirm with { Operation = ReplicaOperation.Prepare, Key = Make.Key };
         Assert.True(Codec.HasOnlyConfirms(Frame(confirm, confirm)));
-        Assert.False(Codec.HasOnlyConfirms(Frame(confirm, lookup)));
-        Assert.False(Codec.HasOnlyConfirms(Frame(lookup, confirm)));
+        Assert.False(Codec.HasOnlyConfirms(Frame(confirm, prepare)));
+        Assert.False(Codec.HasOnlyConfirms(Frame(prepare, confirm)));
         Assert.False(Codec.HasOnlyConfirms(Frame(confirm).AsSpan(..^1)));
         Assert.False(Codec.HasOnlyConfirms(new Codec(4, 1).Encode(new StatusRequest())));
 

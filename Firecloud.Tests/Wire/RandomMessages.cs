@@ -19,118 +19,118 @@ internal sealed class RandomMessages(Random random)
         kind switch
         {
             MessageKind.ReplicaRequest => ReplicaRequest(),
-            MessageKind.ReplicaAnswer => new ReplicaAnswer(Member(), Epoch(), Long(), Lives(), Many(AnswerItem)),
-            MessageKind.Requests => new RequestBatch(Long(), Long(), Many(Request)),
-            MessageKind.Replies => new ReplyBatch(Member(), Many(Reply)),
+            MessageKind.ReplicaResponse => new ReplicaResponse(Member(), Epoch(), NextUInt64(), CrashVector(), RandomArray(ResponseItem)),
+            MessageKind.Requests => new RequestBatch(NextUInt64(), NextUInt64(), RandomArray(Request)),
+            MessageKind.Replies => new ReplyBatch(Member(), RandomArray(Reply)),
             MessageKind.Announcements => new AnnouncementBatch(
                 Member(),
-                Many(() => new Announcement(Shard(), Ballot(), Version()))
+                RandomArray(() => new Announcement(Shard(), Ballot(), Version()))
             ),
-            MessageKind.Hello => new Hello(Member(), Long(), Long()) { Marks = Many(() => new MemoryMark(Long(), Long())) },
-            MessageKind.Welcome => Welcome() with { NewestBatch = Long(), Life = random.Next() },
+            MessageKind.Heartbeat => new Heartbeat(Member(), NextUInt64(), NextUInt64()) { StoreWatermarks = RandomArray(() => new StoreWatermark(NextUInt64(), NextUInt64())) },
+            MessageKind.HeartbeatResponse => HeartbeatResponse() with { NewestBatch = NextUInt64(), Incarnation = random.Next() },
             MessageKind.StatusRequest => new StatusRequest(),
             MessageKind.StatusReply => new StatusReply(Bytes(200)),
             MessageKind.ConfigurationRequest => new ConfigurationRequest(),
             MessageKind.ConfigurationReply => ConfigurationReply(),
-            MessageKind.LifeQuestion => new LifeQuestion(Member(), Long()),
-            MessageKind.LifeAnswer => new LifeAnswer(Member(), Long(), Lives()),
-            MessageKind.LifeAnnouncement => new LifeAnnouncement(Member(), Long(), random.Next()),
-            MessageKind.LifeNoted => new LifeNoted(Member(), Long(), Lives(), Many(Ballot)),
-            MessageKind.StateQuestion => new StateQuestion(Member(), Long(), Shard(), random.Next()),
+            MessageKind.IncarnationRequest => new IncarnationRequest(Member(), NextUInt64()),
+            MessageKind.IncarnationResponse => new IncarnationResponse(Member(), NextUInt64(), CrashVector()),
+            MessageKind.RegisterIncarnation => new RegisterIncarnation(Member(), NextUInt64(), random.Next()),
+            MessageKind.RegisterIncarnationAck => new RegisterIncarnationAck(Member(), NextUInt64(), CrashVector(), RandomArray(Ballot)),
+            MessageKind.StateTransferRequest => new StateTransferRequest(Member(), NextUInt64(), Shard(), random.Next()),
             MessageKind.StateChunk => new StateChunk(
                 Member(),
-                Long(),
-                Lives(),
+                NextUInt64(),
+                CrashVector(),
                 Shard(),
                 random.Next(),
                 random.Next(-1, 100),
-                Many(Keyed),
+                RandomArray(RandomKeyedRecord),
                 Version()
             ),
-            MessageKind.TreeQuestion => new TreeQuestion(Member(), Long(), Many(Long)),
-            MessageKind.TreeAnswer => new TreeAnswer(
+            MessageKind.TreeRequest => new TreeRequest(Member(), NextUInt64(), RandomArray(NextUInt64)),
+            MessageKind.TreeResponse => new TreeResponse(
                 Member(),
-                Long(),
+                NextUInt64(),
                 random.Next(),
-                Many(() => new ShardLeaves(Shard(), Many(Long)))
+                RandomArray(() => new ShardLeaves(Shard(), RandomArray(NextUInt64)))
             ),
-            MessageKind.VersionsQuestion => new VersionsQuestion(
+            MessageKind.VersionsRequest => new VersionsRequest(
                 Member(),
-                Long(),
-                Many(() => (Shard(), random.Next(HashTree.Leaves)))
+                NextUInt64(),
+                RandomArray(() => (Shard(), random.Next(MerkleTree.LeafCount)))
             ),
-            MessageKind.VersionsAnswer => new VersionsAnswer(
+            MessageKind.VersionsResponse => new VersionsResponse(
                 Member(),
-                Long(),
-                Many(() => new KeyVersion(Key(), Version(), Long()))
+                NextUInt64(),
+                RandomArray(() => new KeyVersion(Key(), Version(), NextUInt64()))
             ),
-            MessageKind.RecordsQuestion => new RecordsQuestion(Member(), Long(), Many(Key)),
-            MessageKind.RecordsAnswer => new RecordsAnswer(Member(), Long(), Many(Keyed)),
-            MessageKind.RefreshRequest => new RefreshRequest(Member(), Many(Key), Many(Key)) { Expired = Many(Key) },
-            MessageKind.AdminRequest => new AdminRequest((AdminOrder)random.Next(1, 3)),
-            MessageKind.AdminReply => new AdminReply(Flip(), $"wörtlich {Long()}")
+            MessageKind.RecordsRequest => new RecordsRequest(Member(), NextUInt64(), RandomArray(Key)),
+            MessageKind.RecordsResponse => new RecordsResponse(Member(), NextUInt64(), RandomArray(RandomKeyedRecord)),
+            MessageKind.RefreshRequest => new RefreshRequest(Member(), RandomArray(Key), RandomArray(Key)) { Expired = RandomArray(Key) },
+            MessageKind.AdminRequest => new AdminRequest((AdminCommand)random.Next(1, 3)),
+            MessageKind.AdminReply => new AdminReply(NextBool(), $"wörtlich {NextUInt64()}")
             {
-                IsUnknown = Flip(),
-                IsRetryable = Flip(),
-                Committed = Flip() ? ConfigurationRecord() : null,
+                IsUnknown = NextBool(),
+                IsRetryable = NextBool(),
+                Committed = NextBool() ? ConfigurationRecord() : null,
             },
-            MessageKind.ScanQuestion => new ScanQuestion(Epoch(), Long(), Position(), Flip()),
-            MessageKind.ScanAnswer => new ScanAnswer(
+            MessageKind.ScanRequest => new ScanRequest(Epoch(), NextUInt64(), Position(), NextBool()),
+            MessageKind.ScanResponse => new ScanResponse(
                 Member(),
                 Epoch(),
-                Long(),
-                Lives(),
+                NextUInt64(),
+                CrashVector(),
                 Position(),
                 Position(),
                 Ballot(),
-                Many(ScanEntry)
+                RandomArray(ScanEntry)
             ),
-            MessageKind.KeysQuestion => new KeysQuestion(random.NextInt64(), random.Next(), Bytes(9)),
-            MessageKind.KeysAnswer => new KeysAnswer(random.NextInt64(), Many(Key)),
-            MessageKind.ChangesQuestion => new ChangesQuestion(Member(), Epoch(), Long(), random.NextInt64(), Long(), Flip()),
-            MessageKind.ChangesAnswer => new ChangesAnswer(
+            MessageKind.KeysRequest => new KeysRequest(random.NextInt64(), random.Next(), Bytes(9)),
+            MessageKind.KeysResponse => new KeysResponse(random.NextInt64(), RandomArray(Key)),
+            MessageKind.ChangesRequest => new ChangesRequest(Member(), Epoch(), NextUInt64(), random.NextInt64(), NextUInt64(), NextBool()),
+            MessageKind.ChangesResponse => new ChangesResponse(
                 Member(),
                 Epoch(),
-                Long(),
-                Long(),
+                NextUInt64(),
+                NextUInt64(),
                 random.NextInt64(),
                 random.NextInt64(),
-                Many(() => new Change(Key(), Version())),
-                Flip()
+                RandomArray(() => new Change(Key(), Version())),
+                NextBool()
             ),
-            MessageKind.WatchQuestion => new WatchQuestion(Bytes(9), Long(), random.NextInt64(), Flip() ? Token() : null)
+            MessageKind.WatchRequest => new WatchRequest(Bytes(9), NextUInt64(), random.NextInt64(), NextBool() ? Token() : null)
             {
-                IsOneKey = Flip(),
+                IsExactKey = NextBool(),
             },
-            MessageKind.WatchAnswer => new WatchAnswer(
-                Long(),
+            MessageKind.WatchResponse => new WatchResponse(
+                NextUInt64(),
                 random.NextInt64(),
-                Flip() ? Token() : null,
-                Flip(),
-                Flip() ? Many(Key) : null,
-                Many(State)
+                NextBool() ? Token() : null,
+                NextBool(),
+                NextBool() ? RandomArray(Key) : null,
+                RandomArray(State)
             ),
-            MessageKind.ConfigurationNews => new ConfigurationNews(ConfigurationRecord()),
-            MessageKind.ConfigurationQuestion => new ConfigurationQuestion(Epoch(), (uint)random.Next()),
+            MessageKind.ConfigurationUpdate => new ConfigurationUpdate(ConfigurationRecord()),
+            MessageKind.ConfigurationUpdateRequest => new ConfigurationUpdateRequest(Epoch(), (uint)random.Next()),
             MessageKind.MemberRequest => new MemberRequest(
-                (MemberOrder)random.Next(1, 7),
+                (MembershipCommand)random.Next(1, 7),
                 $"a:{random.Next(9)}",
                 "b:1",
                 random.Next(100),
-                Flip(),
-                Flip()
+                NextBool(),
+                NextBool()
             ),
             _ => throw new ArgumentOutOfRangeException(nameof(kind), kind, "RandomMessages has no generator for this message kind. Add one."),
         };
 
-    private WatchToken Token() => new([new LogPlace(0, Long(), random.NextInt64()), new LogPlace(1 + random.Next(2), Long(), 0)]);
+    private WatchToken Token() => new([new LogPosition(0, NextUInt64(), random.NextInt64()), new LogPosition(1 + random.Next(2), NextUInt64(), 0)]);
 
     private WatchedState State()
     {
         var version = Version();
-        var isThere = !version.IsNone && Flip();
-        var value = isThere && Flip() ? Bytes(20) : null;
-        return new WatchedState(Key(), version, isThere, value, isThere ? random.NextInt64(2) * 77 : 0);
+        var exists = !version.IsNone && NextBool();
+        var value = exists && NextBool() ? Bytes(20) : null;
+        return new WatchedState(Key(), version, exists, value, exists ? random.NextInt64(2) * 77 : 0);
     }
 
     private ConfigurationRecord ConfigurationRecord()
@@ -139,8 +139,8 @@ internal sealed class RandomMessages(Random random)
         return new ConfigurationRecord(Configuration(epoch))
         {
             Revision = (uint)random.Next(100),
-            Unsettled = Many(() => new Votes([2, random.Next(3), 1])),
-            Goal = Flip() ? Configuration(epoch) : null,
+            Unsettled = RandomArray(() => new Votes([2, random.Next(3), 1])),
+            Goal = NextBool() ? Configuration(epoch) : null,
         };
     }
 
@@ -149,15 +149,15 @@ internal sealed class RandomMessages(Random random)
         Firecloud.Protocol.Member[] members =
         [
             new("a", 1),
-            Flip() ? Firecloud.Protocol.Member.Nobody : new("b", 2),
-            new("c", 3) { Since = Epoch() },
+            NextBool() ? Firecloud.Protocol.Member.Vacant : new("b", 2),
+            new("c", 3) { JoinedInEpoch = Epoch() },
         ];
-        var isFree = members[1] == Firecloud.Protocol.Member.Nobody;
-        return new Configuration(members, new Votes([2, isFree ? 0 : 1, 1], isFree ? 5u : 7u), Shards, epoch);
+        var isVacant = members[1] == Firecloud.Protocol.Member.Vacant;
+        return new Configuration(members, new Votes([2, isVacant ? 0 : 1, 1], isVacant ? 5u : 7u), Shards, epoch);
     }
 
-    private Welcome Welcome() =>
-        new(Member(), Long(), Long(), Long(), Long(), Many(Long), Flip(), Flip()) { ReplacesLost = Flip() };
+    private HeartbeatResponse HeartbeatResponse() =>
+        new(Member(), NextUInt64(), NextUInt64(), NextUInt64(), NextUInt64(), RandomArray(NextUInt64), NextBool(), NextBool()) { ReplacesLostStore = NextBool() };
 
     /// <summary>
     /// Formats all fields of a message, including private fields, so that a comparison reveals any field that the codec omits.
@@ -186,39 +186,39 @@ internal sealed class RandomMessages(Random random)
 
     private ReplicaRequest ReplicaRequest()
     {
-        var (from, epoch, boot) = (Member(), Epoch(), Long());
-        return new ReplicaRequest(from, epoch, boot, Many(Item));
+        var (from, epoch, boot) = (Member(), Epoch(), NextUInt64());
+        return new ReplicaRequest(from, epoch, boot, RandomArray(Item));
 
         ReplicaItem Item()
         {
-            var ask = (ReplicaAsk)random.Next(1, 7);
-            var ballot = ask is ReplicaAsk.Read or ReplicaAsk.Repair ? default : new Ballot(epoch, Long() >> 2, from, boot);
-            var key = ask == ReplicaAsk.Confirm ? default : Key();
-            var record = ask switch
+            var operation = (ReplicaOperation)random.Next(1, 7);
+            var ballot = operation is ReplicaOperation.Read or ReplicaOperation.Repair ? default : new Ballot(epoch, NextUInt64() >> 2, from, boot);
+            var key = operation == ReplicaOperation.Confirm ? default : Key();
+            var record = operation switch
             {
-                ReplicaAsk.Accept or ReplicaAsk.Drop => Record(new EntryVersion(ballot, Long())),
-                ReplicaAsk.Repair => Record(HeldVersion()),
+                ReplicaOperation.Accept or ReplicaOperation.Purge => Record(new EntryVersion(ballot, NextUInt64())),
+                ReplicaOperation.Repair => Record(NonEmptyVersion()),
                 _ => null,
             };
-            return new ReplicaItem(ask, Long(), key.Length > 0 ? key.Shard(Shards) : Shard(), ballot, key, record);
+            return new ReplicaItem(operation, NextUInt64(), key.Length > 0 ? key.Shard(Shards) : Shard(), ballot, key, record);
         }
     }
 
-    private KeyedRecord Keyed() => new(Key(), new StoredRecord(Record(HeldVersion()), Flip()));
+    private KeyedRecord RandomKeyedRecord() => new(Key(), new StoredRecord(Record(NonEmptyVersion()), NextBool()));
 
-    private ScanPosition Position() => new(random.Next(Shards + 1), random.Next(HashTree.Leaves), Flip() ? Key() : default(Key?));
+    private ScanPosition Position() => new(random.Next(Shards + 1), random.Next(MerkleTree.LeafCount), NextBool() ? Key() : default(Key?));
 
     private ScanEntry ScanEntry()
     {
-        var (version, isTombstone, expiry) = (HeldVersion(), Flip(), Expiry());
+        var (version, isTombstone, expiry) = (NonEmptyVersion(), NextBool(), Expiry());
         return new ScanEntry(
             Key(),
             version,
-            Flip() ? version : Version(),
-            Flip(),
+            NextBool() ? version : Version(),
+            NextBool(),
             isTombstone,
             expiry.At,
-            isTombstone || Flip() ? null : Bytes(100)
+            isTombstone || NextBool() ? null : Bytes(100)
         )
         {
             LeaseMs = expiry.LeaseMs,
@@ -226,63 +226,63 @@ internal sealed class RandomMessages(Random random)
     }
 
     private (long At, long LeaseMs) Expiry() =>
-        Flip() ? default : (random.NextInt64(1, long.MaxValue), Flip() ? 0 : random.NextInt64(1, long.MaxValue));
+        NextBool() ? default : (random.NextInt64(1, long.MaxValue), NextBool() ? 0 : random.NextInt64(1, long.MaxValue));
 
-    private ReplicaAnswerItem AnswerItem()
+    private ReplicaResponseItem ResponseItem()
     {
-        var verdict = (ReplicaVerdict)random.Next(1, 5);
-        if (verdict == ReplicaVerdict.Refused)
-            return ReplicaAnswerItem.Refused(Long(), Ballot());
-        if (verdict != ReplicaVerdict.Held)
-            return new ReplicaAnswerItem(verdict, Long());
-        var stored = Flip()
-            ? new StoredRecord(Record(HeldVersion()), Flip())
+        var status = (ReplicaStatus)random.Next(1, 5);
+        if (status == ReplicaStatus.Refused)
+            return ReplicaResponseItem.Refused(NextUInt64(), Ballot());
+        if (status != ReplicaStatus.RecordReturned)
+            return new ReplicaResponseItem(status, NextUInt64());
+        var stored = NextBool()
+            ? new StoredRecord(Record(NonEmptyVersion()), NextBool())
             : new StoredRecord(Firecloud.Protocol.Record.Absent(Version()), false);
-        if (stored.Record.Held && random.Next(4) == 0)
+        if (stored.Record.Exists && random.Next(4) == 0)
             stored = stored.WithoutValue();
-        return ReplicaAnswerItem.Held(Long(), stored, Version());
+        return ReplicaResponseItem.WithRecord(NextUInt64(), stored, Version());
     }
 
     private Record Record(EntryVersion version) =>
         new()
         {
             Version = version,
-            Modified = Flip() ? version : Version(),
-            Value = Flip() ? Bytes(300) : null,
+            Modified = NextBool() ? version : Version(),
+            Value = NextBool() ? Bytes(300) : null,
             ExpiresAt = 1 + random.Next(),
-            LeaseMs = Flip() ? 0 : 1 + random.Next(),
-            Writers =
+            LeaseMs = NextBool() ? 0 : 1 + random.Next(),
+            RecentRequests =
             [
                 .. Enumerable
-                    .Range(0, random.Next(Firecloud.Protocol.Record.WritersKept + 1))
-                    .Select(_ => new Writer(
+                    .Range(0, random.Next(Firecloud.Protocol.Record.MaxRecentRequests + 1))
+                    .Select(_ => new DedupEntry(
                         Id(),
-                        Flip() ? new EntryVersion(version.Ballot, Long()) : Version(),
+                        NextBool() ? new EntryVersion(version.Ballot, NextUInt64()) : Version(),
                         (Outcome)random.Next(1, 5),
-                        (long)Long()
+                        (long)NextUInt64()
                     )),
             ],
-            Forgotten = Version(),
-            KeepsPrevious = Flip(),
-            Previous = Flip() ? Bytes(50) : null,
+            DedupWatermark = Version(),
+            KeepsPrevious = NextBool(),
+            Previous = NextBool() ? Bytes(50) : null,
         };
 
     private Request Request() =>
         new(Id(), Key(), Operation(), random.Next(1, int.MaxValue), Ballot(), Version(), (RequestMode)random.Next(16))
         {
-            TraceParent = Flip() ? "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01" : null,
+            TraceParent = NextBool() ? "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01" : null,
         };
 
     private Operation Operation() =>
         random.Next(9) switch
         {
-            0 => Firecloud.Protocol.Operation.Get with { ReturnsExpiry = Flip() },
+            0 => Firecloud.Protocol.Operation.Get with { ReturnsExpiry = NextBool() },
             7 => UpdateOperation(),
-            1 => Firecloud.Protocol.Operation.Put(Bytes(200), Flip()),
+            1 => Firecloud.Protocol.Operation.Put(Bytes(200), NextBool()),
             2 => Firecloud.Protocol.Operation.Put(Bytes(20)) with
             {
                 ExpiresAt = random.NextInt64(long.MaxValue),
-                ExpiresFromNow = Flip(),
+                ExpiresFromNow = NextBool(),
             },
             8 => Firecloud.Protocol.Operation.Put(Bytes(20)) with
             {
@@ -290,10 +290,10 @@ internal sealed class RandomMessages(Random random)
                 ExpiresFromNow = true,
                 IsLease = true,
             },
-            3 => Firecloud.Protocol.Operation.Delete(Flip()),
-            4 => Firecloud.Protocol.Operation.CompareAndSet(Flip() ? Bytes(20) : null, Flip() ? Bytes(20) : null),
-            5 => Firecloud.Protocol.Operation.CompareAndSet(Version(), Flip() ? Bytes(20) : null),
-            _ => Firecloud.Protocol.Operation.Increment((long)Long()),
+            3 => Firecloud.Protocol.Operation.Delete(NextBool()),
+            4 => Firecloud.Protocol.Operation.CompareAndSet(NextBool() ? Bytes(20) : null, NextBool() ? Bytes(20) : null),
+            5 => Firecloud.Protocol.Operation.CompareAndSet(Version(), NextBool() ? Bytes(20) : null),
+            _ => Firecloud.Protocol.Operation.Increment((long)NextUInt64()),
         };
 
     private Operation UpdateOperation()
@@ -304,22 +304,22 @@ internal sealed class RandomMessages(Random random)
             Change = (UpdateChange)random.Next(1, 13),
             Expiry = (ExpiryRule)random.Next(1, 5),
             ExpiryIf = (ExpiryConditions)random.Next(16),
-            ReturnsNew = Flip(),
-            SparesHashes = Flip(),
+            ReturnsNew = NextBool(),
+            FailsOnHash = NextBool(),
         };
         if (update.Change is UpdateChange.SetRange or UpdateChange.SetBit)
-            update = update with { Offset = (int)(Long() >> 33) };
+            update = update with { Offset = (int)(NextUInt64() >> 33) };
         var field = (Name: Bytes(20), Value: Bytes(20));
         var value = update.Change switch
         {
             UpdateChange.Keep or UpdateChange.Delete => null,
             UpdateChange.SetBit => [(byte)random.Next(2)],
-            UpdateChange.HashSet or UpdateChange.HashRemove => HashValue.Of([field, (Bytes(20), Bytes(20))]),
-            UpdateChange.HashSetAbsent => HashValue.Of([field]),
-            UpdateChange.HashAdd or UpdateChange.HashAddDecimal => HashValue.Of([field with { Value = "12"u8.ToArray() }]),
+            UpdateChange.HashSet or UpdateChange.HashRemove => HashValue.Encode([field, (Bytes(20), Bytes(20))]),
+            UpdateChange.HashSetAbsent => HashValue.Encode([field]),
+            UpdateChange.HashAdd or UpdateChange.HashAddDecimal => HashValue.Encode([field with { Value = "12"u8.ToArray() }]),
             _ => (byte[])[.. Bytes(20), 1],
         };
-        return Firecloud.Protocol.Operation.Of(
+        return Firecloud.Protocol.Operation.FromUpdate(
             update,
             value,
             update.Expiry == ExpiryRule.At ? random.NextInt64(1, long.MaxValue) : 0
@@ -328,13 +328,13 @@ internal sealed class RandomMessages(Random random)
             Expected = update.If switch
             {
                 UpdateCondition.ValueEquals or UpdateCondition.ValueDiffers => Bytes(20),
-                UpdateCondition.DigestEquals or UpdateCondition.DigestDiffers => BitConverter.GetBytes(Long()),
+                UpdateCondition.DigestEquals or UpdateCondition.DigestDiffers => BitConverter.GetBytes(NextUInt64()),
                 _ => null,
             },
             ExpectedVersion = update.If == UpdateCondition.VersionEquals ? Version() : default,
-            ReturnsOld = Flip(),
-            ReturnsExpiry = Flip(),
-            ExpiresFromNow = Flip(),
+            ReturnsOld = NextBool(),
+            ReturnsExpiry = NextBool(),
+            ExpiresFromNow = NextBool(),
         };
     }
 
@@ -349,23 +349,23 @@ internal sealed class RandomMessages(Random random)
             Ballot = Ballot(),
             Chosen = Version(),
         };
-        if (reply.Status is ReplyStatus.NoQuorum or ReplyStatus.NoRoom)
+        if (reply.Status is ReplyStatus.NoQuorum or ReplyStatus.DiskFull)
             return reply with { VotesReachable = random.Next(800) };
         if (reply.Status == ReplyStatus.Deposed)
-            return reply with { Given = Version() };
+            return reply with { AssignedVersion = Version() };
         if (reply.Status == ReplyStatus.Invalid)
-            return reply with { Why = $"zu groß: {Long()}" };
+            return reply with { Reason = $"zu groß: {NextUInt64()}" };
         if (reply.Status != ReplyStatus.Done)
             return reply;
         var expiry = Expiry();
         return reply with
         {
             Outcome = (Outcome)random.Next(1, 5),
-            Visible = Version(),
-            Value = Flip() ? Bytes(100) : null,
-            ValueKnown = Flip(),
-            Number = (long)Long(),
-            Kept = Flip(),
+            VisibleVersion = Version(),
+            Value = NextBool() ? Bytes(100) : null,
+            ValueKnown = NextBool(),
+            Number = (long)NextUInt64(),
+            IsOutcomeRecorded = NextBool(),
             ExpiresAt = expiry.At,
             LeaseMs = expiry.LeaseMs,
         };
@@ -382,39 +382,39 @@ internal sealed class RandomMessages(Random random)
             [.. Enumerable.Range(0, members).Select(_ => random.Next(101))],
             random.Next(),
             random.Next(),
-            Flip()
+            NextBool()
         );
     }
 
-    private T[] Many<T>(Func<T> make) => [.. Enumerable.Range(0, random.Next(5)).Select(_ => make())];
+    private T[] RandomArray<T>(Func<T> make) => [.. Enumerable.Range(0, random.Next(5)).Select(_ => make())];
 
-    private bool Flip() => random.Next(2) == 0;
+    private bool NextBool() => random.Next(2) == 0;
 
     private int Member() => random.Next(Members);
 
     private int Shard() => random.Next(Shards);
 
-    private uint Epoch() => Flip() ? 1 : (uint)random.NextInt64(1, (long)uint.MaxValue + 1);
+    private uint Epoch() => NextBool() ? 1 : (uint)random.NextInt64(1, (long)uint.MaxValue + 1);
 
     // The random shift produces numbers of every magnitude, so that every varint length is covered.
-    private ulong Long() => (ulong)random.NextInt64(long.MinValue, long.MaxValue) >> random.Next(64);
+    private ulong NextUInt64() => (ulong)random.NextInt64(long.MinValue, long.MaxValue) >> random.Next(64);
 
     private Key Key() => new([.. Bytes(20), 1]);
 
-    private byte[] Bytes(int most)
+    private byte[] Bytes(int maxLength)
     {
-        var bytes = new byte[random.Next(most)];
+        var bytes = new byte[random.Next(maxLength)];
         random.NextBytes(bytes);
         return bytes;
     }
 
-    private Ballot Ballot() => random.Next(4) == 0 ? default : new Ballot(Epoch(), Long() >> 2, Member(), Long());
+    private Ballot Ballot() => random.Next(4) == 0 ? default : new Ballot(Epoch(), NextUInt64() >> 2, Member(), NextUInt64());
 
-    private EntryVersion HeldVersion() => new(new Ballot(Epoch(), Long() >> 2, Member(), Long()), Long());
+    private EntryVersion NonEmptyVersion() => new(new Ballot(Epoch(), NextUInt64() >> 2, Member(), NextUInt64()), NextUInt64());
 
-    private EntryVersion Version() => random.Next(4) == 0 ? default : HeldVersion();
+    private EntryVersion Version() => random.Next(4) == 0 ? default : NonEmptyVersion();
 
-    private RequestId Id() => new(Long(), Long());
+    private RequestId Id() => new(NextUInt64(), NextUInt64());
 
-    private Lives Lives() => new([.. Enumerable.Range(0, Members).Select(_ => random.Next())]);
+    private CrashVector CrashVector() => new([.. Enumerable.Range(0, Members).Select(_ => random.Next())]);
 }

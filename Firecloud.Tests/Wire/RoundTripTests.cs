@@ -22,13 +22,13 @@ public class RoundTripTests(ITestOutputHelper output)
     public static TheoryData<byte> Kinds => [.. Enum.GetValues<MessageKind>().Select(k => (byte)k)];
 
     [Theory, MemberData(nameof(Kinds))]
-    public void Messages_of_every_kind_survive_the_way(byte kind) =>
+    public void Codec_round_trips_messages_of_every_kind(byte kind) =>
         Gen.Int.Sample(
             seed =>
             {
                 var message = new RandomMessages(new Random(seed)).Next((MessageKind)kind);
                 var frame = RandomMessages.Codec.Encode(message, (uint)seed);
-                Assert.Equal((Codec.Format, (byte)kind, (uint)seed), (frame[0], frame[1], Codec.ClusterOf(frame)));
+                Assert.Equal((Codec.Format, (byte)kind, (uint)seed), (frame[0], frame[1], Codec.PeekClusterId(frame)));
                 Assert.Equal(RandomMessages.Text(message), RandomMessages.Text(RandomMessages.Codec.Decode(frame)));
             },
             iter: 1000
@@ -36,7 +36,7 @@ public class RoundTripTests(ITestOutputHelper output)
 
     // Comparing the re-encoded bytes is cheaper than comparing all fields, so that the test can run millions of cases.
     [Fact]
-    public void Any_message_that_can_be_written_is_read_back()
+    public void Codec_reencodes_any_decoded_message_to_the_same_bytes()
     {
         output.WriteLine($"FIRECLOUD_FUZZ_SEED={Seed} FIRECLOUD_FUZZ_CASES={Cases}");
         var kinds = Enum.GetValues<MessageKind>();
@@ -47,8 +47,8 @@ public class RoundTripTests(ITestOutputHelper output)
             for (var i = part; i < Cases; i += Environment.ProcessorCount)
             {
                 var frame = RandomMessages.Codec.Encode(messages.Next(kinds[random.Next(kinds.Length)]));
-                var again = RandomMessages.Codec.Encode(RandomMessages.Codec.Decode(frame));
-                if (!frame.AsSpan().SequenceEqual(again))
+                var reencoded = RandomMessages.Codec.Encode(RandomMessages.Codec.Decode(frame));
+                if (!frame.AsSpan().SequenceEqual(reencoded))
                     Assert.Fail($"part {part}, case {i}: {Convert.ToHexString(frame)}");
             }
         });
@@ -56,28 +56,28 @@ public class RoundTripTests(ITestOutputHelper output)
 
     // The encoder enforces the same bounds as the decoder, so that a node never sends a message that its peers would reject.
     [Fact]
-    public void What_could_not_be_read_back_is_not_written()
+    public void Encoder_rejects_values_that_the_decoder_would_reject()
     {
-        var ballot = new Ballot(1, Ballot.LastRound, RandomMessages.Members - 1, 5);
-        Accept(ballot, RandomMessages.Shards - 1, new Key("ju")); // The key "ju" belongs to the last shard.
-        Refuse(ballot with { Round = Ballot.LastRound + 1 }, 0, new Key("k"));
-        Refuse(ballot with { Node = RandomMessages.Members }, 0, new Key("k"));
-        Refuse(ballot, RandomMessages.Shards, new Key("k"));
-        Refuse(ballot, 0, default);
+        var ballot = new Ballot(1, Ballot.MaxRound, RandomMessages.Members - 1, 5);
+        AssertRoundTrips(ballot, RandomMessages.Shards - 1, new Key("ju")); // The key "ju" belongs to the last shard.
+        AssertRejected(ballot with { Round = Ballot.MaxRound + 1 }, 0, new Key("k"));
+        AssertRejected(ballot with { Node = RandomMessages.Members }, 0, new Key("k"));
+        AssertRejected(ballot, RandomMessages.Shards, new Key("k"));
+        AssertRejected(ballot, 0, default);
 
         static byte[] Encoded(Ballot ballot, int shard, Key key) =>
             RandomMessages.Codec.Encode(
-                new ReplicaRequest(ballot.Node, 1, ballot.Boot, [new ReplicaItem(ReplicaAsk.Lookup, 1, shard, ballot, key, null)])
+                new ReplicaRequest(ballot.Node, 1, ballot.Boot, [new ReplicaItem(ReplicaOperation.Prepare, 1, shard, ballot, key, null)])
             );
 
-        static void Accept(Ballot ballot, int shard, Key key) => RandomMessages.Codec.Decode(Encoded(ballot, shard, key));
+        static void AssertRoundTrips(Ballot ballot, int shard, Key key) => RandomMessages.Codec.Decode(Encoded(ballot, shard, key));
 
-        static void Refuse(Ballot ballot, int shard, Key key) =>
+        static void AssertRejected(Ballot ballot, int shard, Key key) =>
             Assert.Throws<InvariantViolationException>(() => Encoded(ballot, shard, key));
     }
 
     [Theory, MemberData(nameof(Kinds))]
-    public void A_frame_cut_off_anywhere_is_not_a_message(byte kindValue)
+    public void Decoder_rejects_a_truncated_frame_and_a_frame_with_trailing_bytes(byte kindValue)
     {
         var kind = (MessageKind)kindValue;
         for (var seed = 0; seed < 20; seed++)
@@ -93,7 +93,7 @@ public class RoundTripTests(ITestOutputHelper output)
     }
 
     [Fact]
-    public void Random_and_damaged_bytes_are_a_message_or_a_wire_format_error_and_cost_little_memory()
+    public void Decoder_decodes_or_rejects_random_and_corrupt_bytes_with_bounded_allocation()
     {
         output.WriteLine($"FIRECLOUD_FUZZ_SEED={Seed} FIRECLOUD_FUZZ_CASES={Cases}");
         var random = new Random(Seed);
@@ -104,47 +104,47 @@ public class RoundTripTests(ITestOutputHelper output)
         {
             var bytes =
                 i % 4 == 0
-                    ? Noise(random)
-                    : Damaged(random, RandomMessages.Codec.Encode(messages.Next(kinds[random.Next(kinds.Length)])));
-            valid += Decodes(bytes, $"seed {Seed}, case {i}") ? 1 : 0;
+                    ? RandomBytes(random)
+                    : Corrupt(random, RandomMessages.Codec.Encode(messages.Next(kinds[random.Next(kinds.Length)])));
+            valid += TryDecode(bytes, $"seed {Seed}, case {i}") ? 1 : 0;
         }
         output.WriteLine($"{valid} of {Cases} inputs were valid messages.");
         Assert.InRange(valid, 1, Cases - 1);
     }
 
     [Fact]
-    public void Announced_counts_and_lengths_that_are_not_there_allocate_nothing_of_that_size()
+    public void Decoder_rejects_an_oversized_count_or_length_without_allocating_for_it()
     {
-        byte[] huge = [0xff, 0xff, 0xff, 0xff, 0x07]; // These bytes encode 2^31 - 1 as a varint.
-        byte[] endless = [0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0x01];
-        byte[] none = new byte[8]; // A cluster ID of zero means that the frame belongs to no cluster.
-        byte[] eight = [1, 2, 3, 4, 5, 6, 7, 8];
-        foreach (var count in new[] { huge, endless })
+        byte[] maxInt32 = [0xff, 0xff, 0xff, 0xff, 0x07]; // These bytes encode 2^31 - 1 as a varint.
+        byte[] maxUInt64 = [0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0x01];
+        byte[] noClusterId = new byte[8]; // A cluster ID of zero means that the frame belongs to no cluster.
+        byte[] eightBytes = [1, 2, 3, 4, 5, 6, 7, 8];
+        foreach (var count in new[] { maxInt32, maxUInt64 })
         {
             byte[][] frames =
             [
-                [1, 1, .. none, 0, 1, .. eight, .. count],
-                [1, 2, .. none, 0, 1, .. eight, 0, 0, 0, 0, .. count],
-                [1, 3, .. none, .. eight, 1, .. count],
-                [1, 4, .. none, 0, .. count],
-                [1, 5, .. none, 0, .. count],
-                [1, 7, .. none, 0, .. eight, .. eight, .. eight, .. eight, 1, .. count],
-                [1, 9, .. none, .. count],
-                [1, 11, .. none, 0, 1, 1, 1, 1, .. count],
-                [1, 11, .. none, 0, 1, 1, 1, 1, 1, .. count],
-                [1, 15, .. none, 0, .. eight, 0, 0, 0, 0, .. count],
-                [1, 17, .. none, 0, .. eight, 0, 0, 0, 0, 0, 0, 0, .. count],
-                [1, 18, .. none, 0, .. eight, .. count],
-                [1, 19, .. none, 0, .. eight, 0, .. count],
-                [1, 20, .. none, 0, .. eight, .. count],
-                [1, 21, .. none, 0, .. eight, .. count],
-                [1, 22, .. none, 0, .. eight, .. count],
-                [1, 23, .. none, 0, .. eight, .. count],
-                [1, 24, .. none, 0, .. count],
-                [1, 24, .. none, 0, 0, .. count],
-                [1, 26, .. none, 1, .. count],
-                [1, 27, .. none, 1, .. eight, 0, 0, .. count],
-                [1, 28, .. none, 0, 1, .. eight, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, .. count],
+                [1, 1, .. noClusterId, 0, 1, .. eightBytes, .. count],
+                [1, 2, .. noClusterId, 0, 1, .. eightBytes, 0, 0, 0, 0, .. count],
+                [1, 3, .. noClusterId, .. eightBytes, 1, .. count],
+                [1, 4, .. noClusterId, 0, .. count],
+                [1, 5, .. noClusterId, 0, .. count],
+                [1, 7, .. noClusterId, 0, .. eightBytes, .. eightBytes, .. eightBytes, .. eightBytes, 1, .. count],
+                [1, 9, .. noClusterId, .. count],
+                [1, 11, .. noClusterId, 0, 1, 1, 1, 1, .. count],
+                [1, 11, .. noClusterId, 0, 1, 1, 1, 1, 1, .. count],
+                [1, 15, .. noClusterId, 0, .. eightBytes, 0, 0, 0, 0, .. count],
+                [1, 17, .. noClusterId, 0, .. eightBytes, 0, 0, 0, 0, 0, 0, 0, .. count],
+                [1, 18, .. noClusterId, 0, .. eightBytes, .. count],
+                [1, 19, .. noClusterId, 0, .. eightBytes, 0, .. count],
+                [1, 20, .. noClusterId, 0, .. eightBytes, .. count],
+                [1, 21, .. noClusterId, 0, .. eightBytes, .. count],
+                [1, 22, .. noClusterId, 0, .. eightBytes, .. count],
+                [1, 23, .. noClusterId, 0, .. eightBytes, .. count],
+                [1, 24, .. noClusterId, 0, .. count],
+                [1, 24, .. noClusterId, 0, 0, .. count],
+                [1, 26, .. noClusterId, 1, .. count],
+                [1, 27, .. noClusterId, 1, .. eightBytes, 0, 0, .. count],
+                [1, 28, .. noClusterId, 0, 1, .. eightBytes, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, .. count],
             ];
             foreach (var frame in frames)
             {
@@ -170,13 +170,13 @@ public class RoundTripTests(ITestOutputHelper output)
     [InlineData("01010000000000000000000001020304050607080000", "epoch 0")]
     [InlineData("010100000000000000000081808080100102030405060708", "Epoch 4294967297")]
     [InlineData("0108000000000000000000", "trailing bytes after its message")]
-    public void Errors_name_the_value_and_the_limit(string hex, string message)
+    public void Decoder_errors_state_the_invalid_value_and_the_limit(string hex, string message)
     {
         var e = Assert.Throws<MalformedBytesException>(() => RandomMessages.Codec.Decode(Convert.FromHexString(hex)));
         Assert.Contains(message, e.Message, StringComparison.Ordinal);
     }
 
-    private static bool Decodes(byte[] bytes, string which)
+    private static bool TryDecode(byte[] bytes, string caseName)
     {
         var before = GC.GetAllocatedBytesForCurrentThread();
         try
@@ -190,7 +190,7 @@ public class RoundTripTests(ITestOutputHelper output)
         }
         catch (Exception e)
         {
-            Assert.Fail($"{which}: {e}\n{Convert.ToHexString(bytes)}");
+            Assert.Fail($"{caseName}: {e}\n{Convert.ToHexString(bytes)}");
             return false;
         }
         finally
@@ -198,11 +198,11 @@ public class RoundTripTests(ITestOutputHelper output)
             // In the worst case, two bytes on the wire decode to an item of a few hundred bytes in memory.
             var allocated = GC.GetAllocatedBytesForCurrentThread() - before;
             if (allocated > 100_000 + 200 * bytes.Length)
-                Assert.Fail($"{which}: decoding {bytes.Length} bytes allocated {allocated} bytes.");
+                Assert.Fail($"{caseName}: decoding {bytes.Length} bytes allocated {allocated} bytes.");
         }
     }
 
-    private static byte[] Noise(Random random)
+    private static byte[] RandomBytes(Random random)
     {
         var bytes = new byte[random.Next(1, 200)];
         random.NextBytes(bytes);
@@ -213,7 +213,7 @@ public class RoundTripTests(ITestOutputHelper output)
         return bytes;
     }
 
-    private static byte[] Damaged(Random random, byte[] frame)
+    private static byte[] Corrupt(Random random, byte[] frame)
     {
         var bytes = frame.ToList();
         for (var change = random.Next(1, 4); change > 0; change--)

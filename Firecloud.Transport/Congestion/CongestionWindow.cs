@@ -17,7 +17,7 @@ internal sealed class CongestionWindow(long initialBytes, long maxBytes)
     /// The minimum congestion window in bytes, about the ten 1,500-byte packets of the initial window in RFC 9002. The value is
     /// small so that the windows of hundreds of clients fit into the socket buffer of an overloaded receiver.
     /// </summary>
-    public const long LeastBytes = 16 * 1024;
+    public const long MinBytes = 16 * 1024;
 
     /// <summary>
     /// The loss rate, in percent, above which the network is considered congested. Random loss of 10 % usually stays below this
@@ -28,28 +28,28 @@ internal sealed class CongestionWindow(long initialBytes, long maxBytes)
     /// <summary>
     /// The minimum number of packets from which a loss rate is calculated. Smaller samples are dominated by random loss.
     /// </summary>
-    public const int Sample = 48;
+    public const int MinSamplePackets = 48;
 
     /// <summary>
     /// The number of lost packets that triggers a loss rate check even if the sample is incomplete, so that a small window also
     /// detects congestion.
     /// </summary>
-    public const int ManyLost = 10;
+    public const int EarlyCheckLossCount = 10;
 
     /// <summary>In congestion avoidance, the window grows per round trip by the maximum window divided by this value.</summary>
-    private const int GrowthPart = 256;
+    private const int GrowthDivisor = 256;
 
-    private long _slowStartUntilBytes = long.MaxValue;
-    private long _shrunkAtUs = -1;
+    private long _slowStartThresholdBytes = long.MaxValue;
+    private long _recoveryStartUs = -1;
     private long _roundStartUs = -1;
     private long _credit;
     private int _acked;
     private int _lost;
 
     /// <summary>Gets the current congestion window in bytes.</summary>
-    public long Bytes { get; private set; } = Math.Clamp(initialBytes, LeastBytes, Math.Max(LeastBytes, maxBytes));
+    public long Bytes { get; private set; } = Math.Clamp(initialBytes, MinBytes, Math.Max(MinBytes, maxBytes));
 
-    private long MostBytes { get; } = Math.Max(LeastBytes, maxBytes);
+    private long MaxBytes { get; } = Math.Max(MinBytes, maxBytes);
 
     /// <summary>
     /// Records an acknowledged packet. The caller must first report the losses detected from the same ACK frame.
@@ -60,52 +60,52 @@ internal sealed class CongestionWindow(long initialBytes, long maxBytes)
     /// <param name="nowUs">The current time in microseconds.</param>
     public void OnAcked(int bytes, long sentAtUs, long bytesInFlight, long nowUs)
     {
-        if (sentAtUs > _shrunkAtUs)
+        if (sentAtUs > _recoveryStartUs)
             _acked++;
         if (sentAtUs > _roundStartUs)
         {
             _roundStartUs = nowUs;
             EndRound(nowUs);
         }
-        if (sentAtUs <= _shrunkAtUs || bytesInFlight < Bytes / 2)
+        if (sentAtUs <= _recoveryStartUs || bytesInFlight < Bytes / 2)
             return; // Do not grow the window during the recovery period or while the sender is application-limited.
-        if (Bytes < _slowStartUntilBytes)
+        if (Bytes < _slowStartThresholdBytes)
         {
-            Bytes = Math.Min(MostBytes, Bytes + bytes);
+            Bytes = Math.Min(MaxBytes, Bytes + bytes);
             return;
         }
-        _credit += bytes * Math.Max(1, MostBytes / GrowthPart);
-        Bytes = Math.Min(MostBytes, Bytes + (_credit / Bytes));
+        _credit += bytes * Math.Max(1, MaxBytes / GrowthDivisor);
+        Bytes = Math.Min(MaxBytes, Bytes + (_credit / Bytes));
         _credit %= Bytes;
     }
 
     /// <summary>Records a lost packet. Packets sent before the last window reduction are ignored.</summary>
     public void OnLost(long sentAtUs)
     {
-        if (sentAtUs > _shrunkAtUs)
+        if (sentAtUs > _recoveryStartUs)
             _lost++;
     }
 
     /// <summary>Corrects the loss count for packets that were declared lost but were acknowledged later.</summary>
-    public void OnSpurious(int packets) => _lost = Math.Max(0, _lost - packets);
+    public void OnSpuriousLoss(int packets) => _lost = Math.Max(0, _lost - packets);
 
     /// <summary>Resets the window to its minimum after persistent congestion (RFC 9002, section 7.6.2).</summary>
     public void OnPersistentCongestion()
     {
-        Bytes = LeastBytes;
+        Bytes = MinBytes;
         (_credit, _acked, _lost) = (0, 0, 0);
     }
 
     private void EndRound(long nowUs)
     {
-        var all = _acked + _lost;
-        if (all < Sample && _lost < ManyLost)
+        var total = _acked + _lost;
+        if (total < MinSamplePackets && _lost < EarlyCheckLossCount)
             return;
-        if (100 * _lost > LossPercent * all)
+        if (100 * _lost > LossPercent * total)
         {
             // Reduce the window in proportion to the loss rate, by a factor between 0.5 (NewReno) and 0.7 (CUBIC).
-            Bytes = Math.Max(LeastBytes, Bytes * Math.Clamp(100 - (100 * _lost / all), 50, 70) / 100);
-            (_slowStartUntilBytes, _shrunkAtUs, _credit) = (Bytes, nowUs, 0);
+            Bytes = Math.Max(MinBytes, Bytes * Math.Clamp(100 - (100 * _lost / total), 50, 70) / 100);
+            (_slowStartThresholdBytes, _recoveryStartUs, _credit) = (Bytes, nowUs, 0);
         }
         (_acked, _lost) = (0, 0);
     }

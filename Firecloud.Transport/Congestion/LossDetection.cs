@@ -14,10 +14,10 @@ namespace Firecloud.Transport.Congestion;
 internal readonly record struct FrameRecord(FrameType Type, long Id, Association? Association, long Offset, int Length);
 
 /// <summary>Selects the paths over which a datagram is sent when several paths to the peer exist.</summary>
-internal enum SentWay
+internal enum PathSelection
 {
-    Route, // Use the path that the routing table selects.
-    Second, // Use the secondary path. The datagram only acknowledges packets that were sent over the secondary path.
+    Primary, // Use the path that the routing table selects.
+    Secondary, // Use the secondary path. The datagram only acknowledges packets that were sent over the secondary path.
     Both, // Use the primary and the secondary path, because packet loss is suspected.
     All, // Use every possible path, because the primary and the secondary path both failed.
 }
@@ -39,20 +39,20 @@ internal sealed class SentPacket
     /// Gets or sets whether a probe timeout has already queued the frames for retransmission, so that a later loss does not queue
     /// them again.
     /// </summary>
-    public bool Requeued { get; set; }
+    public bool IsRequeued { get; set; }
 
     /// <summary>Gets or sets the paths over which the packet was sent.</summary>
-    public SentWay Way { get; set; }
+    public PathSelection Paths { get; set; }
 
     /// <summary>
     /// Gets or sets whether the packet was acknowledged or declared lost and can be removed from the list of sent packets.
     /// </summary>
-    public bool Done { get; set; }
+    public bool IsResolved { get; set; }
 }
 
 internal sealed class LossDetection(RttEstimator rtt, long maxAckDelayUs, long initialProbeUs, long minProbeUs, long maxProbeUs)
 {
-    private readonly Reordering _reordering = new();
+    private readonly ReorderingThresholds _reordering = new();
     // Sorted by packet number. The entries before index _head are no longer in use.
     private readonly List<SentPacket> _sent = [];
     private int _head;
@@ -62,7 +62,7 @@ internal sealed class LossDetection(RttEstimator rtt, long maxAckDelayUs, long i
     /// Gets the pool of reusable packets. The caller must finish processing acknowledged and lost packets before it builds the
     /// next packet, because they may already be in this pool.
     /// </summary>
-    public Stack<SentPacket> Spare { get; } = new();
+    public Stack<SentPacket> Pool { get; } = new();
 
     public long LargestAcked { get; private set; } = -1;
 
@@ -77,7 +77,7 @@ internal sealed class LossDetection(RttEstimator rtt, long maxAckDelayUs, long i
     /// Gets the time, in microseconds, at which the time threshold declares the next packet lost, or long.MaxValue if there is no
     /// such packet.
     /// </summary>
-    public long LossAtUs { get; private set; } = long.MaxValue;
+    public long LossTimeUs { get; private set; } = long.MaxValue;
 
     /// <summary>
     /// Gets the probe timeout (PTO) in microseconds, which doubles with each probe. Unlike in RFC 9002, section 6.2.1, the timer
@@ -98,7 +98,7 @@ internal sealed class LossDetection(RttEstimator rtt, long maxAckDelayUs, long i
     /// <summary>
     /// Gets the time at which the loss detection timer must fire, in microseconds, or long.MaxValue if no packet is in flight.
     /// </summary>
-    public long DeadlineUs => PacketsInFlight == 0 ? long.MaxValue : Math.Min(LossAtUs, _waitingSinceUs + ProbeTimeoutUs);
+    public long DeadlineUs => PacketsInFlight == 0 ? long.MaxValue : Math.Min(LossTimeUs, _waitingSinceUs + ProbeTimeoutUs);
 
     public void OnSent(SentPacket packet)
     {
@@ -125,13 +125,13 @@ internal sealed class LossDetection(RttEstimator rtt, long maxAckDelayUs, long i
         {
             for (var i = IndexOf(range.Start); i < _sent.Count && _sent[i].Number < range.End; i++)
             {
-                if (!_sent[i].Done)
-                    Finish(_sent[i], acked);
+                if (!_sent[i].IsResolved)
+                    Resolve(_sent[i], acked);
             }
         }
         LargestAcked = Math.Max(LargestAcked, ack.Largest);
         if (acked.Count > before)
-            Sample(ack, nowUs, acked, before);
+            UpdateRtt(ack, nowUs, acked, before);
         var spurious = _reordering.OnAck(ack, acked.Count - before);
         DetectLost(nowUs, lost);
         Trim();
@@ -141,20 +141,20 @@ internal sealed class LossDetection(RttEstimator rtt, long maxAckDelayUs, long i
     /// <summary>Declares packets lost that exceed the packet threshold or the time threshold (RFC 9002, section 6.1).</summary>
     public void DetectLost(long nowUs, List<SentPacket> lost)
     {
-        LossAtUs = long.MaxValue;
-        var delayUs = Math.Max(_reordering.Eighths * Math.Max(rtt.SmoothedUs, rtt.LatestUs) / 8, RttEstimator.GranularityUs);
+        LossTimeUs = long.MaxValue;
+        var delayUs = Math.Max(_reordering.TimeThresholdEighths * Math.Max(rtt.SmoothedUs, rtt.LatestUs) / 8, RttEstimator.GranularityUs);
         for (var i = _head; i < _sent.Count && _sent[i].Number < LargestAcked; i++)
         {
             var packet = _sent[i];
-            if (packet.Done)
+            if (packet.IsResolved)
                 continue;
-            if (packet.Number <= LargestAcked - _reordering.Packets || packet.SentAtUs + delayUs <= nowUs)
+            if (packet.Number <= LargestAcked - _reordering.PacketThreshold || packet.SentAtUs + delayUs <= nowUs)
             {
                 _reordering.OnLost(packet.Number);
-                Finish(packet, lost);
+                Resolve(packet, lost);
             }
             else
-                LossAtUs = Math.Min(LossAtUs, packet.SentAtUs + delayUs);
+                LossTimeUs = Math.Min(LossTimeUs, packet.SentAtUs + delayUs);
         }
         Trim();
     }
@@ -163,38 +163,38 @@ internal sealed class LossDetection(RttEstimator rtt, long maxAckDelayUs, long i
     /// <param name="nowUs">The current time in microseconds.</param>
     /// <param name="oldest">The list that receives up to <paramref name="count"/> packets. The packets remain in flight.</param>
     /// <param name="count">The maximum number of packets to select.</param>
-    public void OnProbe(long nowUs, List<SentPacket> oldest, int count)
+    public void OnProbeTimeout(long nowUs, List<SentPacket> oldest, int count)
     {
         (ProbeCount, _waitingSinceUs) = (ProbeCount + 1, nowUs);
         // Select earlier probe packets first. They have higher packet numbers but carry the oldest stream data, without which the
         // receiver cannot deliver later data.
         for (var i = _head; i < _sent.Count && oldest.Count < count; i++)
         {
-            if (_sent[i] is { Done: false, Requeued: false, Way: SentWay.Both or SentWay.All })
+            if (_sent[i] is { IsResolved: false, IsRequeued: false, Paths: PathSelection.Both or PathSelection.All })
                 oldest.Add(_sent[i]);
         }
         for (var i = _head; i < _sent.Count && oldest.Count < count; i++)
         {
-            if (_sent[i] is { Done: false, Requeued: false, Way: SentWay.Route or SentWay.Second })
+            if (_sent[i] is { IsResolved: false, IsRequeued: false, Paths: PathSelection.Primary or PathSelection.Secondary })
                 oldest.Add(_sent[i]);
         }
     }
 
     /// <summary>
-    /// Declares the oldest packets lost until at most <paramref name="keep"/> remain in flight, which bounds the memory used by a
+    /// Declares the oldest packets lost until at most <paramref name="maxInFlight"/> remain in flight, which bounds the memory used by a
     /// dead link.
     /// </summary>
-    public void GiveUp(int keep, List<SentPacket> lost)
+    public void AbandonOldest(int maxInFlight, List<SentPacket> lost)
     {
-        for (var i = _head; i < _sent.Count && PacketsInFlight > keep; i++)
+        for (var i = _head; i < _sent.Count && PacketsInFlight > maxInFlight; i++)
         {
-            if (!_sent[i].Done)
-                Finish(_sent[i], lost);
+            if (!_sent[i].IsResolved)
+                Resolve(_sent[i], lost);
         }
         Trim();
     }
 
-    private void Sample(AckFrame ack, long nowUs, List<SentPacket> acked, int first)
+    private void UpdateRtt(AckFrame ack, long nowUs, List<SentPacket> acked, int first)
     {
         (ProbeCount, _waitingSinceUs) = (0, nowUs);
         for (var i = first; i < acked.Count; i++)
@@ -206,19 +206,19 @@ internal sealed class LossDetection(RttEstimator rtt, long maxAckDelayUs, long i
         }
     }
 
-    private void Finish(SentPacket packet, List<SentPacket> to)
+    private void Resolve(SentPacket packet, List<SentPacket> destination)
     {
-        packet.Done = true;
+        packet.IsResolved = true;
         BytesInFlight -= packet.Bytes;
         PacketsInFlight--;
         Invariant.That(BytesInFlight >= 0 && PacketsInFlight >= 0);
-        to.Add(packet);
+        destination.Add(packet);
     }
 
     private void Trim()
     {
-        while (_head < _sent.Count && _sent[_head].Done)
-            Spare.Push(_sent[_head++]);
+        while (_head < _sent.Count && _sent[_head].IsResolved)
+            Pool.Push(_sent[_head++]);
         if (_head < 256 && _head < _sent.Count)
             return;
         if (_head * 2 < _sent.Count)

@@ -10,15 +10,15 @@
 // A lost probe does not indicate congestion, so the session must not report it to the congestion window.
 namespace Firecloud.Transport.Congestion;
 
-/// <param name="max">
-/// The largest UDP payload size to probe, in bytes. A value of <see cref="Base"/> or less disables the search.
+/// <param name="maxSize">
+/// The largest UDP payload size to probe, in bytes. A value of <see cref="BaseSize"/> or less disables the search.
 /// </param>
-internal sealed class PathMtu(int max)
+internal sealed class PathMtu(int maxSize)
 {
     /// <summary>
     /// The UDP payload size, in bytes, that every path is assumed to support (RFC 8899, section 5.1.2, and RFC 9000, section 14).
     /// </summary>
-    public const int Base = 1_200;
+    public const int BaseSize = 1_200;
 
     /// <summary>The number of lost probes after which a size is considered unsupported (RFC 8899, section 5.1.2).</summary>
     public const int MaxProbes = 3;
@@ -36,25 +36,25 @@ internal sealed class PathMtu(int max)
     public const long RaiseAfterUs = 600_000_000;
 
     /// <summary>The search ends when the confirmed size and the failed size differ by at most this many bytes.</summary>
-    private const int Precision = 16;
+    private const int PrecisionBytes = 16;
 
     // UDP payload sizes of common links: the UDP maximum, about a half and a quarter of it for loopback, Ethernet jumbo frames
     // with IPv4 and IPv6, standard Ethernet with IPv4 and IPv6, and Ethernet with a tunnel.
-    private static readonly int[] Common = [65_507, 32_768, 16_384, 8_972, 8_952, 1_472, 1_452, 1_372];
+    private static readonly int[] CommonSizes = [65_507, 32_768, 16_384, 8_972, 8_952, 1_472, 1_452, 1_372];
 
-    private readonly int _max = Math.Max(max, Base);
-    private int _tooLarge = Math.Max(max, Base) + 1; // The smallest size that is assumed to fail.
-    private int _first = Math.Max(max, Base); // This size is probed first if it lies within the search range.
-    private int _probing; // The size of the probe in flight, or 0 if there is none.
+    private readonly int _maxSize = Math.Max(maxSize, BaseSize);
+    private int _failedSize = Math.Max(maxSize, BaseSize) + 1; // The smallest size that is assumed to fail.
+    private int _preferredSize = Math.Max(maxSize, BaseSize); // This size is probed first if it lies within the search range.
+    private int _inFlightProbeSize; // The size of the probe in flight, or 0 if there is none.
     private int _probesLost;
-    private int _vanished; // The number of consecutive lost datagrams that were larger than the base size.
+    private int _consecutiveLargeLosses; // The number of consecutive lost datagrams that were larger than the base size.
     // The size of the smallest of the consecutively lost datagrams, in bytes.
-    private int _leastVanished = int.MaxValue;
+    private int _minLostSize = int.MaxValue;
     private bool _smallerAcked;
     private long _raiseAtUs = long.MaxValue;
 
     /// <summary>Gets the current maximum UDP payload size in bytes, which is the largest size known to work.</summary>
-    public int Size { get; private set; } = Base;
+    public int Size { get; private set; } = BaseSize;
 
     /// <summary>Gets the number of path MTU black holes detected.</summary>
     public long BlackHoles { get; private set; }
@@ -65,26 +65,26 @@ internal sealed class PathMtu(int max)
     public long DeadlineUs => _raiseAtUs;
 
     /// <summary>Gets the size of the probe to send now, in bytes, or 0 if no probe is due.</summary>
-    public int ProbeSize => _probing > 0 ? 0 : Candidate;
+    public int ProbeSize => _inFlightProbeSize > 0 ? 0 : NextProbeSize;
 
-    private int Candidate
+    private int NextProbeSize
     {
         get
         {
-            if (_tooLarge - Size <= Precision && !IsBetween(_first))
+            if (_failedSize - Size <= PrecisionBytes && !IsInSearchRange(_preferredSize))
                 return 0;
-            if (IsBetween(_first))
-                return _first;
-            foreach (var size in Common)
+            if (IsInSearchRange(_preferredSize))
+                return _preferredSize;
+            foreach (var size in CommonSizes)
             {
-                if (IsBetween(size))
+                if (IsInSearchRange(size))
                     return size;
             }
-            return Size + ((_tooLarge - Size) / 2);
+            return Size + ((_failedSize - Size) / 2);
         }
     }
 
-    public void OnProbeSent(int size) => _probing = size;
+    public void OnProbeSent(int size) => _inFlightProbeSize = size;
 
     /// <summary>Records an acknowledged datagram.</summary>
     /// <param name="size">The size of the datagram in bytes.</param>
@@ -92,14 +92,14 @@ internal sealed class PathMtu(int max)
     /// <param name="nowUs">The current time in microseconds.</param>
     public void OnAcked(int size, bool isProbe, long nowUs)
     {
-        if (size >= _leastVanished)
-            (_vanished, _leastVanished, _smallerAcked) = (0, int.MaxValue, false);
+        if (size >= _minLostSize)
+            (_consecutiveLargeLosses, _minLostSize, _smallerAcked) = (0, int.MaxValue, false);
         else
             _smallerAcked = true;
         // Ignore the acknowledgement of a probe that was sent before the last fallback to the base size.
-        if (!isProbe || size != _probing)
+        if (!isProbe || size != _inFlightProbeSize)
             return;
-        (_probing, _probesLost, Size) = (0, 0, size);
+        (_inFlightProbeSize, _probesLost, Size) = (0, 0, size);
         EndSearch(nowUs);
     }
 
@@ -111,19 +111,19 @@ internal sealed class PathMtu(int max)
     {
         if (isProbe)
         {
-            if (size != _probing)
+            if (size != _inFlightProbeSize)
                 return;
-            _probing = 0;
+            _inFlightProbeSize = 0;
             if (++_probesLost < MaxProbes)
                 return;
-            (_tooLarge, _probesLost) = (size, 0);
+            (_failedSize, _probesLost) = (size, 0);
             EndSearch(nowUs);
         }
-        else if (size > Base)
+        else if (size > BaseSize)
         {
-            if (_vanished++ == 0)
+            if (_consecutiveLargeLosses++ == 0)
                 _smallerAcked = false;
-            _leastVanished = Math.Min(_leastVanished, size);
+            _minLostSize = Math.Min(_minLostSize, size);
         }
     }
 
@@ -132,9 +132,9 @@ internal sealed class PathMtu(int max)
     /// acknowledgements of an ACK frame.
     /// </summary>
     /// <returns>True if the size was reset to the base size.</returns>
-    public bool FellIntoBlackHole()
+    public bool DetectBlackHole()
     {
-        if (_vanished < BlackHoleLosses || !_smallerAcked || Size == Base)
+        if (_consecutiveLargeLosses < BlackHoleLosses || !_smallerAcked || Size == BaseSize)
             return false;
         BlackHoles++;
         OnPathChanged();
@@ -147,10 +147,10 @@ internal sealed class PathMtu(int max)
     /// </summary>
     public void OnPathChanged()
     {
-        if (Size > Base)
-            _first = Size;
-        (Size, _tooLarge, _probing, _probesLost, _raiseAtUs) = (Base, _max + 1, 0, 0, long.MaxValue);
-        (_vanished, _leastVanished, _smallerAcked) = (0, int.MaxValue, false);
+        if (Size > BaseSize)
+            _preferredSize = Size;
+        (Size, _failedSize, _inFlightProbeSize, _probesLost, _raiseAtUs) = (BaseSize, _maxSize + 1, 0, 0, long.MaxValue);
+        (_consecutiveLargeLosses, _minLostSize, _smallerAcked) = (0, int.MaxValue, false);
     }
 
     /// <summary>Restarts the search for a larger size if the raise timer has expired.</summary>
@@ -158,14 +158,14 @@ internal sealed class PathMtu(int max)
     {
         if (nowUs < _raiseAtUs)
             return;
-        (_tooLarge, _raiseAtUs) = (_max + 1, long.MaxValue);
+        (_failedSize, _raiseAtUs) = (_maxSize + 1, long.MaxValue);
     }
 
-    private bool IsBetween(int size) => size > Size && size < _tooLarge;
+    private bool IsInSearchRange(int size) => size > Size && size < _failedSize;
 
     private void EndSearch(long nowUs)
     {
-        if (Candidate == 0 && Size < _max)
+        if (NextProbeSize == 0 && Size < _maxSize)
             _raiseAtUs = nowUs + RaiseAfterUs;
     }
 }

@@ -7,7 +7,7 @@ namespace Firecloud.Transport.Congestion;
 internal sealed class PathState(CongestionWindow window, PathMtu mtu)
 {
     /// <summary>The loss rate, in percent, from which random loss is worth mitigating.</summary>
-    private const double ChancePercent = 1;
+    private const double MinRandomLossPercent = 1;
 
     private readonly LossRate _losses = new();
 
@@ -21,8 +21,8 @@ internal sealed class PathState(CongestionWindow window, PathMtu mtu)
     /// Gets whether the path loses packets at random rather than through congestion. The loss is considered random if the RTT
     /// stays low, because an overflowing buffer increases the RTT.
     /// </summary>
-    public bool LosesByChance =>
-        _losses.Percent is >= ChancePercent and <= CongestionWindow.LossPercent
+    public bool HasRandomLoss =>
+        _losses.Percent is >= MinRandomLossPercent and <= CongestionWindow.LossPercent
         && Rtt.SmoothedUs <= (2 * Rtt.MinUs) + RttEstimator.GranularityUs;
 
     /// <summary>Records an acknowledged packet.</summary>
@@ -49,9 +49,9 @@ internal sealed class PathState(CongestionWindow window, PathMtu mtu)
     }
 
     /// <summary>Corrects the loss statistics for packets that were declared lost but were acknowledged later.</summary>
-    public void OnSpurious(int packets)
+    public void OnSpuriousLoss(int packets)
     {
-        Window.OnSpurious(packets);
-        _losses.OnSpurious(packets);
+        Window.OnSpuriousLoss(packets);
+        _losses.OnSpuriousLoss(packets);
     }
 }

@@ -10,32 +10,32 @@ internal sealed class AckRanges
     /// The maximum number of ranges kept for duplicate detection. The replay window of encrypted sessions requires at least this
     /// many.
     /// </summary>
-    public const int MaxKept = 256;
+    public const int MaxTrackedRanges = 256;
 
     /// <summary>
     /// The maximum number of ranges in one ACK frame, which lists the newest ranges first. 32 ranges take up to about 200 bytes.
     /// </summary>
-    public const int MaxPerFrame = 32;
+    public const int MaxRangesPerFrame = 32;
 
-    private readonly RangeSet _seen = new();
-    private long _floor;
+    private readonly RangeSet _received = new();
+    private long _minAcceptedNumber;
 
     public long Largest { get; private set; } = -1;
 
-    public int Count => _seen.Count;
+    public int Count => _received.Count;
 
     /// <summary>Records a received packet number.</summary>
     /// <returns>False if the packet is a duplicate or is too old to be checked.</returns>
     public bool Add(long number)
     {
-        if (number < _floor || _seen.Add(number, number + 1) == 0)
+        if (number < _minAcceptedNumber || _received.Add(number, number + 1) == 0)
             return false;
         if (number > Largest)
             Largest = number;
-        if (_seen.Count > MaxKept)
+        if (_received.Count > MaxTrackedRanges)
         {
-            _floor = _seen[0].End;
-            _seen.RemoveAt(0);
+            _minAcceptedNumber = _received[0].End;
+            _received.RemoveAt(0);
         }
         return true;
     }
@@ -44,39 +44,39 @@ internal sealed class AckRanges
     /// Writes an ACK frame: the type, the largest packet number, the delay, the number of additional ranges, and then alternating
     /// range lengths and gaps, each minus one.
     /// </summary>
-    /// <param name="to">The destination buffer, which must hold at least <see cref="MaxFrameSize"/> bytes.</param>
+    /// <param name="destination">The destination buffer, which must hold at least <see cref="MaxFrameSize"/> bytes.</param>
     /// <param name="delayUs">The time since the packet with the largest number was received, in microseconds.</param>
     /// <returns>The number of bytes written.</returns>
-    public int WriteFrame(Span<byte> to, long delayUs)
+    public int WriteFrame(Span<byte> destination, long delayUs)
     {
-        Invariant.That(_seen.Count > 0);
-        var count = Math.Min(_seen.Count, MaxPerFrame);
-        var top = _seen[_seen.Count - 1];
-        to[0] = (byte)FrameType.Ack;
-        var at = 1;
-        at += Varint.Write(to[at..], (ulong)(top.End - 1));
-        at += Varint.Write(to[at..], (ulong)Math.Clamp(delayUs, 0, 1 << 29));
-        at += Varint.Write(to[at..], (ulong)(count - 1));
-        at += Varint.Write(to[at..], (ulong)(top.Length - 1));
-        for (var i = _seen.Count - 2; i >= _seen.Count - count; i--)
+        Invariant.That(_received.Count > 0);
+        var count = Math.Min(_received.Count, MaxRangesPerFrame);
+        var top = _received[_received.Count - 1];
+        destination[0] = (byte)FrameType.Ack;
+        var offset = 1;
+        offset += Varint.Write(destination[offset..], (ulong)(top.End - 1));
+        offset += Varint.Write(destination[offset..], (ulong)Math.Clamp(delayUs, 0, 1 << 29));
+        offset += Varint.Write(destination[offset..], (ulong)(count - 1));
+        offset += Varint.Write(destination[offset..], (ulong)(top.Length - 1));
+        for (var i = _received.Count - 2; i >= _received.Count - count; i--)
         {
-            at += Varint.Write(to[at..], (ulong)(_seen[i + 1].Start - _seen[i].End - 1));
-            at += Varint.Write(to[at..], (ulong)(_seen[i].Length - 1));
+            offset += Varint.Write(destination[offset..], (ulong)(_received[i + 1].Start - _received[i].End - 1));
+            offset += Varint.Write(destination[offset..], (ulong)(_received[i].Length - 1));
         }
-        return at;
+        return offset;
     }
 
     /// <summary>
     /// The maximum size of an ACK frame in bytes: the type byte, three varints, and two varints per range, with up to 8 bytes per
     /// varint.
     /// </summary>
-    public const int MaxFrameSize = 1 + (3 * 8) + (MaxPerFrame * 16);
+    public const int MaxFrameSize = 1 + (3 * 8) + (MaxRangesPerFrame * 16);
 }
 
 /// <summary>A parsed ACK frame. The instance is reused to avoid allocations.</summary>
 internal sealed class AckFrame
 {
-    private readonly Span64[] _ranges = new Span64[AckRanges.MaxPerFrame];
+    private readonly Span64[] _ranges = new Span64[AckRanges.MaxRangesPerFrame];
 
     public long Largest { get; private set; }
 
@@ -93,15 +93,15 @@ internal sealed class AckFrame
 
     /// <summary>Parses the fields of an ACK frame that follow the type byte.</summary>
     /// <returns>False if the frame is truncated, has too many ranges or contains a negative packet number.</returns>
-    public bool TryRead(ref ReadOnlySpan<byte> from)
+    public bool TryRead(ref ReadOnlySpan<byte> source)
     {
         Count = 0;
         if (
-            !Varint.TryRead(ref from, out var largest)
-            || !Varint.TryRead(ref from, out var delay)
-            || !Varint.TryRead(ref from, out var more)
-            || !Varint.TryRead(ref from, out var length)
-            || more >= AckRanges.MaxPerFrame
+            !Varint.TryRead(ref source, out var largest)
+            || !Varint.TryRead(ref source, out var delay)
+            || !Varint.TryRead(ref source, out var additionalRanges)
+            || !Varint.TryRead(ref source, out var length)
+            || additionalRanges >= AckRanges.MaxRangesPerFrame
             || length > largest
         )
         {
@@ -109,9 +109,9 @@ internal sealed class AckFrame
         }
         (Largest, DelayUs) = (largest, delay);
         _ranges[Count++] = new Span64(largest - length, largest + 1);
-        for (var low = largest - length; more > 0; more--)
+        for (var low = largest - length; additionalRanges > 0; additionalRanges--)
         {
-            if (!Varint.TryRead(ref from, out var gap) || !Varint.TryRead(ref from, out length))
+            if (!Varint.TryRead(ref source, out var gap) || !Varint.TryRead(ref source, out length))
                 return false;
             var end = low - gap - 1;
             low = end - length - 1;

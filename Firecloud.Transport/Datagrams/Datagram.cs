@@ -50,23 +50,23 @@ internal readonly record struct DatagramHeader(
 {
     public const byte Magic = 0xF1;
     public const int Size = 24;
-    public const int KeyIdAt = 3;
-    public const int NumberAt = 16;
+    public const int KeyIdOffset = 3;
+    public const int NumberOffset = 16;
 
     /// <summary>The origin or destination ID of a node that is not a cluster member.</summary>
-    public const ushort Unnumbered = 0xFFFF;
+    public const ushort NoMemberId = 0xFFFF;
 
     /// <summary>The maximum UDP payload size over IPv4 in bytes: 65,535 - 20 (IP header) - 8 (UDP header).</summary>
-    public const int MaxDatagram = 65_507;
+    public const int MaxDatagramSize = 65_507;
 
     /// <summary>The byte offset of the hops field in the header.</summary>
-    public const int HopsAt = 2;
+    public const int HopsOffset = 2;
 
     /// <summary>
     /// Creates the header of a datagram without member IDs, for use when at least one endpoint is not a cluster member.
     /// </summary>
     public static DatagramHeader Direct(DatagramKind kind, ulong token, long number) =>
-        Between((Unnumbered, Unnumbered), kind, token, number);
+        Between((NoMemberId, NoMemberId), kind, token, number);
 
     /// <summary>
     /// Creates a header with the given origin and destination IDs. The hops field is set when the datagram is sent.
@@ -78,8 +78,8 @@ internal readonly record struct DatagramHeader(
     /// Returns true if the header written by <see cref="Write"/> has no origin member ID, in which case relays reject the
     /// datagram.
     /// </summary>
-    public static bool IsUnnumbered(ReadOnlySpan<byte> datagram) =>
-        BinaryPrimitives.ReadUInt16LittleEndian(datagram[4..]) == Unnumbered;
+    public static bool HasNoOriginId(ReadOnlySpan<byte> datagram) =>
+        BinaryPrimitives.ReadUInt16LittleEndian(datagram[4..]) == NoMemberId;
 
     /// <summary>Reads the routing fields of a datagram without authenticating or decrypting it.</summary>
     /// <returns>
@@ -93,25 +93,25 @@ internal readonly record struct DatagramHeader(
         out ushort destination
     )
     {
-        (kind, hops, origin, destination) = (DatagramKind.None, 0, Unnumbered, Unnumbered);
+        (kind, hops, origin, destination) = (DatagramKind.None, 0, NoMemberId, NoMemberId);
         if (datagram.Length < Size || datagram[0] != Magic)
             return false;
-        (kind, hops) = ((DatagramKind)datagram[1], datagram[HopsAt]);
+        (kind, hops) = ((DatagramKind)datagram[1], datagram[HopsOffset]);
         origin = BinaryPrimitives.ReadUInt16LittleEndian(datagram[4..]);
         destination = BinaryPrimitives.ReadUInt16LittleEndian(datagram[6..]);
         return true;
     }
 
-    public void Write(Span<byte> to)
+    public void Write(Span<byte> buffer)
     {
-        to[0] = Magic;
-        to[1] = (byte)Kind;
-        to[2] = Hops;
-        to[3] = KeyId;
-        BinaryPrimitives.WriteUInt16LittleEndian(to[4..], Origin);
-        BinaryPrimitives.WriteUInt16LittleEndian(to[6..], Destination);
-        BinaryPrimitives.WriteUInt64LittleEndian(to[8..], Token);
-        BinaryPrimitives.WriteInt64LittleEndian(to[16..], Number);
+        buffer[0] = Magic;
+        buffer[1] = (byte)Kind;
+        buffer[2] = Hops;
+        buffer[3] = KeyId;
+        BinaryPrimitives.WriteUInt16LittleEndian(buffer[4..], Origin);
+        BinaryPrimitives.WriteUInt16LittleEndian(buffer[6..], Destination);
+        BinaryPrimitives.WriteUInt64LittleEndian(buffer[8..], Token);
+        BinaryPrimitives.WriteInt64LittleEndian(buffer[16..], Number);
     }
 
     /// <summary>Parses the header without authenticating the datagram.</summary>
@@ -123,7 +123,7 @@ internal readonly record struct DatagramHeader(
             return false;
         if (datagram[1] is < (byte)DatagramKind.Hello or > (byte)DatagramKind.Probe)
             return false;
-        var number = BinaryPrimitives.ReadInt64LittleEndian(datagram[NumberAt..]);
+        var number = BinaryPrimitives.ReadInt64LittleEndian(datagram[NumberOffset..]);
         if (number is < 0 or > (long)Varint.Max)
             return false;
         header = new DatagramHeader(

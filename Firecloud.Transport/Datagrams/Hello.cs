@@ -19,9 +19,9 @@ using Firecloud.Transport.Sealing;
 namespace Firecloud.Transport.Datagrams;
 
 /// <summary>The fields of a Hello, Retry or HelloAck datagram.</summary>
-/// <param name="Boot">The random ID of the sender's process, which changes on every restart.</param>
-/// <param name="Number">The random nonce of the sender's handshake attempt.</param>
-/// <param name="Echo">In a response, the <paramref name="Number"/> of the Hello that triggered the response.</param>
+/// <param name="BootId">The random ID of the sender's process, which changes on every restart.</param>
+/// <param name="Nonce">The random nonce of the sender's handshake attempt.</param>
+/// <param name="Echo">In a response, the <paramref name="Nonce"/> of the Hello that triggered the response.</param>
 /// <param name="Cookie">
 /// The address validation cookie, which a Retry issues and the next Hello echoes. The value is 0 in the initial Hello.
 /// </param>
@@ -29,21 +29,21 @@ namespace Firecloud.Transport.Datagrams;
 /// The sender's receive window: the number of stream bytes that it accepts beyond the acknowledged offset.
 /// </param>
 /// <param name="Address">The sender's Akka address, exactly as configured.</param>
-internal readonly record struct Hello(ulong Boot, ulong Number, ulong Echo, ulong Cookie, long WindowBytes, string Address)
+internal readonly record struct Hello(ulong BootId, ulong Nonce, ulong Echo, ulong Cookie, long WindowBytes, string Address)
 {
     private const int FixedSize = 42;
     private const int PrefixSize = 4;
-    private const int SessionAt = 4;
-    private const int KeyAt = 12;
-    private const int ExtensionSize = KeyAt + Bytes32.Size;
+    private const int SessionOffset = 4;
+    private const int KeyOffset = 12;
+    private const int ExtensionSize = KeyOffset + Bytes32.Size;
 
     /// <summary>
     /// The maximum length of an Akka address, which covers the scheme, the system name, a 253-character host name and the port.
     /// </summary>
-    public const int MaxAddress = 320;
+    public const int MaxAddressLength = 320;
 
     /// <summary>The size in bytes to which every Hello is padded, so that no response is larger than the request.</summary>
-    public const int PaddedSize = FixedSize + MaxAddress + ExtensionSize;
+    public const int PaddedSize = FixedSize + MaxAddressLength + ExtensionSize;
 
     /// <summary>The protocol versions that the sender supports.</summary>
     public VersionRange Versions { get; init; } = VersionRange.Supported;
@@ -63,22 +63,22 @@ internal readonly record struct Hello(ulong Boot, ulong Number, ulong Echo, ulon
     public Bytes32 Digest { get; init; }
 
     /// <summary>Serializes the handshake fields.</summary>
-    /// <param name="to">The destination buffer, which must hold at least <see cref="PaddedSize"/> bytes.</param>
+    /// <param name="destination">The destination buffer, which must hold at least <see cref="PaddedSize"/> bytes.</param>
     /// <returns>The number of bytes written, which is at most <see cref="PaddedSize"/>.</returns>
-    public int Write(Span<byte> to)
+    public int Write(Span<byte> destination)
     {
-        BinaryPrimitives.WriteUInt64LittleEndian(to, Boot);
-        BinaryPrimitives.WriteUInt64LittleEndian(to[8..], Number);
-        BinaryPrimitives.WriteUInt64LittleEndian(to[16..], Echo);
-        BinaryPrimitives.WriteUInt64LittleEndian(to[24..], Cookie);
-        BinaryPrimitives.WriteInt64LittleEndian(to[32..], WindowBytes);
-        BinaryPrimitives.WriteUInt16LittleEndian(to[40..], (ushort)Address.Length);
-        var end = FixedSize + Encoding.ASCII.GetBytes(Address, to[FixedSize..]);
-        var extension = to[end..];
+        BinaryPrimitives.WriteUInt64LittleEndian(destination, BootId);
+        BinaryPrimitives.WriteUInt64LittleEndian(destination[8..], Nonce);
+        BinaryPrimitives.WriteUInt64LittleEndian(destination[16..], Echo);
+        BinaryPrimitives.WriteUInt64LittleEndian(destination[24..], Cookie);
+        BinaryPrimitives.WriteInt64LittleEndian(destination[32..], WindowBytes);
+        BinaryPrimitives.WriteUInt16LittleEndian(destination[40..], (ushort)Address.Length);
+        var end = FixedSize + Encoding.ASCII.GetBytes(Address, destination[FixedSize..]);
+        var extension = destination[end..];
         (extension[0], extension[1]) = (Versions.Max, Versions.Min);
         BinaryPrimitives.WriteUInt16LittleEndian(extension[2..], ExtensionSize);
-        BinaryPrimitives.WriteUInt64LittleEndian(extension[SessionAt..], Session);
-        Key.CopyTo(extension[KeyAt..]);
+        BinaryPrimitives.WriteUInt64LittleEndian(extension[SessionOffset..], Session);
+        Key.CopyTo(extension[KeyOffset..]);
         return end + ExtensionSize;
     }
 
@@ -87,37 +87,37 @@ internal readonly record struct Hello(ulong Boot, ulong Number, ulong Echo, ulon
     {
         Span<byte> payload = stackalloc byte[PaddedSize];
         var length = Write(payload);
-        return this with { Digest = DigestOf(payload[..length], length - ExtensionSize) };
+        return this with { Digest = ComputeDigest(payload[..length], length - ExtensionSize) };
     }
 
     /// <summary>Parses the payload of a handshake datagram.</summary>
     /// <returns>False if the payload is truncated or a field is out of range.</returns>
-    public static bool TryRead(ReadOnlySpan<byte> from, out Hello hello)
+    public static bool TryRead(ReadOnlySpan<byte> source, out Hello hello)
     {
         hello = default;
-        if (from.Length < FixedSize)
+        if (source.Length < FixedSize)
             return false;
-        var length = BinaryPrimitives.ReadUInt16LittleEndian(from[40..]);
-        var windowBytes = BinaryPrimitives.ReadInt64LittleEndian(from[32..]);
-        if (length > MaxAddress || length > from.Length - FixedSize || windowBytes is < 1 or > 1L << 40)
+        var length = BinaryPrimitives.ReadUInt16LittleEndian(source[40..]);
+        var windowBytes = BinaryPrimitives.ReadInt64LittleEndian(source[32..]);
+        if (length > MaxAddressLength || length > source.Length - FixedSize || windowBytes is < 1 or > 1L << 40)
             return false;
-        var address = from.Slice(FixedSize, length);
+        var address = source.Slice(FixedSize, length);
         if (!Ascii.IsValid(address))
             return false;
         hello = new Hello(
-            BinaryPrimitives.ReadUInt64LittleEndian(from),
-            BinaryPrimitives.ReadUInt64LittleEndian(from[8..]),
-            BinaryPrimitives.ReadUInt64LittleEndian(from[16..]),
-            BinaryPrimitives.ReadUInt64LittleEndian(from[24..]),
+            BinaryPrimitives.ReadUInt64LittleEndian(source),
+            BinaryPrimitives.ReadUInt64LittleEndian(source[8..]),
+            BinaryPrimitives.ReadUInt64LittleEndian(source[16..]),
+            BinaryPrimitives.ReadUInt64LittleEndian(source[24..]),
             windowBytes,
             Encoding.ASCII.GetString(address)
         );
-        return TryReadExtension(from, FixedSize + length, ref hello);
+        return TryReadExtension(source, FixedSize + length, ref hello);
     }
 
-    private static bool TryReadExtension(ReadOnlySpan<byte> payload, int at, ref Hello hello)
+    private static bool TryReadExtension(ReadOnlySpan<byte> payload, int offset, ref Hello hello)
     {
-        var extension = payload[at..];
+        var extension = payload[offset..];
         if (extension.Length < PrefixSize)
             return false;
         hello = hello with { Versions = new VersionRange(Min: extension[1], Max: extension[0]) };
@@ -129,20 +129,20 @@ internal readonly record struct Hello(ulong Boot, ulong Number, ulong Echo, ulon
             return VersionRange.Supported.Negotiate(hello.Versions) is null;
         hello = hello with
         {
-            Session = BinaryPrimitives.ReadUInt64LittleEndian(extension[SessionAt..]),
-            Key = Bytes32.From(extension[KeyAt..]),
-            Digest = DigestOf(payload[..(at + length)], at),
+            Session = BinaryPrimitives.ReadUInt64LittleEndian(extension[SessionOffset..]),
+            Key = Bytes32.From(extension[KeyOffset..]),
+            Digest = ComputeDigest(payload[..(offset + length)], offset),
         };
         return true;
     }
 
-    private static Bytes32 DigestOf(ReadOnlySpan<byte> payload, int extensionAt)
+    private static Bytes32 ComputeDigest(ReadOnlySpan<byte> payload, int extensionOffset)
     {
         using var hash = IncrementalHash.CreateHash(HashAlgorithmName.SHA256);
         hash.AppendData("firecloud-udp introduction"u8);
         hash.AppendData(payload[..16]);
-        hash.AppendData(payload[32..(extensionAt + SessionAt)]);
-        hash.AppendData(payload[(extensionAt + KeyAt)..]);
+        hash.AppendData(payload[32..(extensionOffset + SessionOffset)]);
+        hash.AppendData(payload[(extensionOffset + KeyOffset)..]);
         Span<byte> digest = stackalloc byte[Bytes32.Size];
         hash.GetHashAndReset(digest);
         return Bytes32.From(digest);
@@ -152,11 +152,11 @@ internal readonly record struct Hello(ulong Boot, ulong Number, ulong Echo, ulon
     /// Derives the session token from both boot IDs and nonces with the SplitMix64 mixer. Both endpoints compute the same token,
     /// regardless of which endpoint initiated the handshake.
     /// </summary>
-    public static ulong Token(ulong boot, ulong number, ulong peerBoot, ulong peerNumber)
+    public static ulong DeriveToken(ulong bootId, ulong nonce, ulong peerBootId, ulong peerNonce)
     {
-        var mine = Mix(Mix(boot) ^ number);
-        var theirs = Mix(Mix(peerBoot) ^ peerNumber);
-        return Mix(Math.Min(mine, theirs) ^ Mix(Math.Max(mine, theirs)));
+        var local = Mix(Mix(bootId) ^ nonce);
+        var remote = Mix(Mix(peerBootId) ^ peerNonce);
+        return Mix(Math.Min(local, remote) ^ Mix(Math.Max(local, remote)));
     }
 
     /// <summary>Applies the SplitMix64 finalizer (Steele, Lea and Flood, OOPSLA 2014).</summary>

@@ -32,12 +32,12 @@ internal sealed class RangeSet
         if (start >= end)
             return 0;
         var first = FirstEndingAfter(start - 1); // Searching from start - 1 also merges an adjacent range.
-        var (low, high, known) = (start, end, 0L);
+        var (low, high, overlap) = (start, end, 0L);
         var next = first;
         for (; next < _ranges.Count && _ranges[next].Start <= end; next++)
         {
             var range = _ranges[next];
-            known += Math.Max(0, Math.Min(range.End, end) - Math.Max(range.Start, start));
+            overlap += Math.Max(0, Math.Min(range.End, end) - Math.Max(range.Start, start));
             (low, high) = (Math.Min(low, range.Start), Math.Max(high, range.End));
         }
         if (next == first)
@@ -48,7 +48,7 @@ internal sealed class RangeSet
             if (next > first + 1)
                 _ranges.RemoveRange(first + 1, next - first - 1);
         }
-        return end - start - known;
+        return end - start - overlap;
     }
 
     /// <summary>Removes the half-open range [start, end) from the set. Integers that are not in the set are ignored.</summary>

@@ -21,44 +21,44 @@ internal static class Varint
     /// <exception cref="System.Diagnostics.UnreachableException">
     /// The value exceeds <see cref="Max"/>, which indicates a bug in the caller.
     /// </exception>
-    public static int Write(Span<byte> to, ulong value)
+    public static int Write(Span<byte> destination, ulong value)
     {
         Invariant.That(value <= Max);
         switch (Size(value))
         {
             case 1:
-                to[0] = (byte)value;
+                destination[0] = (byte)value;
                 return 1;
             case 2:
-                BinaryPrimitives.WriteUInt16BigEndian(to, (ushort)(value | (1U << 14)));
+                BinaryPrimitives.WriteUInt16BigEndian(destination, (ushort)(value | (1U << 14)));
                 return 2;
             case 4:
-                BinaryPrimitives.WriteUInt32BigEndian(to, (uint)(value | (2U << 30)));
+                BinaryPrimitives.WriteUInt32BigEndian(destination, (uint)(value | (2U << 30)));
                 return 4;
             default:
-                BinaryPrimitives.WriteUInt64BigEndian(to, value | (3UL << 62));
+                BinaryPrimitives.WriteUInt64BigEndian(destination, value | (3UL << 62));
                 return 8;
         }
     }
 
     /// <summary>Reads a value and advances the span past it.</summary>
     /// <returns>False if the span is too short, in which case the span is unchanged.</returns>
-    public static bool TryRead(ref ReadOnlySpan<byte> from, out long value)
+    public static bool TryRead(ref ReadOnlySpan<byte> source, out long value)
     {
         value = 0;
-        if (from.IsEmpty)
+        if (source.IsEmpty)
             return false;
-        var size = 1 << (from[0] >> 6);
-        if (from.Length < size)
+        var size = 1 << (source[0] >> 6);
+        if (source.Length < size)
             return false;
         value = size switch
         {
-            1 => from[0],
-            2 => BinaryPrimitives.ReadUInt16BigEndian(from) & 0x3FFF,
-            4 => BinaryPrimitives.ReadUInt32BigEndian(from) & 0x3FFF_FFFF,
-            _ => (long)(BinaryPrimitives.ReadUInt64BigEndian(from) & Max),
+            1 => source[0],
+            2 => BinaryPrimitives.ReadUInt16BigEndian(source) & 0x3FFF,
+            4 => BinaryPrimitives.ReadUInt32BigEndian(source) & 0x3FFF_FFFF,
+            _ => (long)(BinaryPrimitives.ReadUInt64BigEndian(source) & Max),
         };
-        from = from[size..];
+        source = source[size..];
         return true;
     }
 }

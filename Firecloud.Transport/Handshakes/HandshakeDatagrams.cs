@@ -12,13 +12,13 @@ namespace Firecloud.Transport.Handshakes;
 /// </summary>
 /// <param name="settings">The source of the secrets and the receive window.</param>
 /// <param name="versions">The protocol versions to advertise.</param>
-/// <param name="boot">The random boot ID of this process.</param>
+/// <param name="bootId">The random boot ID of this process.</param>
 /// <param name="address">The Akka address of this node.</param>
 /// <param name="network">The network that carries the datagrams.</param>
 internal sealed class HandshakeDatagrams(
     UdpSettings settings,
     VersionRange versions,
-    ulong boot,
+    ulong bootId,
     string address,
     RoutedNetwork network
 )
@@ -29,10 +29,10 @@ internal sealed class HandshakeDatagrams(
     public int Overhead => _seal?.Overhead ?? ChecksumSeal.Instance.Overhead;
 
     /// <summary>Returns the local handshake fields.</summary>
-    /// <param name="number">The nonce of the attempt.</param>
+    /// <param name="nonce">The nonce of the attempt.</param>
     /// <param name="pair">The ephemeral key pair, or null if no secret is configured.</param>
-    public Hello Introduce(ulong number, KeyPair? pair) =>
-        new Hello(boot, number, 0, 0, settings.ReceiveWindowBytes, address)
+    public Hello CreateHello(ulong nonce, KeyPair? pair) =>
+        new Hello(bootId, nonce, 0, 0, settings.ReceiveWindowBytes, address)
         {
             Versions = versions,
             Key = pair?.Public ?? default,
@@ -41,8 +41,8 @@ internal sealed class HandshakeDatagrams(
     /// <summary>Creates the Retry response to an initial Hello.</summary>
     /// <param name="hello">The received Hello.</param>
     /// <param name="cookie">The cookie that the peer must echo in its next Hello.</param>
-    public Hello Retry(in Hello hello, ulong cookie) =>
-        new(boot, 0, hello.Number, cookie, settings.ReceiveWindowBytes, address) { Versions = versions };
+    public Hello CreateRetry(in Hello hello, ulong cookie) =>
+        new(bootId, 0, hello.Nonce, cookie, settings.ReceiveWindowBytes, address) { Versions = versions };
 
     /// <summary>Sends a handshake datagram. A Hello is padded to its fixed size.</summary>
     /// <param name="kind">The datagram kind: Hello, Retry or HelloAck.</param>
@@ -50,51 +50,51 @@ internal sealed class HandshakeDatagrams(
     /// <param name="secret">The secret that protects the datagram, or null if no secret is configured.</param>
     /// <param name="to">The destination address.</param>
     /// <param name="key">The destination address, encoded as a peer key.</param>
-    /// <param name="way">The paths over which the datagram is sent.</param>
-    /// <param name="echo">The ID of the member that relayed the request, or -1 if there is none.</param>
+    /// <param name="paths">The paths over which the datagram is sent.</param>
+    /// <param name="replyVia">The ID of the member that relayed the request, or -1 if there is none.</param>
     public void Send(
         DatagramKind kind,
         Hello hello,
         SecretKey? secret,
         SocketAddress to,
         ulong key,
-        SentWay way = SentWay.Route,
-        int echo = -1
+        PathSelection paths = PathSelection.Primary,
+        int replyVia = -1
     )
     {
         Span<byte> datagram = stackalloc byte[DatagramHeader.Size + Hello.PaddedSize + Overhead];
-        DatagramHeader.Between(network.IdsTo(network.MemberOf(key)), kind, 0, 0).Write(datagram);
+        DatagramHeader.Between(network.GetHeaderIds(network.FindMember(key)), kind, 0, 0).Write(datagram);
         var payload = datagram[DatagramHeader.Size..];
         payload.Clear();
         var length = hello.Write(payload);
         if (kind == DatagramKind.Hello)
             length = Hello.PaddedSize;
         datagram = datagram[..(DatagramHeader.Size + length + Overhead)];
-        Close(datagram, secret);
-        network.Send(datagram, to, key, way, echo);
+        Seal(datagram, secret);
+        network.Send(datagram, to, key, paths, replyVia);
     }
 
     /// <summary>Sends a Reset to report that this node does not know the session of a received datagram.</summary>
-    /// <param name="about">The header of the received datagram.</param>
+    /// <param name="receivedHeader">The header of the received datagram.</param>
     /// <param name="secret">The secret that protects the Reset, or null if no secret is configured.</param>
     /// <param name="to">The destination address.</param>
     /// <param name="key">The destination address, encoded as a peer key.</param>
-    /// <param name="echo">The ID of the member that relayed the received datagram, or -1 if there is none.</param>
-    public void SendReset(in DatagramHeader about, SecretKey? secret, SocketAddress to, ulong key, int echo)
+    /// <param name="replyVia">The ID of the member that relayed the received datagram, or -1 if there is none.</param>
+    public void SendReset(in DatagramHeader receivedHeader, SecretKey? secret, SocketAddress to, ulong key, int replyVia)
     {
         Span<byte> reset = stackalloc byte[DatagramHeader.Size + Overhead];
-        DatagramHeader.Between(network.IdsTo(network.MemberOf(key)), DatagramKind.Reset, about.Token, about.Number).Write(reset);
-        Close(reset, secret);
-        network.Send(reset, to, key, echo: echo);
+        DatagramHeader.Between(network.GetHeaderIds(network.FindMember(key)), DatagramKind.Reset, receivedHeader.Token, receivedHeader.Number).Write(reset);
+        Seal(reset, secret);
+        network.Send(reset, to, key, replyVia: replyVia);
     }
 
     /// <summary>Encrypts and authenticates a datagram with a secret, or appends a checksum if no secret is configured.</summary>
-    public void Close(Span<byte> datagram, SecretKey? secret)
+    public void Seal(Span<byte> datagram, SecretKey? secret)
     {
         if (secret is null)
-            (_seal ?? (ISeal)ChecksumSeal.Instance).Close(datagram);
+            (_seal ?? (ISeal)ChecksumSeal.Instance).Seal(datagram);
         else
-            _seal!.Close(datagram, secret);
+            _seal!.Seal(datagram, secret);
     }
 
     /// <summary>Authenticates and decrypts a datagram.</summary>

@@ -15,7 +15,7 @@ namespace Firecloud.Transport.Handshakes;
 internal sealed class KnownPeer(UdpNode node, ulong key, IPEndPoint remote)
 {
     private PeerIdentity? _identity;
-    private volatile SecretKey? _agreed;
+    private volatile SecretKey? _agreedSecret;
 
     public ulong Key => key;
 
@@ -25,7 +25,7 @@ internal sealed class KnownPeer(UdpNode node, ulong key, IPEndPoint remote)
     public SocketAddress Target { get; } = remote.Serialize();
 
     /// <summary>Gets the peer's member ID, or -1 if the peer is not a cluster member.</summary>
-    public int Member => node.Network.MemberOf(key);
+    public int Member => node.Network.FindMember(key);
 
     /// <summary>
     /// Gets or sets the secret of the session, or the secret that the next handshake tries first. Null means that no secret is
@@ -34,10 +34,10 @@ internal sealed class KnownPeer(UdpNode node, ulong key, IPEndPoint remote)
     public SecretKey? Secret { get; set; }
 
     /// <summary>Gets the handshake fields that this node sent for the current session.</summary>
-    public Hello Own { get; private set; }
+    public Hello LocalHello { get; private set; }
 
     /// <summary>Gets the handshake fields that the peer sent for the current session.</summary>
-    public Hello Said { get; private set; }
+    public Hello PeerHello { get; private set; }
 
     /// <summary>
     /// Gets the peer's transport address, or null if no session has been established or the peer sent an invalid address.
@@ -48,12 +48,12 @@ internal sealed class KnownPeer(UdpNode node, ulong key, IPEndPoint remote)
     public Address? AkkaAddress => Address?.WithProtocol("akka." + UdpTransport.Scheme);
 
     /// <summary>Gets the member secret of the current session, or null if there is none. This property is thread-safe.</summary>
-    public SecretKey? Agreed => _agreed;
+    public SecretKey? AgreedSecret => _agreedSecret;
 
-    public bool IsClient => Secret is { IsClients: true };
+    public bool IsClient => Secret is { IsClientSecret: true };
 
     /// <summary>Gets whether the peer is a cluster member, in which case a session is always maintained.</summary>
-    public bool IsKept => node.Settings.IsMember(Address, remote);
+    public bool IsPersistent => node.Settings.IsMember(Address, remote);
 
     /// <summary>Gets a human-readable description of the peer for log messages.</summary>
     public string Name =>
@@ -64,45 +64,45 @@ internal sealed class KnownPeer(UdpNode node, ulong key, IPEndPoint remote)
     /// Gets the secrets to try in an outgoing handshake: the client's secrets if the peer authenticated as a client, and the
     /// member secrets otherwise.
     /// </summary>
-    public IReadOnlyList<SecretKey>? OwnSecrets => IsClient && !IsKept ? Secret!.Owner.Keys : node.Settings.Ring?.Members;
+    public IReadOnlyList<SecretKey>? HandshakeSecrets => IsClient && !IsPersistent ? Secret!.Owner.Keys : node.Settings.Ring?.Members;
 
     /// <summary>
     /// Returns true if a secret has the same owner as the secret in use. A secret of any other owner does not authenticate this
     /// peer.
     /// </summary>
-    public bool IsUnder(SecretKey? secret) => secret?.Owner == Secret?.Owner;
+    public bool HasSameOwner(SecretKey? secret) => secret?.Owner == Secret?.Owner;
 
     /// <summary>
     /// Returns true if the address that a peer advertises equals the requested address. Akka compares addresses literally and
     /// drops messages that use a different spelling.
     /// </summary>
-    public static bool IsCalled(Address? peer, Address asked) => peer?.WithProtocol(asked.Protocol).Equals(asked) == true;
+    public static bool MatchesAddress(Address? peer, Address requested) => peer?.WithProtocol(requested.Protocol).Equals(requested) == true;
 
     /// <summary>Records the handshake fields and the secret of a newly established session.</summary>
-    public void OnSession(Candidate candidate)
+    public void OnSessionEstablished(CandidateSession candidate)
     {
-        (Own, Said, Secret) = (candidate.Own, candidate.Hello, candidate.Secret);
-        _agreed = IsClient ? null : Secret;
-        Address = ActorPath.TryParseAddress(Said.Address, out var address) ? address : null;
+        (LocalHello, PeerHello, Secret) = (candidate.LocalHello, candidate.Hello, candidate.Secret);
+        _agreedSecret = IsClient ? null : Secret;
+        Address = ActorPath.TryParseAddress(PeerHello.Address, out var address) ? address : null;
     }
 
     /// <summary>Publishes the peer's identity so that actors can look it up.</summary>
-    public void Introduce()
+    public void PublishIdentity()
     {
         if (Address is null)
             return;
         _identity = new PeerIdentity(Address, Member, IsClient ? Secret!.Owner.Name : null)
         {
             // A session is established only if the version ranges overlap.
-            Version = Own.Versions.Negotiate(Said.Versions)!.Value,
+            Version = LocalHello.Versions.Negotiate(PeerHello.Versions)!.Value,
         };
         node.Peers.Add(_identity);
     }
 
     /// <summary>Withdraws the peer's identity after the session has ended.</summary>
-    public void Leave()
+    public void OnSessionEnded()
     {
-        _agreed = null;
+        _agreedSecret = null;
         if (_identity is not null)
             node.Peers.Remove(_identity);
     }

@@ -30,15 +30,15 @@ namespace Firecloud.Transport.Handshakes;
 /// <param name="nowUs">The current time in microseconds.</param>
 internal sealed class LinkHandshake(UdpNode node, PeerLink link, LinkSessions sessions, KnownPeer peer, long nowUs)
 {
-    private const int RememberedNumbers = 16;
+    private const int MaxRetiredNonces = 16;
 
-    private readonly Queue<ulong> _oldNumbers = new();
-    private Attempt? _attempt; // The outgoing handshake that is waiting for a response, or null.
-    private long _hurriedAtUs;
-    private long _mayAskAtUs;
+    private readonly Queue<ulong> _retiredNonces = new();
+    private HandshakeAttempt? _attempt; // The outgoing handshake that is waiting for a response, or null.
+    private long _lastEarlyRetransmitUs;
+    private long _nextVerifyAllowedUs;
 
     /// <summary>Gets the sessions that the peer has requested but not yet confirmed.</summary>
-    public Candidates Candidates { get; } = new(node, link);
+    public CandidateSessions Candidates { get; } = new(node, link);
 
     /// <summary>
     /// Gets the time since which the link has had neither a session nor an outgoing handshake, in microseconds.
@@ -46,20 +46,20 @@ internal sealed class LinkHandshake(UdpNode node, PeerLink link, LinkSessions se
     public long IdleSinceUs { get; private set; } = nowUs;
 
     /// <summary>Gets whether an outgoing handshake is in progress.</summary>
-    public bool IsAsking => _attempt is not null;
+    public bool IsInProgress => _attempt is not null;
 
     /// <summary>
     /// Gets the time at which <see cref="OnTimer"/> must be called, in microseconds, or long.MaxValue if no timer is needed.
     /// </summary>
-    public long DeadlineUs => _attempt?.NextAtUs ?? long.MaxValue;
+    public long DeadlineUs => _attempt?.NextSendAtUs ?? long.MaxValue;
 
     /// <summary>Starts an outgoing handshake, or extends the deadline of the handshake in progress.</summary>
     public void Start(long nowUs)
     {
         if (_attempt is { } attempt)
-            attempt.UntilUs = nowUs + node.Settings.ConnectTimeoutUs;
+            attempt.DeadlineUs = nowUs + node.Settings.ConnectTimeoutUs;
         else
-            Ask(about: 0, nowUs);
+            StartAttempt(tokenToVerify: 0, nowUs);
     }
 
     /// <summary>Processes a Hello whose source address has been validated by its cookie.</summary>
@@ -70,12 +70,12 @@ internal sealed class LinkHandshake(UdpNode node, PeerLink link, LinkSessions se
     /// <returns>True if a HelloAck was sent.</returns>
     public bool OnHello(in Hello hello, SecretKey? secret, long nowUs, int via)
     {
-        if (_oldNumbers.Contains(hello.Number) || !MayAgree(hello, secret))
+        if (_retiredNonces.Contains(hello.Nonce) || !IsAuthorized(hello, secret))
             return false;
-        if (Answer(hello, secret, nowUs) is not { } answer)
+        if (CreateResponse(hello, secret, nowUs) is not { } response)
             return false;
-        var ack = answer with { Echo = hello.Number };
-        node.Handshakes.Send(DatagramKind.HelloAck, ack, secret, peer.Target, peer.Key, echo: via);
+        var ack = response with { Echo = hello.Nonce };
+        node.Handshakes.Send(DatagramKind.HelloAck, ack, secret, peer.Target, peer.Key, replyVia: via);
         return true;
     }
 
@@ -86,23 +86,23 @@ internal sealed class LinkHandshake(UdpNode node, PeerLink link, LinkSessions se
     /// <returns>True if the HelloAck is a valid response to the outgoing handshake.</returns>
     public bool OnHelloAck(in Hello hello, SecretKey? secret, long nowUs)
     {
-        if (_attempt is not { } attempt || hello.Echo != attempt.Own.Number || _oldNumbers.Contains(hello.Number))
+        if (_attempt is not { } attempt || hello.Echo != attempt.LocalHello.Nonce || _retiredNonces.Contains(hello.Nonce))
             return false;
-        if (!peer.IsUnder(secret) || !IsWhoWeAsked(hello, nowUs) || !MayAgree(hello, secret))
+        if (!peer.HasSameOwner(secret) || !IsExpectedPeer(hello, nowUs) || !IsAuthorized(hello, secret))
             return false;
         if (sessions.Current?.Token == hello.Session)
         {
             EndAttempt(nowUs);
-            _mayAskAtUs = nowUs + node.Settings.MaxProbeUs;
+            _nextVerifyAllowedUs = nowUs + node.Settings.MaxProbeUs;
         }
-        else if (Candidates.Make(hello, attempt.Own, attempt.Pair, secret, nowUs) is { } next)
+        else if (Candidates.Create(hello, attempt.LocalHello, attempt.KeyPair, secret, nowUs) is { } next)
         {
             // The peer does not have the current session, so replace that session with the new session.
             _attempt = null;
             sessions.End(reconnect: false, nowUs);
             attempt.Dispose();
-            sessions.Begin(next, nowUs);
-            sessions.Current!.Confirm();
+            sessions.Start(next, nowUs);
+            sessions.Current!.ConfirmHandshake();
         }
         return true;
     }
@@ -110,9 +110,9 @@ internal sealed class LinkHandshake(UdpNode node, PeerLink link, LinkSessions se
     /// <summary>Processes a Retry by resending the Hello with the peer's cookie.</summary>
     public void OnRetry(in Hello hello, SecretKey? secret)
     {
-        if (_attempt is not { } attempt || hello.Echo != attempt.Own.Number)
+        if (_attempt is not { } attempt || hello.Echo != attempt.LocalHello.Nonce)
             return;
-        if (attempt.Cookie == hello.Cookie || !peer.IsUnder(secret))
+        if (attempt.Cookie == hello.Cookie || !peer.HasSameOwner(secret))
             return;
         (attempt.Cookie, attempt.Secret) = (hello.Cookie, secret);
         Send(attempt);
@@ -121,10 +121,10 @@ internal sealed class LinkHandshake(UdpNode node, PeerLink link, LinkSessions se
     /// <summary>Fails the pending associations, because the peer responded with a version range that does not overlap.</summary>
     public void OnVersionMismatch(in Hello hello, string error, long nowUs)
     {
-        if (_attempt is not { } attempt || hello.Echo != attempt.Own.Number)
+        if (_attempt is not { } attempt || hello.Echo != attempt.LocalHello.Nonce)
             return;
-        sessions.Openings.FaultAll(error);
-        if (!peer.IsKept)
+        sessions.PendingAssociations.FailAll(error);
+        if (!peer.IsPersistent)
             EndAttempt(nowUs);
     }
 
@@ -134,8 +134,8 @@ internal sealed class LinkHandshake(UdpNode node, PeerLink link, LinkSessions se
     /// </summary>
     public void OnReset(Session session, long nowUs)
     {
-        if (!IsAsking && nowUs >= _mayAskAtUs)
-            Ask(session.Token, nowUs);
+        if (!IsInProgress && nowUs >= _nextVerifyAllowedUs)
+            StartAttempt(session.Token, nowUs);
     }
 
     /// <summary>
@@ -143,13 +143,13 @@ internal sealed class LinkHandshake(UdpNode node, PeerLink link, LinkSessions se
     /// Retransmissions are rate-limited because that packet is unauthenticated.
     /// </summary>
     /// <returns>True if an outgoing handshake is in progress.</returns>
-    public bool Hurry(long nowUs)
+    public bool RetransmitEarly(long nowUs)
     {
         if (_attempt is not { } attempt)
             return false;
-        if (nowUs < _hurriedAtUs + node.Settings.MinProbeUs)
+        if (nowUs < _lastEarlyRetransmitUs + node.Settings.MinProbeUs)
             return true;
-        _hurriedAtUs = nowUs;
+        _lastEarlyRetransmitUs = nowUs;
         Send(attempt);
         return true;
     }
@@ -158,13 +158,13 @@ internal sealed class LinkHandshake(UdpNode node, PeerLink link, LinkSessions se
     /// <returns>True if this call abandoned the handshake.</returns>
     public bool OnTimer(long nowUs)
     {
-        if (_attempt is not { } attempt || nowUs < attempt.NextAtUs)
+        if (_attempt is not { } attempt || nowUs < attempt.NextSendAtUs)
             return false;
-        if (nowUs < attempt.UntilUs || (peer.IsKept && sessions.Current is null))
+        if (nowUs < attempt.DeadlineUs || (peer.IsPersistent && sessions.Current is null))
         {
-            attempt.NextAtUs = nowUs + (nowUs < attempt.UntilUs ? node.Settings.InitialProbeUs : node.Settings.MaxProbeUs);
+            attempt.NextSendAtUs = nowUs + (nowUs < attempt.DeadlineUs ? node.Settings.InitialProbeUs : node.Settings.MaxProbeUs);
             TryNextSecret(attempt);
-            Send(attempt, SentWay.All); // Try every path, because the previous Hello received no response.
+            Send(attempt, PathSelection.All); // Try every path, because the previous Hello received no response.
             return false;
         }
         EndAttempt(nowUs);
@@ -174,14 +174,14 @@ internal sealed class LinkHandshake(UdpNode node, PeerLink link, LinkSessions se
     /// <summary>Abandons the outgoing handshake and discards all candidate sessions.</summary>
     public void Abandon(long nowUs)
     {
-        Candidates.DropAll();
+        Candidates.DiscardAll();
         EndAttempt(nowUs);
     }
 
     /// <summary>Completes the handshake when a candidate becomes the established session.</summary>
-    public void OnSession(Candidate candidate, long nowUs)
+    public void OnSessionEstablished(CandidateSession candidate, long nowUs)
     {
-        Candidates.Choose(candidate);
+        Candidates.Promote(candidate);
         EndAttempt(nowUs);
     }
 
@@ -191,33 +191,33 @@ internal sealed class LinkHandshake(UdpNode node, PeerLink link, LinkSessions se
     public void OnSessionEnded(long nowUs)
     {
         IdleSinceUs = nowUs;
-        _oldNumbers.Enqueue(peer.Said.Number);
-        if (_oldNumbers.Count > RememberedNumbers)
-            _oldNumbers.Dequeue();
-        if (_attempt is { About: not 0 })
+        _retiredNonces.Enqueue(peer.PeerHello.Nonce);
+        if (_retiredNonces.Count > MaxRetiredNonces)
+            _retiredNonces.Dequeue();
+        if (_attempt is { TokenToVerify: not 0 })
             EndAttempt(nowUs);
     }
 
-    private void Ask(ulong about, long nowUs)
+    private void StartAttempt(ulong tokenToVerify, long nowUs)
     {
-        var secret = peer.OwnSecrets is { } secrets
+        var secret = peer.HandshakeSecrets is { } secrets
             ? secrets.Contains(peer.Secret)
                 ? peer.Secret
                 : secrets[0]
             : null;
-        if (peer.Secret is null || !peer.IsUnder(secret))
+        if (peer.Secret is null || !peer.HasSameOwner(secret))
             peer.Secret = secret;
-        _attempt = new Attempt(node.Handshakes, about, secret, nowUs + node.Settings.ConnectTimeoutUs)
+        _attempt = new HandshakeAttempt(node.Handshakes, tokenToVerify, secret, nowUs + node.Settings.ConnectTimeoutUs)
         {
-            NextAtUs = nowUs + node.Settings.InitialProbeUs,
+            NextSendAtUs = nowUs + node.Settings.InitialProbeUs,
         };
         Send(_attempt);
     }
 
-    private void Send(Attempt attempt, SentWay way = SentWay.Route)
+    private void Send(HandshakeAttempt attempt, PathSelection paths = PathSelection.Primary)
     {
-        var hello = attempt.Own with { Cookie = attempt.Cookie, Session = attempt.About };
-        node.Handshakes.Send(DatagramKind.Hello, hello, attempt.Secret, peer.Target, peer.Key, way);
+        var hello = attempt.LocalHello with { Cookie = attempt.Cookie, Session = attempt.TokenToVerify };
+        node.Handshakes.Send(DatagramKind.Hello, hello, attempt.Secret, peer.Target, peer.Key, paths);
     }
 
     private void EndAttempt(long nowUs)
@@ -227,57 +227,57 @@ internal sealed class LinkHandshake(UdpNode node, PeerLink link, LinkSessions se
     }
 
     // During a secret rotation the peer may have only one of the local secrets, so each retransmission tries the next secret.
-    private void TryNextSecret(Attempt attempt)
+    private void TryNextSecret(HandshakeAttempt attempt)
     {
-        if (peer.OwnSecrets is not { Count: > 1 } secrets)
+        if (peer.HandshakeSecrets is not { Count: > 1 } secrets)
             return;
-        var at = 0;
-        while (at < secrets.Count && secrets[at] != attempt.Secret)
-            at++;
-        attempt.Secret = secrets[(at + 1) % secrets.Count];
+        var index = 0;
+        while (index < secrets.Count && secrets[index] != attempt.Secret)
+            index++;
+        attempt.Secret = secrets[(index + 1) % secrets.Count];
     }
 
-    private Hello? Answer(in Hello hello, SecretKey? secret, long nowUs)
+    private Hello? CreateResponse(in Hello hello, SecretKey? secret, long nowUs)
     {
-        if (hello.Session != 0 && peer.IsUnder(secret))
+        if (hello.Session != 0 && peer.HasSameOwner(secret))
         {
             if (sessions.Current?.Token == hello.Session)
-                return peer.Own with { Session = hello.Session };
-            if (Candidates.ByToken(hello.Session) is { } asked)
-                return asked.Own with { Session = hello.Session };
+                return peer.LocalHello with { Session = hello.Session };
+            if (Candidates.FindByToken(hello.Session) is { } candidateToVerify)
+                return candidateToVerify.LocalHello with { Session = hello.Session };
         }
-        if (sessions.Current is not null && peer.Said.Number == hello.Number)
-            return peer.Own;
-        if (Candidates.ByNumber(hello.Number) is { } known)
-            return known.Own;
-        if (NewCandidate(hello, secret, nowUs) is not { } candidate)
+        if (sessions.Current is not null && peer.PeerHello.Nonce == hello.Nonce)
+            return peer.LocalHello;
+        if (Candidates.FindByNonce(hello.Nonce) is { } existing)
+            return existing.LocalHello;
+        if (CreateCandidate(hello, secret, nowUs) is not { } candidate)
             return null;
         Candidates.Add(candidate);
-        return candidate.Own;
+        return candidate.LocalHello;
     }
 
-    private Candidate? NewCandidate(in Hello hello, SecretKey? secret, long nowUs)
+    private CandidateSession? CreateCandidate(in Hello hello, SecretKey? secret, long nowUs)
     {
         // If both endpoints start a handshake concurrently, reuse the local nonce and key pair so that both handshakes derive the
         // same session.
         if (_attempt is { } attempt)
-            return Candidates.Make(hello, attempt.Own, attempt.Pair, secret, nowUs);
+            return Candidates.Create(hello, attempt.LocalHello, attempt.KeyPair, secret, nowUs);
         using var pair = secret is null ? null : new KeyPair();
-        return Candidates.Make(hello, node.Handshakes.Introduce(RandomId.Draw(), pair), pair, secret, nowUs);
+        return Candidates.Create(hello, node.Handshakes.CreateHello(RandomId.Next(), pair), pair, secret, nowUs);
     }
 
     // Returns true if the peer may establish a session with this secret. A client must not impersonate a member, and no peer may
     // impersonate another peer.
-    private bool MayAgree(in Hello hello, SecretKey? secret)
+    private bool IsAuthorized(in Hello hello, SecretKey? secret)
     {
         var address = ActorPath.TryParseAddress(hello.Address, out var parsed) ? parsed : null;
-        var isItself = node.Claim.Fits(address, peer.Remote, MonotonicClock.NowUs);
-        if (isItself && secret is not { IsClients: true })
+        var isClaimValid = node.AddressValidator.IsValid(address, peer.Remote, MonotonicClock.NowUs);
+        if (isClaimValid && secret is not { IsClientSecret: true })
             return true;
-        var isFree = peer.IsUnder(secret) || sessions.Current is not { Reachable: true };
-        if (isItself && isFree && !node.Settings.IsMember(address, peer.Remote))
+        var canReplaceSession = peer.HasSameOwner(secret) || sessions.Current is not { Reachable: true };
+        if (isClaimValid && canReplaceSession && !node.Settings.IsMember(address, peer.Remote))
             return true;
-        node.Refusals.CountMessage(
+        node.Rejections.CountMessage(
             $"{peer.Remote} is not authorized to use the address {address} (authenticated as: {secret?.Owner.Name ?? "none"})"
         );
         return false;
@@ -285,19 +285,19 @@ internal sealed class LinkHandshake(UdpNode node, PeerLink link, LinkSessions se
 
     // Returns true if the response comes from the intended peer, rather than from another node to which an attacker forwarded the
     // Hello.
-    private bool IsWhoWeAsked(in Hello hello, long nowUs)
+    private bool IsExpectedPeer(in Hello hello, long nowUs)
     {
         if (sessions.Current is not null)
-            return hello.Address == peer.Said.Address;
+            return hello.Address == peer.PeerHello.Address;
         var address = ActorPath.TryParseAddress(hello.Address, out var parsed) ? parsed : null;
-        if (sessions.Openings.Any)
+        if (sessions.PendingAssociations.HasPending)
         {
-            if (sessions.Openings.AskFor(address))
+            if (sessions.PendingAssociations.IsPendingFor(address))
                 return true;
-            sessions.Openings.FaultAll($"the peer advertises the address {address?.ToString() ?? "(invalid)"}; use exactly that address");
+            sessions.PendingAssociations.FailAll($"the peer advertises the address {address?.ToString() ?? "(invalid)"}; use exactly that address");
             // End the handshake because no association is pending. Otherwise, the next response would be accepted without an
             // address check.
-            if (!peer.IsKept)
+            if (!peer.IsPersistent)
                 EndAttempt(nowUs);
             return false;
         }

@@ -22,13 +22,13 @@ internal sealed class BlockingActorMailbox(Settings settings, Config config)
     /// block. The call has no effect if the actor uses another mailbox type.
     /// </summary>
     /// <param name="actor">The context of the calling actor.</param>
-    /// <param name="isQuick">
+    /// <param name="isNonBlocking">
     /// A predicate that returns true for non-blocking messages. The predicate may be called on any thread and must not throw.
     /// </param>
-    public static void SetQuick(IActorContext actor, Predicate<object> isQuick)
+    public static void SetNonBlockingFilter(IActorContext actor, Predicate<object> isNonBlocking)
     {
         if (((ActorCell)actor).Mailbox?.MessageQueue is BlockingActorQueue queue)
-            queue.IsQuick = isQuick;
+            queue.IsNonBlocking = isNonBlocking;
     }
 
     public override IMessageQueue Create(IActorRef owner, ActorSystem system) => new BlockingActorQueue();
@@ -46,9 +46,9 @@ internal sealed class BlockingActorQueue : IMessageQueue, IUnboundedMessageQueue
     private Envelope _next;
     private volatile bool _hasNext;
 
-    public Predicate<object> IsQuick { get; set; } = _ => false;
+    public Predicate<object> IsNonBlocking { get; set; } = _ => false;
 
-    public bool IsNextQuick => TryTakeNext() && IsQuick(_next.Message);
+    public bool IsNextNonBlocking => TryTakeNext() && IsNonBlocking(_next.Message);
 
     public bool HasMessages => _hasNext || !_queue.IsEmpty;
 
@@ -59,7 +59,7 @@ internal sealed class BlockingActorQueue : IMessageQueue, IUnboundedMessageQueue
     public bool TryDequeue(out Envelope envelope)
     {
         envelope = default;
-        if (!(ReceiveLane.IsHere ? IsNextQuick : TryTakeNext()))
+        if (!(InlineWorkQueue.IsInlineThread ? IsNextNonBlocking : TryTakeNext()))
             return false;
         (envelope, _next, _hasNext) = (_next, default, false);
         return true;

@@ -23,8 +23,8 @@ internal sealed class ClientGroup(KeyOwner owner, uint host)
 
     private long _bytes;
     // The token bucket balance in millionths of a handshake. Only the receive thread uses this field.
-    private long _handshakes;
-    private long _filledAtUs = long.MinValue;
+    private long _microTokens;
+    private long _refilledAtUs = long.MinValue;
 
     public KeyOwner Owner => owner;
 
@@ -33,7 +33,7 @@ internal sealed class ClientGroup(KeyOwner owner, uint host)
     /// <summary>
     /// The number of links in this group. The receive thread and the threads that remove links update the field atomically.
     /// </summary>
-    public int Links;
+    public int LinkCount;
 
     public long Bytes => Interlocked.Read(ref _bytes);
 
@@ -42,15 +42,15 @@ internal sealed class ClientGroup(KeyOwner owner, uint host)
     /// available.
     /// </summary>
     /// <param name="nowUs">The current time in microseconds.</param>
-    public bool MayHandshake(long nowUs)
+    public bool TryAcquireHandshake(long nowUs)
     {
-        const long One = 1_000_000;
-        var passedUs = _filledAtUs == long.MinValue ? One : Math.Clamp(nowUs - _filledAtUs, 0, One);
-        _handshakes = Math.Min(HandshakesPerSecond * One, _handshakes + (passedUs * HandshakesPerSecond));
-        _filledAtUs = nowUs;
-        if (_handshakes < One)
+        const long Million = 1_000_000;
+        var elapsedUs = _refilledAtUs == long.MinValue ? Million : Math.Clamp(nowUs - _refilledAtUs, 0, Million);
+        _microTokens = Math.Min(HandshakesPerSecond * Million, _microTokens + (elapsedUs * HandshakesPerSecond));
+        _refilledAtUs = nowUs;
+        if (_microTokens < Million)
             return false;
-        _handshakes -= One;
+        _microTokens -= Million;
         return true;
     }
 
@@ -63,9 +63,9 @@ internal interface IByteAccount
 {
     /// <summary>Reserves bytes from the memory budget.</summary>
     /// <returns>False if the budget is exhausted, in which case nothing is reserved.</returns>
-    bool TryTake(long bytes);
+    bool TryReserve(long bytes);
 
-    void Give(long bytes);
+    void Release(long bytes);
 }
 
 /// <summary>Enforces the memory limit that all clients share.</summary>
@@ -85,26 +85,26 @@ internal sealed class ClientBudgets(long limitBytes)
     public long Bytes => Interlocked.Read(ref _bytes);
 
     /// <summary>Returns the group of a client at an IP address, and creates the group if necessary.</summary>
-    public ClientGroup GroupOf(KeyOwner owner, uint host) =>
+    public ClientGroup GetOrAddGroup(KeyOwner owner, uint host) =>
         _groups.GetOrAdd((owner, host), key => new ClientGroup(key.Owner, key.Host));
 
     /// <summary>Returns true if a group could currently reserve the given number of bytes.</summary>
-    public bool HasRoomFor(ClientGroup group, long bytes) => Bytes + bytes <= limitBytes || group.Bytes + bytes <= ShareBytes;
+    public bool CanReserve(ClientGroup group, long bytes) => Bytes + bytes <= limitBytes || group.Bytes + bytes <= FairShareBytes;
 
     /// <summary>Reserves bytes for a client group.</summary>
     /// <returns>
     /// False if both the shared limit and the group's fair share would be exceeded, in which case nothing is reserved.
     /// </returns>
-    public bool TryTake(ClientGroup group, long bytes)
+    public bool TryReserve(ClientGroup group, long bytes)
     {
-        var (all, mine) = (Interlocked.Add(ref _bytes, bytes), group.Add(bytes));
-        if (all <= limitBytes || mine <= ShareBytes)
+        var (totalBytes, groupBytes) = (Interlocked.Add(ref _bytes, bytes), group.Add(bytes));
+        if (totalBytes <= limitBytes || groupBytes <= FairShareBytes)
             return true;
-        Give(group, bytes);
+        Release(group, bytes);
         return false;
     }
 
-    public void Give(ClientGroup group, long bytes)
+    public void Release(ClientGroup group, long bytes)
     {
         group.Add(-bytes);
         Interlocked.Add(ref _bytes, -bytes);
@@ -112,26 +112,26 @@ internal sealed class ClientBudgets(long limitBytes)
 
     /// <summary>Finds the client with the most links, and returns that client's group with the most links.</summary>
     /// <returns>The group, or null if no client has a link.</returns>
-    public ClientGroup? Greediest()
+    public ClientGroup? FindLargestGroup()
     {
-        var clients = _groups.Values.Where(g => g.Links > 0).GroupBy(g => g.Owner).MaxBy(c => c.Sum(g => g.Links));
-        return clients?.MaxBy(g => g.Links);
+        var clients = _groups.Values.Where(g => g.LinkCount > 0).GroupBy(g => g.Owner).MaxBy(c => c.Sum(g => g.LinkCount));
+        return clients?.MaxBy(g => g.LinkCount);
     }
 
     /// <summary>
     /// Removes the groups that have no links and no reserved bytes, so that unused addresses neither occupy memory nor reduce the
     /// fair share.
     /// </summary>
-    public void Tidy()
+    public void RemoveEmptyGroups()
     {
         foreach (var (key, group) in _groups)
         {
-            if (Volatile.Read(ref group.Links) == 0 && group.Bytes == 0)
+            if (Volatile.Read(ref group.LinkCount) == 0 && group.Bytes == 0)
                 _groups.TryRemove(key, out _);
         }
     }
 
-    private long ShareBytes => limitBytes / Math.Max(1, _groups.Count);
+    private long FairShareBytes => limitBytes / Math.Max(1, _groups.Count);
 }
 
 /// <summary>Tracks the bytes reserved by one client session. Closing the account releases all remaining bytes.</summary>
@@ -140,38 +140,38 @@ internal sealed class ClientBudgets(long limitBytes)
 internal sealed class ClientAccount(ClientBudgets budgets, ClientGroup group) : IByteAccount
 {
     private readonly Lock _gate = new(); // Only contended when a late writer races with the end of the session.
-    private long _takenBytes;
+    private long _reservedBytes;
     private bool _closed;
 
-    public long TakenBytes => Interlocked.Read(ref _takenBytes);
+    public long ReservedBytes => Interlocked.Read(ref _reservedBytes);
 
     /// <summary>Gets whether a reservation was rejected, in which case the session must be closed.</summary>
     public bool IsExceeded { get; private set; }
 
-    public bool TryTake(long bytes)
+    public bool TryReserve(long bytes)
     {
         lock (_gate)
         {
             if (_closed)
                 return false;
-            if (!budgets.TryTake(group, bytes))
+            if (!budgets.TryReserve(group, bytes))
             {
                 IsExceeded = true;
                 return false;
             }
-            _takenBytes += bytes;
+            _reservedBytes += bytes;
             return true;
         }
     }
 
-    public void Give(long bytes)
+    public void Release(long bytes)
     {
         lock (_gate)
         {
             if (_closed)
                 return;
-            _takenBytes -= bytes;
-            budgets.Give(group, bytes);
+            _reservedBytes -= bytes;
+            budgets.Release(group, bytes);
         }
     }
 
@@ -183,7 +183,7 @@ internal sealed class ClientAccount(ClientBudgets budgets, ClientGroup group) : 
             if (_closed)
                 return;
             _closed = true;
-            budgets.Give(group, _takenBytes);
+            budgets.Release(group, _reservedBytes);
         }
     }
 }

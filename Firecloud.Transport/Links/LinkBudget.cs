@@ -17,11 +17,11 @@ internal sealed class LinkBudget(ClientBudgets? budgets)
         get => _group;
         set
         {
-            var before = Interlocked.Exchange(ref _group, value);
-            if (before is not null)
-                Interlocked.Decrement(ref before.Links);
+            var previous = Interlocked.Exchange(ref _group, value);
+            if (previous is not null)
+                Interlocked.Decrement(ref previous.LinkCount);
             if (value is not null)
-                Interlocked.Increment(ref value.Links);
+                Interlocked.Increment(ref value.LinkCount);
         }
     }
 
@@ -29,7 +29,7 @@ internal sealed class LinkBudget(ClientBudgets? budgets)
     public IByteAccount? Account => _account;
 
     /// <summary>Gets the number of bytes that the session has reserved, or 0 if the peer is not a client.</summary>
-    public long HeldBytes => Volatile.Read(ref _account)?.TakenBytes ?? 0;
+    public long ReservedBytes => Volatile.Read(ref _account)?.ReservedBytes ?? 0;
 
     /// <summary>Gets whether the session exceeded its memory budget and must be closed.</summary>
     public bool IsExceeded => Volatile.Read(ref _account) is { IsExceeded: true };
@@ -41,7 +41,7 @@ internal sealed class LinkBudget(ClientBudgets? budgets)
         if (!isClient || budgets is null || _group is not { } group)
             return;
         _account = new ClientAccount(budgets, group);
-        _account.TryTake(ClientBudgets.SessionBytes);
+        _account.TryReserve(ClientBudgets.SessionBytes);
     }
 
     /// <summary>Closes the account of the ended session and releases its bytes.</summary>

@@ -7,15 +7,15 @@ namespace Firecloud.Transport.Links;
 
 internal sealed class LinkFaults(int seed)
 {
-    private readonly record struct Delayed(byte[] Bytes, SocketAddress To);
+    private readonly record struct DelayedDatagram(byte[] Bytes, SocketAddress To);
 
     private readonly Lock _gate = new();
     private readonly Dictionary<ulong, LinkFault> _faults = [];
-    private readonly PriorityQueue<Delayed, long> _delayed = new();
+    private readonly PriorityQueue<DelayedDatagram, long> _delayed = new();
     private Random _random = new(seed);
-    private volatile bool _any;
+    private volatile bool _isActive;
 
-    public bool Any => _any;
+    public bool IsActive => _isActive;
 
     /// <summary>
     /// Gets the time at which the next delayed datagram is due, in microseconds, or long.MaxValue if there is none.
@@ -24,7 +24,7 @@ internal sealed class LinkFaults(int seed)
     {
         get
         {
-            if (!_any)
+            if (!_isActive)
                 return long.MaxValue;
             lock (_gate)
                 return _delayed.TryPeek(out _, out var dueUs) ? dueUs : long.MaxValue;
@@ -41,15 +41,15 @@ internal sealed class LinkFaults(int seed)
                 _faults[peer] = fault;
             if (fault?.Seed is { } seed)
                 _random = new Random(seed);
-            _any = _faults.Count > 0 || _delayed.Count > 0;
+            _isActive = _faults.Count > 0 || _delayed.Count > 0;
         }
     }
 
     /// <summary>Returns true if a datagram received from a peer should be dropped.</summary>
-    public bool DropsIncoming(ulong peer)
+    public bool ShouldDropIncoming(ulong peer)
     {
         lock (_gate)
-            return _faults.TryGetValue(peer, out var fault) && Hits(fault.DropIn);
+            return _faults.TryGetValue(peer, out var fault) && ShouldInject(fault.DropIn);
     }
 
     /// <summary>Applies the configured faults to an outgoing datagram.</summary>
@@ -58,7 +58,7 @@ internal sealed class LinkFaults(int seed)
     /// <param name="to">The destination address.</param>
     /// <param name="nowUs">The current time in microseconds.</param>
     /// <returns>The number of copies to send immediately.</returns>
-    public int Leaving(ulong peer, ReadOnlySpan<byte> datagram, SocketAddress to, long nowUs)
+    public int ApplyToOutgoing(ulong peer, ReadOnlySpan<byte> datagram, SocketAddress to, long nowUs)
     {
         lock (_gate)
         {
@@ -66,27 +66,27 @@ internal sealed class LinkFaults(int seed)
                 return 1;
             if (fault.Tap is { } tap && !tap(datagram.ToArray()))
                 return 0;
-            if (Hits(fault.DropOut))
+            if (ShouldInject(fault.DropOut))
                 return 0;
-            var (copies, atOnce) = (Hits(fault.Duplicate) ? 2 : 1, 0);
+            var (copies, immediateCopies) = (ShouldInject(fault.Duplicate) ? 2 : 1, 0);
             for (var i = 0; i < copies; i++)
             {
                 var delayUs = (long)fault.Delay.TotalMicroseconds;
-                if (Hits(fault.Reorder))
-                    delayUs += _random.NextInt64((long)fault.ReorderBy.TotalMicroseconds + 1);
+                if (ShouldInject(fault.Reorder))
+                    delayUs += _random.NextInt64((long)fault.MaxReorderDelay.TotalMicroseconds + 1);
                 if (delayUs == 0)
-                    atOnce++;
+                    immediateCopies++;
                 else
-                    _delayed.Enqueue(new Delayed(datagram.ToArray(), to), nowUs + delayUs);
+                    _delayed.Enqueue(new DelayedDatagram(datagram.ToArray(), to), nowUs + delayUs);
             }
-            return atOnce;
+            return immediateCopies;
         }
     }
 
     /// <summary>Sends the delayed datagrams that are due.</summary>
     public void Flush(UdpSocket socket, long nowUs)
     {
-        if (!_any)
+        if (!_isActive)
             return;
         lock (_gate)
         {
@@ -95,9 +95,9 @@ internal sealed class LinkFaults(int seed)
                 _delayed.Dequeue();
                 socket.Send(next.Bytes, next.To);
             }
-            _any = _faults.Count > 0 || _delayed.Count > 0;
+            _isActive = _faults.Count > 0 || _delayed.Count > 0;
         }
     }
 
-    private bool Hits(double probability) => probability > 0 && (probability >= 1 || _random.NextDouble() < probability);
+    private bool ShouldInject(double probability) => probability > 0 && (probability >= 1 || _random.NextDouble() < probability);
 }

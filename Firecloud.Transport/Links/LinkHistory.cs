@@ -6,30 +6,30 @@ namespace Firecloud.Transport.Links;
 /// <summary>Accumulates the counters of all sessions of a link. The lock of the owning link protects this class.</summary>
 internal sealed class LinkHistory
 {
-    private readonly SessionCounters _past = new();
-    private int _sessions;
+    private readonly SessionCounters _endedSessionTotals = new();
+    private int _sessionCount;
 
-    public void OnSession() => _sessions++;
+    public void OnSessionEstablished() => _sessionCount++;
 
-    public void OnSessionEnded(Session session) => _past.Add(session.Counters);
+    public void OnSessionEnded(Session session) => _endedSessionTotals.Add(session.Counters);
 
     /// <summary>Returns the statistics of a peer, excluding its route.</summary>
     /// <param name="peer">The peer to report on.</param>
     /// <param name="session">The current session, or null if there is none.</param>
-    /// <param name="heldBytes">The number of bytes that the peer has reserved from the client budget.</param>
+    /// <param name="reservedBytes">The number of bytes that the peer has reserved from the client budget.</param>
     /// <param name="droppedWrites">The number of messages that were dropped before they reached a session.</param>
-    public PeerStatistics Snapshot(KnownPeer peer, Session? session, long heldBytes, long droppedWrites)
+    public PeerStatistics Snapshot(KnownPeer peer, Session? session, long reservedBytes, long droppedWrites)
     {
         var sum = new SessionCounters();
-        sum.Add(_past);
+        sum.Add(_endedSessionTotals);
         if (session is not null)
             sum.Add(session.Counters);
         return new PeerStatistics(peer.AkkaAddress, peer.Remote.ToString())
         {
             Connected = session is not null,
             Client = session is not null && peer.IsClient ? peer.Secret!.Owner.Name : null,
-            HeldBytes = heldBytes,
-            Sessions = _sessions,
+            ReservedBytes = reservedBytes,
+            Sessions = _sessionCount,
             Reachable = session?.Reachable ?? false,
             DatagramsIn = sum.PacketsIn,
             DatagramsOut = sum.PacketsOut,
@@ -39,13 +39,13 @@ internal sealed class LinkHistory
             Duplicates = sum.Duplicates,
             Retransmitted = sum.Retransmitted,
             Lost = sum.Lost,
-            LostInError = sum.Spurious,
+            SpuriousLosses = sum.SpuriousLosses,
             DatagramSize = session?.DatagramSize ?? 0,
             MessagesIn = sum.MessagesIn,
             MessagesDropped = sum.Dropped + droppedWrites,
             RoundTripMicros = session?.Rtt.SmoothedUs ?? 0,
             BytesInFlight = session?.BytesInFlight ?? 0,
-            CongestionWindow = session?.CongestionBytes ?? 0,
+            CongestionWindow = session?.CongestionWindowBytes ?? 0,
             Associations = session?.Associations.Count ?? 0,
             QueuedBytes = session?.Associations.Sum(a => a.Sender.QueuedBytes) ?? 0,
         };

@@ -19,7 +19,7 @@ internal sealed class LinkSessions : ISessionOwner
     private readonly AssociationHandles _handles;
     private readonly LinkBudget _budget;
     private readonly LinkHistory _history = new();
-    private readonly PortCheck _port;
+    private readonly PortCheck _portCheck;
 
     /// <summary>Initializes the session manager without a session.</summary>
     /// <param name="node">The local node.</param>
@@ -31,8 +31,8 @@ internal sealed class LinkSessions : ISessionOwner
     public LinkSessions(UdpNode node, PeerLink link, KnownPeer peer, AssociationHandles handles, LinkBudget budget, long nowUs)
     {
         (_node, _link, _peer, _handles, _budget) = (node, link, peer, handles, budget);
-        _port = new PortCheck(link.OnRefused);
-        Openings = new Openings(node, peer, handles);
+        _portCheck = new PortCheck(link.OnPortUnreachable);
+        PendingAssociations = new PendingAssociations(node, peer, handles);
         Handshake = new LinkHandshake(node, link, this, peer, nowUs);
     }
 
@@ -40,28 +40,28 @@ internal sealed class LinkSessions : ISessionOwner
     public Session? Current { get; private set; }
 
     /// <summary>Gets the pending requests to open an association.</summary>
-    public Openings Openings { get; }
+    public PendingAssociations PendingAssociations { get; }
 
     /// <summary>Gets the handshake that establishes the next session.</summary>
     public LinkHandshake Handshake { get; }
 
     /// <summary>Starts a session with the parameters negotiated in the handshake.</summary>
-    public void Begin(Candidate candidate, long nowUs)
+    public void Start(CandidateSession candidate, long nowUs)
     {
-        Handshake.OnSession(candidate, nowUs);
-        _peer.OnSession(candidate);
+        Handshake.OnSessionEstablished(candidate, nowUs);
+        _peer.OnSessionEstablished(candidate);
         _budget.Open(_peer.IsClient);
-        var settings = _node.Settings.ForPeer(_peer.Remote.Address, _peer.IsKept, _node.MayProbeSizes, _budget.Account);
-        var opensEven = candidate.Own.Number < candidate.Hello.Number;
+        var settings = _node.Settings.ForPeer(_peer.Remote.Address, _peer.IsPersistent, _node.CanDiscoverPathMtu, _budget.Account);
+        var opensEven = candidate.LocalHello.Nonce < candidate.Hello.Nonce;
         Current = new Session(settings, candidate.Token, opensEven, candidate.Hello.WindowBytes, candidate.Seal, this, nowUs)
         {
-            Ids = _node.Network.IdsTo(_peer.Member),
+            Ids = _node.Network.GetHeaderIds(_peer.Member),
         };
         _node.Links.Register(candidate.Token, _link);
-        _history.OnSession();
-        _peer.Introduce();
+        _history.OnSessionEstablished();
+        _peer.PublishIdentity();
         OnReachability(true, TimeSpan.Zero);
-        Openings.OnSession(Current, nowUs);
+        PendingAssociations.OnSessionEstablished(Current, nowUs);
     }
 
     /// <summary>Ends the current session locally without notifying the peer. Does nothing if there is no session.</summary>
@@ -71,23 +71,23 @@ internal sealed class LinkSessions : ISessionOwner
     {
         if (Current is not { } session)
             return;
-        var (isInUse, wasReachable) = (_peer.IsKept || session.Associations.Count > 0, session.Reachable);
+        var (isInUse, wasReachable) = (_peer.IsPersistent || session.Associations.Count > 0, session.Reachable);
         _node.Links.Unregister(session.Token);
         _history.OnSessionEnded(session);
         Current = null;
-        Openings.End(session);
+        PendingAssociations.EndSession(session);
         (session.Seal as IDisposable)?.Dispose();
         _budget.Close();
         Handshake.OnSessionEnded(nowUs);
-        _peer.Leave();
+        _peer.OnSessionEnded();
         if (wasReachable)
             OnReachability(false, TimeSpan.FromMicroseconds(Math.Max(0, nowUs - session.LastRoundTripUs)));
-        if (reconnect && (isInUse || Openings.Any))
+        if (reconnect && (isInUse || PendingAssociations.HasPending))
             Handshake.Start(nowUs);
     }
 
     /// <summary>Sends a BYE frame and ends the session, so that the peer does not have to wait for a timeout.</summary>
-    public void EndWithBye(bool reconnect, long nowUs)
+    public void CloseGracefully(bool reconnect, long nowUs)
     {
         if (Current is not { } session)
             return;
@@ -98,15 +98,15 @@ internal sealed class LinkSessions : ISessionOwner
 
     /// <summary>Ends the session if the client has exceeded its memory budget.</summary>
     /// <returns>True if the session was ended.</returns>
-    public bool CutOffIfGreedy(long nowUs)
+    public bool CloseIfOverBudget(long nowUs)
     {
         if (!_budget.IsExceeded || Current is null)
             return false;
-        _node.Refusals.CountMessage(
+        _node.Rejections.CountMessage(
             $"the session with {_peer.Name} was closed, because client-buffers is exhausted "
-                + $"and the client uses {_budget.HeldBytes} bytes, which exceeds its fair share"
+                + $"and the client uses {_budget.ReservedBytes} bytes, which exceeds its fair share"
         );
-        EndWithBye(reconnect: false, nowUs);
+        CloseGracefully(reconnect: false, nowUs);
         return true;
     }
 
@@ -124,7 +124,7 @@ internal sealed class LinkSessions : ISessionOwner
     public DatagramError Open(ulong token, Span<byte> datagram, long nowUs, out ReadOnlySpan<byte> payload)
     {
         payload = default;
-        var candidate = Current?.Token == token ? null : Handshake.Candidates.ByToken(token);
+        var candidate = Current?.Token == token ? null : Handshake.Candidates.FindByToken(token);
         if ((candidate?.Seal ?? (Current?.Token == token ? Current.Seal : null)) is not { } seal)
             return DatagramError.None;
         if (datagram.Length < DatagramHeader.Size + seal.Overhead)
@@ -137,21 +137,21 @@ internal sealed class LinkSessions : ISessionOwner
         if (candidate is not null)
         {
             End(reconnect: false, nowUs);
-            Begin(candidate, nowUs);
+            Start(candidate, nowUs);
         }
         payload = datagram[DatagramHeader.Size..^seal.Overhead];
         return DatagramError.None;
     }
 
     /// <summary>Returns the statistics of the peer, excluding its route.</summary>
-    public PeerStatistics Snapshot() => _history.Snapshot(_peer, Current, _budget.HeldBytes, _handles.Dropped);
+    public PeerStatistics Snapshot() => _history.Snapshot(_peer, Current, _budget.ReservedBytes, _handles.Dropped);
 
     /// <inheritdoc/>
     public IAssociationSink? OnAccepted(Association association)
     {
         if (_node.Listener is not { } listener || _peer.Address is not { } address)
             return null;
-        var handle = _handles.New(association, address, MonotonicClock.NowUs);
+        var handle = _handles.Create(association, address, MonotonicClock.NowUs);
         listener.Notify(new InboundAssociation(handle));
         return handle;
     }
@@ -162,25 +162,25 @@ internal sealed class LinkSessions : ISessionOwner
         if (_peer.AkkaAddress is not { } address)
             return;
         if (reachable)
-            _node.News.OnReachable(new PeerReachable(address));
+            _node.Events.OnReachable(new PeerReachable(address));
         else
-            _node.News.OnUnreachable(new PeerUnreachable(address, silentFor));
+            _node.Events.OnUnreachable(new PeerUnreachable(address, silentFor));
     }
 
     /// <inheritdoc/>
     public void OnSuspicion(bool suspected)
     {
         if (_peer.AkkaAddress is { } address)
-            _node.News.OnSuspicion(new PeerSuspected(address, suspected));
+            _node.Events.OnSuspicion(new PeerSuspected(address, suspected));
     }
 
     /// <inheritdoc/>
-    public void OnNoAnswer()
+    public void OnProbeTimeout()
     {
         // Check the peer's port only if this node does not use routing or the direct link is up. If the direct link is down, a
         // port-unreachable error says nothing about the peer's process.
-        if (_node.Routes is null || _node.Network.Hears(_peer.Member))
-            _port.Ask(_peer.Target);
+        if (_node.Routes is null || _node.Network.IsDirectLinkUp(_peer.Member))
+            _portCheck.Start(_peer.Target);
     }
 
     /// <inheritdoc/>
@@ -188,14 +188,14 @@ internal sealed class LinkSessions : ISessionOwner
         _node.Log.Info(
             "F101 Path MTU black hole detected for {Peer}: large datagrams are lost while small datagrams arrive. Reducing the datagram size to {DatagramBytes} bytes.",
             _peer.Name,
-            PathMtu.Base
+            PathMtu.BaseSize
         );
 
     // Members also exchange link probes, which are small enough to pass a congested link. Clients exchange no link probes.
     /// <inheritdoc/>
-    public bool MaySuspect(long sinceUs) => !_node.Network.HasHeardSince(_peer.Member, sinceUs);
+    public bool CanSuspect(long sinceUs) => !_node.Network.HasReceivedSince(_peer.Member, sinceUs);
 
     /// <inheritdoc/>
-    public bool MayDeclareUnreachable(long silentUs) =>
-        !_node.HasDatagramsWaiting || silentUs > 2 * _node.Settings.UnreachableAfterUs;
+    public bool CanDeclareUnreachable(long silentUs) =>
+        !_node.HasPendingDatagrams || silentUs > 2 * _node.Settings.UnreachableAfterUs;
 }

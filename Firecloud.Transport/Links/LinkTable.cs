@@ -17,10 +17,10 @@ internal sealed class LinkTable(UdpNode node)
     public ICollection<PeerLink> All => _byKey.Values;
 
     /// <summary>Returns the link that owns a session token, or null if there is none.</summary>
-    public PeerLink? ByToken(ulong token) => _byToken.TryGetValue(token, out var link) ? link : null;
+    public PeerLink? FindByToken(ulong token) => _byToken.TryGetValue(token, out var link) ? link : null;
 
     /// <summary>Returns the link for a peer key, or null if there is none.</summary>
-    public PeerLink? ByKey(ulong key) => _byKey.TryGetValue(key, out var link) ? link : null;
+    public PeerLink? FindByKey(ulong key) => _byKey.TryGetValue(key, out var link) ? link : null;
 
     /// <summary>Returns the link to a peer, and creates the link if necessary.</summary>
     /// <param name="remote">The peer's IP endpoint.</param>
@@ -29,13 +29,13 @@ internal sealed class LinkTable(UdpNode node)
     /// with the most links is evicted.
     /// </param>
     /// <returns>The link, or null if the peer limit is reached and no link can be evicted.</returns>
-    public PeerLink? To(IPEndPoint remote, ClientGroup? group = null)
+    public PeerLink? GetOrCreate(IPEndPoint remote, ClientGroup? group = null)
     {
-        var key = PeerKey.Of(remote);
+        var key = PeerKey.From(remote);
         if (!_byKey.TryGetValue(key, out var link))
         {
             var isMember = node.Settings.IsMember(null, remote);
-            if (_byKey.Count >= node.Settings.MaxPeers && !TryMakeRoom() && !isMember)
+            if (_byKey.Count >= node.Settings.MaxPeers && !TryEvictClientLink() && !isMember)
                 return null;
             link = _byKey.GetOrAdd(key, new PeerLink(node, key, remote, MonotonicClock.NowUs));
         }
@@ -49,7 +49,7 @@ internal sealed class LinkTable(UdpNode node)
 
     public void Unregister(ulong token) => _byToken.TryRemove(token, out _);
 
-    public void Forget(PeerLink link)
+    public void Remove(PeerLink link)
     {
         if (_byKey.TryRemove(new KeyValuePair<ulong, PeerLink>(link.Key, link)))
             link.Budget.Group = null;
@@ -57,18 +57,18 @@ internal sealed class LinkTable(UdpNode node)
 
     /// <summary>Runs the expired timers of all links.</summary>
     /// <param name="nowUs">The current time in microseconds.</param>
-    /// <param name="excuseUs">The duration of a detected process pause in microseconds, or 0 if there was no pause.</param>
+    /// <param name="pauseUs">The duration of a detected process pause in microseconds, or 0 if there was no pause.</param>
     /// <returns>The earliest next deadline of any link, in microseconds.</returns>
-    public long OnTimer(long nowUs, long excuseUs)
+    public long OnTimer(long nowUs, long pauseUs)
     {
         var nextUs = long.MaxValue;
         foreach (var (_, link) in _byKey)
         {
-            if (excuseUs > 0 || link.DeadlineUs <= nowUs)
+            if (pauseUs > 0 || link.DeadlineUs <= nowUs)
             {
                 try
                 {
-                    link.OnTimer(nowUs, excuseUs);
+                    link.OnTimer(nowUs, pauseUs);
                 }
                 catch (Exception e)
                 {
@@ -80,13 +80,13 @@ internal sealed class LinkTable(UdpNode node)
         return nextUs;
     }
 
-    private bool TryMakeRoom()
+    private bool TryEvictClientLink()
     {
-        if (node.Clients?.Greediest() is not { } greedy)
+        if (node.Clients?.FindLargestGroup() is not { } largestGroup)
             return false;
-        if (_byKey.Values.Where(l => l.Budget.Group == greedy).MinBy(l => l.LastUsedUs) is not { } victim)
+        if (_byKey.Values.Where(l => l.Budget.Group == largestGroup).MinBy(l => l.LastUsedUs) is not { } victim)
             return false;
-        victim.GiveWay(MonotonicClock.NowUs);
+        victim.Evict(MonotonicClock.NowUs);
         return true;
     }
 }

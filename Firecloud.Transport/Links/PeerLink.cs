@@ -26,7 +26,7 @@ internal sealed class PeerLink
     /// <summary>The interval, in microseconds, between checks for unclaimed associations and idle sessions.</summary>
     private const long HousekeepingIntervalUs = 500_000;
 
-    private const string GaveWay =
+    private const string LinkRemovedReason =
         "the link was just removed because it was idle or was evicted for another peer (max-peers); retry the operation";
 
     private readonly UdpNode _node;
@@ -35,9 +35,9 @@ internal sealed class PeerLink
     private readonly KnownPeer _peer;
     private readonly AssociationHandles _handles;
     private readonly LinkSessions _sessions;
-    private EchoWay _echo = new();
+    private RelayReplyPath _relayReplyPath = new();
     private long _housekeepingAtUs;
-    private bool _isForgotten;
+    private bool _isRemoved;
     private long _deadlineUs = long.MaxValue;
 
     /// <summary>Initializes a link without a session.</summary>
@@ -50,7 +50,7 @@ internal sealed class PeerLink
         _node = node;
         _housekeepingAtUs = nowUs + HousekeepingIntervalUs;
         Budget = new LinkBudget(node.Clients);
-        _pump = new SendPump(SendSome, Fail);
+        _pump = new SendPump(SendBatch, Fail);
         _peer = new KnownPeer(node, key, remote);
         _handles = new AssociationHandles(node, _peer, Budget, _pump);
         _sessions = new LinkSessions(node, this, _peer, _handles, Budget, nowUs);
@@ -62,7 +62,7 @@ internal sealed class PeerLink
     public LinkBudget Budget { get; }
 
     /// <summary>Gets the member secret of the current session, or null if there is none. This property is thread-safe.</summary>
-    public SecretKey? Agreed => _peer.Agreed;
+    public SecretKey? AgreedSecret => _peer.AgreedSecret;
 
     /// <summary>
     /// Gets the time at which <see cref="OnTimer"/> must be called next, in microseconds. This property is thread-safe.
@@ -98,12 +98,12 @@ internal sealed class PeerLink
         Task<AssociationHandle> handle;
         lock (_gate)
         {
-            handle = _sessions.Openings.Add(remote, _sessions.Current, nowUs);
-            if (_isForgotten)
-                _sessions.Openings.FaultAll(GaveWay);
+            handle = _sessions.PendingAssociations.Add(remote, _sessions.Current, nowUs);
+            if (_isRemoved)
+                _sessions.PendingAssociations.FailAll(LinkRemovedReason);
             else if (_sessions.Current is null)
                 _sessions.Handshake.Start(nowUs);
-            Rearm();
+            RearmTimer();
         }
         _pump.Request(inline: false);
         return handle;
@@ -115,38 +115,38 @@ internal sealed class PeerLink
     /// <param name="nowUs">The current time in microseconds.</param>
     /// <param name="from">The peer key of the original sender, even if the datagram was relayed.</param>
     /// <param name="via">The ID of the member that relayed the datagram, or -1 if the datagram arrived directly.</param>
-    /// <param name="wants">
-    /// True if the caller must call <see cref="SendWaiting"/> at the end of the receive loop iteration.
+    /// <param name="hasDataToSend">
+    /// True if the caller must call <see cref="SendPending"/> at the end of the receive loop iteration.
     /// </param>
     /// <returns>The reason why the datagram was dropped, or None.</returns>
-    public DatagramError OnData(in DatagramHeader header, Span<byte> datagram, long nowUs, ulong from, int via, out bool wants)
+    public DatagramError OnData(in DatagramHeader header, Span<byte> datagram, long nowUs, ulong from, int via, out bool hasDataToSend)
     {
-        wants = false;
+        hasDataToSend = false;
         lock (_gate)
         {
             var error = _sessions.Open(header.Token, datagram, nowUs, out var payload);
             if (payload.IsEmpty || _sessions.Current is not { } session)
                 return error;
-            var copies = session.Counters.Duplicates;
-            var isSound = session.Receive(header.Number, payload, nowUs);
-            if (session.Counters.Duplicates == copies)
-                NoteWay(nowUs, from, via);
-            if (_sessions.CutOffIfGreedy(nowUs))
+            var duplicatesBefore = session.Counters.Duplicates;
+            var isValid = session.Receive(header.Number, payload, nowUs);
+            if (session.Counters.Duplicates == duplicatesBefore)
+                RecordArrivalPath(nowUs, from, via);
+            if (_sessions.CloseIfOverBudget(nowUs))
                 return DatagramError.None;
-            if (!isSound)
+            if (!isValid)
             {
                 _node.Log.Warning("F102 Peer {Peer} violated the transport's protocol limits. Closing the session and reconnecting.", _peer.Name);
             }
-            if (!isSound || session.PeerLeft)
+            if (!isValid || session.IsClosedByPeer)
                 _sessions.End(reconnect: true, nowUs);
-            wants = _sessions.Current is { } still && still.WantsToSend(nowUs);
-            Rearm();
+            hasDataToSend = _sessions.Current is { } currentSession && currentSession.WantsToSend(nowUs);
+            RearmTimer();
         }
         return DatagramError.None;
     }
 
     /// <summary>Sends the pending data and acknowledgements.</summary>
-    public void SendWaiting() => _pump.Request(inline: true);
+    public void SendPending() => _pump.Request(inline: true);
 
     /// <summary>Processes a Hello whose source address has been validated by its cookie.</summary>
     /// <param name="hello">The peer's handshake fields.</param>
@@ -158,9 +158,9 @@ internal sealed class PeerLink
         lock (_gate)
         {
             // A removed link ignores the Hello. The peer's retransmission will create a new link.
-            if (_isForgotten || !_sessions.Handshake.OnHello(hello, secret, nowUs, via))
+            if (_isRemoved || !_sessions.Handshake.OnHello(hello, secret, nowUs, via))
                 return;
-            Rearm();
+            RearmTimer();
         }
         _pump.Request(inline: true);
     }
@@ -172,7 +172,7 @@ internal sealed class PeerLink
         {
             if (!_sessions.Handshake.OnHelloAck(hello, secret, nowUs))
                 return;
-            Rearm();
+            RearmTimer();
         }
         _pump.Request(inline: true);
     }
@@ -203,34 +203,34 @@ internal sealed class PeerLink
         {
             if (_sessions.Current is not { } session || session.Token != header.Token || from != Key)
                 return false;
-            if (!session.IsUnanswered(header.Number) || !_peer.IsUnder(secret))
+            if (!session.IsUnacknowledged(header.Number) || !_peer.HasSameOwner(secret))
                 return false;
             _sessions.Handshake.OnReset(session, nowUs);
-            Rearm();
+            RearmTimer();
             return true;
         }
     }
 
     /// <summary>Retransmits the pending Hello early after a Data packet with an unknown session token has arrived.</summary>
     /// <returns>True if a handshake is in progress, in which case the caller must not send a Reset.</returns>
-    public bool HurryHandshake(long nowUs)
+    public bool RetransmitHelloEarly(long nowUs)
     {
         lock (_gate)
-            return _sessions.Handshake.Hurry(nowUs);
+            return _sessions.Handshake.RetransmitEarly(nowUs);
     }
 
     /// <summary>Records that the peer has confirmed receipt of a link probe from this node.</summary>
-    public void OnProbeAnswered(long nowUs)
+    public void OnLinkProbeConfirmed(long nowUs)
     {
         lock (_gate)
-            _sessions.Current?.OnProbeAnswered(nowUs);
+            _sessions.Current?.OnLinkProbeConfirmed(nowUs);
     }
 
     /// <summary>Records that the peer's host reported the UDP port as unreachable.</summary>
-    public void OnRefused()
+    public void OnPortUnreachable()
     {
         lock (_gate)
-            _sessions.Current?.OnRefused();
+            _sessions.Current?.OnPortUnreachable();
     }
 
     /// <summary>Notifies the session that the route to the peer has changed.</summary>
@@ -242,21 +242,21 @@ internal sealed class PeerLink
 
     /// <summary>Runs the expired timers of the session, the handshake and the pending associations.</summary>
     /// <param name="nowUs">The current time in microseconds.</param>
-    /// <param name="excuseUs">The duration of a detected process pause in microseconds, or 0 if there was no pause.</param>
-    public void OnTimer(long nowUs, long excuseUs)
+    /// <param name="pauseUs">The duration of a detected process pause in microseconds, or 0 if there was no pause.</param>
+    public void OnTimer(long nowUs, long pauseUs)
     {
         lock (_gate)
         {
-            if (excuseUs > 0)
-                _sessions.Current?.Excuse(excuseUs);
+            if (pauseUs > 0)
+                _sessions.Current?.CompensateForPause(pauseUs);
             _sessions.Current?.OnTimer(nowUs);
-            _sessions.Openings.OnTimer(nowUs);
-            var isAlone = _sessions.Handshake.OnTimer(nowUs) && _sessions.Current is null && !_sessions.Openings.Any;
-            if (isAlone && _peer.Address is null)
-                Forget(nowUs);
+            _sessions.PendingAssociations.OnTimer(nowUs);
+            var isUnused = _sessions.Handshake.OnTimer(nowUs) && _sessions.Current is null && !_sessions.PendingAssociations.HasPending;
+            if (isUnused && _peer.Address is null)
+                Remove(nowUs);
             if (nowUs >= _housekeepingAtUs)
-                Housekeep(nowUs);
-            Rearm();
+                RunHousekeeping(nowUs);
+            RearmTimer();
         }
         _pump.Request(inline: true);
     }
@@ -278,38 +278,38 @@ internal sealed class PeerLink
     public void EndShutdown()
     {
         lock (_gate)
-            _sessions.EndWithBye(reconnect: false, MonotonicClock.NowUs);
+            _sessions.CloseGracefully(reconnect: false, MonotonicClock.NowUs);
     }
 
     /// <summary>
     /// Closes the session on both endpoints and establishes a new session. All associations with the peer are closed.
     /// </summary>
-    public void Renew()
+    public void Reconnect()
     {
         lock (_gate)
         {
             if (_sessions.Current is null)
                 return;
-            _sessions.EndWithBye(reconnect: true, MonotonicClock.NowUs);
-            Rearm();
+            _sessions.CloseGracefully(reconnect: true, MonotonicClock.NowUs);
+            RearmTimer();
         }
         _pump.Request(inline: false);
     }
 
     /// <summary>Closes the session and removes this link to free capacity for another peer.</summary>
-    public void GiveWay(long nowUs)
+    public void Evict(long nowUs)
     {
         lock (_gate)
         {
-            _sessions.EndWithBye(reconnect: false, nowUs);
-            Forget(nowUs);
+            _sessions.CloseGracefully(reconnect: false, nowUs);
+            Remove(nowUs);
         }
     }
 
     /// <summary>Handles an unexpected exception by restarting the session of this link. Other links are not affected.</summary>
     public void Fail(Exception cause)
     {
-        _node.News.OnInternalError(cause, _peer.Name);
+        _node.Events.OnInternalError(cause, _peer.Name);
         lock (_gate)
             _sessions.End(reconnect: true, MonotonicClock.NowUs);
     }
@@ -322,87 +322,87 @@ internal sealed class PeerLink
     }
 
     // A removed link must not start new work, because its timers no longer run and it is not charged to any budget or peer limit.
-    private void Forget(long nowUs)
+    private void Remove(long nowUs)
     {
-        _isForgotten = true;
+        _isRemoved = true;
         _sessions.Handshake.Abandon(nowUs);
-        _sessions.Openings.FaultAll(GaveWay);
-        _node.Links.Forget(this);
+        _sessions.PendingAssociations.FailAll(LinkRemovedReason);
+        _node.Links.Remove(this);
     }
 
-    private void NoteWay(long nowUs, ulong from, int via)
+    private void RecordArrivalPath(long nowUs, ulong from, int via)
     {
         var member = _peer.Member;
         if (member < 0)
             return;
         if (via >= 0)
-            _echo.OnRelayed(via, _node.Network.Hears(member), nowUs);
+            _relayReplyPath.OnRelayed(via, _node.Network.IsDirectLinkUp(member), nowUs);
         else if (from == Key)
-            _node.Network.OnHeard(member);
+            _node.Network.OnReceivedFrom(member);
     }
 
     /// <summary>
     /// Sends up to the given number of datagrams. Returns true if nothing is left to send, and false if the limit was reached.
     /// </summary>
-    private bool SendSome(int limit)
+    private bool SendBatch(int limit)
     {
-        var pass = _node.Network.Sender.BeginPass();
+        var batch = _node.Network.Sender.BeginBatch();
         try
         {
-            return SendSome(DatagramSender.ThreadBuffer, limit);
+            return SendBatch(DatagramSender.ThreadBuffer, limit);
         }
         finally
         {
             // Flush the batch even if it is nested in an outer batch, because another thread may send to this peer next and must
             // not reorder the datagrams.
-            _node.Network.Sender.EndPass(pass);
+            _node.Network.Sender.EndBatch(batch);
         }
     }
 
-    private bool SendSome(byte[] buffer, int limit)
+    private bool SendBatch(byte[] buffer, int limit)
     {
         for (var sent = 0; sent < limit; sent++)
         {
             int length;
-            SentWay way;
-            int echo;
+            PathSelection paths;
+            int replyVia;
             lock (_gate)
             {
                 var nowUs = MonotonicClock.NowUs;
-                _sessions.CutOffIfGreedy(nowUs);
-                _handles.CloseTold(nowUs);
+                _sessions.CloseIfOverBudget(nowUs);
+                _handles.CloseScheduled(nowUs);
                 var session = _sessions.Current;
                 length = session?.Build(buffer, nowUs) ?? 0;
-                way = session?.Way ?? SentWay.Route;
-                echo = _echo.For(length, nowUs);
+                paths = session?.Paths ?? PathSelection.Primary;
+                replyVia = _relayReplyPath.GetRelay(length, nowUs);
                 if (length == 0)
-                    Rearm();
+                    RearmTimer();
             }
             if (length == 0)
                 return true;
-            _node.Network.Send(buffer.AsSpan(0, length), _peer.Target, Key, way, echo);
+            _node.Network.Send(buffer.AsSpan(0, length), _peer.Target, Key, paths, replyVia);
         }
         lock (_gate)
-            Rearm();
+            RearmTimer();
         return false;
     }
 
-    private void Rearm()
+    private void RearmTimer()
     {
         var nextUs = Math.Min(_housekeepingAtUs, _sessions.Current?.NextDeadlineUs() ?? long.MaxValue);
-        nextUs = Math.Min(nextUs, Math.Min(_sessions.Handshake.DeadlineUs, _sessions.Openings.DeadlineUs));
+        nextUs = Math.Min(nextUs, Math.Min(_sessions.Handshake.DeadlineUs, _sessions.PendingAssociations.DeadlineUs));
         Volatile.Write(ref _deadlineUs, nextUs);
         _node.Alarm.Set(nextUs);
     }
 
-    private void Housekeep(long nowUs)
+    private void RunHousekeeping(long nowUs)
     {
         _housekeepingAtUs = nowUs + HousekeepingIntervalUs;
-        _sessions.Handshake.Candidates.DropOld(nowUs);
+        _sessions.Handshake.Candidates.DiscardExpired(nowUs);
         _handles.CloseUnclaimed(nowUs);
         if (_sessions.Current is { } current)
-            current.Ids = _node.Network.IdsTo(_peer.Member);
-        if (_peer.IsKept)
+            current.Ids = _node.Network.GetHeaderIds(_peer.Member);
+        if (_peer.IsPersistent)
             return;
         var reapUs = _node.Settings.IdleReapUs;
         if (_sessions.Current is { } session)
@@ -410,10 +410,10 @@ internal sealed class PeerLink
             var unusedUs = session.Associations.Count == 0 ? nowUs - session.LastUsedUs : 0;
             if (Math.Max(unusedUs, session.Reachable ? 0 : nowUs - session.LastRoundTripUs) < reapUs)
                 return;
-            _sessions.EndWithBye(reconnect: false, nowUs);
+            _sessions.CloseGracefully(reconnect: false, nowUs);
             _node.Log.Info("F103 Closed the session with {Peer} after {IdleSeconds} s of inactivity.", _peer.Name, reapUs / 1_000_000);
         }
-        else if (!_sessions.Handshake.IsAsking && nowUs - _sessions.Handshake.IdleSinceUs >= reapUs)
-            Forget(nowUs);
+        else if (!_sessions.Handshake.IsInProgress && nowUs - _sessions.Handshake.IdleSinceUs >= reapUs)
+            Remove(nowUs);
     }
 }

@@ -7,25 +7,25 @@ namespace Firecloud.Transport.Links;
 /// Checks whether a peer's UDP port is closed, which detects a terminated process faster than a timeout does. Only one check runs
 /// at a time.
 /// </summary>
-/// <param name="onRefused">
+/// <param name="onPortUnreachable">
 /// The callback that is invoked, on any thread, when the peer's host reports the port as unreachable.
 /// </param>
-internal sealed class PortCheck(Action onRefused)
+internal sealed class PortCheck(Action onPortUnreachable)
 {
-    private int _isAsking;
+    private int _isRunning;
 
     /// <summary>Starts a port check unless a check is already running.</summary>
-    public void Ask(SocketAddress peer)
+    public void Start(SocketAddress peer)
     {
-        if (Interlocked.Exchange(ref _isAsking, 1) == 0)
-            _ = AskAsync(peer);
+        if (Interlocked.Exchange(ref _isRunning, 1) == 0)
+            _ = CheckAsync(peer);
     }
 
-    private async Task AskAsync(SocketAddress peer)
+    private async Task CheckAsync(SocketAddress peer)
     {
-        var isRefused = await ClosedPort.IsRefusedAsync(peer).ConfigureAwait(false);
-        Volatile.Write(ref _isAsking, 0);
+        var isRefused = await ClosedPortDetector.IsPortClosedAsync(peer).ConfigureAwait(false);
+        Volatile.Write(ref _isRunning, 0);
         if (isRefused)
-            onRefused();
+            onPortUnreachable();
     }
 }

@@ -4,19 +4,19 @@ using Firecloud.Transport.Lanes;
 
 namespace Firecloud.Transport.Links;
 
-/// <param name="sendSome">
+/// <param name="sendBatch">
 /// The function that sends up to the given number of datagrams and returns true if nothing is left to send.
 /// </param>
-/// <param name="fail">The handler for exceptions thrown while sending.</param>
-internal sealed class SendPump(Func<int, bool> sendSome, Action<Exception> fail) : IThreadPoolWorkItem
+/// <param name="onError">The handler for exceptions thrown while sending.</param>
+internal sealed class SendPump(Func<int, bool> sendBatch, Action<Exception> onError) : IThreadPoolWorkItem
 {
     /// <summary>The maximum number of datagrams that a calling thread sends inline before the thread pool takes over.</summary>
-    private const int InlineDatagrams = 16;
+    private const int MaxInlineDatagrams = 16;
 
     private const int Idle = 0;
     private const int Scheduled = 1; // A work item is queued, but an inline request may take over the work.
     private const int Running = 2;
-    private const int Again = 3; // A thread is sending, and another request has arrived in the meantime.
+    private const int RunningAndRequested = 3; // A thread is sending, and another request has arrived in the meantime.
 
     private int _state;
 
@@ -24,7 +24,7 @@ internal sealed class SendPump(Func<int, bool> sendSome, Action<Exception> fail)
     /// <param name="inline">True to send on the calling thread unless another thread is already sending.</param>
     public void Request(bool inline)
     {
-        if (!inline || !ReceiveLane.TryDefer(this))
+        if (!inline || !InlineWorkQueue.TryDefer(this))
             RequestNow(inline);
     }
 
@@ -38,11 +38,11 @@ internal sealed class SendPump(Func<int, bool> sendSome, Action<Exception> fail)
             var state = Volatile.Read(ref _state);
             switch (state)
             {
-                case Again:
+                case RunningAndRequested:
                 case Scheduled when !inline:
                     return;
                 case Running:
-                    if (Interlocked.CompareExchange(ref _state, Again, Running) == Running)
+                    if (Interlocked.CompareExchange(ref _state, RunningAndRequested, Running) == Running)
                         return;
                     break;
                 // An inline request takes over a queued work item, so that a busy thread pool cannot delay acknowledgements and
@@ -52,7 +52,7 @@ internal sealed class SendPump(Func<int, bool> sendSome, Action<Exception> fail)
                     if (Interlocked.CompareExchange(ref _state, next, state) != state)
                         break;
                     if (inline)
-                        Run(InlineDatagrams);
+                        Run(MaxInlineDatagrams);
                     else
                         ThreadPool.UnsafeQueueUserWorkItem(this, preferLocal: false);
                     return;
@@ -75,7 +75,7 @@ internal sealed class SendPump(Func<int, bool> sendSome, Action<Exception> fail)
             do
             {
                 Volatile.Write(ref _state, Running);
-                if (sendSome(limit))
+                if (sendBatch(limit))
                     continue;
                 Volatile.Write(ref _state, Scheduled);
                 ThreadPool.UnsafeQueueUserWorkItem(this, preferLocal: false);
@@ -85,7 +85,7 @@ internal sealed class SendPump(Func<int, bool> sendSome, Action<Exception> fail)
         catch (Exception e)
         {
             Volatile.Write(ref _state, Idle);
-            fail(e);
+            onError(e);
         }
     }
 }

@@ -11,7 +11,7 @@ namespace Firecloud.Transport.Logs;
 /// <param name="writer">The writer that receives the log lines.</param>
 public class AkkaLog(LogWriter writer) : MinimalLogger
 {
-    private readonly Repetitions _repetitions = new();
+    private readonly LogDeduplicator _deduplicator = new();
 
     /// <summary>Initializes a logger that writes to standard output. Akka calls this constructor.</summary>
     public AkkaLog()
@@ -22,10 +22,10 @@ public class AkkaLog(LogWriter writer) : MinimalLogger
     {
         try
         {
-            if (message is not LogEvent line)
+            if (message is not LogEvent logEvent)
                 writer.Write($"{message}");
-            else if (Filter.ShouldTryKeepMessage(line, out _) && Again(line) is { } again)
-                Write(line, again);
+            else if (Filter.ShouldTryKeepMessage(logEvent, out _) && GetSuffixOrSuppress(logEvent) is { } suffix)
+                Write(logEvent, suffix);
         }
         catch (Exception e)
         {
@@ -35,21 +35,21 @@ public class AkkaLog(LogWriter writer) : MinimalLogger
     }
 
     /// <summary>Writes a log event to the output.</summary>
-    /// <param name="line">The log event to write.</param>
-    /// <param name="again">A suffix that reports the number of suppressed duplicates, or an empty string.</param>
-    protected virtual void Write(LogEvent line, string again) => writer.Write($"{line}{again}");
+    /// <param name="logEvent">The log event to write.</param>
+    /// <param name="suffix">A suffix that reports the number of suppressed duplicates, or an empty string.</param>
+    protected virtual void Write(LogEvent logEvent, string suffix) => writer.Write($"{logEvent}{suffix}");
 
     // Duplicate messages from Akka.Remote are suppressed, because it logs four times every three seconds for as long as a member
     // is down.
-    private string? Again(LogEvent line)
+    private string? GetSuffixOrSuppress(LogEvent logEvent)
     {
-        if (line.LogClass.Namespace?.StartsWith("Akka.Remote", StringComparison.Ordinal) != true)
+        if (logEvent.LogClass.Namespace?.StartsWith("Akka.Remote", StringComparison.Ordinal) != true)
             return "";
-        return _repetitions.Say($"{line.Message}", TimeProvider.System.MonotonicMs()) switch
+        return _deduplicator.RecordOccurrence($"{logEvent.Message}", TimeProvider.System.MonotonicMs()) switch
         {
             null => null,
             0 => "",
-            var times => $" ({times} duplicate messages suppressed)",
+            var suppressedCount => $" ({suppressedCount} duplicate messages suppressed)",
         };
     }
 }

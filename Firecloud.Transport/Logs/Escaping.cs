@@ -32,14 +32,14 @@ internal static class Escaping
             else
             {
                 foreach (var value in bytes[..length])
-                    text.Append(EscapeOf(value));
+                    text.Append(EscapeByte(value));
             }
             bytes = bytes[length..];
         }
         return text.ToString();
     }
 
-    private static string EscapeOf(byte value) =>
+    private static string EscapeByte(byte value) =>
         (char)value switch
         {
             '\n' => @"\n",

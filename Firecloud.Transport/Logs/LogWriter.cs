@@ -13,27 +13,27 @@ namespace Firecloud.Transport.Logs;
 public sealed class LogWriter(Func<Stream> open)
 {
     /// <summary>The maximum number of buffered characters. Further lines are dropped.</summary>
-    public const int MostWaiting = 1 << 19;
+    public const int MaxBufferedChars = 1 << 19;
 
-    private static readonly TimeSpan LastWords = TimeSpan.FromMilliseconds(500);
+    private static readonly TimeSpan ExitFlushTimeout = TimeSpan.FromMilliseconds(500);
 
     private readonly object _gate = new();
-    private readonly StringBuilder _waiting = new();
+    private readonly StringBuilder _buffer = new();
     private Thread? _thread;
-    private long _lines; // The number of lines in the buffer.
-    private long _droppedNow; // The number of lines dropped after the last buffered line.
+    private long _bufferedLines; // The number of lines in the buffer.
+    private long _droppedAfterBuffer; // The number of lines dropped after the last buffered line.
     private long _dropped;
     private bool _isWriting;
     private bool _isFailing;
 
     /// <summary>Gets the writer for standard output.</summary>
-    public static LogWriter Output { get; } = UntilExit(new LogWriter(Console.OpenStandardOutput));
+    public static LogWriter Output { get; } = FlushOnExit(new LogWriter(Console.OpenStandardOutput));
 
     /// <summary>Gets the writer for standard error.</summary>
-    public static LogWriter Errors { get; } = UntilExit(new LogWriter(Console.OpenStandardError));
+    public static LogWriter Errors { get; } = FlushOnExit(new LogWriter(Console.OpenStandardError));
 
     /// <summary>Gets the delay before the next write attempt after the stream has failed.</summary>
-    public TimeSpan Pause { get; init; } = TimeSpan.FromSeconds(1);
+    public TimeSpan RetryDelay { get; init; } = TimeSpan.FromSeconds(1);
 
     /// <summary>Gets the total number of dropped lines.</summary>
     public long Dropped
@@ -57,80 +57,80 @@ public sealed class LogWriter(Func<Stream> open)
         {
             if (_thread is null)
                 (_thread = new Thread(Run) { IsBackground = true, Name = "log" }).Start();
-            if (_droppedNow > 0 || (_waiting.Length > 0 && _waiting.Length + line.Length > MostWaiting))
+            if (_droppedAfterBuffer > 0 || (_buffer.Length > 0 && _buffer.Length + line.Length > MaxBufferedChars))
             {
-                _droppedNow++;
+                _droppedAfterBuffer++;
                 _dropped++;
                 return;
             }
-            _waiting.Append(line).Append('\n');
-            _lines++;
+            _buffer.Append(line).Append('\n');
+            _bufferedLines++;
             Monitor.PulseAll(_gate);
         }
     }
 
     /// <summary>Waits until all queued lines are written, the stream fails or the timeout expires.</summary>
-    /// <param name="patience">The maximum time to wait.</param>
-    public void Flush(TimeSpan patience)
+    /// <param name="timeout">The maximum time to wait.</param>
+    public void Flush(TimeSpan timeout)
     {
-        var end = NowMs + (long)patience.TotalMilliseconds;
+        var deadlineMs = NowMs + (long)timeout.TotalMilliseconds;
         lock (_gate)
         {
-            while ((_isWriting || _waiting.Length > 0) && !_isFailing && end - NowMs is > 0 and var left)
+            while ((_isWriting || _buffer.Length > 0) && !_isFailing && deadlineMs - NowMs is > 0 and var remainingMs)
             {
-                Monitor.Wait(_gate, (int)left);
+                Monitor.Wait(_gate, (int)remainingMs);
             }
         }
     }
 
-    private static LogWriter UntilExit(LogWriter writer)
+    private static LogWriter FlushOnExit(LogWriter writer)
     {
-        AppDomain.CurrentDomain.ProcessExit += (_, _) => writer.Flush(LastWords);
+        AppDomain.CurrentDomain.ProcessExit += (_, _) => writer.Flush(ExitFlushTimeout);
         return writer;
     }
 
     private void Run()
     {
         Stream? stream = null;
-        var gap = ""; // The warning about dropped lines, which is written before the next batch.
+        var dropWarning = ""; // The warning about dropped lines, which is written before the next batch.
         var lost = 0L;
         while (true)
         {
-            var (text, lines, droppedAfter) = Next();
+            var (text, lines, droppedAfter) = TakeBatch();
             try
             {
                 stream ??= open();
-                stream.Write(Encoding.UTF8.GetBytes(gap + text));
+                stream.Write(Encoding.UTF8.GetBytes(dropWarning + text));
                 stream.Flush();
-                (gap, lost) = ("", 0);
+                (dropWarning, lost) = ("", 0);
                 if (droppedAfter > 0)
-                    gap = Gap(lost = droppedAfter, "the output stream was too slow");
-                Done(failed: false, 0);
+                    dropWarning = FormatDropWarning(lost = droppedAfter, "the output stream was too slow");
+                CompleteBatch(failed: false, 0);
             }
             catch (Exception e)
                 when (e is IOException or UnauthorizedAccessException or ObjectDisposedException or NotSupportedException)
             {
                 // Start on a new line because the failed write may have left a partial line.
-                gap = "\n" + Gap(lost += lines + droppedAfter, e.Message);
-                Done(failed: true, lines);
+                dropWarning = "\n" + FormatDropWarning(lost += lines + droppedAfter, e.Message);
+                CompleteBatch(failed: true, lines);
             }
         }
     }
 
-    private (string Text, long Lines, long DroppedAfter) Next()
+    private (string Text, long Lines, long DroppedAfter) TakeBatch()
     {
         lock (_gate)
         {
-            while (_waiting.Length == 0 && _droppedNow == 0)
+            while (_buffer.Length == 0 && _droppedAfterBuffer == 0)
                 Monitor.Wait(_gate);
-            var next = (_waiting.ToString(), _lines, _droppedNow);
-            _waiting.Clear();
-            (_lines, _droppedNow, _isWriting) = (0, 0, true);
+            var next = (_buffer.ToString(), _bufferedLines, _droppedAfterBuffer);
+            _buffer.Clear();
+            (_bufferedLines, _droppedAfterBuffer, _isWriting) = (0, 0, true);
             return next;
         }
     }
 
-    private void Done(bool failed, long lines)
+    private void CompleteBatch(bool failed, long lines)
     {
         lock (_gate)
         {
@@ -138,17 +138,17 @@ public sealed class LogWriter(Func<Stream> open)
             _dropped += lines;
             Monitor.PulseAll(_gate);
             // New lines must not end the retry delay early, because each line would then trigger another failing write.
-            for (var end = NowMs + (long)Pause.TotalMilliseconds; failed && end - NowMs is > 0 and var left; )
+            for (var deadlineMs = NowMs + (long)RetryDelay.TotalMilliseconds; failed && deadlineMs - NowMs is > 0 and var remainingMs; )
             {
-                Monitor.Wait(_gate, (int)left);
+                Monitor.Wait(_gate, (int)remainingMs);
             }
             _isFailing = false;
         }
     }
 
-    private static string Gap(long lines, string why) =>
+    private static string FormatDropWarning(long lines, string reason) =>
         string.Create(
             System.Globalization.CultureInfo.InvariantCulture,
-            $"[WARNING][{TimeProvider.System.GetUtcNow():MM/dd/yyyy HH:mm:ss.fff}Z] {lines} log lines were dropped: {why}\n"
+            $"[WARNING][{TimeProvider.System.GetUtcNow():MM/dd/yyyy HH:mm:ss.fff}Z] {lines} log lines were dropped: {reason}\n"
         );
 }

@@ -29,15 +29,15 @@ internal interface IAkkaCodec
 
 /// <summary>The codec of the loaded Akka.Remote. Any member throws if Akka's internal types have changed.</summary>
 /// <param name="system">An actor system whose remoting has started.</param>
-[UnconditionalSuppressMessage("Trimming", "IL2026", Justification = Untrimmed)]
-[UnconditionalSuppressMessage("Trimming", "IL2070", Justification = Untrimmed)]
-[UnconditionalSuppressMessage("Trimming", "IL2072", Justification = Untrimmed)]
-[UnconditionalSuppressMessage("Trimming", "IL2075", Justification = Untrimmed)]
+[UnconditionalSuppressMessage("Trimming", "IL2026", Justification = TrimmingJustification)]
+[UnconditionalSuppressMessage("Trimming", "IL2070", Justification = TrimmingJustification)]
+[UnconditionalSuppressMessage("Trimming", "IL2072", Justification = TrimmingJustification)]
+[UnconditionalSuppressMessage("Trimming", "IL2075", Justification = TrimmingJustification)]
 internal sealed class AkkaCodec(ExtendedActorSystem system) : IAkkaCodec
 {
-    private const string Untrimmed = "The package's build file excludes Akka.Remote from trimming.";
+    private const string TrimmingJustification = "The package's build file excludes Akka.Remote from trimming.";
 
-    private readonly Type _serializer = TypeOf("MessageSerializer");
+    private readonly Type _serializer = GetAkkaType("MessageSerializer");
     private readonly object _codec = Create("Transport.AkkaPduProtobuffCodec", system);
 
     /// <inheritdoc/>
@@ -57,14 +57,14 @@ internal sealed class AkkaCodec(ExtendedActorSystem system) : IAkkaCodec
     /// <inheritdoc/>
     public DecodedMessage Decode(ReadOnlySpan<byte> bytes)
     {
-        var payload = Get(CallCodec("DecodePdu", ByteString.CopyFrom(bytes)), "Bytes");
+        var payload = GetPropertyValue(CallCodec("DecodePdu", ByteString.CopyFrom(bytes)), "Bytes");
         var container = CallCodec("DecodeMessage", payload, system.Provider, system.Provider.DefaultAddress);
-        var message = Get(container, "MessageOption") ?? throw new InvalidDataException("Akka.Remote decoded no message.");
+        var message = GetPropertyValue(container, "MessageOption") ?? throw new InvalidDataException("Akka.Remote decoded no message.");
         return new DecodedMessage(
-            (IActorRef)Get(message, "Recipient")!,
-            (IActorRef?)Get(message, "SenderOptional"),
-            Call(_serializer, null, "Deserialize", system, Get(message, "SerializedMessage")),
-            Get(message, "Seq") is not null || Get(container, "AckOption") is not null
+            (IActorRef)GetPropertyValue(message, "Recipient")!,
+            (IActorRef?)GetPropertyValue(message, "SenderOptional"),
+            Call(_serializer, null, "Deserialize", system, GetPropertyValue(message, "SerializedMessage")),
+            GetPropertyValue(message, "Seq") is not null || GetPropertyValue(container, "AckOption") is not null
         );
     }
 
@@ -72,10 +72,10 @@ internal sealed class AkkaCodec(ExtendedActorSystem system) : IAkkaCodec
 
     private object CallCodec(string method, params object?[] arguments) => Call(_codec.GetType(), _codec, method, arguments);
 
-    private static Type TypeOf(string name) =>
+    private static Type GetAkkaType(string name) =>
         typeof(RemoteSettings).Assembly.GetType($"Akka.Remote.{name}", throwOnError: true)!;
 
-    private static object Create(string type, object argument) => Activator.CreateInstance(TypeOf(type), [argument])!;
+    private static object Create(string type, object argument) => Activator.CreateInstance(GetAkkaType(type), [argument])!;
 
     private static object Call(Type type, object? target, string name, params object?[] arguments)
     {
@@ -83,7 +83,7 @@ internal sealed class AkkaCodec(ExtendedActorSystem system) : IAkkaCodec
         return method.Invoke(target, BindingFlags.DoNotWrapExceptions, null, arguments, null)!;
     }
 
-    private static object? Get(object target, string name)
+    private static object? GetPropertyValue(object target, string name)
     {
         var property = target.GetType().GetProperty(name) ?? throw new MissingMemberException(target.GetType().FullName, name);
         return property.GetValue(target);

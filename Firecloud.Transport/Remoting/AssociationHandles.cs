@@ -37,13 +37,13 @@ internal sealed class AssociationHandles(UdpNode node, KnownPeer peer, LinkBudge
             return false;
         if (!association.Session.Reachable)
             return CountDropped();
-        var taken = association.Sender.TryWrite(message, isPooled: isFrame && message.Length <= FrameEnvelope.MostPooled);
+        var isQueued = association.Sender.TryWrite(message, isPooled: isFrame && message.Length <= FrameEnvelope.MaxPooledBytes);
         // Akka would buffer a rejected message. If a client has exceeded its memory budget, drop the message instead, because its
         // session is about to be closed.
-        if (!taken && !budget.IsExceeded)
+        if (!isQueued && !budget.IsExceeded)
             return false;
         pump.Request(inline: isFrame);
-        return taken || CountDropped();
+        return isQueued || CountDropped();
     }
 
     /// <summary>Counts a message that is deliberately dropped.</summary>
@@ -64,35 +64,35 @@ internal sealed class AssociationHandles(UdpNode node, KnownPeer peer, LinkBudge
     /// <summary>Returns true if a received message may be passed to Akka. A rejected message is counted.</summary>
     /// <param name="guard">The peer's message filter, or null if all messages are allowed.</param>
     /// <param name="message">The message in the Akka.Remote wire format.</param>
-    public bool Allows(MessageGuard? guard, ReadOnlySpan<byte> message)
+    public bool IsAllowed(MessageGuard? guard, ReadOnlySpan<byte> message)
     {
         var error = guard?.Check(message) ?? MessageError.None;
         if (error == MessageError.None)
             return true;
-        node.Refusals.CountMessage($"{peer.Name} {MessageGuard.Words(error, peer.IsClient)}");
+        node.Rejections.CountMessage($"{peer.Name} {MessageGuard.Describe(error, peer.IsClient)}");
         return false;
     }
 
     /// <summary>Closes the associations that were passed to <see cref="CloseLater"/>.</summary>
-    public void CloseTold(long nowUs)
+    public void CloseScheduled(long nowUs)
     {
         while (_toClose.TryDequeue(out var association))
             association.Session.Close(association, nowUs);
     }
 
     /// <summary>Creates the handle for a new association.</summary>
-    public UdpAssociationHandle New(Association association, Address remote, long nowUs)
+    public UdpAssociationHandle Create(Association association, Address remote, long nowUs)
     {
-        var longest = node.Settings.MaximumFrameBytes + UdpSettings.FrameSlackBytes;
+        var maxMessageBytes = node.Settings.MaximumFrameBytes + UdpSettings.FrameSlackBytes;
         var handle = new UdpAssociationHandle(
             node.LocalAddress,
             remote,
             this,
             association,
-            longest,
+            maxMessageBytes,
             nowUs,
-            node.Frames,
-            NewGuard()
+            node.FastPath,
+            CreateGuard()
         );
         association.Sink = handle;
         _unclaimed.Add(handle);
@@ -100,26 +100,26 @@ internal sealed class AssociationHandles(UdpNode node, KnownPeer peer, LinkBudge
     }
 
     /// <summary>Stops tracking a handle that will never be passed to Akka.</summary>
-    public void Forget(UdpAssociationHandle handle) => _unclaimed.Remove(handle);
+    public void Untrack(UdpAssociationHandle handle) => _unclaimed.Remove(handle);
 
     /// <summary>Closes the handles for which Akka has not registered a listener in time.</summary>
     public void CloseUnclaimed(long nowUs) => _unclaimed.RemoveAll(handle => handle.IsClaimed || CloseIfUnclaimed(handle, nowUs));
 
     /// <summary>Closes a handle for which Akka never registered a listener.</summary>
-    public static void CloseUnheard(UdpAssociationHandle handle) =>
+    public static void CloseWithoutListener(UdpAssociationHandle handle) =>
         handle.Disassociate("Akka did not register a listener for the association", NoLogger.Instance);
 
     private bool CloseIfUnclaimed(UdpAssociationHandle handle, long nowUs)
     {
         if (nowUs - handle.OpenedAtUs < node.Settings.UnclaimedAfterUs)
             return false;
-        CloseUnheard(handle);
+        CloseWithoutListener(handle);
         return true;
     }
 
-    private MessageGuard? NewGuard()
+    private MessageGuard? CreateGuard()
     {
-        var rights = peer.IsClient ? node.Settings.ClientRights : node.Settings.MemberRights;
-        return rights.IsAnything || peer.Address is null ? null : new MessageGuard(rights, peer.Address);
+        var permissions = peer.IsClient ? node.Settings.ClientPermissions : node.Settings.MemberPermissions;
+        return permissions.IsUnrestricted || peer.Address is null ? null : new MessageGuard(permissions, peer.Address);
     }
 }

@@ -16,7 +16,7 @@ internal sealed class FastPathCheck(ExtendedActorSystem system, IAkkaCodec codec
     // Only a success is cached, because a failure may be specific to one system, for example one that is terminating.
     private static volatile bool _hasPassed;
 
-    private readonly FrameWays _ways = FrameWays.Of(system);
+    private readonly FrameFastPath _fastPath = FrameFastPath.For(system);
     private readonly IActorRef _recipient = system.Provider.ResolveActorRef(RecipientPath);
 
     /// <summary>Checks a system's serializer binding, and Akka's codec unless it has already passed in this process.</summary>
@@ -65,14 +65,14 @@ internal sealed class FastPathCheck(ExtendedActorSystem system, IAkkaCodec codec
             FrameEnvelope.IsForActor(encoded)
             && FrameEnvelope.TryRead(encoded, out var envelope)
             && Encoding.UTF8.GetString(envelope.To) == RecipientPath
-            && envelope.From.SequenceEqual(PathOf(sender))
+            && envelope.From.SequenceEqual(GetPath(sender))
             && envelope.Frame.SequenceEqual(content);
         return isSame ? null : "the fast path cannot read the envelope that Akka.Remote writes";
     }
 
     private string? CheckSending(IActorRef? sender, byte[] content)
     {
-        var decoded = codec.Decode(FrameEnvelope.Write(FrameRef.PathOfRecipient(_recipient), PathOf(sender), content));
+        var decoded = codec.Decode(FrameEnvelope.Write(FrameRef.GetRecipientPath(_recipient), GetPath(sender), content));
         var isSame =
             decoded is { IsSequenced: false, Message: Frame frame }
             && decoded.Recipient.Path.ToSerializationFormat() == RecipientPath
@@ -81,5 +81,5 @@ internal sealed class FastPathCheck(ExtendedActorSystem system, IAkkaCodec codec
         return isSame ? null : "Akka.Remote misreads the envelope that the fast path writes";
     }
 
-    private ReadOnlySpan<byte> PathOf(IActorRef? sender) => sender is null ? [] : _ways.PathOf(sender);
+    private ReadOnlySpan<byte> GetPath(IActorRef? sender) => sender is null ? [] : _fastPath.GetPath(sender);
 }

@@ -6,15 +6,15 @@ namespace Firecloud.Transport.Remoting;
 /// <summary>
 /// Delivers the frames received on one association directly to their actors. The caller must hold the link lock.
 /// </summary>
-/// <param name="ways">The fast path of the local actor system.</param>
-internal sealed class FrameDelivery(FrameWays ways)
+/// <param name="fastPath">The fast path of the local actor system.</param>
+internal sealed class FrameDelivery(FrameFastPath fastPath)
 {
-    private const int Kept = 4; // Enough for the replica and coordinator actors of a node, with spare entries.
+    private const int CacheSize = 4; // Enough for the replica and coordinator actors of a node, with spare entries.
 
-    private readonly (byte[] Path, IActorRef Actor)[] _receivers = new (byte[], IActorRef)[Kept];
-    private readonly (byte[] Path, IActorRef Actor)[] _senders = new (byte[], IActorRef)[Kept];
+    private readonly (byte[] Path, IActorRef Actor)[] _receivers = new (byte[], IActorRef)[CacheSize];
+    private readonly (byte[] Path, IActorRef Actor)[] _senders = new (byte[], IActorRef)[CacheSize];
     private int _next;
-    private int _closings;
+    private int _unregisterCount;
 
     /// <summary>
     /// Delivers a message to its recipient if the message is a frame for an actor that is registered for the fast path.
@@ -27,41 +27,41 @@ internal sealed class FrameDelivery(FrameWays ways)
     {
         if (!FrameEnvelope.TryRead(message.Span, out var envelope))
             return false;
-        if (_closings != ways.Closings)
+        if (_unregisterCount != fastPath.UnregisterCount)
         {
-            _closings = ways.Closings;
+            _unregisterCount = fastPath.UnregisterCount;
             Array.Clear(_receivers);
         }
         if (!TryFind(_receivers, envelope.To, out var receiver))
         {
-            if (ways.Find(envelope.To) is not { } door)
+            if (fastPath.Find(envelope.To) is not { } registered)
                 return false;
-            receiver = Keep(_receivers, envelope.To, door);
+            receiver = AddToCache(_receivers, envelope.To, registered);
         }
-        var sender = ways.Nobody;
+        var sender = fastPath.DeadLetters;
         if (!envelope.From.IsEmpty && !TryFind(_senders, envelope.From, out sender))
-            sender = Keep(_senders, envelope.From, ways.Sender(envelope.From));
+            sender = AddToCache(_senders, envelope.From, fastPath.ResolveSender(envelope.From));
         message.Span.Overlaps(envelope.Frame, out var offset);
-        receiver.Tell(new Frame(message.Slice(offset, envelope.Frame.Length), ReceiveSlab.PooledArrayOf(message)), sender);
+        receiver.Tell(new Frame(message.Slice(offset, envelope.Frame.Length), ReceiveSlab.GetPooledArray(message)), sender);
         return true;
     }
 
-    private static bool TryFind((byte[] Path, IActorRef Actor)[] known, ReadOnlySpan<byte> path, out IActorRef actor)
+    private static bool TryFind((byte[] Path, IActorRef Actor)[] cache, ReadOnlySpan<byte> path, out IActorRef actor)
     {
-        foreach (var each in known)
+        foreach (var entry in cache)
         {
-            if (each.Path is null || !path.SequenceEqual(each.Path))
+            if (entry.Path is null || !path.SequenceEqual(entry.Path))
                 continue;
-            actor = each.Actor;
+            actor = entry.Actor;
             return true;
         }
         actor = ActorRefs.Nobody;
         return false;
     }
 
-    private IActorRef Keep((byte[] Path, IActorRef Actor)[] known, ReadOnlySpan<byte> path, IActorRef actor)
+    private IActorRef AddToCache((byte[] Path, IActorRef Actor)[] cache, ReadOnlySpan<byte> path, IActorRef actor)
     {
-        known[_next++ % Kept] = (path.ToArray(), actor);
+        cache[_next++ % CacheSize] = (path.ToArray(), actor);
         return actor;
     }
 }

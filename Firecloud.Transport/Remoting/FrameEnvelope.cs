@@ -12,21 +12,21 @@ internal readonly ref struct FrameEnvelope
     /// The maximum message size, in bytes, for which a pooled array is used. Larger messages are not pooled because a pooled
     /// array can be twice the requested size.
     /// </summary>
-    public const int MostPooled = 32 * 1024;
+    public const int MaxPooledBytes = 32 * 1024;
 
     private const int SequenceBytes = 1 + sizeof(ulong);
 
     // The protobuf tags of Akka's fields. Each tag is the field number followed by a 3-bit wire type.
-    private const byte Payload = 1 << 3 | 2;
-    private const byte Acknowledgement = 1 << 3 | 2;
-    private const byte Envelope = 2 << 3 | 2;
-    private const byte Recipient = 1 << 3 | 2;
-    private const byte Message = 2 << 3 | 2;
-    private const byte Sender = 4 << 3 | 2;
-    private const byte Sequence = 5 << 3 | 1;
-    private const byte Path = 1 << 3 | 2;
-    private const byte Content = 1 << 3 | 2;
-    private const byte Serializer = 2 << 3;
+    private const byte PayloadTag = 1 << 3 | 2;
+    private const byte AckTag = 1 << 3 | 2;
+    private const byte EnvelopeTag = 2 << 3 | 2;
+    private const byte RecipientTag = 1 << 3 | 2;
+    private const byte MessageTag = 2 << 3 | 2;
+    private const byte SenderTag = 4 << 3 | 2;
+    private const byte SequenceTag = 5 << 3 | 1;
+    private const byte PathTag = 1 << 3 | 2;
+    private const byte ContentTag = 1 << 3 | 2;
+    private const byte SerializerTag = 2 << 3;
 
     private FrameEnvelope(ReadOnlySpan<byte> to, ReadOnlySpan<byte> from, ReadOnlySpan<byte> frame)
     {
@@ -46,38 +46,38 @@ internal readonly ref struct FrameEnvelope
     /// <summary>Returns true if a message is addressed to an actor, and false for a control message of Akka.Remote.</summary>
     public static bool IsForActor(ReadOnlySpan<byte> message)
     {
-        if (!Take(ref message, Payload, out var payload))
+        if (!TryReadField(ref message, PayloadTag, out var payload))
             return false;
-        Take(ref payload, Acknowledgement, out _);
-        return !payload.IsEmpty && payload[0] == Envelope;
+        TryReadField(ref payload, AckTag, out _);
+        return !payload.IsEmpty && payload[0] == EnvelopeTag;
     }
 
     /// <summary>
-    /// Encodes a frame in an envelope. The array is rented from the shared pool if the size is at most <see cref="MostPooled"/>.
+    /// Encodes a frame in an envelope. The array is rented from the shared pool if the size is at most <see cref="MaxPooledBytes"/>.
     /// </summary>
     public static ArraySegment<byte> Write(ReadOnlySpan<byte> to, ReadOnlySpan<byte> from, ReadOnlySpan<byte> frame)
     {
-        var serializer = SizeOf(FrameSerializer.Number);
+        var serializer = SizeOfVarint(FrameSerializer.SerializerId);
         var content = SizeOfField(frame.Length) + 1 + serializer;
         var (recipient, sender) = (SizeOfField(to.Length), from.IsEmpty ? 0 : SizeOfField(from.Length));
         var envelope = SizeOfField(recipient) + SizeOfField(content) + (from.IsEmpty ? 0 : SizeOfField(sender)) + SequenceBytes;
         var length = SizeOfField(SizeOfField(envelope));
-        var array = length <= MostPooled ? ArrayPool<byte>.Shared.Rent(length) : GC.AllocateUninitializedArray<byte>(length);
+        var array = length <= MaxPooledBytes ? ArrayPool<byte>.Shared.Rent(length) : GC.AllocateUninitializedArray<byte>(length);
         var message = new ArraySegment<byte>(array, 0, length);
         var rest = message.AsSpan();
-        Begin(ref rest, Payload, SizeOfField(envelope));
-        Begin(ref rest, Envelope, envelope);
-        Begin(ref rest, Recipient, recipient);
-        Put(ref rest, Path, to);
-        Begin(ref rest, Message, content);
-        Put(ref rest, Content, frame);
-        Begin(ref rest, Serializer, FrameSerializer.Number);
+        WriteTagAndVarint(ref rest, PayloadTag, SizeOfField(envelope));
+        WriteTagAndVarint(ref rest, EnvelopeTag, envelope);
+        WriteTagAndVarint(ref rest, RecipientTag, recipient);
+        WriteField(ref rest, PathTag, to);
+        WriteTagAndVarint(ref rest, MessageTag, content);
+        WriteField(ref rest, ContentTag, frame);
+        WriteTagAndVarint(ref rest, SerializerTag, FrameSerializer.SerializerId);
         if (!from.IsEmpty)
         {
-            Begin(ref rest, Sender, sender);
-            Put(ref rest, Path, from);
+            WriteTagAndVarint(ref rest, SenderTag, sender);
+            WriteField(ref rest, PathTag, from);
         }
-        rest[0] = Sequence;
+        rest[0] = SequenceTag;
         // This sequence number marks the message as not being a system message.
         BinaryPrimitives.WriteUInt64LittleEndian(rest[1..], ulong.MaxValue);
         return message;
@@ -85,33 +85,33 @@ internal readonly ref struct FrameEnvelope
 
     /// <summary>Decodes a message that contains exactly one frame and no other data.</summary>
     /// <returns>False for any other message, which Akka.Remote must decode instead.</returns>
-    public static bool TryRead(ReadOnlySpan<byte> message, out FrameEnvelope read)
+    public static bool TryRead(ReadOnlySpan<byte> message, out FrameEnvelope result)
     {
-        read = default;
-        if (!Take(ref message, Payload, out var payload) || !message.IsEmpty)
+        result = default;
+        if (!TryReadField(ref message, PayloadTag, out var payload) || !message.IsEmpty)
             return false;
-        if (!Take(ref payload, Envelope, out var envelope) || !payload.IsEmpty)
+        if (!TryReadField(ref payload, EnvelopeTag, out var envelope) || !payload.IsEmpty)
             return false;
-        if (!Take(ref envelope, Recipient, out var recipient) || !Take(ref recipient, Path, out var to) || !recipient.IsEmpty)
+        if (!TryReadField(ref envelope, RecipientTag, out var recipient) || !TryReadField(ref recipient, PathTag, out var to) || !recipient.IsEmpty)
             return false;
-        if (!Take(ref envelope, Message, out var content) || !Take(ref content, Content, out var frame))
+        if (!TryReadField(ref envelope, MessageTag, out var content) || !TryReadField(ref content, ContentTag, out var frame))
             return false;
-        if (!TryVarint(ref content, out var key) || key != Serializer || !TryVarint(ref content, out var serializer))
+        if (!TryReadVarint(ref content, out var tag) || tag != SerializerTag || !TryReadVarint(ref content, out var serializer))
             return false;
-        if (serializer != FrameSerializer.Number || !content.IsEmpty)
+        if (serializer != FrameSerializer.SerializerId || !content.IsEmpty)
             return false;
         ReadOnlySpan<byte> from = default;
-        if (Take(ref envelope, Sender, out var sender) && (!Take(ref sender, Path, out from) || !sender.IsEmpty))
+        if (TryReadField(ref envelope, SenderTag, out var sender) && (!TryReadField(ref sender, PathTag, out from) || !sender.IsEmpty))
             return false;
-        if (envelope.Length != SequenceBytes || envelope[0] != Sequence)
+        if (envelope.Length != SequenceBytes || envelope[0] != SequenceTag)
             return false;
         if (BinaryPrimitives.ReadUInt64LittleEndian(envelope[1..]) != ulong.MaxValue)
             return false;
-        read = new FrameEnvelope(to, from, frame);
+        result = new FrameEnvelope(to, from, frame);
         return true;
     }
 
-    private static int SizeOf(int number)
+    private static int SizeOfVarint(int number)
     {
         var size = 1;
         for (; number >= 0x80; number >>= 7)
@@ -119,40 +119,40 @@ internal readonly ref struct FrameEnvelope
         return size;
     }
 
-    private static int SizeOfField(int length) => 1 + SizeOf(length) + length;
+    private static int SizeOfField(int length) => 1 + SizeOfVarint(length) + length;
 
-    private static void Begin(ref Span<byte> rest, byte key, int number)
+    private static void WriteTagAndVarint(ref Span<byte> rest, byte tag, int number)
     {
-        rest[0] = key;
-        var at = 1;
+        rest[0] = tag;
+        var offset = 1;
         for (; number >= 0x80; number >>= 7)
-            rest[at++] = (byte)(number | 0x80);
-        rest[at++] = (byte)number;
-        rest = rest[at..];
+            rest[offset++] = (byte)(number | 0x80);
+        rest[offset++] = (byte)number;
+        rest = rest[offset..];
     }
 
-    private static void Put(ref Span<byte> rest, byte key, ReadOnlySpan<byte> bytes)
+    private static void WriteField(ref Span<byte> rest, byte tag, ReadOnlySpan<byte> bytes)
     {
-        Begin(ref rest, key, bytes.Length);
+        WriteTagAndVarint(ref rest, tag, bytes.Length);
         bytes.CopyTo(rest);
         rest = rest[bytes.Length..];
     }
 
     // Reads the next length-delimited field if it has the given tag.
-    private static bool Take(scoped ref ReadOnlySpan<byte> rest, byte key, out ReadOnlySpan<byte> bytes)
+    private static bool TryReadField(scoped ref ReadOnlySpan<byte> rest, byte tag, out ReadOnlySpan<byte> bytes)
     {
         bytes = default;
-        if (rest.IsEmpty || rest[0] != key)
+        if (rest.IsEmpty || rest[0] != tag)
             return false;
-        var behind = rest[1..];
-        if (!TryVarint(ref behind, out var length) || length > behind.Length)
+        var afterTag = rest[1..];
+        if (!TryReadVarint(ref afterTag, out var length) || length > afterTag.Length)
             return false;
-        bytes = behind[..length];
-        rest = behind[length..];
+        bytes = afterTag[..length];
+        rest = afterTag[length..];
         return true;
     }
 
-    private static bool TryVarint(scoped ref ReadOnlySpan<byte> rest, out int value)
+    private static bool TryReadVarint(scoped ref ReadOnlySpan<byte> rest, out int value)
     {
         value = 0;
         for (var i = 0; i < 4 && i < rest.Length; i++)

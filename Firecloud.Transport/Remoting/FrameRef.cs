@@ -6,13 +6,13 @@ namespace Firecloud.Transport.Remoting;
 /// <summary>
 /// A reference to a remote actor that sends frames over the fast path and all other messages through Akka.Remote.
 /// </summary>
-/// <param name="ways">The fast path of the local actor system.</param>
+/// <param name="fastPath">The fast path of the local actor system.</param>
 /// <param name="actor">Akka's unwrapped reference to the remote actor.</param>
-internal sealed class FrameRef(FrameWays ways, IActorRef actor) : ActorRefBase
+internal sealed class FrameRef(FrameFastPath fastPath, IActorRef actor) : ActorRefBase
 {
-    private readonly byte[] _path = PathOfRecipient(actor);
-    private readonly bool _isEnabled = ways.IsEnabled;
-    private Known? _sender;
+    private readonly byte[] _path = GetRecipientPath(actor);
+    private readonly bool _isEnabled = fastPath.IsEnabled;
+    private CachedSender? _sender;
 
     // The backlog that took this reference's most recent frame through Akka, or null if no frame has gone through Akka.
     private volatile AkkaBacklog? _backlog;
@@ -21,7 +21,7 @@ internal sealed class FrameRef(FrameWays ways, IActorRef actor) : ActorRefBase
     public override ActorPath Path => actor.Path;
 
     /// <summary>Returns the path of a remote actor as an envelope contains it.</summary>
-    public static byte[] PathOfRecipient(IActorRef remote) => Encoding.UTF8.GetBytes(remote.Path.ToSerializationFormat());
+    public static byte[] GetRecipientPath(IActorRef remote) => Encoding.UTF8.GetBytes(remote.Path.ToSerializationFormat());
 
     /// <summary>Sends a frame over the fast path. Returns false if the frame must go through Akka.Remote instead.</summary>
     /// <remarks>
@@ -29,9 +29,9 @@ internal sealed class FrameRef(FrameWays ways, IActorRef actor) : ActorRefBase
     /// </remarks>
     public bool TryWrite(ReadOnlySpan<byte> frame, IActorRef? sender) =>
         _isEnabled
-        && ways.HandleTo(actor.Path.Address) is { TakesFrames: true } handle
+        && fastPath.FindHandle(actor.Path.Address) is { CanUseFastPath: true } handle
         && (_backlog is not { } backlog || backlog == handle.Backlog)
-        && handle.TryWrite(FrameEnvelope.Write(_path, sender is null ? [] : PathOf(sender), frame));
+        && handle.TryWrite(FrameEnvelope.Write(_path, sender is null ? [] : GetSenderPath(sender), frame));
 
     /// <inheritdoc/>
     protected override void TellInternal(object message, IActorRef? sender)
@@ -45,18 +45,18 @@ internal sealed class FrameRef(FrameWays ways, IActorRef actor) : ActorRefBase
             return;
         // Without an association, Akka never reports that this frame was written. The frame then goes into a new backlog that
         // never empties, so that the next frame also goes through Akka and cannot overtake this one.
-        var backlog = ways.HandleTo(actor.Path.Address)?.Backlog ?? new AkkaBacklog();
+        var backlog = fastPath.FindHandle(actor.Path.Address)?.Backlog ?? new AkkaBacklog();
         backlog.Send(actor, new Frame(frame.Bytes), sender);
         _backlog = backlog;
     }
 
-    private byte[] PathOf(IActorRef sender)
+    private byte[] GetSenderPath(IActorRef sender)
     {
-        var known = Volatile.Read(ref _sender);
-        if (!ReferenceEquals(known?.Actor, sender))
-            Volatile.Write(ref _sender, known = new Known(sender, ways.PathOf(sender)));
-        return known!.Path;
+        var cached = Volatile.Read(ref _sender);
+        if (!ReferenceEquals(cached?.Actor, sender))
+            Volatile.Write(ref _sender, cached = new CachedSender(sender, fastPath.GetPath(sender)));
+        return cached!.Path;
     }
 
-    private sealed record Known(IActorRef Actor, byte[] Path);
+    private sealed record CachedSender(IActorRef Actor, byte[] Path);
 }

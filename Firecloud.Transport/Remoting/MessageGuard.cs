@@ -33,25 +33,25 @@ internal enum MessageError
 /// The allowed serializer manifests. Manifests are restricted because Akka may interpret a manifest as a type name and load that
 /// type.
 /// </param>
-internal sealed class MessageRights(IEnumerable<string> paths, IEnumerable<int> serializers, IEnumerable<string> manifests)
+internal sealed class MessagePermissions(IEnumerable<string> paths, IEnumerable<int> serializers, IEnumerable<string> manifests)
 {
     private readonly byte[][] _paths = [.. paths.Select(Encoding.ASCII.GetBytes)];
     private readonly int[] _serializers = [.. serializers];
     private readonly byte[][] _manifests = [.. manifests.Select(Encoding.ASCII.GetBytes)];
 
     /// <summary>Gets whether the peer may send Akka system messages.</summary>
-    public bool SystemMessages { get; init; }
+    public bool AllowsSystemMessages { get; init; }
 
     /// <summary>Gets whether the peer may send messages whose sender has another peer's address.</summary>
-    public bool ForeignSenders { get; init; }
+    public bool AllowsForeignSenders { get; init; }
 
     /// <summary>Gets whether all messages are allowed, so that no filtering is needed.</summary>
-    public bool IsAnything => SystemMessages && ForeignSenders && _paths.Length == 0 && _serializers.Length == 0;
+    public bool IsUnrestricted => AllowsSystemMessages && AllowsForeignSenders && _paths.Length == 0 && _serializers.Length == 0;
 
     /// <summary>Returns true if a payload with the given serializer and manifest is allowed.</summary>
     /// <param name="serializer">The Akka serializer ID.</param>
     /// <param name="manifest">The serializer manifest, or an empty span if there is none.</param>
-    public bool Content(ulong serializer, ReadOnlySpan<byte> manifest)
+    public bool AllowsContent(ulong serializer, ReadOnlySpan<byte> manifest)
     {
         if (_serializers.Length == 0)
             return true;
@@ -63,7 +63,7 @@ internal sealed class MessageRights(IEnumerable<string> paths, IEnumerable<int> 
     /// <summary>
     /// Returns true if a full actor path, such as akka.udp://system@host:1/user/service#12, is an allowed recipient.
     /// </summary>
-    public bool Path(ReadOnlySpan<byte> path)
+    public bool AllowsPath(ReadOnlySpan<byte> path)
     {
         if (_paths.Length == 0)
             return true;
@@ -83,9 +83,9 @@ internal sealed class MessageRights(IEnumerable<string> paths, IEnumerable<int> 
 
     private static bool IsOneOf(byte[][] list, ReadOnlySpan<byte> text)
     {
-        foreach (var each in list)
+        foreach (var item in list)
         {
-            if (text.SequenceEqual(each))
+            if (text.SequenceEqual(item))
                 return true;
         }
         return false;
@@ -93,17 +93,17 @@ internal sealed class MessageRights(IEnumerable<string> paths, IEnumerable<int> 
 }
 
 /// <summary>Checks the messages of one peer against that peer's permissions.</summary>
-/// <param name="rights">The permissions of the peer.</param>
+/// <param name="permissions">The permissions of the peer.</param>
 /// <param name="peer">The authenticated Akka address of the peer.</param>
-internal sealed class MessageGuard(MessageRights rights, Address peer)
+internal sealed class MessageGuard(MessagePermissions permissions, Address peer)
 {
     // The sequence number that Akka uses for messages that are not system messages.
     private const ulong NoSequence = ulong.MaxValue;
     // The ID of Akka's serializer for actor selections, which wrap a payload that has its own serializer.
-    private const ulong Containers = 6;
+    private const ulong SelectionSerializerId = 6;
 
     // Akka's cumulative acknowledgement of sequence number -1 (field 1, 8 bytes), which acknowledges no message.
-    private static ReadOnlySpan<byte> NothingCame => [0x09, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff];
+    private static ReadOnlySpan<byte> EmptyAck => [0x09, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff];
 
     private readonly byte[] _root = Encoding.UTF8.GetBytes($"{peer}/");
     private readonly byte[] _system = Encoding.UTF8.GetBytes(peer.System);
@@ -113,7 +113,7 @@ internal sealed class MessageGuard(MessageRights rights, Address peer)
     /// <summary>Returns a description of a violation, to be appended to the peer's name in a log message.</summary>
     /// <param name="error">The reason why the message was dropped.</param>
     /// <param name="isClient">True if the peer authenticated as a client.</param>
-    public static string Words(MessageError error, bool isClient) =>
+    public static string Describe(MessageError error, bool isClient) =>
         error switch
         {
             MessageError.SystemMessage => "sent an Akka system message (watch or stop), which this node does not accept",
@@ -128,49 +128,49 @@ internal sealed class MessageGuard(MessageRights rights, Address peer)
     {
         var fields = new ProtoReader(message);
         var seen = 0u;
-        while (fields.Next(ref seen))
+        while (fields.ReadNext(ref seen))
         {
             if (!fields.IsBytes)
                 return MessageError.NotAllowed;
             var error = fields.Field switch
             {
-                1 => Container(fields.Bytes),
-                2 => Control(fields.Bytes),
+                1 => CheckContainer(fields.Bytes),
+                2 => CheckControl(fields.Bytes),
                 _ => MessageError.NotAllowed,
             };
             if (error != MessageError.None)
                 return error;
         }
-        return End(fields.AtEnd);
+        return AllowIf(fields.AtEnd);
     }
 
-    private static MessageError End(bool isWhole) => isWhole ? MessageError.None : MessageError.NotAllowed;
+    private static MessageError AllowIf(bool isValid) => isValid ? MessageError.None : MessageError.NotAllowed;
 
-    private static MessageError System(bool mayBe) => mayBe ? MessageError.None : MessageError.SystemMessage;
+    private static MessageError AllowSystemMessageIf(bool isAllowed) => isAllowed ? MessageError.None : MessageError.SystemMessage;
 
-    private MessageError Control(ReadOnlySpan<byte> control)
+    private MessageError CheckControl(ReadOnlySpan<byte> control)
     {
         var fields = new ProtoReader(control);
         var seen = 0u;
-        while (fields.Next(ref seen))
+        while (fields.ReadNext(ref seen))
         {
             // Field 1 is the command, which may have any value. Field 2 is the handshake information that identifies the peer.
             if (fields.Field == 1 && !fields.IsBytes)
                 continue;
             if (fields.Field != 2 || !fields.IsBytes)
                 return MessageError.NotAllowed;
-            var error = Introduction(fields.Bytes);
+            var error = CheckHandshakeInfo(fields.Bytes);
             if (error != MessageError.None)
                 return error;
         }
-        return End(fields.AtEnd);
+        return AllowIf(fields.AtEnd);
     }
 
-    private MessageError Introduction(ReadOnlySpan<byte> introduction)
+    private MessageError CheckHandshakeInfo(ReadOnlySpan<byte> handshakeInfo)
     {
-        var fields = new ProtoReader(introduction);
+        var fields = new ProtoReader(handshakeInfo);
         var seen = 0u;
-        while (fields.Next(ref seen))
+        while (fields.ReadNext(ref seen))
         {
             if (fields.Field is < 1 or > 3)
                 return MessageError.NotAllowed;
@@ -178,19 +178,19 @@ internal sealed class MessageGuard(MessageRights rights, Address peer)
                 continue;
             if (!fields.IsBytes)
                 return MessageError.NotAllowed;
-            if (!rights.ForeignSenders && !IsItself(fields.Bytes))
+            if (!permissions.AllowsForeignSenders && !IsPeerAddress(fields.Bytes))
                 return MessageError.ForeignSender;
         }
-        return End(fields.AtEnd && (seen & 1 << 1) != 0);
+        return AllowIf(fields.AtEnd && (seen & 1 << 1) != 0);
     }
 
-    private bool IsItself(ReadOnlySpan<byte> address)
+    private bool IsPeerAddress(ReadOnlySpan<byte> address)
     {
         var fields = new ProtoReader(address);
         var seen = 0u;
-        while (fields.Next(ref seen))
+        while (fields.ReadNext(ref seen))
         {
-            var fits = fields.Field switch
+            var matches = fields.Field switch
             {
                 1 => fields.IsBytes && fields.Bytes.SequenceEqual(_system),
                 2 => fields.IsBytes && fields.Bytes.SequenceEqual(_host),
@@ -198,7 +198,7 @@ internal sealed class MessageGuard(MessageRights rights, Address peer)
                 4 => fields.IsBytes,
                 _ => false,
             };
-            if (!fits)
+            if (!matches)
                 return false;
         }
         return fields.AtEnd && (seen & 0b1110) == 0b1110;
@@ -207,60 +207,60 @@ internal sealed class MessageGuard(MessageRights rights, Address peer)
     // Field 1 acknowledges system messages, and field 2 is the message envelope. Acknowledgements are rejected because Akka
     // abandons a peer that acknowledges a message that was never sent. The empty acknowledgement is allowed because every peer
     // sends it when a session restarts.
-    private MessageError Container(ReadOnlySpan<byte> container)
+    private MessageError CheckContainer(ReadOnlySpan<byte> container)
     {
         var fields = new ProtoReader(container);
         var seen = 0u;
-        while (fields.Next(ref seen))
+        while (fields.ReadNext(ref seen))
         {
             if (!fields.IsBytes || fields.Field > 2)
                 return MessageError.NotAllowed;
             var error =
                 fields.Field == 2
-                    ? Envelope(fields.Bytes)
-                    : System(rights.SystemMessages || fields.Bytes.SequenceEqual(NothingCame));
+                    ? CheckEnvelope(fields.Bytes)
+                    : AllowSystemMessageIf(permissions.AllowsSystemMessages || fields.Bytes.SequenceEqual(EmptyAck));
             if (error != MessageError.None)
                 return error;
         }
-        return End(fields.AtEnd);
+        return AllowIf(fields.AtEnd);
     }
 
-    private MessageError Envelope(ReadOnlySpan<byte> envelope)
+    private MessageError CheckEnvelope(ReadOnlySpan<byte> envelope)
     {
         var fields = new ProtoReader(envelope);
         var seen = 0u;
-        while (fields.Next(ref seen))
+        while (fields.ReadNext(ref seen))
         {
             var error = fields.Field switch
             {
-                1 when fields.IsBytes => End(Reference(fields.Bytes, out var recipient) && rights.Path(recipient)),
-                2 when fields.IsBytes => End(Payload(fields.Bytes)),
-                4 when fields.IsBytes => Sender(fields.Bytes),
-                5 when !fields.IsBytes => System(rights.SystemMessages || fields.Number == NoSequence),
+                1 when fields.IsBytes => AllowIf(TryReadActorPath(fields.Bytes, out var recipient) && permissions.AllowsPath(recipient)),
+                2 when fields.IsBytes => AllowIf(IsPayloadAllowed(fields.Bytes)),
+                4 when fields.IsBytes => CheckSender(fields.Bytes),
+                5 when !fields.IsBytes => AllowSystemMessageIf(permissions.AllowsSystemMessages || fields.Number == NoSequence),
                 _ => MessageError.NotAllowed,
             };
             if (error != MessageError.None)
                 return error;
         }
         // A missing sequence number defaults to 0, which Akka treats as a system message.
-        if (!rights.SystemMessages && (seen & 1 << 5) == 0)
+        if (!permissions.AllowsSystemMessages && (seen & 1 << 5) == 0)
             return MessageError.SystemMessage;
-        return End(fields.AtEnd && (seen & 0b110) == 0b110);
+        return AllowIf(fields.AtEnd && (seen & 0b110) == 0b110);
     }
 
-    private MessageError Sender(ReadOnlySpan<byte> sender)
+    private MessageError CheckSender(ReadOnlySpan<byte> sender)
     {
-        if (!Reference(sender, out var path))
+        if (!TryReadActorPath(sender, out var path))
             return MessageError.NotAllowed;
-        return rights.ForeignSenders || path.StartsWith(_root) ? MessageError.None : MessageError.ForeignSender;
+        return permissions.AllowsForeignSenders || path.StartsWith(_root) ? MessageError.None : MessageError.ForeignSender;
     }
 
-    private static bool Reference(ReadOnlySpan<byte> reference, out ReadOnlySpan<byte> path)
+    private static bool TryReadActorPath(ReadOnlySpan<byte> reference, out ReadOnlySpan<byte> path)
     {
         path = default;
         var fields = new ProtoReader(reference);
         var seen = 0u;
-        while (fields.Next(ref seen))
+        while (fields.ReadNext(ref seen))
         {
             if (fields.Field != 1 || !fields.IsBytes)
                 return false;
@@ -269,14 +269,14 @@ internal sealed class MessageGuard(MessageRights rights, Address peer)
         return fields.AtEnd && seen != 0;
     }
 
-    private bool Payload(ReadOnlySpan<byte> payload)
+    private bool IsPayloadAllowed(ReadOnlySpan<byte> payload)
     {
         var fields = new ProtoReader(payload);
         var seen = 0u;
         ReadOnlySpan<byte> content = default,
             manifest = default;
         var serializer = 0UL;
-        while (fields.Next(ref seen))
+        while (fields.ReadNext(ref seen))
         {
             switch (fields.Field)
             {
@@ -293,17 +293,17 @@ internal sealed class MessageGuard(MessageRights rights, Address peer)
                     return false;
             }
         }
-        if (!fields.AtEnd || !rights.Content(serializer, manifest))
+        if (!fields.AtEnd || !permissions.AllowsContent(serializer, manifest))
             return false;
-        return serializer != Containers || Selection(content);
+        return serializer != SelectionSerializerId || IsSelectionAllowed(content);
     }
 
     // Field 1 is the payload, which has its own serializer. Field 2 is repeated and holds the elements of the selection path.
-    private bool Selection(ReadOnlySpan<byte> selection)
+    private bool IsSelectionAllowed(ReadOnlySpan<byte> selection)
     {
         var fields = new ProtoReader(selection);
-        var (contents, seen) = (0, 0u);
-        while (fields.Next(ref seen))
+        var (payloadCount, seen) = (0, 0u);
+        while (fields.ReadNext(ref seen))
         {
             if (!fields.IsBytes || fields.Field > 2)
                 return false;
@@ -311,19 +311,19 @@ internal sealed class MessageGuard(MessageRights rights, Address peer)
             if (fields.Field == 2)
                 continue;
             // Reject nested selections, because an attacker could use deep nesting to overflow the stack.
-            if (++contents > 1 || !IsPlain(fields.Bytes) || !Payload(fields.Bytes))
+            if (++payloadCount > 1 || !IsNonSelectionPayload(fields.Bytes) || !IsPayloadAllowed(fields.Bytes))
                 return false;
         }
-        return fields.AtEnd && contents == 1;
+        return fields.AtEnd && payloadCount == 1;
     }
 
-    private static bool IsPlain(ReadOnlySpan<byte> payload)
+    private static bool IsNonSelectionPayload(ReadOnlySpan<byte> payload)
     {
         var fields = new ProtoReader(payload);
         var seen = 0u;
-        while (fields.Next(ref seen))
+        while (fields.ReadNext(ref seen))
         {
-            if (fields.Field == 2 && fields.Number == Containers)
+            if (fields.Field == 2 && fields.Number == SelectionSerializerId)
                 return false;
         }
         return fields.AtEnd;

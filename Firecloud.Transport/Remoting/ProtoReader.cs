@@ -27,11 +27,11 @@ internal ref struct ProtoReader(ReadOnlySpan<byte> message)
     /// <summary>Reads the next field.</summary>
     /// <param name="seen">A bit mask of the field numbers read so far. A duplicate field is an error.</param>
     /// <returns>False at the end of the message or if the data is malformed.</returns>
-    public bool Next(ref uint seen)
+    public bool ReadNext(ref uint seen)
     {
         if (_rest.IsEmpty || _failed)
             return false;
-        _failed = !TryVarint(out var key) || key >> 3 is < 1 or > 31 || (seen >> (int)(key >> 3) & 1) != 0;
+        _failed = !TryReadVarint(out var key) || key >> 3 is < 1 or > 31 || (seen >> (int)(key >> 3) & 1) != 0;
         if (_failed)
             return false;
         Field = (int)(key >> 3);
@@ -42,14 +42,14 @@ internal ref struct ProtoReader(ReadOnlySpan<byte> message)
         switch (key & 7)
         {
             case 0:
-                _failed = !TryVarint(out var value);
+                _failed = !TryReadVarint(out var value);
                 Number = value;
                 break;
             case 1 when _rest.Length >= 8:
                 Number = BinaryPrimitives.ReadUInt64LittleEndian(_rest);
                 _rest = _rest[8..];
                 break;
-            case 2 when TryVarint(out var length) && length <= (ulong)_rest.Length:
+            case 2 when TryReadVarint(out var length) && length <= (ulong)_rest.Length:
                 IsBytes = true;
                 Bytes = _rest[..(int)length];
                 _rest = _rest[(int)length..];
@@ -61,7 +61,7 @@ internal ref struct ProtoReader(ReadOnlySpan<byte> message)
         return !_failed;
     }
 
-    private bool TryVarint(out ulong value)
+    private bool TryReadVarint(out ulong value)
     {
         value = 0;
         for (var i = 0; i < 10 && i < _rest.Length; i++)

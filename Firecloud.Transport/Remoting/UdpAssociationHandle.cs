@@ -14,17 +14,17 @@ internal sealed class UdpAssociationHandle : AssociationHandle, IAssociationSink
     private readonly Association _association;
     private readonly int _maxMessageBytes;
     private readonly MessageGuard? _guard;
-    private readonly FrameWays _ways;
+    private readonly FrameFastPath _fastPath;
     private readonly FrameDelivery _frames;
     private readonly Lock _gate = new();
     // Buffers events until Akka registers a listener, and is null afterwards.
-    private Queue<IHandleEvent>? _early = new();
+    private Queue<IHandleEvent>? _bufferedEvents = new();
     private IHandleEventListener? _listener;
-    private long _earlyBytes;
+    private long _bufferedBytes;
     // True once the handle is registered with the fast path. Only Akka's writer uses this field.
-    private bool _isOpen;
-    private volatile bool _akkaWaits;
-    private volatile bool _ended;
+    private bool _isRegistered;
+    private volatile bool _isAkkaBackpressured;
+    private volatile bool _isClosed;
 
     public UdpAssociationHandle(
         Address local,
@@ -33,12 +33,12 @@ internal sealed class UdpAssociationHandle : AssociationHandle, IAssociationSink
         Association association,
         int maxMessageBytes,
         long nowUs,
-        FrameWays ways,
+        FrameFastPath fastPath,
         MessageGuard? guard = null
     )
         : base(local, remote)
     {
-        (_ways, _frames) = (ways, new FrameDelivery(ways));
+        (_fastPath, _frames) = (fastPath, new FrameDelivery(fastPath));
         (_owner, _association, _maxMessageBytes, OpenedAtUs, _guard) = (owner, association, maxMessageBytes, nowUs, guard);
         // The continuation runs on the thread of the actor that completes the task, so it only sets the listener and delivers the
         // buffered events.
@@ -66,18 +66,18 @@ internal sealed class UdpAssociationHandle : AssociationHandle, IAssociationSink
         if (payload.Length > _maxMessageBytes)
             return _owner.CountDropped();
         // If the write is rejected, Akka retries it later.
-        _akkaWaits = !_owner.Write(_association, payload.Memory, isFrame: false);
-        if (_akkaWaits)
+        _isAkkaBackpressured = !_owner.Write(_association, payload.Memory, isFrame: false);
+        if (_isAkkaBackpressured)
             return false;
         Backlog.OnWritten(payload.Span);
         // If both endpoints open an association concurrently, Akka reads only from the association that the peer writes to, but
         // acknowledges on both. The fast path therefore waits until Akka writes an actor message.
-        if (!_isOpen && FrameEnvelope.IsForActor(payload.Span))
+        if (!_isRegistered && FrameEnvelope.IsForActor(payload.Span))
         {
-            _isOpen = true;
-            _ways.Add(this);
-            if (_ended)
-                _ways.Remove(this);
+            _isRegistered = true;
+            _fastPath.Add(this);
+            if (_isClosed)
+                _fastPath.Remove(this);
         }
         return true;
     }
@@ -87,12 +87,12 @@ internal sealed class UdpAssociationHandle : AssociationHandle, IAssociationSink
     /// The value is false while Akka waits for buffer space, because fast path frames would consume that space and starve Akka's
     /// queued messages.
     /// </remarks>
-    public bool TakesFrames => !_ended && !_akkaWaits && Backlog.IsEmpty;
+    public bool CanUseFastPath => !_isClosed && !_isAkkaBackpressured && Backlog.IsEmpty;
 
-    /// <summary>Returns true if the association can accept more data. See <see cref="FrameWays.HasRoom"/>.</summary>
+    /// <summary>Returns true if the association can accept more data. See <see cref="FrameFastPath.HasCapacity"/>.</summary>
     /// <param name="maxBacklogBytes">The maximum number of bytes that may be queued inside Akka.Remote.</param>
-    public bool HasRoom(long maxBacklogBytes) =>
-        _ended || (!_akkaWaits && _association.Sender.HasRoom && Backlog.Bytes <= maxBacklogBytes);
+    public bool HasCapacity(long maxBacklogBytes) =>
+        _isClosed || (!_isAkkaBackpressured && _association.Sender.HasCapacity && Backlog.Bytes <= maxBacklogBytes);
 
     /// <summary>Sends a message from the calling thread, bypassing Akka.Remote.</summary>
     /// <param name="message">A message created by <see cref="FrameEnvelope.Write"/>.</param>
@@ -106,21 +106,21 @@ internal sealed class UdpAssociationHandle : AssociationHandle, IAssociationSink
     {
         lock (_gate)
         {
-            _ended = true;
-            _early?.Clear();
+            _isClosed = true;
+            _bufferedEvents?.Clear();
         }
-        _ways.Remove(this);
+        _fastPath.Remove(this);
         _owner.CloseLater(_association);
     }
 
     public void Deliver(ReadOnlyMemory<byte> message)
     {
-        if (!_owner.Allows(_guard, message.Span) || _frames.TryDeliver(message))
+        if (!_owner.IsAllowed(_guard, message.Span) || _frames.TryDeliver(message))
             return;
         var payload = new InboundPayload(UnsafeByteOperations.UnsafeWrap(message));
         lock (_gate)
         {
-            if (_ended)
+            if (_isClosed)
                 return;
             if (_listener is not null)
                 _listener.Notify(payload);
@@ -128,30 +128,30 @@ internal sealed class UdpAssociationHandle : AssociationHandle, IAssociationSink
             {
                 // Only Akka's handshake messages are expected before a listener exists. Close the association if the peer sends
                 // more than twice the maximum message size.
-                _earlyBytes += message.Length;
-                if (_earlyBytes <= 2L * _maxMessageBytes)
-                    _early!.Enqueue(payload);
+                _bufferedBytes += message.Length;
+                if (_bufferedBytes <= 2L * _maxMessageBytes)
+                    _bufferedEvents!.Enqueue(payload);
                 else
                     _owner.CloseLater(_association);
             }
         }
     }
 
-    public void Closed()
+    public void OnClosed()
     {
         // Report Unknown because it preserves Akka's resend state. Shutdown would discard that state, and Quarantined would block
         // the peer.
-        var end = new Disassociated(DisassociateInfo.Unknown);
-        _ways.Remove(this);
+        var disassociated = new Disassociated(DisassociateInfo.Unknown);
+        _fastPath.Remove(this);
         lock (_gate)
         {
-            if (_ended)
+            if (_isClosed)
                 return;
-            _ended = true;
+            _isClosed = true;
             if (_listener is not null)
-                _listener.Notify(end);
+                _listener.Notify(disassociated);
             else
-                _early!.Enqueue(end);
+                _bufferedEvents!.Enqueue(disassociated);
         }
     }
 
@@ -168,9 +168,9 @@ internal sealed class UdpAssociationHandle : AssociationHandle, IAssociationSink
         lock (_gate)
         {
             _listener = listener.Result;
-            while (_early!.TryDequeue(out var waiting))
-                _listener.Notify(waiting);
-            _early = null;
+            while (_bufferedEvents!.TryDequeue(out var buffered))
+                _listener.Notify(buffered);
+            _bufferedEvents = null;
         }
     }
 }

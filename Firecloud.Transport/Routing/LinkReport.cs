@@ -9,13 +9,13 @@ using System.Buffers.Binary;
 namespace Firecloud.Transport.Routing;
 
 /// <summary>A link-state report, in which a member lists the members from which it receives datagrams directly.</summary>
-/// <param name="Boot">
+/// <param name="BootId">
 /// The ID of the reporting process. A later process has a greater ID unless the clock has moved backward.
 /// </param>
 /// <param name="Sequence">The sequence number, which increases with each report of the same process.</param>
-/// <param name="Hears">A bit mask of the members whose datagrams reach the reporting member directly.</param>
-/// <param name="BornAtUs">The creation time of the report on the local clock, in microseconds.</param>
-internal readonly record struct LinkReport(ulong Boot, long Sequence, uint Hears, long BornAtUs);
+/// <param name="InboundLinks">A bit mask of the members whose datagrams reach the reporting member directly.</param>
+/// <param name="CreatedAtUs">The creation time of the report on the local clock, in microseconds.</param>
+internal readonly record struct LinkReport(ulong BootId, long Sequence, uint InboundLinks, long CreatedAtUs);
 
 /// <summary>Encodes and decodes the payload of link probes.</summary>
 internal static class ProbePayload
@@ -30,53 +30,53 @@ internal static class ProbePayload
     public const int MaxSize = 1 + (MaxMembers * ReportSize);
 
     /// <summary>Appends a report to a probe payload.</summary>
-    /// <param name="to">The payload, whose first byte is the number of reports.</param>
+    /// <param name="payload">The payload, whose first byte is the number of reports.</param>
     /// <param name="member">The ID of the member that created the report.</param>
     /// <param name="report">The report to append.</param>
     /// <param name="nowUs">The current time in microseconds.</param>
-    public static void Add(Span<byte> to, int member, in LinkReport report, long nowUs)
+    public static void Add(Span<byte> payload, int member, in LinkReport report, long nowUs)
     {
-        var at = to[(1 + (to[0] * ReportSize))..];
-        to[0]++;
-        at[0] = (byte)member;
-        var ageMs = Math.Clamp((nowUs - report.BornAtUs) / 1_000, 0, ushort.MaxValue);
-        BinaryPrimitives.WriteUInt16LittleEndian(at[1..], (ushort)ageMs);
-        BinaryPrimitives.WriteUInt32LittleEndian(at[3..], report.Hears);
-        BinaryPrimitives.WriteUInt64LittleEndian(at[7..], report.Boot);
-        BinaryPrimitives.WriteInt64LittleEndian(at[15..], report.Sequence);
+        var entry = payload[(1 + (payload[0] * ReportSize))..];
+        payload[0]++;
+        entry[0] = (byte)member;
+        var ageMs = Math.Clamp((nowUs - report.CreatedAtUs) / 1_000, 0, ushort.MaxValue);
+        BinaryPrimitives.WriteUInt16LittleEndian(entry[1..], (ushort)ageMs);
+        BinaryPrimitives.WriteUInt32LittleEndian(entry[3..], report.InboundLinks);
+        BinaryPrimitives.WriteUInt64LittleEndian(entry[7..], report.BootId);
+        BinaryPrimitives.WriteInt64LittleEndian(entry[15..], report.Sequence);
     }
 
-    public static int Length(ReadOnlySpan<byte> payload) => 1 + (payload[0] * ReportSize);
+    public static int GetLength(ReadOnlySpan<byte> payload) => 1 + (payload[0] * ReportSize);
 
     /// <summary>Returns true if every field of a payload is in range and no member appears twice.</summary>
     public static bool IsValid(ReadOnlySpan<byte> payload, int sender, int members)
     {
-        if (payload.IsEmpty || payload[0] == 0 || payload[0] > members || payload.Length != Length(payload))
+        if (payload.IsEmpty || payload[0] == 0 || payload[0] > members || payload.Length != GetLength(payload))
             return false;
         var seen = 0u;
         for (var i = 0; i < payload[0]; i++)
         {
-            var at = payload[(1 + (i * ReportSize))..];
-            if (at[0] >= members || (seen >> at[0] & 1) != 0 || (i == 0 && at[0] != sender))
+            var entry = payload[(1 + (i * ReportSize))..];
+            if (entry[0] >= members || (seen >> entry[0] & 1) != 0 || (i == 0 && entry[0] != sender))
                 return false;
-            if (BinaryPrimitives.ReadUInt32LittleEndian(at[3..]) >> members != 0)
+            if (BinaryPrimitives.ReadUInt32LittleEndian(entry[3..]) >> members != 0)
                 return false;
-            seen |= 1u << at[0];
+            seen |= 1u << entry[0];
         }
         return true;
     }
 
     /// <summary>Decodes the report at an index of a validated payload.</summary>
-    public static (int Member, LinkReport Report) At(ReadOnlySpan<byte> payload, int index, long nowUs)
+    public static (int Member, LinkReport Report) ReadAt(ReadOnlySpan<byte> payload, int index, long nowUs)
     {
-        var at = payload[(1 + (index * ReportSize))..];
-        var ageUs = BinaryPrimitives.ReadUInt16LittleEndian(at[1..]) * 1_000L;
+        var entry = payload[(1 + (index * ReportSize))..];
+        var ageUs = BinaryPrimitives.ReadUInt16LittleEndian(entry[1..]) * 1_000L;
         return (
-            at[0],
+            entry[0],
             new LinkReport(
-                BinaryPrimitives.ReadUInt64LittleEndian(at[7..]),
-                BinaryPrimitives.ReadInt64LittleEndian(at[15..]),
-                BinaryPrimitives.ReadUInt32LittleEndian(at[3..]),
+                BinaryPrimitives.ReadUInt64LittleEndian(entry[7..]),
+                BinaryPrimitives.ReadInt64LittleEndian(entry[15..]),
+                BinaryPrimitives.ReadUInt32LittleEndian(entry[3..]),
                 nowUs - ageUs
             )
         );

@@ -6,47 +6,47 @@ namespace Firecloud.Transport.Routing;
 /// <summary>Sends this member's link probes directly to all other members. Only the timer thread uses this class.</summary>
 /// <param name="node">The local node.</param>
 /// <param name="members">The members that receive the probes.</param>
-internal sealed class ProbeSender(UdpNode node, Members members)
+internal sealed class ProbeSender(UdpNode node, MemberTable members)
 {
     /// <summary>Sends a link probe to every other member in one batch.</summary>
     /// <param name="datagram">A buffer that contains the probe payload and has space for the header and the trailer.</param>
     /// <param name="sequence">The sequence number of this round of probes.</param>
     public void Send(Span<byte> datagram, long sequence)
     {
-        var pass = node.Network.Sender.BeginPass();
+        var batch = node.Network.Sender.BeginBatch();
         try
         {
-            SendEach(datagram, sequence);
+            SendToEachMember(datagram, sequence);
         }
         finally
         {
-            node.Network.Sender.EndPass(pass);
+            node.Network.Sender.EndBatch(batch);
         }
     }
 
-    private void SendEach(Span<byte> datagram, long sequence)
+    private void SendToEachMember(Span<byte> datagram, long sequence)
     {
         // Keep a copy of the plaintext, because the datagram is encrypted in place and each destination needs its own header.
-        Span<byte> plain = stackalloc byte[datagram.Length];
-        datagram.CopyTo(plain);
+        Span<byte> plaintext = stackalloc byte[datagram.Length];
+        datagram.CopyTo(plaintext);
         for (var member = 0; member < members.Count; member++)
         {
-            if (member == members.Self || !members.TryGet(member, out _, out var target, out var key))
+            if (member == members.Self || !members.TryGetAddress(member, out _, out var target, out var key))
                 continue;
-            plain.CopyTo(datagram);
-            var (origin, destination) = node.Network.IdsTo(member);
+            plaintext.CopyTo(datagram);
+            var (origin, destination) = node.Network.GetHeaderIds(member);
             new DatagramHeader(DatagramKind.Probe, RoutePath.Arrived, 0, origin, destination, 0, sequence).Write(datagram);
-            node.Handshakes.Close(datagram, SecretFor(key, sequence));
+            node.Handshakes.Seal(datagram, SelectSecret(key, sequence));
             node.Network.Sender.Send(datagram, target, key);
         }
     }
 
     // During a secret rotation, a member may not have this node's first secret. Use the secret of the session with that member,
     // or cycle through all secrets if there is no session.
-    private SecretKey? SecretFor(ulong key, long sequence)
+    private SecretKey? SelectSecret(ulong key, long sequence)
     {
         if (node.Settings.Ring is not { } ring)
             return null;
-        return node.Links.ByKey(key)?.Agreed ?? ring.Members[(int)(sequence % ring.Members.Count)];
+        return node.Links.FindByKey(key)?.AgreedSecret ?? ring.Members[(int)(sequence % ring.Members.Count)];
     }
 }

@@ -22,7 +22,7 @@ internal readonly record struct RoutePath(sbyte First, sbyte Second)
     /// The base of the hops values that name a second relay. The receiver relays the datagram to the member whose ID is the hops
     /// value minus this base.
     /// </summary>
-    public const byte ToRelay = 2;
+    public const byte SecondRelayBase = 2;
 
     public static RoutePath Direct => new(-1, -1);
 
@@ -34,7 +34,7 @@ internal readonly record struct RoutePath(sbyte First, sbyte Second)
     public bool HasRelays => First >= 0;
 
     /// <summary>Gets the number of links in the path, from 1 to 3.</summary>
-    public int Links =>
+    public int LinkCount =>
         First < 0 ? 1
         : Second < 0 ? 2
         : 3;
@@ -43,17 +43,17 @@ internal readonly record struct RoutePath(sbyte First, sbyte Second)
     public byte Hops =>
         First < 0 ? Arrived
         : Second < 0 ? LastRelay
-        : (byte)(Second + ToRelay);
+        : (byte)(Second + SecondRelayBase);
 
-    public static RoutePath By(int relay) => new((sbyte)relay, -1);
+    public static RoutePath Via(int relay) => new((sbyte)relay, -1);
 
-    public static RoutePath By(int first, int second) => new((sbyte)first, (sbyte)second);
+    public static RoutePath Via(int first, int second) => new((sbyte)first, (sbyte)second);
 
     /// <summary>Returns the member ID of the first hop, which is the destination itself for a direct path.</summary>
     public int FirstHop(int destination) => First < 0 ? destination : First;
 
     /// <summary>Returns the "host:port" names of the relays in path order.</summary>
-    public string[] RelayNames(Members members) =>
+    public string[] RelayNames(MemberTable members) =>
         this switch
         {
             { HasRelays: false } => [],
@@ -67,12 +67,12 @@ internal readonly record struct RoutePath(sbyte First, sbyte Second)
 /// <param name="Routes">
 /// The primary path to each member. If the path is <see cref="RoutePath.None"/>, datagrams are sent directly as a best effort.
 /// </param>
-/// <param name="Seconds">
+/// <param name="SecondaryRoutes">
 /// The secondary path to each member, which has a different first hop and is used when packet loss is suspected.
 /// </param>
-/// <param name="Guessed">A bit mask of the members whose secondary path is not known to work.</param>
-/// <param name="Heard">A bit mask of the members from which this node receives datagrams directly.</param>
-internal sealed record RouteTable(int Self, RoutePath[] Routes, RoutePath[] Seconds, uint Guessed, uint Heard)
+/// <param name="UnverifiedSecondaries">A bit mask of the members whose secondary path is not known to work.</param>
+/// <param name="InboundLinks">A bit mask of the members from which this node receives datagrams directly.</param>
+internal sealed record RouteTable(int Self, RoutePath[] Routes, RoutePath[] SecondaryRoutes, uint UnverifiedSecondaries, uint InboundLinks)
 {
     /// <summary>The maximum number of paths over which one datagram is sent.</summary>
     public const int MaxPaths = 5;
@@ -80,45 +80,45 @@ internal sealed record RouteTable(int Self, RoutePath[] Routes, RoutePath[] Seco
     /// <summary>
     /// The maximum size, in bytes, of a datagram that is sent over all paths. Copies of larger datagrams would worsen congestion.
     /// </summary>
-    private const int LongestOnAll = 4_096;
+    private const int MaxAllPathsBytes = 4_096;
 
-    public bool Hears(int member) => (Heard >> member & 1) != 0;
+    public bool IsDirectLinkUp(int member) => (InboundLinks >> member & 1) != 0;
 
     /// <summary>Selects the distinct paths over which a datagram is sent.</summary>
-    /// <param name="to">The buffer that receives the paths, which must hold <see cref="MaxPaths"/> entries.</param>
+    /// <param name="paths">The buffer that receives the paths, which must hold <see cref="MaxPaths"/> entries.</param>
     /// <param name="member">The member ID of the destination.</param>
-    /// <param name="way">The requested path selection.</param>
+    /// <param name="selection">The requested path selection.</param>
     /// <param name="length">The size of the datagram in bytes. Only small datagrams are sent over all paths.</param>
-    /// <param name="echo">The member ID of an additional relay to use, or -1 for none.</param>
+    /// <param name="replyVia">The member ID of an additional relay to use, or -1 for none.</param>
     /// <returns>The number of selected paths, which is at least one.</returns>
-    public int PathsFor(Span<RoutePath> to, int member, SentWay way, int length, int echo)
+    public int SelectPaths(Span<RoutePath> paths, int member, PathSelection selection, int length, int replyVia)
     {
-        var (route, second) = (Routes[member], Seconds[member]);
+        var (route, second) = (Routes[member], SecondaryRoutes[member]);
         if (!second.IsKnown)
             second = route;
-        var onlySecond = way == SentWay.Second && second != route && (Guessed >> member & 1) == 0;
-        to[0] = onlySecond ? second : route;
+        var secondaryOnly = selection == PathSelection.Secondary && second != route && (UnverifiedSecondaries >> member & 1) == 0;
+        paths[0] = secondaryOnly ? second : route;
         var count = 1;
-        if (way is SentWay.Both or SentWay.All or SentWay.Second)
-            Add(to, ref count, second);
-        if (onlySecond)
+        if (selection is PathSelection.Both or PathSelection.All or PathSelection.Secondary)
+            Add(paths, ref count, second);
+        if (secondaryOnly)
             count = 1;
-        if (echo >= 0 && echo != member)
-            Add(to, ref count, RoutePath.By(echo));
-        if (way == SentWay.All && length <= LongestOnAll)
-            AddAll(to, ref count, member);
+        if (replyVia >= 0 && replyVia != member)
+            Add(paths, ref count, RoutePath.Via(replyVia));
+        if (selection == PathSelection.All && length <= MaxAllPathsBytes)
+            AddAll(paths, ref count, member);
         return count;
     }
 
     // Adds the direct path, then the paths with one relay, then the paths with two relays. With four members, all possible paths
     // fit.
-    private void AddAll(Span<RoutePath> to, ref int count, int member)
+    private void AddAll(Span<RoutePath> paths, ref int count, int member)
     {
-        Add(to, ref count, RoutePath.Direct);
+        Add(paths, ref count, RoutePath.Direct);
         for (var first = 0; first < Routes.Length; first++)
         {
             if (first != member && first != Self)
-                Add(to, ref count, RoutePath.By(first));
+                Add(paths, ref count, RoutePath.Via(first));
         }
         for (var first = 0; first < Routes.Length; first++)
         {
@@ -127,15 +127,15 @@ internal sealed record RouteTable(int Self, RoutePath[] Routes, RoutePath[] Seco
             for (var second = 0; second < Routes.Length; second++)
             {
                 if (second != member && second != Self && second != first)
-                    Add(to, ref count, RoutePath.By(first, second));
+                    Add(paths, ref count, RoutePath.Via(first, second));
             }
         }
     }
 
-    private static void Add(Span<RoutePath> to, ref int count, RoutePath path)
+    private static void Add(Span<RoutePath> paths, ref int count, RoutePath path)
     {
-        if (count < to.Length && !to[..count].Contains(path))
-            to[count++] = path;
+        if (count < paths.Length && !paths[..count].Contains(path))
+            paths[count++] = path;
     }
 }
 

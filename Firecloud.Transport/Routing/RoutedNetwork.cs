@@ -16,11 +16,11 @@ namespace Firecloud.Transport.Routing;
 internal sealed class RelayCounters
 {
     public long Relayed;
-    public long Refused;
-    public long OverRate;
-    public long Arrived;
-    public long Sent;
-    public long SecondPaths;
+    public long Rejected;
+    public long RateLimited;
+    public long ReceivedViaRelay;
+    public long SentViaRelay;
+    public long RedundantCopies;
 }
 
 /// <summary>
@@ -31,13 +31,13 @@ internal sealed class RelayCounters
 /// <param name="relayBytesPerSecond">
 /// The maximum rate at which this node relays data for other members, in bytes per second.
 /// </param>
-internal sealed class Overlay(Members members, Router router, long relayBytesPerSecond)
+internal sealed class Overlay(MemberTable members, Router router, long relayBytesPerSecond)
 {
-    public Members Members { get; } = members;
+    public MemberTable Members { get; } = members;
 
     public Router Router { get; } = router;
 
-    public RelayRule Relay { get; } = new(members.Self, relayBytesPerSecond);
+    public RelayPolicy Relay { get; } = new(members.Self, relayBytesPerSecond);
 }
 
 /// <summary>Sends datagrams to members over their current routes, and to all other peers directly.</summary>
@@ -62,43 +62,43 @@ internal sealed class RoutedNetwork(DatagramSender sender)
     public DatagramSender Sender => sender;
 
     /// <summary>Returns the member ID for a peer key, or -1 if the peer or this node is not a member.</summary>
-    public int MemberOf(ulong key) => _overlay?.Members.ByKey(key) ?? -1;
+    public int FindMember(ulong key) => _overlay?.Members.FindByKey(key) ?? -1;
 
     /// <summary>Returns the origin and destination IDs for the header of a datagram to a peer.</summary>
     /// <param name="member">The member ID of the peer, or -1 for a non-member.</param>
-    public (ushort Origin, ushort Destination) IdsTo(int member) =>
+    public (ushort Origin, ushort Destination) GetHeaderIds(int member) =>
         _overlay?.Members is not { } members || member < 0
-            ? (DatagramHeader.Unnumbered, DatagramHeader.Unnumbered)
-            : (members.IdOf(members.Self), members.IdOf(member));
+            ? (DatagramHeader.NoMemberId, DatagramHeader.NoMemberId)
+            : (members.ToHeaderId(members.Self), members.ToHeaderId(member));
 
     /// <summary>Returns true if this node currently receives datagrams directly from a member.</summary>
-    public bool Hears(int member) => Router(member)?.Table.Hears(member) ?? false;
+    public bool IsDirectLinkUp(int member) => GetRouter(member)?.Table.IsDirectLinkUp(member) ?? false;
 
     /// <summary>Returns true if a datagram arrived directly from a member after the given time in microseconds.</summary>
-    public bool HasHeardSince(int member, long sinceUs) => Router(member)?.HasHeardSince(member, sinceUs) ?? false;
+    public bool HasReceivedSince(int member, long sinceUs) => GetRouter(member)?.HasReceivedSince(member, sinceUs) ?? false;
 
     /// <summary>Records that a non-duplicate session packet arrived directly from a member.</summary>
-    public void OnHeard(int member) => Router(member)?.OnHeard(member, MonotonicClock.NowUs);
+    public void OnReceivedFrom(int member) => GetRouter(member)?.OnReceivedFrom(member, MonotonicClock.NowUs);
 
     /// <summary>Sends a datagram over the current route if the peer is a member, and directly otherwise.</summary>
     /// <param name="datagram">The sealed datagram. This method sets its hops field.</param>
     /// <param name="to">The peer's address.</param>
     /// <param name="key">The peer's address, encoded as a peer key.</param>
-    /// <param name="way">The paths to use if the peer is a member.</param>
-    /// <param name="echo">The member ID of an additional relay to use, or -1 for none.</param>
-    public void Send(Span<byte> datagram, SocketAddress to, ulong key, SentWay way = SentWay.Route, int echo = -1)
+    /// <param name="selection">The paths to use if the peer is a member.</param>
+    /// <param name="replyVia">The member ID of an additional relay to use, or -1 for none.</param>
+    public void Send(Span<byte> datagram, SocketAddress to, ulong key, PathSelection selection = PathSelection.Primary, int replyVia = -1)
     {
         var overlay = _overlay;
-        var member = overlay?.Members.ByKey(key) ?? -1;
-        if (member < 0 || DatagramHeader.IsUnnumbered(datagram))
+        var member = overlay?.Members.FindByKey(key) ?? -1;
+        if (member < 0 || DatagramHeader.HasNoOriginId(datagram))
         {
             sender.Send(datagram, to, key);
             return;
         }
         Span<RoutePath> paths = stackalloc RoutePath[RouteTable.MaxPaths];
-        paths = paths[..overlay!.Router.Table.PathsFor(paths, member, way, datagram.Length, echo)];
+        paths = paths[..overlay!.Router.Table.SelectPaths(paths, member, selection, datagram.Length, replyVia)];
         if (paths.Length > 1)
-            Interlocked.Add(ref Counters.SecondPaths, paths.Length - 1);
+            Interlocked.Add(ref Counters.RedundantCopies, paths.Length - 1);
         foreach (var path in paths)
             SendAlong(overlay.Members, path, member, datagram);
     }
@@ -113,42 +113,42 @@ internal sealed class RoutedNetwork(DatagramSender sender)
     /// </param>
     /// <param name="via">The ID of the member that relayed the datagram, or -1 if the datagram arrived directly.</param>
     /// <returns>True if this node must process the datagram, and false if the datagram was relayed or dropped.</returns>
-    public bool Take(Span<byte> datagram, ref SocketAddress from, out int via)
+    public bool RouteIncoming(Span<byte> datagram, ref SocketAddress from, out int via)
     {
         via = -1;
         if (!DatagramHeader.TryPeek(datagram, out var kind, out var hops, out var originId, out var destinationId))
             return true;
-        if (_overlay is not { } overlay || originId == DatagramHeader.Unnumbered)
-            return hops == RoutePath.Arrived || Refuse();
+        if (_overlay is not { } overlay || originId == DatagramHeader.NoMemberId)
+            return hops == RoutePath.Arrived || Reject();
         var members = overlay.Members;
-        var source = members.ByKey(PeerKey.Of(from));
-        var (origin, destination) = (members.ById(originId), members.ById(destinationId));
+        var source = members.FindByKey(PeerKey.From(from));
+        var (origin, destination) = (members.FromHeaderId(originId), members.FromHeaderId(destinationId));
         if (hops == RoutePath.Arrived)
         {
             // A sender with a different member list is treated as a non-member and is identified by its source address.
             if (origin < 0 || origin == source)
                 return true;
             if (source < 0 || origin == members.Self || destination != members.Self)
-                return Refuse();
+                return Reject();
             if (kind == DatagramKind.Probe)
-                return Refuse();
+                return Reject();
             via = source;
-            Counters.Arrived++;
-            return members.TryGet(origin, out _, out from!, out _) || Refuse();
+            Counters.ReceivedViaRelay++;
+            return members.TryGetAddress(origin, out _, out from!, out _) || Reject();
         }
         switch (
-            overlay.Relay.Judge(kind, hops, source, origin, destination, members.Count, datagram.Length, MonotonicClock.NowUs)
+            overlay.Relay.Evaluate(kind, hops, source, origin, destination, members.Count, datagram.Length, MonotonicClock.NowUs)
         )
         {
-            case RelayVerdict.Refused:
-                return Refuse();
-            case RelayVerdict.OverRate:
-                Counters.OverRate++;
+            case RelayDecision.Rejected:
+                return Reject();
+            case RelayDecision.RateLimited:
+                Counters.RateLimited++;
                 return false;
         }
-        if (!members.TryGet(RelayRule.Next(hops, destination), out _, out var next, out var key))
-            return Refuse();
-        datagram[DatagramHeader.HopsAt] = RelayRule.HopsAfter(hops);
+        if (!members.TryGetAddress(RelayPolicy.GetNextHop(hops, destination), out _, out var next, out var key))
+            return Reject();
+        datagram[DatagramHeader.HopsOffset] = RelayPolicy.GetNextHopsField(hops);
         Counters.Relayed++;
         sender.Send(datagram, next, key);
         return false;
@@ -156,9 +156,9 @@ internal sealed class RoutedNetwork(DatagramSender sender)
 
     /// <summary>Counts a datagram that is dropped because it violates the routing rules.</summary>
     /// <returns>Always false, which indicates that the datagram must not be processed further.</returns>
-    public bool Refuse()
+    public bool Reject()
     {
-        Counters.Refused++;
+        Counters.Rejected++;
         return false;
     }
 
@@ -166,7 +166,7 @@ internal sealed class RoutedNetwork(DatagramSender sender)
     public PeerStatistics WithRoute(PeerStatistics peer, ulong key)
     {
         var overlay = _overlay;
-        var member = overlay?.Members.ByKey(key) ?? -1;
+        var member = overlay?.Members.FindByKey(key) ?? -1;
         if (member < 0)
             return peer;
         var path = overlay!.Router.Table.Routes[member];
@@ -175,21 +175,21 @@ internal sealed class RoutedNetwork(DatagramSender sender)
             Member = member,
             RouteKnown = path.IsKnown,
             Relays = path.RelayNames(overlay.Members),
-            Heard = Hears(member),
+            DirectLinkUp = IsDirectLinkUp(member),
         };
     }
 
     // Check the range because the member ID may refer to a previous member list.
-    private Router? Router(int member) =>
+    private Router? GetRouter(int member) =>
         _overlay is { } overlay && member >= 0 && member < overlay.Members.Count ? overlay.Router : null;
 
-    private void SendAlong(Members members, RoutePath path, int member, Span<byte> datagram)
+    private void SendAlong(MemberTable members, RoutePath path, int member, Span<byte> datagram)
     {
-        if (!members.TryGet(path.FirstHop(member), out _, out var target, out var key))
+        if (!members.TryGetAddress(path.FirstHop(member), out _, out var target, out var key))
             return;
         if (path.HasRelays)
-            Interlocked.Increment(ref Counters.Sent);
-        datagram[DatagramHeader.HopsAt] = path.Hops;
+            Interlocked.Increment(ref Counters.SentViaRelay);
+        datagram[DatagramHeader.HopsOffset] = path.Hops;
         sender.Send(datagram, target, key);
     }
 }

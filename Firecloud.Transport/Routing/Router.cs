@@ -19,44 +19,44 @@ internal sealed class Router
     private readonly int _self;
     private readonly int _count;
     private readonly RouteSettings _settings;
-    private readonly ulong _boot;
+    private readonly ulong _bootId;
     private readonly Random _random;
     private readonly LinkStates _links;
     private readonly RoutePath[] _routes;
-    private readonly RoutePath[] _told;
+    private readonly RoutePath[] _reportedRoutes;
     private readonly Queue<RouteChange> _changes = new();
     // For each member, the highest local probe sequence number that the member has confirmed.
-    private readonly long[] _answered;
-    private uint _answers;
+    private readonly long[] _confirmedSequences;
+    private uint _pendingConfirmations;
     private volatile RouteTable _table;
     private long _sequence;
-    private long _probeAtUs;
-    private long _probedAtUs;
+    private long _nextProbeAtUs;
+    private long _lastProbeAtUs;
     private long _intervalUs;
-    private int _turn;
+    private int _rotation;
 
     /// <summary>Initializes a router without any known links. The first probe is due immediately.</summary>
     /// <param name="self">The member ID of this node.</param>
     /// <param name="count">The number of member slots, from 1 to <see cref="ProbePayload.MaxMembers"/>.</param>
     /// <param name="settings">The timing parameters of link probing.</param>
-    /// <param name="boot">
+    /// <param name="bootId">
     /// The ID of this process, which is greater than the ID of earlier processes unless the clock has moved backward.
     /// </param>
     /// <param name="random">The random number generator for the probe jitter.</param>
     /// <param name="nowUs">The current time in microseconds.</param>
-    public Router(int self, int count, RouteSettings settings, ulong boot, Random random, long nowUs)
+    public Router(int self, int count, RouteSettings settings, ulong bootId, Random random, long nowUs)
     {
         Invariant.That(count is > 0 and <= ProbePayload.MaxMembers && self >= 0 && self < count);
-        (_self, _count, _settings, _boot, _random) = (self, count, settings, boot, random);
+        (_self, _count, _settings, _bootId, _random) = (self, count, settings, bootId, random);
         _links = new LinkStates(self, count, settings);
         _routes = new RoutePath[count];
-        _told = new RoutePath[count];
-        _answered = new long[count];
+        _reportedRoutes = new RoutePath[count];
+        _confirmedSequences = new long[count];
         Array.Fill(_routes, RoutePath.None);
-        Array.Fill(_told, RoutePath.Direct);
-        (_probeAtUs, _probedAtUs) = (nowUs, nowUs - settings.IntervalUs);
+        Array.Fill(_reportedRoutes, RoutePath.Direct);
+        (_nextProbeAtUs, _lastProbeAtUs) = (nowUs, nowUs - settings.IntervalUs);
         _intervalUs = settings.IntervalUs;
-        _table = NewTable();
+        _table = CreateTable();
         DeadlineUs = nowUs;
     }
 
@@ -73,37 +73,37 @@ internal sealed class Router
     public RouteTable Table => _table;
 
     /// <summary>Records that a non-duplicate datagram arrived directly from a member. This method is thread-safe.</summary>
-    public void OnHeard(int member, long nowUs) => _links.OnHeard(member, nowUs);
+    public void OnReceivedFrom(int member, long nowUs) => _links.OnReceivedFrom(member, nowUs);
 
     /// <summary>
     /// Returns true if a datagram arrived directly from a member after the given time in microseconds. This method is
     /// thread-safe.
     /// </summary>
-    public bool HasHeardSince(int member, long sinceUs) => _links.HasHeardSince(member, sinceUs);
+    public bool HasReceivedSince(int member, long sinceUs) => _links.HasReceivedSince(member, sinceUs);
 
     /// <summary>Applies link timeouts, recomputes the routes and schedules the next probe.</summary>
     /// <param name="nowUs">The current time in microseconds.</param>
-    /// <param name="excuseUs">The duration of a detected process pause in microseconds, or 0 if there was no pause.</param>
-    /// <param name="datagramsWait">True if the socket has unread datagrams.</param>
+    /// <param name="pauseUs">The duration of a detected process pause in microseconds, or 0 if there was no pause.</param>
+    /// <param name="hasUnreadDatagrams">True if the socket has unread datagrams.</param>
     /// <returns>True if the caller must now send a link probe to every other member.</returns>
-    public bool OnTimer(long nowUs, long excuseUs = 0, bool datagramsWait = false)
+    public bool OnTimer(long nowUs, long pauseUs = 0, bool hasUnreadDatagrams = false)
     {
-        if (excuseUs > 0)
-            _links.Excuse(excuseUs);
-        if (_links.Refresh(nowUs, datagramsWait))
-            Hurry(nowUs);
-        _turn++;
-        Choose(nowUs);
-        var probe = nowUs >= _probeAtUs;
-        if (probe)
+        if (pauseUs > 0)
+            _links.CompensateForPause(pauseUs);
+        if (_links.Refresh(nowUs, hasUnreadDatagrams))
+            ScheduleEarlyProbe(nowUs);
+        _rotation++;
+        UpdateRoutes(nowUs);
+        var isProbeDue = nowUs >= _nextProbeAtUs;
+        if (isProbeDue)
         {
-            _intervalUs = IsBusy ? _settings.IntervalUs : Math.Min(_intervalUs * 5 / 4, _settings.LongestIntervalUs);
-            var spreadUs = _settings.SpreadUs;
-            (_probedAtUs, _probeAtUs) = (nowUs, nowUs + _intervalUs + _random.NextInt64(-spreadUs, spreadUs + 1));
+            _intervalUs = IsBusy ? _settings.IntervalUs : Math.Min(_intervalUs * 5 / 4, _settings.MaxIntervalUs);
+            var jitterUs = _settings.JitterUs;
+            (_lastProbeAtUs, _nextProbeAtUs) = (nowUs, nowUs + _intervalUs + _random.NextInt64(-jitterUs, jitterUs + 1));
             _sequence++;
         }
-        Rearm(nowUs);
-        return probe;
+        UpdateDeadline(nowUs);
+        return isProbeDue;
     }
 
     /// <summary>Writes the payload of a link probe, which is the same for all recipients.</summary>
@@ -113,13 +113,13 @@ internal sealed class Router
     public int WriteProbe(Span<byte> to, long nowUs)
     {
         to[0] = 0;
-        ProbePayload.Add(to, _self, new LinkReport(_boot, _sequence, _links.Heard, nowUs), nowUs);
+        ProbePayload.Add(to, _self, new LinkReport(_bootId, _sequence, _links.InboundLinks, nowUs), nowUs);
         for (var member = 0; member < _count; member++)
         {
-            if (member != _self && _links.IsKnown(member))
-                ProbePayload.Add(to, member, _links.ReportOf(member), nowUs);
+            if (member != _self && _links.HasReport(member))
+                ProbePayload.Add(to, member, _links.GetReport(member), nowUs);
         }
-        return ProbePayload.Length(to);
+        return ProbePayload.GetLength(to);
     }
 
     /// <summary>Processes a link probe that arrived directly from a member.</summary>
@@ -132,21 +132,21 @@ internal sealed class Router
         if (!ProbePayload.IsValid(payload, sender, _count))
             return false;
         // Ignore the probe unless the sender's own report is new, because a replayed probe does not prove that the link is up.
-        if (!_links.Take(sender, ProbePayload.At(payload, 0, nowUs).Report, nowUs))
+        if (!_links.TryUpdate(sender, ProbePayload.ReadAt(payload, 0, nowUs).Report, nowUs))
             return true;
-        _links.OnHeard(sender, nowUs);
+        _links.OnReceivedFrom(sender, nowUs);
         for (var i = 1; i < payload[0]; i++)
         {
-            var (member, report) = ProbePayload.At(payload, i, nowUs);
+            var (member, report) = ProbePayload.ReadAt(payload, i, nowUs);
             if (member == _self)
-                OnAnswer(sender, report);
-            _links.Take(member, report, nowUs);
+                OnReportEchoed(sender, report);
+            _links.TryUpdate(member, report, nowUs);
         }
-        if (!_links.Refresh(nowUs, datagramsWait: true))
+        if (!_links.Refresh(nowUs, hasUnreadDatagrams: true))
             return true;
-        Hurry(nowUs);
-        Choose(nowUs);
-        Rearm(nowUs);
+        ScheduleEarlyProbe(nowUs);
+        UpdateRoutes(nowUs);
+        UpdateDeadline(nowUs);
         return true;
     }
 
@@ -154,12 +154,12 @@ internal sealed class Router
     /// Returns true if a member has confirmed a newer probe since the last call, which proves that the direct link works in both
     /// directions.
     /// </summary>
-    public bool TakeAnswer(int member)
+    public bool TakeConfirmation(int member)
     {
         var bit = 1u << member;
-        var isAnswered = (_answers & bit) != 0;
-        _answers &= ~bit;
-        return isAnswered;
+        var isConfirmed = (_pendingConfirmations & bit) != 0;
+        _pendingConfirmations &= ~bit;
+        return isConfirmed;
     }
 
     /// <summary>Dequeues the next route change to report, and returns false if there is none.</summary>
@@ -167,150 +167,150 @@ internal sealed class Router
 
     // A received probe echoes the latest local report that its sender knows. That report may have been forwarded by other
     // members, so it confirms the link only if the sender also lists this node as a direct inbound link.
-    private void OnAnswer(int from, in LinkReport own)
+    private void OnReportEchoed(int from, in LinkReport localReport)
     {
-        if (own.Boot != _boot || own.Sequence <= _answered[from])
+        if (localReport.BootId != _bootId || localReport.Sequence <= _confirmedSequences[from])
             return;
-        if ((_links.ReportOf(from).Hears >> _self & 1) == 0)
+        if ((_links.GetReport(from).InboundLinks >> _self & 1) == 0)
             return;
-        _answered[from] = own.Sequence;
-        _answers |= 1u << from;
+        _confirmedSequences[from] = localReport.Sequence;
+        _pendingConfirmations |= 1u << from;
     }
 
     // Schedules an early probe. At most ten probes are sent per interval, even if links are flapping.
-    private void Hurry(long nowUs)
+    private void ScheduleEarlyProbe(long nowUs)
     {
         _intervalUs = _settings.IntervalUs;
-        _probeAtUs = Math.Min(_probeAtUs, Math.Max(nowUs, _probedAtUs + (_settings.IntervalUs / 10)));
+        _nextProbeAtUs = Math.Min(_nextProbeAtUs, Math.Max(nowUs, _lastProbeAtUs + (_settings.IntervalUs / 10)));
     }
 
-    private void Rearm(long nowUs) => DeadlineUs = Math.Max(nowUs + 1, Math.Min(_probeAtUs, _links.NextExpiryUs()));
+    private void UpdateDeadline(long nowUs) => DeadlineUs = Math.Max(nowUs + 1, Math.Min(_nextProbeAtUs, _links.NextExpiryUs()));
 
-    private void Choose(long nowUs)
+    private void UpdateRoutes(long nowUs)
     {
         for (var member = 0; member < _count; member++)
         {
             if (member != _self)
-                _routes[member] = RouteTo(member, nowUs);
+                _routes[member] = SelectRoute(member, nowUs);
         }
         Publish();
         for (var member = 0; member < _count; member++)
         {
             // A missing route is not reported here, because the session reports the peer as unreachable.
-            if (member == _self || !_routes[member].IsKnown || _routes[member] == _told[member])
+            if (member == _self || !_routes[member].IsKnown || _routes[member] == _reportedRoutes[member])
                 continue;
-            _told[member] = _routes[member];
+            _reportedRoutes[member] = _routes[member];
             _changes.Enqueue(new RouteChange(member, _routes[member]));
         }
     }
 
-    private RoutePath RouteTo(int member, long nowUs)
+    private RoutePath SelectRoute(int member, long nowUs)
     {
         var current = _routes[member];
-        var steady = Shortest(member, nowUs, onlySteady: true, notBy: -1);
-        if (current.IsKnown && Works(current, member, nowUs, onlySteady: false))
+        var stable = FindShortestPath(member, nowUs, stableOnly: true, excludedFirstHop: -1);
+        if (current.IsKnown && IsPathUp(current, member, nowUs, stableOnly: false))
         {
-            return steady.IsKnown && steady.Links < current.Links ? steady : current;
+            return stable.IsKnown && stable.LinkCount < current.LinkCount ? stable : current;
         }
-        var best = steady.IsKnown ? steady : Shortest(member, nowUs, onlySteady: false, notBy: -1);
+        var best = stable.IsKnown ? stable : FindShortestPath(member, nowUs, stableOnly: false, excludedFirstHop: -1);
         // A member that has just started has not received from every node yet. Wait for the direct link to come up before using a
         // relay.
-        var early = !current.IsKnown && best.HasRelays && nowUs - _links.KnownSinceUs(member) < 2 * _settings.IntervalUs;
-        return early ? RoutePath.None : best;
+        var isStartingUp = !current.IsKnown && best.HasRelays && nowUs - _links.KnownSinceUs(member) < 2 * _settings.IntervalUs;
+        return isStartingUp ? RoutePath.None : best;
     }
 
-    private RoutePath Shortest(int to, long nowUs, bool onlySteady, int notBy)
+    private RoutePath FindShortestPath(int to, long nowUs, bool stableOnly, int excludedFirstHop)
     {
-        if (to != notBy && Works(RoutePath.Direct, to, nowUs, onlySteady))
+        if (to != excludedFirstHop && IsPathUp(RoutePath.Direct, to, nowUs, stableOnly))
             return RoutePath.Direct;
         for (var relay = 0; relay < _count; relay++)
         {
-            if (relay != notBy && Works(RoutePath.By(relay), to, nowUs, onlySteady))
-                return RoutePath.By(relay);
+            if (relay != excludedFirstHop && IsPathUp(RoutePath.Via(relay), to, nowUs, stableOnly))
+                return RoutePath.Via(relay);
         }
         for (var first = 0; first < _count; first++)
         {
-            if (first == notBy || first == to || !LinkWorks(_self, first, nowUs, onlySteady))
+            if (first == excludedFirstHop || first == to || !IsLinkUp(_self, first, nowUs, stableOnly))
                 continue;
             for (var second = 0; second < _count; second++)
             {
-                if (Works(RoutePath.By(first, second), to, nowUs, onlySteady))
-                    return RoutePath.By(first, second);
+                if (IsPathUp(RoutePath.Via(first, second), to, nowUs, stableOnly))
+                    return RoutePath.Via(first, second);
             }
         }
         return RoutePath.None;
     }
 
-    private bool Works(RoutePath path, int to, long nowUs, bool onlySteady)
+    private bool IsPathUp(RoutePath path, int to, long nowUs, bool stableOnly)
     {
         if (path.First < 0)
-            return LinkWorks(_self, to, nowUs, onlySteady);
-        if (path.First == to || path.First == _self || !LinkWorks(_self, path.First, nowUs, onlySteady))
+            return IsLinkUp(_self, to, nowUs, stableOnly);
+        if (path.First == to || path.First == _self || !IsLinkUp(_self, path.First, nowUs, stableOnly))
             return false;
         if (path.Second < 0)
-            return LinkWorks(path.First, to, nowUs, onlySteady);
+            return IsLinkUp(path.First, to, nowUs, stableOnly);
         if (path.Second == to || path.Second == _self || path.Second == path.First)
             return false;
-        return LinkWorks(path.First, path.Second, nowUs, onlySteady) && LinkWorks(path.Second, to, nowUs, onlySteady);
+        return IsLinkUp(path.First, path.Second, nowUs, stableOnly) && IsLinkUp(path.Second, to, nowUs, stableOnly);
     }
 
-    private bool LinkWorks(int from, int to, long nowUs, bool steady) =>
-        steady ? _links.IsSteady(from, to, nowUs) : _links.IsUp(from, to);
+    private bool IsLinkUp(int from, int to, long nowUs, bool stable) =>
+        stable ? _links.IsStable(from, to, nowUs) : _links.IsUp(from, to);
 
     // Selects the secondary path. A path that is known to work is preferred, then the most promising relay. Equally ranked relays
     // are used in rotation.
-    private RoutePath SecondTo(int member, out bool guess)
+    private RoutePath SelectSecondaryRoute(int member, out bool isUnverified)
     {
-        guess = false;
-        var notBy = _routes[member].FirstHop(member);
-        var known = Shortest(member, 0, onlySteady: false, notBy);
+        isUnverified = false;
+        var excludedFirstHop = _routes[member].FirstHop(member);
+        var known = FindShortestPath(member, 0, stableOnly: false, excludedFirstHop);
         if (known.IsKnown)
             return known;
-        guess = true;
+        isUnverified = true;
         var (best, bestRank) = (RoutePath.None, 0);
         for (var i = 0; i < _count; i++)
         {
-            var relay = (i + _turn) % _count;
-            if (relay == member || relay == _self || relay == notBy)
+            var relay = (i + _rotation) % _count;
+            if (relay == member || relay == _self || relay == excludedFirstHop)
                 continue;
-            var rank = 1 + (IsHeard(relay) ? 1 : 0) + (_links.IsUp(relay, member) || _links.IsUp(member, relay) ? 1 : 0);
+            var rank = 1 + (IsDirectLinkUp(relay) ? 1 : 0) + (_links.IsUp(relay, member) || _links.IsUp(member, relay) ? 1 : 0);
             if (rank > bestRank)
-                (best, bestRank) = (RoutePath.By(relay), rank);
+                (best, bestRank) = (RoutePath.Via(relay), rank);
         }
         // If the primary path uses a relay and no other relay exists, try the direct path even though it is not known to work.
-        return best.IsKnown || notBy == member ? best : RoutePath.Direct;
+        return best.IsKnown || excludedFirstHop == member ? best : RoutePath.Direct;
     }
 
-    private bool IsHeard(int member) => (_links.Heard >> member & 1) != 0;
+    private bool IsDirectLinkUp(int member) => (_links.InboundLinks >> member & 1) != 0;
 
     private void Publish()
     {
         var table = _table;
-        var same = table.Heard == _links.Heard;
-        for (var member = 0; same && member < _count; member++)
+        var isUnchanged = table.InboundLinks == _links.InboundLinks;
+        for (var member = 0; isUnchanged && member < _count; member++)
         {
-            same =
+            isUnchanged =
                 member == _self
                 || (
                     table.Routes[member] == _routes[member]
-                    && table.Seconds[member] == SecondTo(member, out var guess)
-                    && guess == ((table.Guessed >> member & 1) != 0)
+                    && table.SecondaryRoutes[member] == SelectSecondaryRoute(member, out var isUnverified)
+                    && isUnverified == ((table.UnverifiedSecondaries >> member & 1) != 0)
                 );
         }
-        if (!same)
-            _table = NewTable();
+        if (!isUnchanged)
+            _table = CreateTable();
     }
 
-    private RouteTable NewTable()
+    private RouteTable CreateTable()
     {
-        var (seconds, guessed) = (new RoutePath[_count], 0u);
+        var (secondaryRoutes, unverified) = (new RoutePath[_count], 0u);
         for (var member = 0; member < _count; member++)
         {
-            var guess = false;
-            seconds[member] = member == _self ? RoutePath.None : SecondTo(member, out guess);
-            if (guess)
-                guessed |= 1u << member;
+            var isUnverified = false;
+            secondaryRoutes[member] = member == _self ? RoutePath.None : SelectSecondaryRoute(member, out isUnverified);
+            if (isUnverified)
+                unverified |= 1u << member;
         }
-        return new RouteTable(_self, [.. _routes], seconds, guessed, _links.Heard);
+        return new RouteTable(_self, [.. _routes], secondaryRoutes, unverified, _links.InboundLinks);
     }
 }

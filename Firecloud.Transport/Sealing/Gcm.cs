@@ -22,12 +22,12 @@ internal static class Gcm
     /// <param name="key">The AES-GCM key, which no other thread may use concurrently.</param>
     /// <param name="nonce">The nonce, which must be unique for this key.</param>
     /// <param name="datagram">The complete datagram, including the header, the payload and the trailer.</param>
-    /// <param name="trailer">The size of the trailer in bytes. The authentication tag is at the end of the trailer.</param>
-    public static void Close(AesGcm key, ReadOnlySpan<byte> nonce, Span<byte> datagram, int trailer)
+    /// <param name="trailerSize">The size of the trailer in bytes. The authentication tag is at the end of the trailer.</param>
+    public static void Seal(AesGcm key, ReadOnlySpan<byte> nonce, Span<byte> datagram, int trailerSize)
     {
         Span<byte> header = stackalloc byte[DatagramHeader.Size];
-        Authenticated(datagram, header);
-        var payload = datagram[DatagramHeader.Size..^trailer];
+        GetAssociatedData(datagram, header);
+        var payload = datagram[DatagramHeader.Size..^trailerSize];
         key.Encrypt(nonce, payload, payload, datagram[^TagSize..], header);
     }
 
@@ -35,12 +35,12 @@ internal static class Gcm
     /// Authenticates and decrypts a datagram in place. This method is fast for valid datagrams but slow for forged datagrams.
     /// </summary>
     /// <returns>False if authentication fails, in which case the payload is undefined.</returns>
-    /// <inheritdoc cref="Close"/>
-    public static bool TryOpen(AesGcm key, ReadOnlySpan<byte> nonce, Span<byte> datagram, int trailer)
+    /// <inheritdoc cref="Seal"/>
+    public static bool TryOpen(AesGcm key, ReadOnlySpan<byte> nonce, Span<byte> datagram, int trailerSize)
     {
         Span<byte> header = stackalloc byte[DatagramHeader.Size];
-        Authenticated(datagram, header);
-        var payload = datagram[DatagramHeader.Size..^trailer];
+        GetAssociatedData(datagram, header);
+        var payload = datagram[DatagramHeader.Size..^trailerSize];
         try
         {
             key.Decrypt(nonce, payload, datagram[^TagSize..], payload, header);
@@ -57,13 +57,13 @@ internal static class Gcm
     /// likely to be forged.
     /// </summary>
     /// <returns>False if authentication fails, in which case the datagram is unchanged and another key can be tried.</returns>
-    /// <inheritdoc cref="Close"/>
-    public static bool TryOpenQuietly(AesGcm key, ReadOnlySpan<byte> nonce, Span<byte> datagram, int trailer)
+    /// <inheritdoc cref="Seal"/>
+    public static bool TryOpenWithoutException(AesGcm key, ReadOnlySpan<byte> nonce, Span<byte> datagram, int trailerSize)
     {
         Span<byte> header = stackalloc byte[DatagramHeader.Size];
-        Authenticated(datagram, header);
+        GetAssociatedData(datagram, header);
         Span<byte> tag = stackalloc byte[TagSize];
-        var payload = datagram[DatagramHeader.Size..^trailer];
+        var payload = datagram[DatagramHeader.Size..^trailerSize];
         var scratch = (_scratch ??= GC.AllocateUninitializedArray<byte>(65_536)).AsSpan(0, payload.Length);
         // In counter mode, encryption and decryption are the same operation. The first call recovers the plaintext, and the
         // second call computes the expected tag.
@@ -75,9 +75,9 @@ internal static class Gcm
         return false;
     }
 
-    private static void Authenticated(ReadOnlySpan<byte> datagram, Span<byte> header)
+    private static void GetAssociatedData(ReadOnlySpan<byte> datagram, Span<byte> header)
     {
         datagram[..DatagramHeader.Size].CopyTo(header);
-        header[DatagramHeader.HopsAt] = 0;
+        header[DatagramHeader.HopsOffset] = 0;
     }
 }

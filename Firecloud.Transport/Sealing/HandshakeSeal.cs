@@ -21,8 +21,8 @@ internal sealed class HandshakeSeal : ISeal
     public HandshakeSeal(KeyRing ring)
     {
         _ring = ring;
-        _keys = [.. ring.Keys.Select(NewKey)];
-        _prefix = RandomId.Draw();
+        _keys = [.. ring.Keys.Select(DeriveKey)];
+        _prefix = RandomId.Next();
     }
 
     public byte KeyId => _ring.Members[0].Id;
@@ -30,20 +30,20 @@ internal sealed class HandshakeSeal : ISeal
     public int Overhead => Gcm.NonceSize + Gcm.TagSize;
 
     /// <summary>Encrypts and authenticates a datagram with the first member secret.</summary>
-    public void Close(Span<byte> datagram) => Close(datagram, _ring.Members[0]);
+    public void Seal(Span<byte> datagram) => Seal(datagram, _ring.Members[0]);
 
     /// <summary>Encrypts and authenticates a datagram with the given secret from the key ring.</summary>
-    public void Close(Span<byte> datagram, SecretKey secret)
+    public void Seal(Span<byte> datagram, SecretKey secret)
     {
-        datagram[DatagramHeader.KeyIdAt] = secret.Id;
+        datagram[DatagramHeader.KeyIdOffset] = secret.Id;
         var nonce = datagram[^Overhead..^Gcm.TagSize];
         lock (_gate)
         {
             if (++_counter == 0)
-                _prefix = RandomId.Draw();
+                _prefix = RandomId.Next();
             BinaryPrimitives.WriteUInt64LittleEndian(nonce, _prefix);
             BinaryPrimitives.WriteUInt32LittleEndian(nonce[8..], _counter);
-            Gcm.Close(_keys[secret.Index], nonce, datagram, Overhead);
+            Gcm.Seal(_keys[secret.Index], nonce, datagram, Overhead);
         }
     }
 
@@ -55,17 +55,17 @@ internal sealed class HandshakeSeal : ISeal
     public DatagramError Open(Span<byte> datagram, out SecretKey? secret)
     {
         secret = null;
-        var id = datagram[DatagramHeader.KeyIdAt];
+        var id = datagram[DatagramHeader.KeyIdOffset];
         if (id == 0)
             return DatagramError.Unsealed;
-        var candidates = _ring.WithId(id);
+        var candidates = _ring.FindById(id);
         if (candidates.IsEmpty)
             return DatagramError.WrongKey;
         lock (_gate)
         {
             foreach (var candidate in candidates)
             {
-                if (!Gcm.TryOpenQuietly(_keys[candidate.Index], datagram[^Overhead..^Gcm.TagSize], datagram, Overhead))
+                if (!Gcm.TryOpenWithoutException(_keys[candidate.Index], datagram[^Overhead..^Gcm.TagSize], datagram, Overhead))
                     continue;
                 secret = candidate;
                 return DatagramError.None;
@@ -74,7 +74,7 @@ internal sealed class HandshakeSeal : ISeal
         return DatagramError.Forged;
     }
 
-    private static AesGcm NewKey(SecretKey secret)
+    private static AesGcm DeriveKey(SecretKey secret)
     {
         Span<byte> key = stackalloc byte[Gcm.KeySize];
         secret.Expand("firecloud-udp handshake"u8, key);

@@ -30,12 +30,12 @@ internal sealed class KeyPair : IDisposable
     /// <returns>
     /// The shared secret, or null if it is all zeros because the peer's key has a small order (RFC 7748, section 6.1).
     /// </returns>
-    public byte[]? Agree(in Bytes32 peer)
+    public byte[]? DeriveSharedSecret(in Bytes32 peer)
     {
-        Span<byte> theirs = stackalloc byte[Bytes32.Size];
-        peer.CopyTo(theirs);
+        Span<byte> peerKey = stackalloc byte[Bytes32.Size];
+        peer.CopyTo(peerKey);
         var shared = new byte[Bytes32.Size];
-        Curve25519.ScalarMultiplication(shared, _private, theirs);
+        Curve25519.ScalarMultiplication(shared, _private, peerKey);
         return CryptographicOperations.FixedTimeEquals(shared, stackalloc byte[Bytes32.Size]) ? null : shared;
     }
 
@@ -45,7 +45,7 @@ internal sealed class KeyPair : IDisposable
     public static void WarmUp()
     {
         using var pair = new KeyPair();
-        pair.Agree(pair.Public);
+        pair.DeriveSharedSecret(pair.Public);
     }
 
     public void Dispose() => CryptographicOperations.ZeroMemory(_private);

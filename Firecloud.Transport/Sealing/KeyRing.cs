@@ -19,7 +19,7 @@ namespace Firecloud.Transport.Sealing;
 internal sealed record SecretKey(byte Id, int Index, KeyOwner Owner, byte[] Root)
 {
     /// <summary>Gets whether this is a client secret rather than a member secret.</summary>
-    public bool IsClients => Owner.IsClient;
+    public bool IsClientSecret => Owner.IsClient;
 
     /// <summary>Derives a key from the root key with HKDF-Expand.</summary>
     /// <param name="info">The label that identifies the purpose of the key.</param>
@@ -64,16 +64,16 @@ internal sealed class KeyRing
     public const int MaxSecrets = 8;
 
     /// <summary>The maximum total number of client secrets.</summary>
-    public const int MaxClients = 1_024;
+    public const int MaxClientSecrets = 1_024;
 
     /// <summary>The name given to clients whose secret has no name.</summary>
-    public const string Unnamed = "clients";
+    public const string DefaultClientName = "clients";
 
     /// <summary>
     /// The maximum number of keys that share an ID, which bounds the cost of a forged handshake. Among 1,024 random keys, even 16
     /// with the same ID are very unlikely.
     /// </summary>
-    private const int MaxWithOneId = 32;
+    private const int MaxKeysPerId = 32;
 
     private readonly SecretKey[][] _byId = [.. Enumerable.Repeat(Array.Empty<SecretKey>(), 256)];
     private readonly List<SecretKey> _keys = [];
@@ -93,7 +93,7 @@ internal sealed class KeyRing
         foreach (var secret in members)
             Add(MemberOwner, secret);
         foreach (var (name, secret) in clients)
-            Add(ClientNamed(name), secret);
+            Add(GetOrAddClient(name), secret);
     }
 
     /// <summary>Gets the identity that the member secrets authenticate.</summary>
@@ -109,30 +109,30 @@ internal sealed class KeyRing
     public IReadOnlyList<SecretKey> Keys => _keys;
 
     /// <summary>Returns the keys with the given ID, member keys first. The result is empty if the ID is unknown.</summary>
-    public ReadOnlySpan<SecretKey> WithId(byte id) => _byId[id];
+    public ReadOnlySpan<SecretKey> FindById(byte id) => _byId[id];
 
     /// <summary>Derives a client secret from a member secret. The derivation is one-way.</summary>
-    public static string ClientSecret(string members)
+    public static string DeriveClientSecret(string memberSecret)
     {
         Span<byte> derived = stackalloc byte[32];
-        HKDF.Expand(HashAlgorithmName.SHA256, Root(members), derived, "firecloud-udp clients"u8);
+        HKDF.Expand(HashAlgorithmName.SHA256, ExtractRootKey(memberSecret), derived, "firecloud-udp clients"u8);
         return Base64Url.EncodeToString(derived);
     }
 
-    private static byte[] Root(string secret) =>
+    private static byte[] ExtractRootKey(string secret) =>
         HKDF.Extract(HashAlgorithmName.SHA256, Encoding.UTF8.GetBytes(secret), "firecloud-udp 1"u8.ToArray());
 
-    private KeyOwner ClientNamed(string name)
+    private KeyOwner GetOrAddClient(string name)
     {
-        if (_clients.Find(c => c.Name == name) is { } known)
-            return known;
+        if (_clients.Find(c => c.Name == name) is { } existing)
+            return existing;
         _clients.Add(new KeyOwner(name, isClient: true));
         return _clients[^1];
     }
 
     private void Add(KeyOwner owner, string secret)
     {
-        var root = Root(secret);
+        var root = ExtractRootKey(secret);
         Span<byte> id = stackalloc byte[1];
         HKDF.Expand(HashAlgorithmName.SHA256, root, id, "firecloud-udp key id"u8);
         if (id[0] == 0)
@@ -143,22 +143,22 @@ internal sealed class KeyRing
             if (other.Root.AsSpan().SequenceEqual(root))
             {
                 throw new ConfigurationException(
-                    $"{NameOf(owner)} and {NameOf(other.Owner, other)} are the same secret. "
+                    $"{GetSettingName(owner)} and {GetSettingName(other.Owner, other)} are the same secret. "
                         + "List each secret only once, and give every client a secret that differs from those of the members and of other clients."
                 );
             }
             if (other.Owner == owner)
             {
                 throw new ConfigurationException(
-                    $"{NameOf(owner)} and {NameOf(other.Owner, other)} have the same key ID (a 1 in 255 chance). "
+                    $"{GetSettingName(owner)} and {GetSettingName(other.Owner, other)} have the same key ID (a 1 in 255 chance). "
                         + "Generate a different secret."
                 );
             }
         }
-        if (_byId[key.Id].Length >= MaxWithOneId)
+        if (_byId[key.Id].Length >= MaxKeysPerId)
         {
             throw new ConfigurationException(
-                $"{NameOf(owner)} has the same key ID as {MaxWithOneId} other secrets, which is the limit. Generate a different secret."
+                $"{GetSettingName(owner)} has the same key ID as {MaxKeysPerId} other secrets, which is the limit. Generate a different secret."
             );
         }
         _keys.Add(key);
@@ -166,13 +166,13 @@ internal sealed class KeyRing
         _byId[key.Id] = [.. _byId[key.Id], key];
     }
 
-    private static string NameOf(KeyOwner owner, SecretKey? key = null)
+    private static string GetSettingName(KeyOwner owner, SecretKey? key = null)
     {
-        var at = key is null ? owner.Keys.Count : owner.Keys.ToList().IndexOf(key);
+        var index = key is null ? owner.Keys.Count : owner.Keys.ToList().IndexOf(key);
         var list =
             !owner.IsClient ? "secrets"
-            : owner.Name == Unnamed ? "client-secrets (or the client secrets derived from secrets)"
+            : owner.Name == DefaultClientName ? "client-secrets (or the client secrets derived from secrets)"
             : $"client-secrets, client {owner.Name},";
-        return $"{UdpSettings.Section}.{list}[{at}]";
+        return $"{UdpSettings.Section}.{list}[{index}]";
     }
 }

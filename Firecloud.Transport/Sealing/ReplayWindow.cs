@@ -6,7 +6,7 @@ internal sealed class ReplayWindow
     /// <summary>The size of the window in packet numbers. Packets older than the window are treated as replays.</summary>
     public const int Size = 8_192;
 
-    private readonly ulong[] _taken = new ulong[Size / 64];
+    private readonly ulong[] _received = new ulong[Size / 64];
     private long _end; // The highest received packet number plus one.
 
     /// <summary>Gets the highest received packet number, or -1 before the first packet.</summary>
@@ -16,11 +16,11 @@ internal sealed class ReplayWindow
     public bool IsNew(long number) => number >= _end || (number >= _end - Size && (Word(number) & Bit(number)) == 0);
 
     /// <summary>Marks a new packet number as received. Call this method only after the packet is authenticated.</summary>
-    public void Take(long number)
+    public void MarkReceived(long number)
     {
         Invariant.That(IsNew(number));
         if (number - _end >= Size)
-            Array.Clear(_taken);
+            Array.Clear(_received);
         else
         {
             for (; _end <= number; _end++)
@@ -32,7 +32,7 @@ internal sealed class ReplayWindow
         Word(number) |= Bit(number);
     }
 
-    private ref ulong Word(long number) => ref _taken[(int)(number / 64 % _taken.Length)];
+    private ref ulong Word(long number) => ref _received[(int)(number / 64 % _received.Length)];
 
     private static ulong Bit(long number) => 1UL << (int)(number % 64);
 }

@@ -19,7 +19,7 @@ internal interface ISeal
     /// Protects a datagram in place. The buffer must contain the header, the payload and <see cref="Overhead"/> bytes for the
     /// trailer. The key ID is written to the header if that field is 0.
     /// </summary>
-    void Close(Span<byte> datagram);
+    void Seal(Span<byte> datagram);
 
     /// <summary>
     /// Verifies and decrypts a datagram in place. The datagram must contain at least the header and the trailer.
@@ -35,11 +35,11 @@ internal sealed class ChecksumSeal : ISeal
 
     public int Overhead => 4;
 
-    public void Close(Span<byte> datagram) =>
+    public void Seal(Span<byte> datagram) =>
         BinaryPrimitives.WriteUInt32LittleEndian(datagram[^Overhead..], Checksum(datagram[..^Overhead]));
 
     public DatagramError Open(Span<byte> datagram) =>
-        datagram[DatagramHeader.KeyIdAt] != 0 ? DatagramError.WrongKey
+        datagram[DatagramHeader.KeyIdOffset] != 0 ? DatagramError.WrongKey
         : BinaryPrimitives.ReadUInt32LittleEndian(datagram[^Overhead..]) == Checksum(datagram[..^Overhead]) ? DatagramError.None
         : DatagramError.Checksum;
 
@@ -47,7 +47,7 @@ internal sealed class ChecksumSeal : ISeal
     {
         var crc = BitOperations.Crc32C(uint.MaxValue, BinaryPrimitives.ReadUInt16LittleEndian(bytes));
         crc = BitOperations.Crc32C(crc, (byte)0); // The hops field is treated as 0 because relays modify it.
-        bytes = bytes[(DatagramHeader.HopsAt + 1)..];
+        bytes = bytes[(DatagramHeader.HopsOffset + 1)..];
         foreach (var word in MemoryMarshal.Cast<byte, ulong>(bytes))
             crc = BitOperations.Crc32C(crc, word);
         foreach (var last in bytes[(bytes.Length & ~7)..])

@@ -11,13 +11,13 @@ using System.Security.Cryptography;
 namespace Firecloud.Transport.Sealing;
 
 /// <summary>The result of the key agreement in a handshake.</summary>
-/// <param name="Shared">The 32-byte shared secret, which the session owns and clears when it ends.</param>
-/// <param name="Mine">The digest of the local handshake fields.</param>
-/// <param name="Theirs">The digest of the peer's handshake fields.</param>
-internal sealed record Agreement(byte[] Shared, Bytes32 Mine, Bytes32 Theirs)
+/// <param name="SharedSecret">The 32-byte shared secret, which the session owns and clears when it ends.</param>
+/// <param name="LocalDigest">The digest of the local handshake fields.</param>
+/// <param name="PeerDigest">The digest of the peer's handshake fields.</param>
+internal sealed record KeyAgreement(byte[] SharedSecret, Bytes32 LocalDigest, Bytes32 PeerDigest)
 {
     /// <summary>Returns the same agreement from the peer's point of view.</summary>
-    public Agreement Turned() => new(Shared, Theirs, Mine);
+    public KeyAgreement Reverse() => new(SharedSecret, PeerDigest, LocalDigest);
 }
 
 /// <summary>
@@ -25,31 +25,31 @@ internal sealed record Agreement(byte[] Shared, Bytes32 Mine, Bytes32 Theirs)
 /// </summary>
 internal sealed class SessionKeys : IDisposable
 {
-    private const int Kept = 4;
+    private const int CacheSize = 4;
 
-    private readonly AesGcm?[] _keys = new AesGcm?[Kept];
-    private readonly long[] _epochs = new long[Kept];
+    private readonly AesGcm?[] _keys = new AesGcm?[CacheSize];
+    private readonly long[] _epochs = new long[CacheSize];
     private readonly byte[] _root;
     private readonly byte[] _info;
 
     /// <param name="secret">The secret that the sender used in the handshake.</param>
     /// <param name="agreement">The key agreement from the sender's point of view.</param>
-    public SessionKeys(SecretKey secret, Agreement agreement)
+    public SessionKeys(SecretKey secret, KeyAgreement agreement)
     {
-        _root = HKDF.Extract(HashAlgorithmName.SHA256, agreement.Shared, secret.Root);
+        _root = HKDF.Extract(HashAlgorithmName.SHA256, agreement.SharedSecret, secret.Root);
         _info = [.. "firecloud-udp session 1"u8, .. new byte[(2 * Bytes32.Size) + 8]];
-        agreement.Mine.CopyTo(_info.AsSpan(^72));
-        agreement.Theirs.CopyTo(_info.AsSpan(^40));
+        agreement.LocalDigest.CopyTo(_info.AsSpan(^72));
+        agreement.PeerDigest.CopyTo(_info.AsSpan(^40));
     }
 
-    public AesGcm At(long epoch)
+    public AesGcm GetKey(long epoch)
     {
-        var place = (int)(epoch % Kept);
-        if (_keys[place] is { } key && _epochs[place] == epoch)
+        var slot = (int)(epoch % CacheSize);
+        if (_keys[slot] is { } key && _epochs[slot] == epoch)
             return key;
-        _keys[place]?.Dispose();
-        _epochs[place] = epoch;
-        return _keys[place] = Expand(epoch);
+        _keys[slot]?.Dispose();
+        _epochs[slot] = epoch;
+        return _keys[slot] = Expand(epoch);
     }
 
     public void Dispose()

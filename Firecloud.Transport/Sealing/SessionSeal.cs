@@ -21,16 +21,16 @@ internal sealed class SessionSeal : ISeal, IDisposable
     /// <summary>
     /// The number of authentic packets after a forged packet for which the slower, exception-free decryption is used.
     /// </summary>
-    private const int WaryFor = 1_000;
+    private const int SafeOpenPacketsAfterForgery = 1_000;
 
     private readonly SecretKey _secret;
     private readonly SessionKeys _sending;
     private readonly List<(SecretKey Secret, SessionKeys Keys)> _receiving = [];
-    private readonly Agreement _agreement;
+    private readonly KeyAgreement _agreement;
     private readonly ReplayWindow _window = new();
-    private int _wary;
+    private int _safeOpenPacketsLeft;
 
-    public SessionSeal(SecretKey secret, Agreement agreement)
+    public SessionSeal(SecretKey secret, KeyAgreement agreement)
     {
         (_secret, _agreement) = (secret, agreement);
         _sending = new SessionKeys(secret, agreement);
@@ -40,36 +40,36 @@ internal sealed class SessionSeal : ISeal, IDisposable
 
     public int Overhead => Gcm.TagSize;
 
-    public void Close(Span<byte> datagram)
+    public void Seal(Span<byte> datagram)
     {
-        datagram[DatagramHeader.KeyIdAt] = KeyId;
+        datagram[DatagramHeader.KeyIdOffset] = KeyId;
         Span<byte> nonce = stackalloc byte[Gcm.NonceSize];
-        var number = Number(datagram, nonce);
-        Gcm.Close(_sending.At(number / PacketsPerKey), nonce, datagram, Overhead);
+        var number = BuildNonce(datagram, nonce);
+        Gcm.Seal(_sending.GetKey(number / PacketsPerKey), nonce, datagram, Overhead);
     }
 
     public DatagramError Open(Span<byte> datagram)
     {
         Span<byte> nonce = stackalloc byte[Gcm.NonceSize];
-        var number = Number(datagram, nonce);
-        var id = datagram[DatagramHeader.KeyIdAt];
+        var number = BuildNonce(datagram, nonce);
+        var id = datagram[DatagramHeader.KeyIdOffset];
         if (id == 0)
             return DatagramError.Unsealed;
-        if (KeysOf(id) is not { } keys)
+        if (GetReceiveKeys(id) is not { } keys)
             return DatagramError.WrongKey;
         if (!_window.IsNew(number))
             return DatagramError.Replayed;
         // Accept any later key epoch, because many packet numbers may have been lost during a long link failure.
-        var key = keys.At(number / PacketsPerKey);
-        var opened = _wary > 0 ? Gcm.TryOpenQuietly(key, nonce, datagram, Overhead) : Gcm.TryOpen(key, nonce, datagram, Overhead);
+        var key = keys.GetKey(number / PacketsPerKey);
+        var opened = _safeOpenPacketsLeft > 0 ? Gcm.TryOpenWithoutException(key, nonce, datagram, Overhead) : Gcm.TryOpen(key, nonce, datagram, Overhead);
         if (!opened)
         {
-            _wary = WaryFor;
+            _safeOpenPacketsLeft = SafeOpenPacketsAfterForgery;
             return DatagramError.Forged;
         }
-        if (_wary > 0)
-            _wary--;
-        _window.Take(number);
+        if (_safeOpenPacketsLeft > 0)
+            _safeOpenPacketsLeft--;
+        _window.MarkReceived(number);
         return DatagramError.None;
     }
 
@@ -78,26 +78,26 @@ internal sealed class SessionSeal : ISeal, IDisposable
         _sending.Dispose();
         foreach (var (_, keys) in _receiving)
             keys.Dispose();
-        CryptographicOperations.ZeroMemory(_agreement.Shared);
+        CryptographicOperations.ZeroMemory(_agreement.SharedSecret);
     }
 
-    private SessionKeys? KeysOf(byte id)
+    private SessionKeys? GetReceiveKeys(byte id)
     {
-        foreach (var (known, keys) in _receiving)
+        foreach (var (cached, keys) in _receiving)
         {
-            if (known.Id == id)
+            if (cached.Id == id)
                 return keys;
         }
         if (_secret.Owner.Find(id) is not { } secret)
             return null;
-        _receiving.Add((secret, new SessionKeys(secret, _agreement.Turned())));
+        _receiving.Add((secret, new SessionKeys(secret, _agreement.Reverse())));
         return _receiving[^1].Keys;
     }
 
-    private static long Number(ReadOnlySpan<byte> datagram, Span<byte> nonce)
+    private static long BuildNonce(ReadOnlySpan<byte> datagram, Span<byte> nonce)
     {
         nonce.Clear();
-        datagram.Slice(DatagramHeader.NumberAt, 8).CopyTo(nonce[4..]);
+        datagram.Slice(DatagramHeader.NumberOffset, 8).CopyTo(nonce[4..]);
         return BinaryPrimitives.ReadInt64LittleEndian(nonce[4..]);
     }
 }

@@ -21,7 +21,7 @@ internal interface IAssociationSink
     /// <summary>
     /// Called when the peer closes the association or the session ends. This is the last call and occurs at most once.
     /// </summary>
-    void Closed();
+    void OnClosed();
 }
 
 internal sealed class Association(long id, Session session, StreamSender sender, StreamReceiver receiver)
@@ -43,19 +43,19 @@ internal sealed class Association(long id, Session session, StreamSender sender,
     /// Gets or sets the callback for a locally opened association. The callback is invoked once, with true if the peer accepts
     /// the association and false otherwise.
     /// </summary>
-    public Action<bool>? Opened { get; set; }
+    public Action<bool>? OpenCallback { get; set; }
 
     /// <summary>Gets or sets the final size of the peer's stream, or -1 if the peer has not closed the stream.</summary>
-    public long PeerEnd { get; set; } = -1;
+    public long PeerFinalSize { get; set; } = -1;
 
     /// <summary>Gets or sets the time at which the local endpoint closed the association, in microseconds.</summary>
     public long ClosedAtUs { get; set; }
 
     /// <summary>Gets or sets whether the peer has acknowledged the local CLOSE frame.</summary>
-    public bool CloseAcked { get; set; }
+    public bool IsCloseAcked { get; set; }
 
     /// <summary>
     /// Gets whether the association was closed locally and the peer has acknowledged all data and the CLOSE frame.
     /// </summary>
-    public bool IsFinished => State == AssociationState.Closing && CloseAcked && Sender.IsFlushed;
+    public bool IsFinished => State == AssociationState.Closing && IsCloseAcked && Sender.IsFlushed;
 }

@@ -35,7 +35,7 @@ internal sealed class AssociationTable
     public List<Association> All => _all;
 
     /// <summary>Gets the queue of OPEN, OPEN_OK and CLOSE frames to send.</summary>
-    public Queue<FrameRecord> Control { get; } = new();
+    public Queue<FrameRecord> ControlFrames { get; } = new();
 
     /// <summary>Gets the time at which an association was last opened or closed or received data, in microseconds.</summary>
     public long LastUsedUs { get; private set; }
@@ -43,10 +43,10 @@ internal sealed class AssociationTable
     /// <summary>
     /// Gets whether the session is persistent or has associations, in which case the peer's liveness is monitored.
     /// </summary>
-    public bool AreInUse => _settings.Kept || _all.Count > 0;
+    public bool AreInUse => _settings.IsPersistent || _all.Count > 0;
 
     /// <summary>Gets whether any association has data to send.</summary>
-    public bool HaveData
+    public bool HasData
     {
         get
         {
@@ -65,10 +65,10 @@ internal sealed class AssociationTable
     /// <returns>The association, or null if the association limit or the memory budget is exhausted.</returns>
     public Association? Open(long nowUs)
     {
-        if (!MayAdd())
+        if (!TryReserveAssociation())
             return null;
         var association = Add(_ids.Next(), AssociationState.Opening, nowUs);
-        Control.Enqueue(new FrameRecord(FrameType.Open, association.Id, association, 0, 0));
+        ControlFrames.Enqueue(new FrameRecord(FrameType.Open, association.Id, association, 0, 0));
         return association;
     }
 
@@ -79,8 +79,8 @@ internal sealed class AssociationTable
             return;
         association.Sender.Close();
         (association.State, association.ClosedAtUs, LastUsedUs) = (AssociationState.Closing, nowUs, nowUs);
-        Control.Enqueue(new FrameRecord(FrameType.Close, association.Id, association, association.Sender.End, 0));
-        TakeOpened(association)?.Invoke(false);
+        ControlFrames.Enqueue(new FrameRecord(FrameType.Close, association.Id, association, association.Sender.End, 0));
+        TakeOpenCallback(association)?.Invoke(false);
     }
 
     /// <summary>Ends all associations and notifies each of them once.</summary>
@@ -88,7 +88,7 @@ internal sealed class AssociationTable
     {
         foreach (var association in _all.ToArray())
             EndByPeer(association);
-        Control.Clear();
+        ControlFrames.Clear();
     }
 
     /// <summary>Processes an OPEN frame from the peer.</summary>
@@ -97,27 +97,27 @@ internal sealed class AssociationTable
     {
         // Limit the control queue, so that a peer that sends OPEN frames without acknowledging the responses cannot grow it
         // without bound.
-        if (_ids.IsOurs(id) || Control.Count > MaxControlFrames)
+        if (_ids.IsLocal(id) || ControlFrames.Count > MaxControlFrames)
             return false;
         if (_byId.ContainsKey(id))
         {
-            Control.Enqueue(new FrameRecord(FrameType.OpenOk, id, null, 0, 0));
+            ControlFrames.Enqueue(new FrameRecord(FrameType.OpenOk, id, null, 0, 0));
             return true;
         }
-        if (!_ids.TryTake(id, out var isFresh))
+        if (!_ids.TryRecordPeerId(id, out var isNew))
             return false;
-        if (isFresh && MayAdd())
+        if (isNew && TryReserveAssociation())
         {
             var association = Add(id, AssociationState.Open, nowUs);
             association.Sink = _owner.OnAccepted(association);
             if (association.Sink is not null)
             {
-                Control.Enqueue(new FrameRecord(FrameType.OpenOk, id, null, 0, 0));
+                ControlFrames.Enqueue(new FrameRecord(FrameType.OpenOk, id, null, 0, 0));
                 return true;
             }
             Remove(association);
         }
-        Control.Enqueue(new FrameRecord(FrameType.Close, id, null, 0, 1));
+        ControlFrames.Enqueue(new FrameRecord(FrameType.Close, id, null, 0, 1));
         return true;
     }
 
@@ -127,16 +127,16 @@ internal sealed class AssociationTable
         if (association.State != AssociationState.Opening)
             return;
         association.State = AssociationState.Open;
-        TakeOpened(association)?.Invoke(true);
+        TakeOpenCallback(association)?.Invoke(true);
     }
 
     /// <summary>
     /// Records that a STREAM or CLOSE frame arrived, and ends the association if the peer's stream is complete.
     /// </summary>
-    public void OnUsed(Association association, long nowUs)
+    public void OnFrameReceived(Association association, long nowUs)
     {
         LastUsedUs = nowUs;
-        if (association.PeerEnd >= 0 && association.Receiver.Next >= association.PeerEnd)
+        if (association.PeerFinalSize >= 0 && association.Receiver.NextOffset >= association.PeerFinalSize)
             EndByPeer(association);
     }
 
@@ -148,32 +148,32 @@ internal sealed class AssociationTable
         if (frame.Type == FrameType.Stream)
             association.Sender.OnAcked(frame.Offset, frame.Length);
         else if (frame.Type == FrameType.Close)
-            association.CloseAcked = true;
+            association.IsCloseAcked = true;
         if (association.IsFinished)
             Remove(association);
     }
 
     /// <summary>Queues a frame for retransmission.</summary>
-    public void SendAgain(in FrameRecord frame)
+    public void QueueRetransmission(in FrameRecord frame)
     {
         if (frame.Type == FrameType.Stream)
             frame.Association!.Sender.OnLost(frame.Offset, frame.Length);
         else
-            Control.Enqueue(frame);
+            ControlFrames.Enqueue(frame);
     }
 
     /// <summary>Drops the unsent messages of all associations after the peer has become unreachable.</summary>
     /// <returns>The number of dropped messages.</returns>
-    public int DropWaiting()
+    public int DropUnsent()
     {
         var dropped = 0;
         foreach (var association in _all)
-            dropped += association.Sender.DropWaiting();
+            dropped += association.Sender.DropUnsent();
         return dropped;
     }
 
     /// <summary>Aborts the closing associations whose data the peer has not acknowledged within the linger time.</summary>
-    public void AbandonSlowClosers(long nowUs)
+    public void AbortLingering(long nowUs)
     {
         for (var i = _all.Count - 1; i >= 0; i--)
         {
@@ -181,14 +181,14 @@ internal sealed class AssociationTable
             if (association.State != AssociationState.Closing || nowUs < association.ClosedAtUs + _settings.LingerUs)
                 continue;
             association.Sender.Abandon();
-            Control.Enqueue(new FrameRecord(FrameType.Close, association.Id, null, 0, 1));
+            ControlFrames.Enqueue(new FrameRecord(FrameType.Close, association.Id, null, 0, 1));
             Remove(association);
         }
     }
 
     // Checks the association limit and reserves the memory of one association from the client budget.
-    private bool MayAdd() =>
-        _all.Count < _settings.MaxAssociations && _settings.Account?.TryTake(ClientBudgets.AssociationBytes) != false;
+    private bool TryReserveAssociation() =>
+        _all.Count < _settings.MaxAssociations && _settings.Account?.TryReserve(ClientBudgets.AssociationBytes) != false;
 
     private Association Add(long id, AssociationState state, long nowUs)
     {
@@ -207,27 +207,27 @@ internal sealed class AssociationTable
         association.State = AssociationState.Closed;
         association.Sender.Abandon();
         association.Receiver.Release();
-        _settings.Account?.Give(ClientBudgets.AssociationBytes);
+        _settings.Account?.Release(ClientBudgets.AssociationBytes);
         _byId.Remove(association.Id);
         _all.Remove(association);
     }
 
     private void EndByPeer(Association association)
     {
-        var ours = association.State == AssociationState.Closing;
+        var wasClosedLocally = association.State == AssociationState.Closing;
         Remove(association);
-        var opened = TakeOpened(association);
-        if (opened is not null)
-            opened(false);
-        else if (!ours)
-            association.Sink?.Closed();
+        var callback = TakeOpenCallback(association);
+        if (callback is not null)
+            callback(false);
+        else if (!wasClosedLocally)
+            association.Sink?.OnClosed();
     }
 
-    private static Action<bool>? TakeOpened(Association association)
+    private static Action<bool>? TakeOpenCallback(Association association)
     {
-        var opened = association.Opened;
-        association.Opened = null;
-        return opened;
+        var callback = association.OpenCallback;
+        association.OpenCallback = null;
+        return callback;
     }
 }
 
@@ -239,7 +239,7 @@ internal sealed class AssociationTable
 internal sealed class AssociationIds(bool opensEven)
 {
     // The peer's IDs are stored divided by two, so that consecutive IDs merge into one range.
-    private readonly RangeSet _peers = new();
+    private readonly RangeSet _peerIds = new();
     private long _next = opensEven ? 0 : 1;
 
     public long Next()
@@ -249,15 +249,15 @@ internal sealed class AssociationIds(bool opensEven)
         return id;
     }
 
-    public bool IsOurs(long id) => (id & 1) == (_next & 1);
+    public bool IsLocal(long id) => (id & 1) == (_next & 1);
 
     /// <summary>Records an association ID that the peer has used.</summary>
     /// <param name="id">An association ID with the peer's parity.</param>
-    /// <param name="isFresh">True if the peer has not used the ID before.</param>
+    /// <param name="isNew">True if the peer has not used the ID before.</param>
     /// <returns>False if the peer has left too many gaps in its IDs.</returns>
-    public bool TryTake(long id, out bool isFresh)
+    public bool TryRecordPeerId(long id, out bool isNew)
     {
-        isFresh = _peers.Add(id >> 1, (id >> 1) + 1) > 0;
-        return _peers.Count <= AckRanges.MaxKept;
+        isNew = _peerIds.Add(id >> 1, (id >> 1) + 1) > 0;
+        return _peerIds.Count <= AckRanges.MaxTrackedRanges;
     }
 }

@@ -19,8 +19,8 @@ internal enum FrameResult
 internal sealed class FrameReader(
     AssociationTable associations,
     SentPackets sent,
-    Envelope envelope,
-    Liveness liveness,
+    PacketEnvelope envelope,
+    FailureDetector liveness,
     SessionCounters counters
 )
 {
@@ -28,94 +28,94 @@ internal sealed class FrameReader(
     private readonly List<ReadOnlyMemory<byte>> _completed = [];
 
     /// <summary>Gets whether the peer has closed the session with a BYE frame.</summary>
-    public bool PeerLeft { get; private set; }
+    public bool IsClosedByPeer { get; private set; }
 
     /// <summary>Processes all frames of a packet.</summary>
     /// <param name="payload">The decrypted payload of the packet.</param>
     /// <param name="nowUs">The current time in microseconds.</param>
-    /// <param name="isEliciting">True if the packet contains an ack-eliciting frame.</param>
-    public FrameResult Read(ReadOnlySpan<byte> payload, long nowUs, out bool isEliciting)
+    /// <param name="isAckEliciting">True if the packet contains an ack-eliciting frame.</param>
+    public FrameResult Read(ReadOnlySpan<byte> payload, long nowUs, out bool isAckEliciting)
     {
-        isEliciting = false;
+        isAckEliciting = false;
         while (!payload.IsEmpty)
         {
             var type = (FrameType)payload[0];
             payload = payload[1..];
-            isEliciting |= type is not (FrameType.Ack or FrameType.Padding);
-            var result = ReadOne(type, ref payload, nowUs);
+            isAckEliciting |= type is not (FrameType.Ack or FrameType.Padding);
+            var result = ReadFrame(type, ref payload, nowUs);
             if (result != FrameResult.Ok)
                 return result;
         }
         return FrameResult.Ok;
     }
 
-    private FrameResult ReadOne(FrameType type, ref ReadOnlySpan<byte> from, long nowUs)
+    private FrameResult ReadFrame(FrameType type, ref ReadOnlySpan<byte> source, long nowUs)
     {
         switch (type)
         {
             case FrameType.Ack:
-                if (!_ack.TryRead(ref from))
+                if (!_ack.TryRead(ref source))
                     return FrameResult.Malformed;
                 if (_ack.Largest >= envelope.NextNumber)
                     return FrameResult.Violation; // The peer acknowledged a packet that was never sent.
                 if (sent.OnAck(_ack, nowUs))
-                    liveness.OnRoundTrip(owesMore: sent.BytesInFlight > 0, nowUs);
+                    liveness.OnRoundTrip(hasUnackedPackets: sent.BytesInFlight > 0, nowUs);
                 return FrameResult.Ok;
             case FrameType.Padding:
-                from = from.TrimStart((byte)FrameType.Padding);
+                source = source.TrimStart((byte)FrameType.Padding);
                 return FrameResult.Ok;
             case FrameType.Ping:
                 return FrameResult.Ok;
             case FrameType.Bye:
-                PeerLeft = true;
+                IsClosedByPeer = true;
                 return FrameResult.Ok;
             case FrameType.Open:
-                if (!Varint.TryRead(ref from, out var opened))
+                if (!Varint.TryRead(ref source, out var opened))
                     return FrameResult.Malformed;
                 return associations.OnOpen(opened, nowUs) ? FrameResult.Ok : FrameResult.Violation;
             case FrameType.OpenOk:
-                if (!Varint.TryRead(ref from, out var accepted))
+                if (!Varint.TryRead(ref source, out var accepted))
                     return FrameResult.Malformed;
                 if (associations.Find(accepted) is { } association)
                     AssociationTable.OnAccepted(association);
                 return FrameResult.Ok;
             case FrameType.Close:
-                return ReadClose(ref from, nowUs);
+                return ReadClose(ref source, nowUs);
             case FrameType.Stream:
-                return ReadStream(ref from, nowUs);
+                return ReadStream(ref source, nowUs);
             default:
                 return FrameResult.Malformed;
         }
     }
 
-    private FrameResult ReadClose(ref ReadOnlySpan<byte> from, long nowUs)
+    private FrameResult ReadClose(ref ReadOnlySpan<byte> source, long nowUs)
     {
-        if (!Varint.TryRead(ref from, out var id) || !Varint.TryRead(ref from, out var end) || from.IsEmpty)
+        if (!Varint.TryRead(ref source, out var id) || !Varint.TryRead(ref source, out var end) || source.IsEmpty)
         {
             return FrameResult.Malformed;
         }
-        var atOnce = from[0] != 0;
-        from = from[1..];
+        var abort = source[0] != 0;
+        source = source[1..];
         if (associations.Find(id) is not { } association)
             return FrameResult.Ok;
-        association.PeerEnd = atOnce ? association.Receiver.Next : end;
-        associations.OnUsed(association, nowUs);
+        association.PeerFinalSize = abort ? association.Receiver.NextOffset : end;
+        associations.OnFrameReceived(association, nowUs);
         return FrameResult.Ok;
     }
 
-    private FrameResult ReadStream(ref ReadOnlySpan<byte> from, long nowUs)
+    private FrameResult ReadStream(ref ReadOnlySpan<byte> source, long nowUs)
     {
         if (
-            !Varint.TryRead(ref from, out var id)
-            || !Varint.TryRead(ref from, out var offset)
-            || !Varint.TryRead(ref from, out var length)
-            || length > from.Length
+            !Varint.TryRead(ref source, out var id)
+            || !Varint.TryRead(ref source, out var offset)
+            || !Varint.TryRead(ref source, out var length)
+            || length > source.Length
         )
         {
             return FrameResult.Malformed;
         }
-        var data = from[..(int)length];
-        from = from[(int)length..];
+        var data = source[..(int)length];
+        source = source[(int)length..];
         if (associations.Find(id) is not { } association)
             return FrameResult.Ok; // Ignore late data for an association that is already closed.
         // Stream data implies that the peer accepted the association, even if its OPEN_OK frame was lost or reordered.
@@ -129,7 +129,7 @@ internal sealed class FrameReader(
                 association.Sink?.Deliver(message);
         }
         _completed.Clear();
-        associations.OnUsed(association, nowUs);
+        associations.OnFrameReceived(association, nowUs);
         return FrameResult.Ok;
     }
 }

@@ -12,52 +12,52 @@ namespace Firecloud.Transport.Sessions;
 /// <param name="received">The received packet tracker, which supplies acknowledgements.</param>
 /// <param name="sent">The tracker of sent packets.</param>
 /// <param name="path">The path state, which provides the MTU, the RTT and the loss rate.</param>
-/// <param name="liveness">The failure detector, which reports whether the peer is reachable.</param>
+/// <param name="failureDetector">The failure detector, which reports whether the peer is reachable.</param>
 /// <param name="keepalive">The keep-alive timer.</param>
 internal sealed class PacketBuilder(
-    Envelope envelope,
+    PacketEnvelope envelope,
     AssociationTable associations,
     ReceivedPackets received,
     SentPackets sent,
     PathState path,
-    Liveness liveness,
+    FailureDetector failureDetector,
     Keepalive keepalive
 )
 {
     /// <summary>The minimum free space in a packet, in bytes, for which a STREAM frame is written.</summary>
-    private const int MinStreamRoom = FrameWriter.StreamOverhead + 16;
+    private const int MinStreamSpaceBytes = FrameWriter.StreamOverhead + 16;
 
-    private bool _isRepeating;
-    private int _turn;
+    private bool _isDuplicating;
+    private int _roundRobinIndex;
 
     /// <summary>Gets the paths over which the most recently built datagram must be sent.</summary>
-    public SentWay Way { get; private set; }
+    public PathSelection Paths { get; private set; }
 
     // If the peer is unreachable or the congestion window is full, only probe packets may be sent.
-    private bool MaySendData =>
-        sent.ProbesLeft > 0 || (keepalive.IsDue && !liveness.Reachable) || (liveness.Reachable && !sent.FillWindow);
+    private bool CanSendData =>
+        sent.ProbesLeft > 0 || (keepalive.IsDue && !failureDetector.Reachable) || (failureDetector.Reachable && !sent.IsWindowFull);
 
     // Path MTU probes are large, so they are sent only on a link that is reachable and in use.
     private bool IsMtuProbeDue =>
         path.Mtu.ProbeSize > 0
-        && liveness.Reachable
+        && failureDetector.Reachable
         && associations.AreInUse
         && path.Rtt.HasSample
         && sent.ProbesLeft == 0
-        && !sent.FillWindow;
+        && !sent.IsWindowFull;
 
     // After two probe timeouts, use the base datagram size, because the path may drop only large datagrams.
-    private int DatagramLimit => sent.ProbeTimeouts < 2 ? path.Mtu.Size : PathMtu.Base;
+    private int DatagramLimit => sent.ProbeTimeouts < 2 ? path.Mtu.Size : PathMtu.BaseSize;
 
-    private bool HasData => sent.ProbesLeft > 0 || keepalive.IsDue || associations.Control.Count > 0 || associations.HaveData;
+    private bool HasData => sent.ProbesLeft > 0 || keepalive.IsDue || associations.ControlFrames.Count > 0 || associations.HasData;
 
     /// <summary>Returns true if <see cref="Build"/> would produce a datagram now.</summary>
-    public bool WantsToSend(long nowUs) => received.IsAckDue(nowUs) || (MaySendData && HasData) || IsMtuProbeDue;
+    public bool WantsToSend(long nowUs) => received.IsAckDue(nowUs) || (CanSendData && HasData) || IsMtuProbeDue;
 
     /// <summary>Builds the next datagram.</summary>
     /// <param name="datagram">
     /// The destination buffer, which must hold <see cref="SessionSettings.MaxDatagramBytes"/> bytes and at least
-    /// <see cref="PathMtu.Base"/> bytes.
+    /// <see cref="PathMtu.BaseSize"/> bytes.
     /// </param>
     /// <param name="nowUs">The current time in microseconds.</param>
     /// <returns>The length of the datagram in bytes, or 0 if there is nothing to send.</returns>
@@ -66,86 +66,86 @@ internal sealed class PacketBuilder(
         if (!WantsToSend(nowUs))
             return 0;
         var probeSize = IsMtuProbeDue ? path.Mtu.ProbeSize : 0;
-        Way = probeSize > 0 ? SentWay.Route : NextWay(nowUs);
-        var writer = new FrameWriter(envelope.Payload(datagram, probeSize > 0 ? probeSize : DatagramLimit));
+        Paths = probeSize > 0 ? PathSelection.Primary : SelectPaths(nowUs);
+        var writer = new FrameWriter(envelope.GetPayloadBuffer(datagram, probeSize > 0 ? probeSize : DatagramLimit));
         // Repeat the acknowledgement in packets that use redundant paths, because the previous acknowledgement may have been lost
         // on the primary path.
-        if (received.IsAckPending || (Way is SentWay.Both or SentWay.All && received.Any))
+        if (received.IsAckPending || (Paths is PathSelection.Both or PathSelection.All && received.HasReceivedAny))
             received.WriteAck(ref writer, nowUs);
         if (probeSize > 0)
             WriteMtuProbe(ref writer, nowUs);
-        else if (MaySendData && HasData)
+        else if (CanSendData && HasData)
             WriteData(ref writer, nowUs);
         if (writer.Length == 0)
             return 0;
         writer.PadTo(Session.MinPayload);
-        return envelope.Close(datagram, writer.Length);
+        return envelope.Finish(datagram, writer.Length);
     }
 
-    private SentWay NextWay(long nowUs)
+    private PathSelection SelectPaths(long nowUs)
     {
-        var detour = sent.WayAt(nowUs);
-        if (MaySendData && (sent.ProbesLeft > 0 || !liveness.Reachable))
+        var fallback = sent.GetPathSelection(nowUs);
+        if (CanSendData && (sent.ProbesLeft > 0 || !failureDetector.Reachable))
         {
-            return sent.ProbeTimeouts > 1 || detour == SentWay.All ? SentWay.All : SentWay.Both;
+            return sent.ProbeTimeouts > 1 || fallback == PathSelection.All ? PathSelection.All : PathSelection.Both;
         }
         // Only probe packets use all paths, because duplicating all traffic would worsen congestion.
-        return detour == SentWay.All ? SentWay.Route : detour;
+        return fallback == PathSelection.All ? PathSelection.Primary : fallback;
     }
 
     private void WriteData(ref FrameWriter writer, long nowUs)
     {
         var packet = sent.Rent();
-        var before = writer.Length;
+        var startLength = writer.Length;
         if (keepalive.IsDue || sent.ProbesLeft > 0)
         {
-            writer.Ping();
-            keepalive.OnAsked(nowUs);
+            writer.WritePing();
+            keepalive.OnAckElicitingSent(nowUs);
         }
-        while (writer.Left >= FrameWriter.MaxControlSize && associations.Control.TryDequeue(out var frame))
+        while (writer.Remaining >= FrameWriter.MaxControlSize && associations.ControlFrames.TryDequeue(out var frame))
         {
             WriteControl(ref writer, frame, packet);
         }
         WriteStreams(ref writer, packet);
         sent.UseProbe();
-        if (writer.Length == before)
+        if (writer.Length == startLength)
         {
             sent.Return(packet);
             return;
         }
-        Note(packet, writer.Length, isMtuProbe: false, nowUs);
-        RepeatLastOfBurst(packet);
+        RecordSent(packet, writer.Length, isMtuProbe: false, nowUs);
+        DuplicateTailPacket(packet);
     }
 
     // If the last packet of a burst is lost, no later packet reveals the loss, so recovery needs a probe timeout of many round
     // trips. That packet is therefore sent twice on a path with random loss. It is not duplicated on a congested path, where
     // copies would add to the congestion.
-    private void RepeatLastOfBurst(SentPacket packet)
+    private void DuplicateTailPacket(SentPacket packet)
     {
         if (HasData)
             return;
-        var helps = path.LosesByChance && liveness.Reachable && sent.BytesInFlight < CongestionWindow.LeastBytes;
-        _isRepeating = !_isRepeating && packet.Frames.Count > 0 && helps;
-        if (_isRepeating)
-            sent.Repeat(packet);
+        var isWorthwhile = path.HasRandomLoss && failureDetector.Reachable && sent.BytesInFlight < CongestionWindow.MinBytes;
+        _isDuplicating = !_isDuplicating && packet.Frames.Count > 0 && isWorthwhile;
+        if (_isDuplicating)
+            sent.Duplicate(packet);
     }
 
     // The probe carries no data, because it is likely to be lost and must not delay any message.
     private void WriteMtuProbe(ref FrameWriter writer, long nowUs)
     {
-        writer.Ping();
-        writer.PadTo(writer.Length + writer.Left);
-        Note(sent.Rent(), writer.Length, isMtuProbe: true, nowUs);
+        writer.WritePing();
+        writer.PadTo(writer.Length + writer.Remaining);
+        RecordSent(sent.Rent(), writer.Length, isMtuProbe: true, nowUs);
     }
 
-    private void Note(SentPacket packet, int payload, bool isMtuProbe, long nowUs)
+    private void RecordSent(SentPacket packet, int payloadLength, bool isMtuProbe, long nowUs)
     {
-        (packet.Number, packet.SentAtUs, packet.Way) = (envelope.NextNumber, nowUs, Way);
-        (packet.Requeued, packet.Done) = (false, false);
-        (packet.Bytes, packet.IsMtuProbe) = (payload + envelope.Overhead, isMtuProbe);
+        (packet.Number, packet.SentAtUs, packet.Paths) = (envelope.NextNumber, nowUs, Paths);
+        (packet.IsRequeued, packet.IsResolved) = (false, false);
+        (packet.Bytes, packet.IsMtuProbe) = (payloadLength + envelope.Overhead, isMtuProbe);
         sent.OnSent(packet);
         if (!isMtuProbe)
-            liveness.OnAsked(nowUs);
+            failureDetector.OnAckElicitingSent(nowUs);
     }
 
     private static void WriteControl(ref FrameWriter writer, in FrameRecord frame, SentPacket packet)
@@ -156,10 +156,10 @@ internal sealed class PacketBuilder(
             case FrameType.Open when frame.Association is { State: AssociationState.Closed }:
                 return;
             case FrameType.Close:
-                writer.Close(frame.Id, frame.Offset, atOnce: frame.Length == 1);
+                writer.WriteClose(frame.Id, frame.Offset, abort: frame.Length == 1);
                 break;
             default:
-                writer.Open(frame.Type, frame.Id);
+                writer.WriteOpen(frame.Type, frame.Id);
                 break;
         }
         packet.Frames.Add(frame);
@@ -168,21 +168,21 @@ internal sealed class PacketBuilder(
     private void WriteStreams(ref FrameWriter writer, SentPacket packet)
     {
         var all = associations.All;
-        for (var i = 0; i < all.Count && writer.Left >= MinStreamRoom; i++)
+        for (var i = 0; i < all.Count && writer.Remaining >= MinStreamSpaceBytes; i++)
         {
-            var association = all[(_turn + i) % all.Count];
+            var association = all[(_roundRobinIndex + i) % all.Count];
             if (association.State == AssociationState.Opening)
                 continue;
             // The sender returns lost data one range at a time, so loop until it has no more data or the datagram is full.
-            while (writer.Left >= MinStreamRoom && association.Sender.HasData)
+            while (writer.Remaining >= MinStreamSpaceBytes && association.Sender.HasData)
             {
-                var count = writer.Stream(association.Id, association.Sender, out var offset);
+                var count = writer.WriteStream(association.Id, association.Sender, out var offset);
                 if (count == 0)
                     break;
                 packet.Frames.Add(new FrameRecord(FrameType.Stream, association.Id, association, offset, count));
             }
         }
         if (all.Count > 0)
-            _turn = (_turn + 1) % all.Count;
+            _roundRobinIndex = (_roundRobinIndex + 1) % all.Count;
     }
 }

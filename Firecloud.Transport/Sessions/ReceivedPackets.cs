@@ -13,7 +13,7 @@ internal sealed class ReceivedPackets(long ackDelayUs)
     private const int PacketsPerAck = 2;
 
     private readonly AckRanges _numbers = new();
-    private bool _ackAtOnce;
+    private bool _ackImmediately;
     private int _elicitingSinceAck;
     private long _largestAtUs;
 
@@ -25,7 +25,7 @@ internal sealed class ReceivedPackets(long ackDelayUs)
     /// </summary>
     public long DeadlineUs { get; private set; } = long.MaxValue;
 
-    public bool Any => _numbers.Largest >= 0;
+    public bool HasReceivedAny => _numbers.Largest >= 0;
 
     /// <summary>Records a received packet.</summary>
     /// <param name="number">The packet number.</param>
@@ -38,7 +38,7 @@ internal sealed class ReceivedPackets(long ackDelayUs)
         if (!_numbers.Add(number))
         {
             // A duplicate suggests that the previous acknowledgement was lost, so schedule a delayed acknowledgement.
-            Owe(nowUs, atOnce: false);
+            ScheduleAck(nowUs, immediately: false);
             return false;
         }
         if (number == _numbers.Largest)
@@ -47,26 +47,26 @@ internal sealed class ReceivedPackets(long ackDelayUs)
     }
 
     /// <summary>Schedules an acknowledgement for an ack-eliciting packet.</summary>
-    public void OnEliciting(bool inOrder, long nowUs)
+    public void OnAckEliciting(bool inOrder, long nowUs)
     {
         _elicitingSinceAck++;
-        Owe(nowUs, !inOrder || _elicitingSinceAck >= PacketsPerAck);
+        ScheduleAck(nowUs, !inOrder || _elicitingSinceAck >= PacketsPerAck);
     }
 
-    public bool IsAckDue(long nowUs) => IsAckPending && (_ackAtOnce || nowUs >= DeadlineUs);
+    public bool IsAckDue(long nowUs) => IsAckPending && (_ackImmediately || nowUs >= DeadlineUs);
 
     /// <summary>Writes an ACK frame for the received packets and clears the pending acknowledgement.</summary>
     public void WriteAck(ref FrameWriter writer, long nowUs)
     {
-        writer.Ack(_numbers, nowUs - _largestAtUs);
-        (IsAckPending, _ackAtOnce, _elicitingSinceAck, DeadlineUs) = (false, false, 0, long.MaxValue);
+        writer.WriteAck(_numbers, nowUs - _largestAtUs);
+        (IsAckPending, _ackImmediately, _elicitingSinceAck, DeadlineUs) = (false, false, 0, long.MaxValue);
     }
 
-    private void Owe(long nowUs, bool atOnce)
+    private void ScheduleAck(long nowUs, bool immediately)
     {
         if (!IsAckPending)
             DeadlineUs = nowUs + ackDelayUs;
         IsAckPending = true;
-        _ackAtOnce |= atOnce;
+        _ackImmediately |= immediately;
     }
 }

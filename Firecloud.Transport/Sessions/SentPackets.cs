@@ -26,11 +26,11 @@ internal sealed class SentPackets(
     /// The maximum number of probe packets that are tracked while the peer is unreachable, so that their acknowledgements are
     /// recognized.
     /// </summary>
-    private const int MaxDeadProbes = 8;
+    private const int MaxUnreachableProbes = 8;
 
     private readonly List<SentPacket> _acked = [];
     private readonly List<SentPacket> _lost = [];
-    private Detour _detour = new();
+    private FallbackPath _fallbackPath = new();
 
     /// <summary>
     /// Gets the number of probe packets that may be sent even if the congestion window is full or the peer is unreachable. A
@@ -40,7 +40,7 @@ internal sealed class SentPackets(
 
     public long BytesInFlight => loss.BytesInFlight;
 
-    public bool FillWindow => loss.BytesInFlight >= path.Window.Bytes;
+    public bool IsWindowFull => loss.BytesInFlight >= path.Window.Bytes;
 
     public long LargestAcked => loss.LargestAcked;
 
@@ -53,14 +53,14 @@ internal sealed class SentPackets(
     public long DeadlineUs => loss.DeadlineUs;
 
     /// <summary>Returns the path selection that currently applies to regular datagrams.</summary>
-    public SentWay WayAt(long nowUs) => _detour.At(nowUs);
+    public PathSelection GetPathSelection(long nowUs) => _fallbackPath.GetSelection(nowUs);
 
     /// <summary>
     /// Rents a packet record from the pool. The caller must pass the record to <see cref="OnSent"/> or <see cref="Return"/>.
     /// </summary>
-    public SentPacket Rent() => loss.Spare.TryPop(out var spare) ? spare : new SentPacket();
+    public SentPacket Rent() => loss.Pool.TryPop(out var pooled) ? pooled : new SentPacket();
 
-    public void Return(SentPacket packet) => loss.Spare.Push(packet);
+    public void Return(SentPacket packet) => loss.Pool.Push(packet);
 
     /// <summary>Records that an ack-eliciting packet was sent.</summary>
     public void OnSent(SentPacket packet)
@@ -81,12 +81,12 @@ internal sealed class SentPackets(
     {
         var inFlight = loss.BytesInFlight;
         // A late acknowledgement of a packet that was declared lost also proves that the peer is alive.
-        var progress = ack.Largest > loss.LargestAcked;
+        var madeProgress = ack.Largest > loss.LargestAcked;
         var spurious = loss.OnAck(ack, nowUs, _acked, _lost);
-        path.OnSpurious(spurious);
-        counters.Spurious += spurious;
-        _detour.Learn(_acked, _lost, nowUs);
-        TakeLost(nowUs);
+        path.OnSpuriousLoss(spurious);
+        counters.SpuriousLosses += spurious;
+        _fallbackPath.OnAck(_acked, _lost, nowUs);
+        ProcessLost(nowUs);
         foreach (var packet in _acked)
         {
             path.OnAcked(packet, inFlight, nowUs);
@@ -94,11 +94,11 @@ internal sealed class SentPackets(
                 associations.OnAcked(frame);
             packet.Frames.Clear();
         }
-        progress |= _acked.Count > 0;
+        madeProgress |= _acked.Count > 0;
         _acked.Clear();
-        if (path.Mtu.FellIntoBlackHole())
+        if (path.Mtu.DetectBlackHole())
             owner.OnBlackHole();
-        return progress;
+        return madeProgress;
     }
 
     /// <summary>Runs time-based loss detection and handles an expired probe timeout.</summary>
@@ -106,64 +106,64 @@ internal sealed class SentPackets(
     /// <param name="nowUs">The current time in microseconds.</param>
     public void OnTimer(bool reachable, long nowUs)
     {
-        if (nowUs >= loss.LossAtUs)
+        if (nowUs >= loss.LossTimeUs)
         {
             loss.DetectLost(nowUs, _lost);
-            TakeLost(nowUs);
+            ProcessLost(nowUs);
         }
         if (nowUs >= loss.DeadlineUs)
-            Probe(reachable, nowUs);
+            OnProbeTimeout(reachable, nowUs);
     }
 
     /// <summary>
     /// Declares all packets in flight lost after the peer has become unreachable. Also resets the congestion window and the path
     /// MTU, because the path may change.
     /// </summary>
-    public void GiveUp(long nowUs)
+    public void OnPeerUnreachable(long nowUs)
     {
         path.Mtu.OnPathChanged();
-        loss.GiveUp(0, _lost);
-        TakeLost(nowUs);
+        loss.AbandonOldest(0, _lost);
+        ProcessLost(nowUs);
         path.Window.OnPersistentCongestion();
     }
 
     /// <summary>Queues the frames of a packet to be sent a second time without waiting for loss detection.</summary>
-    public void Repeat(SentPacket packet)
+    public void Duplicate(SentPacket packet)
     {
-        packet.Requeued = true;
-        counters.Repeated++;
+        packet.IsRequeued = true;
+        counters.DuplicatedTailPackets++;
         Requeue(packet);
     }
 
-    private void Probe(bool reachable, long nowUs)
+    private void OnProbeTimeout(bool reachable, long nowUs)
     {
         _lost.Clear();
         if (!associations.AreInUse && loss.ProbeCount >= MaxIdleProbes)
         {
             // The session is idle, so stop probing. Otherwise, the final CLOSE frame to a departed peer would be retransmitted
             // forever.
-            loss.GiveUp(0, _lost);
+            loss.AbandonOldest(0, _lost);
             foreach (var packet in _lost)
                 packet.Frames.Clear();
             _lost.Clear();
-            associations.Control.Clear();
+            associations.ControlFrames.Clear();
             return;
         }
-        loss.OnProbe(nowUs, _lost, 2);
+        loss.OnProbeTimeout(nowUs, _lost, 2);
         foreach (var packet in _lost)
         {
-            packet.Requeued = true;
+            packet.IsRequeued = true;
             Requeue(packet);
         }
         _lost.Clear();
         ProbesLeft = reachable ? 2 : 1;
         if (reachable)
             return;
-        loss.GiveUp(MaxDeadProbes, _lost);
-        TakeLost(nowUs);
+        loss.AbandonOldest(MaxUnreachableProbes, _lost);
+        ProcessLost(nowUs);
     }
 
-    private void TakeLost(long nowUs)
+    private void ProcessLost(long nowUs)
     {
         foreach (var packet in _lost)
         {
@@ -171,7 +171,7 @@ internal sealed class SentPackets(
             if (packet.IsMtuProbe)
                 continue;
             counters.Lost++;
-            if (!packet.Requeued)
+            if (!packet.IsRequeued)
                 Requeue(packet);
             packet.Frames.Clear();
         }
@@ -183,7 +183,7 @@ internal sealed class SentPackets(
         foreach (var frame in packet.Frames)
         {
             counters.Retransmitted++;
-            associations.SendAgain(frame);
+            associations.QueueRetransmission(frame);
         }
     }
 }

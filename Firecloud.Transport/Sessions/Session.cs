@@ -25,14 +25,14 @@ internal sealed class Session
     public const int MinPayload = Gcm.NonceSize + Gcm.TagSize;
 
     private readonly ISessionOwner _owner;
-    private readonly Envelope _envelope;
+    private readonly PacketEnvelope _envelope;
     private readonly AssociationTable _associations;
     private readonly PathState _path;
     private readonly ReceivedPackets _received;
     private readonly SentPackets _sent;
-    private readonly Liveness _liveness;
+    private readonly FailureDetector _failureDetector;
     private readonly Keepalive _keepalive;
-    private readonly long _putOffUs;
+    private readonly long _keepaliveExtraDelayUs;
     private readonly FrameReader _reader;
     private readonly PacketBuilder _builder;
 
@@ -59,7 +59,7 @@ internal sealed class Session
     )
     {
         (_owner, PeerWindowBytes) = (owner, peerWindowBytes);
-        _envelope = new Envelope(token, seal, Counters);
+        _envelope = new PacketEnvelope(token, seal, Counters);
         _associations = new AssociationTable(this, settings, opensEven, owner, nowUs);
         _path = new PathState(
             new CongestionWindow(settings.InitialWindowBytes, settings.SendWindowBytes),
@@ -74,18 +74,18 @@ internal sealed class Session
         );
         _received = new ReceivedPackets(settings.AckDelayUs);
         _sent = new SentPackets(loss, _path, _associations, owner, Counters);
-        _liveness = new Liveness(settings, owner, nowUs);
+        _failureDetector = new FailureDetector(settings, owner, nowUs);
         _keepalive = new Keepalive(settings.KeepaliveUs, nowUs);
         // Members exchange link probes at about the keep-alive interval, so a link probe postpones the keep-alive by slightly
         // more than that interval. The delay is limited so that two keep-alives still fit before the peer is declared
         // unreachable.
-        _putOffUs = Math.Clamp(
+        _keepaliveExtraDelayUs = Math.Clamp(
             (settings.UnreachableAfterUs - settings.KeepaliveUs) / 2 - settings.KeepaliveUs,
             0,
             settings.KeepaliveUs
         );
-        _reader = new FrameReader(_associations, _sent, _envelope, _liveness, Counters);
-        _builder = new PacketBuilder(_envelope, _associations, _received, _sent, _path, _liveness, _keepalive);
+        _reader = new FrameReader(_associations, _sent, _envelope, _failureDetector, Counters);
+        _builder = new PacketBuilder(_envelope, _associations, _received, _sent, _path, _failureDetector, _keepalive);
     }
 
     public ulong Token => _envelope.Token;
@@ -109,22 +109,22 @@ internal sealed class Session
     /// Gets whether the peer is reachable. The value is false after <see cref="SessionSettings.UnreachableAfterUs"/> without a
     /// round trip, until the next round trip.
     /// </summary>
-    public bool Reachable => _liveness.Reachable;
+    public bool Reachable => _failureDetector.Reachable;
 
     /// <summary>
     /// Gets whether the peer is suspected because no round trip completed within <see cref="SessionSettings.SuspectAfterUs"/>. A
     /// suspected peer still counts as reachable, but callers prefer other peers.
     /// </summary>
-    public bool Suspected => _liveness.Suspected;
+    public bool Suspected => _failureDetector.Suspected;
 
     /// <summary>Gets the time at which an association was last opened or closed or received data, in microseconds.</summary>
     public long LastUsedUs => _associations.LastUsedUs;
 
     /// <summary>Gets the time of the last completed round trip, in microseconds.</summary>
-    public long LastRoundTripUs => _liveness.LastRoundTripUs;
+    public long LastRoundTripUs => _failureDetector.LastRoundTripUs;
 
     /// <summary>Gets whether the peer has sent a BYE frame, in which case the owner must end the session.</summary>
-    public bool PeerLeft => _reader.PeerLeft;
+    public bool IsClosedByPeer => _reader.IsClosedByPeer;
 
     public IReadOnlyList<Association> Associations => _associations.All;
 
@@ -134,15 +134,15 @@ internal sealed class Session
 
     public long BytesInFlight => _sent.BytesInFlight;
 
-    public long CongestionBytes => _path.Window.Bytes;
+    public long CongestionWindowBytes => _path.Window.Bytes;
 
     /// <summary>Gets the current maximum datagram size in bytes.</summary>
     public int DatagramSize => _path.Mtu.Size;
 
     /// <summary>Gets the paths over which the most recently built datagram must be sent.</summary>
-    public SentWay Way => _builder.Way;
+    public PathSelection Paths => _builder.Paths;
 
-    /// <summary>Opens an association. <see cref="Association.Opened"/> is invoked when the peer responds.</summary>
+    /// <summary>Opens an association. <see cref="Association.OpenCallback"/> is invoked when the peer responds.</summary>
     /// <param name="nowUs">The current time in microseconds.</param>
     /// <returns>The association, or null if the association limit or the memory budget is exhausted.</returns>
     public Association? Open(long nowUs)
@@ -151,7 +151,7 @@ internal sealed class Session
         var association = _associations.Open(nowUs);
         // An unused session sends no keep-alives, so the time since its last round trip does not indicate a failure.
         if (association is not null && !wasInUse)
-            _liveness.StartAnew(nowUs);
+            _failureDetector.RestartTimeout(nowUs);
         return association;
     }
 
@@ -177,11 +177,11 @@ internal sealed class Session
             Counters.Duplicates++;
             return true;
         }
-        var result = _reader.Read(payload, nowUs, out var isEliciting);
+        var result = _reader.Read(payload, nowUs, out var isAckEliciting);
         if (result == FrameResult.Ok)
         {
-            if (isEliciting)
-                _received.OnEliciting(inOrder, nowUs);
+            if (isAckEliciting)
+                _received.OnAckEliciting(inOrder, nowUs);
             return true;
         }
         Counters.Malformed++;
@@ -195,7 +195,7 @@ internal sealed class Session
     /// <summary>Builds the next datagram.</summary>
     /// <param name="datagram">
     /// The destination buffer, which must hold <see cref="SessionSettings.MaxDatagramBytes"/> bytes and at least
-    /// <see cref="PathMtu.Base"/> bytes.
+    /// <see cref="PathMtu.BaseSize"/> bytes.
     /// </param>
     /// <param name="nowUs">The current time in microseconds.</param>
     /// <returns>The length of the datagram in bytes, or 0 if there is nothing to send.</returns>
@@ -211,10 +211,10 @@ internal sealed class Session
     /// <returns>The length of the datagram in bytes.</returns>
     public int BuildBye(Span<byte> datagram)
     {
-        var writer = new FrameWriter(_envelope.Payload(datagram, datagram.Length));
-        writer.Bye();
+        var writer = new FrameWriter(_envelope.GetPayloadBuffer(datagram, datagram.Length));
+        writer.WriteBye();
         writer.PadTo(MinPayload);
-        return _envelope.Close(datagram, writer.Length);
+        return _envelope.Finish(datagram, writer.Length);
     }
 
     /// <summary>
@@ -227,7 +227,7 @@ internal sealed class Session
         if (!_associations.AreInUse)
             return nextUs;
         nextUs = Math.Min(Math.Min(nextUs, _path.Mtu.DeadlineUs), _keepalive.DeadlineUs);
-        return Reachable ? Math.Min(nextUs, _liveness.DeadlineUs) : nextUs;
+        return Reachable ? Math.Min(nextUs, _failureDetector.DeadlineUs) : nextUs;
     }
 
     /// <summary>Runs the expired timers. The owner must call <see cref="Build"/> afterwards.</summary>
@@ -237,44 +237,44 @@ internal sealed class Session
         var timeouts = _sent.ProbeTimeouts;
         _sent.OnTimer(Reachable, nowUs);
         if (_sent.ProbeTimeouts > timeouts && Reachable && !Suspected)
-            _owner.OnNoAnswer();
+            _owner.OnProbeTimeout();
         if (!_associations.AreInUse)
             return;
         _path.Mtu.OnTimer(nowUs);
         _keepalive.OnTimer(nowUs);
-        if (Reachable && _liveness.HasDied(_sent.ProbeTimeouts, nowUs))
-            OnDeath(nowUs);
-        _associations.AbandonSlowClosers(nowUs);
+        if (Reachable && _failureDetector.DetectFailure(_sent.ProbeTimeouts, nowUs))
+            OnPeerUnreachable(nowUs);
+        _associations.AbortLingering(nowUs);
     }
 
     /// <summary>
     /// Schedules an immediate PING, because the first authenticated packet proves to the peer that the handshake was not a
     /// replay.
     /// </summary>
-    public void Confirm() => _keepalive.Hurry();
+    public void ConfirmHandshake() => _keepalive.Trigger();
 
     /// <summary>
     /// Postpones the keep-alive after link probes have confirmed that the link works in both directions, unless the session has
     /// an unresolved probe timeout.
     /// </summary>
-    public void OnProbeAnswered(long nowUs)
+    public void OnLinkProbeConfirmed(long nowUs)
     {
-        if (_sent.ProbeTimeouts == 0 && _liveness.OnProbeAnswered(nowUs))
-            _keepalive.PutOff(nowUs, _putOffUs);
+        if (_sent.ProbeTimeouts == 0 && _failureDetector.OnLinkProbeConfirmed(nowUs))
+            _keepalive.Postpone(nowUs, _keepaliveExtraDelayUs);
     }
 
     /// <summary>Records that the peer's host reported the UDP port as unreachable.</summary>
-    public void OnRefused() => _liveness.OnRefused();
+    public void OnPortUnreachable() => _failureDetector.OnPortUnreachable();
 
     /// <summary>Counts a duplicate packet.</summary>
     public void CountDuplicate() => Counters.Duplicates++;
 
     /// <summary>Returns true if a packet number was sent and is higher than the largest acknowledged number.</summary>
-    public bool IsUnanswered(long number) => number > _sent.LargestAcked && number < _envelope.NextNumber;
+    public bool IsUnacknowledged(long number) => number > _sent.LargestAcked && number < _envelope.NextNumber;
 
     /// <summary>Extends the failure detection timeouts after a local process pause.</summary>
-    /// <param name="us">The duration of the pause in microseconds.</param>
-    public void Excuse(long us) => _liveness.Excuse(us);
+    /// <param name="pauseUs">The duration of the pause in microseconds.</param>
+    public void CompensateForPause(long pauseUs) => _failureDetector.CompensateForPause(pauseUs);
 
     /// <summary>
     /// Resets the datagram size to the base size after a route change, until a probe confirms the new path MTU. The owner must
@@ -282,11 +282,11 @@ internal sealed class Session
     /// </summary>
     public void OnPathChanged() => _path.Mtu.OnPathChanged();
 
-    private void OnDeath(long nowUs)
+    private void OnPeerUnreachable(long nowUs)
     {
-        _sent.GiveUp(nowUs);
-        Counters.Dropped += _associations.DropWaiting();
-        _keepalive.Hurry();
+        _sent.OnPeerUnreachable(nowUs);
+        Counters.Dropped += _associations.DropUnsent();
+        _keepalive.Trigger();
         _owner.OnReachability(false, TimeSpan.FromMicroseconds(nowUs - LastRoundTripUs));
     }
 }

@@ -9,7 +9,7 @@ namespace Firecloud.Transport.Sessions;
 internal sealed record SessionSettings
 {
     /// <summary>
-    /// Gets the largest datagram size that path MTU discovery probes. A value of <see cref="PathMtu.Base"/> or less disables the
+    /// Gets the largest datagram size that path MTU discovery probes. A value of <see cref="PathMtu.BaseSize"/> or less disables the
     /// discovery.
     /// </summary>
     public required int MaxDatagramBytes { get; init; }
@@ -29,7 +29,7 @@ internal sealed record SessionSettings
     public required long LingerUs { get; init; }
 
     /// <summary>Gets whether the session sends keep-alives even if it has no associations.</summary>
-    public required bool Kept { get; init; }
+    public required bool IsPersistent { get; init; }
 
     /// <summary>Gets the account that is charged for the session's memory, or null if the memory is not accounted for.</summary>
     public IByteAccount? Account { get; init; }
@@ -48,7 +48,7 @@ internal interface ISessionOwner
     void OnSuspicion(bool suspected);
 
     /// <summary>Called on a probe timeout, which indicates that the peer is slow or its port is closed.</summary>
-    void OnNoAnswer();
+    void OnProbeTimeout();
 
     /// <summary>
     /// Called when a path MTU black hole is detected. The session uses small datagrams until path MTU discovery confirms a larger
@@ -61,11 +61,11 @@ internal interface ISessionOwner
     /// is congested.
     /// </summary>
     /// <param name="sinceUs">The start of the period to check, in microseconds.</param>
-    bool MaySuspect(long sinceUs);
+    bool CanSuspect(long sinceUs);
 
     /// <summary>Returns false if the socket has unread datagrams, which may contain the missing acknowledgement.</summary>
     /// <param name="silentUs">The time since the last round trip, in microseconds.</param>
-    bool MayDeclareUnreachable(long silentUs);
+    bool CanDeclareUnreachable(long silentUs);
 }
 
 /// <summary>The counters of one session, which are updated under the link lock.</summary>
@@ -79,8 +79,8 @@ internal sealed class SessionCounters
     public long Duplicates { get; set; }
     public long Retransmitted { get; set; }
     public long Lost { get; set; }
-    public long Spurious { get; set; }
-    public long Repeated { get; set; }
+    public long SpuriousLosses { get; set; }
+    public long DuplicatedTailPackets { get; set; }
     public long Dropped { get; set; }
     public long MessagesIn { get; set; }
 
@@ -95,8 +95,8 @@ internal sealed class SessionCounters
         Duplicates += other.Duplicates;
         Retransmitted += other.Retransmitted;
         Lost += other.Lost;
-        Spurious += other.Spurious;
-        Repeated += other.Repeated;
+        SpuriousLosses += other.SpuriousLosses;
+        DuplicatedTailPackets += other.DuplicatedTailPackets;
         Dropped += other.Dropped;
         MessagesIn += other.MessagesIn;
     }

@@ -20,7 +20,7 @@ namespace Firecloud.Transport.Sessions;
 /// </param>
 internal sealed class StreamReceiver(int windowBytes, int maxMessageBytes, ReceiveSlab slab, IByteAccount? account = null)
 {
-    private const int FirstRing = 16 * 1024;
+    private const int InitialRingBytes = 16 * 1024;
 
     /// <summary>
     /// The maximum number of separate out-of-order ranges. A sender with 1 MiB in flight in small datagrams and 50 % loss creates
@@ -29,7 +29,7 @@ internal sealed class StreamReceiver(int windowBytes, int maxMessageBytes, Recei
     public const int MaxGaps = 8_192;
 
     // The out-of-order ranges, whose bytes are stored in _ring at the stream offset modulo the ring size.
-    private readonly RangeSet _held = new();
+    private readonly RangeSet _outOfOrder = new();
     private readonly byte[] _prefix = new byte[8];
     private byte[]? _ring;
     private int _ringSize;
@@ -38,10 +38,10 @@ internal sealed class StreamReceiver(int windowBytes, int maxMessageBytes, Recei
     private int _length; // The total length of the current message. The buffer may be shorter until the data arrives.
     // The number of bytes received for the current message, or -1 while its length prefix is being read.
     private int _filled = -1;
-    private long _paidBytes;
+    private long _reservedBytes;
 
     /// <summary>Gets the next expected stream offset. All earlier bytes have been processed.</summary>
-    public long Next { get; private set; }
+    public long NextOffset { get; private set; }
 
     /// <summary>Processes a segment of the stream.</summary>
     /// <param name="offset">The stream offset of the segment's first byte.</param>
@@ -51,23 +51,23 @@ internal sealed class StreamReceiver(int windowBytes, int maxMessageBytes, Recei
     public bool TryReceive(long offset, ReadOnlySpan<byte> data, List<ReadOnlyMemory<byte>> completed)
     {
         var end = offset + data.Length;
-        if (end <= Next)
+        if (end <= NextOffset)
             return true;
-        if (end > Next + windowBytes)
+        if (end > NextOffset + windowBytes)
             return false;
-        if (offset > Next)
-            return TryHold(offset, data);
-        if (!TryParse(data[(int)(Next - offset)..], completed))
+        if (offset > NextOffset)
+            return TryBufferOutOfOrder(offset, data);
+        if (!TryParse(data[(int)(NextOffset - offset)..], completed))
             return false;
-        _held.Remove(0, Next);
-        while (_held.Count > 0 && _held[0].Start == Next)
+        _outOfOrder.Remove(0, NextOffset);
+        while (_outOfOrder.Count > 0 && _outOfOrder[0].Start == NextOffset)
         {
-            var range = _held[0];
-            _held.RemoveAt(0);
+            var range = _outOfOrder[0];
+            _outOfOrder.RemoveAt(0);
             if (!TryParseRing(range, completed))
                 return false;
         }
-        if (_held.Count == 0)
+        if (_outOfOrder.Count == 0)
             ReleaseRing();
         return true;
     }
@@ -76,22 +76,22 @@ internal sealed class StreamReceiver(int windowBytes, int maxMessageBytes, Recei
     public void Release()
     {
         ReleaseRing();
-        GiveBack();
+        ReleaseReservation();
     }
 
     private void ReleaseRing()
     {
         if (_ring is not null)
             ArrayPool<byte>.Shared.Return(_ring);
-        account?.Give(_ringSize);
+        account?.Release(_ringSize);
         (_ring, _ringSize) = (null, 0);
     }
 
-    private bool TryHold(long offset, ReadOnlySpan<byte> data)
+    private bool TryBufferOutOfOrder(long offset, ReadOnlySpan<byte> data)
     {
-        if (_held.Count >= MaxGaps || !TryEnsureRing((int)(offset + data.Length - Next)))
+        if (_outOfOrder.Count >= MaxGaps || !TryEnsureRing((int)(offset + data.Length - NextOffset)))
             return false;
-        _held.Add(offset, offset + data.Length);
+        _outOfOrder.Add(offset, offset + data.Length);
         CopyToRing(_ring!, _ringSize, offset, data);
         return true;
     }
@@ -100,15 +100,15 @@ internal sealed class StreamReceiver(int windowBytes, int maxMessageBytes, Recei
     {
         if (needed <= _ringSize)
             return true;
-        var size = FirstRing;
+        var size = InitialRingBytes;
         while (size < needed)
             size *= 2;
-        if (account?.TryTake(size) == false)
+        if (account?.TryReserve(size) == false)
             return false;
         var ring = ArrayPool<byte>.Shared.Rent(size);
-        for (var i = 0; i < _held.Count; i++)
+        for (var i = 0; i < _outOfOrder.Count; i++)
         {
-            var (start, end) = (_held[i].Start, _held[i].End);
+            var (start, end) = (_outOfOrder[i].Start, _outOfOrder[i].End);
             while (start < end)
             {
                 var from = (int)(start % _ringSize);
@@ -124,9 +124,9 @@ internal sealed class StreamReceiver(int windowBytes, int maxMessageBytes, Recei
 
     private static void CopyToRing(byte[] ring, int size, long offset, ReadOnlySpan<byte> data)
     {
-        var at = (int)(offset % size);
-        var first = Math.Min(data.Length, size - at);
-        data[..first].CopyTo(ring.AsSpan(at));
+        var position = (int)(offset % size);
+        var first = Math.Min(data.Length, size - position);
+        data[..first].CopyTo(ring.AsSpan(position));
         data[first..].CopyTo(ring);
     }
 
@@ -134,9 +134,9 @@ internal sealed class StreamReceiver(int windowBytes, int maxMessageBytes, Recei
     {
         for (var start = range.Start; start < range.End; )
         {
-            var at = (int)(start % _ringSize);
-            var count = (int)Math.Min(range.End - start, _ringSize - at);
-            if (!TryParse(_ring.AsSpan(at, count), completed))
+            var position = (int)(start % _ringSize);
+            var count = (int)Math.Min(range.End - start, _ringSize - position);
+            if (!TryParse(_ring.AsSpan(position, count), completed))
                 return false;
             start += count;
         }
@@ -145,7 +145,7 @@ internal sealed class StreamReceiver(int windowBytes, int maxMessageBytes, Recei
 
     private bool TryParse(ReadOnlySpan<byte> data, List<ReadOnlyMemory<byte>> completed)
     {
-        Next += data.Length;
+        NextOffset += data.Length;
         while (!data.IsEmpty)
         {
             if (_filled < 0 && !TryReadLength(ref data))
@@ -162,7 +162,7 @@ internal sealed class StreamReceiver(int windowBytes, int maxMessageBytes, Recei
             if (_filled < _length)
                 return true;
             completed.Add(_message[.._length]);
-            GiveBack();
+            ReleaseReservation();
             (_message, _filled) = (default, -1);
         }
         return true;
@@ -172,20 +172,20 @@ internal sealed class StreamReceiver(int windowBytes, int maxMessageBytes, Recei
     private bool TryGrow(int needed)
     {
         var size = Math.Min(_length, Math.Max(needed, Math.Max(2 * _message.Length, ReceiveSlab.Size)));
-        if (account?.TryTake(size) == false)
+        if (account?.TryReserve(size) == false)
             return false;
-        var larger = slab.Take(size);
+        var larger = slab.Allocate(size);
         _message.Span[.._filled].CopyTo(larger.Span);
-        GiveBack();
-        (_message, _paidBytes) = (larger, size);
+        ReleaseReservation();
+        (_message, _reservedBytes) = (larger, size);
         return true;
     }
 
-    private void GiveBack()
+    private void ReleaseReservation()
     {
-        if (_paidBytes > 0)
-            account?.Give(_paidBytes);
-        _paidBytes = 0;
+        if (_reservedBytes > 0)
+            account?.Release(_reservedBytes);
+        _reservedBytes = 0;
     }
 
     private bool TryReadLength(ref ReadOnlySpan<byte> data)
@@ -200,8 +200,8 @@ internal sealed class StreamReceiver(int windowBytes, int maxMessageBytes, Recei
         if (length > maxMessageBytes)
             return false;
         (_length, _filled) = ((int)length, 0);
-        var grows = account is not null && ReceiveSlab.IsLarge(_length);
-        _message = grows ? default : slab.Take(_length);
+        var growsOnDemand = account is not null && ReceiveSlab.IsLarge(_length);
+        _message = growsOnDemand ? default : slab.Allocate(_length);
         return true;
     }
 }
@@ -217,32 +217,32 @@ internal sealed class ReceiveSlab
     public const int Size = 64 * 1024;
 
     // The maximum size, in bytes, of a message that shares an array with other messages.
-    private const int MostShared = 256;
+    private const int MaxSharedBytes = 256;
 
-    private Memory<byte> _rest;
+    private Memory<byte> _free;
 
     /// <summary>
     /// Returns the pooled array that backs a complete message, or null if the message is not pooled. The last user may return the
     /// array to the pool.
     /// </summary>
-    public static byte[]? PooledArrayOf(ReadOnlyMemory<byte> message) =>
-        IsPooled(message.Length) && MemoryMarshal.TryGetArray(message, out var whole) ? whole.Array : null;
+    public static byte[]? GetPooledArray(ReadOnlyMemory<byte> message) =>
+        IsPooled(message.Length) && MemoryMarshal.TryGetArray(message, out var segment) ? segment.Array : null;
 
     /// <summary>Returns true if a message of the given length is charged to the memory budget of the sending client.</summary>
     public static bool IsLarge(int length) => length > Size / 4;
 
-    public Memory<byte> Take(int length)
+    public Memory<byte> Allocate(int length)
     {
         if (IsPooled(length))
             return ArrayPool<byte>.Shared.Rent(length).AsMemory(0, length);
         if (length > Size)
             return GC.AllocateUninitializedArray<byte>(length);
-        if (length > _rest.Length)
-            _rest = GC.AllocateUninitializedArray<byte>(Size);
-        var taken = _rest[..length];
-        _rest = _rest[length..];
-        return taken;
+        if (length > _free.Length)
+            _free = GC.AllocateUninitializedArray<byte>(Size);
+        var buffer = _free[..length];
+        _free = _free[length..];
+        return buffer;
     }
 
-    private static bool IsPooled(int length) => length is > MostShared and <= Size;
+    private static bool IsPooled(int length) => length is > MaxSharedBytes and <= Size;
 }

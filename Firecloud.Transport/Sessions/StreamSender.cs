@@ -14,10 +14,10 @@ using Firecloud.Transport.Links;
 
 namespace Firecloud.Transport.Sessions;
 
-/// <param name="capBytes">The maximum number of bytes that may be queued or unacknowledged.</param>
+/// <param name="capacityBytes">The maximum number of bytes that may be queued or unacknowledged.</param>
 /// <param name="windowBytes">The maximum number of bytes in flight.</param>
 /// <param name="account">The account that is charged for queued messages, or null if the memory is not accounted for.</param>
-internal sealed class StreamSender(long capBytes, long windowBytes, IByteAccount? account = null)
+internal sealed class StreamSender(long capacityBytes, long windowBytes, IByteAccount? account = null)
 {
     private readonly record struct Message(long Start, ReadOnlyMemory<byte> Body, bool IsPooled)
     {
@@ -31,16 +31,16 @@ internal sealed class StreamSender(long capBytes, long windowBytes, IByteAccount
     /// </summary>
     private const int MessageOverhead = 64;
 
-    private readonly ConcurrentQueue<(ReadOnlyMemory<byte> Body, bool IsPooled)> _waiting = new();
+    private readonly ConcurrentQueue<(ReadOnlyMemory<byte> Body, bool IsPooled)> _pending = new();
     // The messages that have a stream offset and are not fully acknowledged. The entries before index _head are no longer in use.
     private readonly List<Message> _messages = [];
     private readonly RangeSet _acked = new(); // The acknowledged ranges above the contiguously acknowledged offset.
     private readonly RangeSet _lost = new();
     private int _head;
     private long _queuedBytes;
-    private long _next; // The offset of the first byte that has never been sent.
-    private long _end; // The end offset of the last message appended to the stream.
-    private long _ackedTo; // All bytes below this offset are acknowledged.
+    private long _nextOffset; // The offset of the first byte that has never been sent.
+    private long _endOffset; // The end offset of the last message appended to the stream.
+    private long _ackedOffset; // All bytes below this offset are acknowledged.
     private volatile bool _closed;
     private volatile bool _abandoned;
 
@@ -48,18 +48,18 @@ internal sealed class StreamSender(long capBytes, long windowBytes, IByteAccount
     public long QueuedBytes => Interlocked.Read(ref _queuedBytes);
 
     /// <summary>Gets whether less than half of the queue capacity is in use. This property is thread-safe.</summary>
-    public bool HasRoom => QueuedBytes < capBytes / 2;
+    public bool HasCapacity => QueuedBytes < capacityBytes / 2;
 
     public bool IsClosed => _closed;
 
     /// <summary>Gets whether the peer has acknowledged all queued bytes.</summary>
-    public bool IsFlushed => _ackedTo == _end && _waiting.IsEmpty;
+    public bool IsFlushed => _ackedOffset == _endOffset && _pending.IsEmpty;
 
     /// <summary>Gets the end offset of the stream, which is final once the stream is closed.</summary>
-    public long End => _end;
+    public long End => _endOffset;
 
-    /// <summary>Gets whether <see cref="Take"/> would return any data.</summary>
-    public bool HasData => _lost.Count > 0 || ((_next < _end || !_waiting.IsEmpty) && _next < _ackedTo + windowBytes);
+    /// <summary>Gets whether <see cref="TakeSegment"/> would return any data.</summary>
+    public bool HasData => _lost.Count > 0 || ((_nextOffset < _endOffset || !_pending.IsEmpty) && _nextOffset < _ackedOffset + windowBytes);
 
     /// <summary>Queues a message. This method is thread-safe and does not block.</summary>
     /// <param name="message">The message, which must not be modified afterwards.</param>
@@ -71,42 +71,42 @@ internal sealed class StreamSender(long capBytes, long windowBytes, IByteAccount
     {
         if (_closed)
             return false;
-        if (Interlocked.Add(ref _queuedBytes, Cost(message)) > capBytes || account?.TryTake(Cost(message)) == false)
+        if (Interlocked.Add(ref _queuedBytes, Cost(message)) > capacityBytes || account?.TryReserve(Cost(message)) == false)
         {
             Interlocked.Add(ref _queuedBytes, -Cost(message));
             return false;
         }
-        _waiting.Enqueue((message, isPooled));
+        _pending.Enqueue((message, isPooled));
         if (_abandoned)
             DropAll(); // The stream was abandoned concurrently, after the check above.
         return true;
     }
 
     /// <summary>Copies the next segment to send. Lost data has priority over new data.</summary>
-    /// <param name="to">The destination buffer, which is filled with as much data as is available.</param>
+    /// <param name="destination">The destination buffer, which is filled with as much data as is available.</param>
     /// <param name="offset">The stream offset of the segment's first byte.</param>
     /// <returns>The number of bytes copied, or 0 if there is nothing to send.</returns>
-    public int Take(Span<byte> to, out long offset)
+    public int TakeSegment(Span<byte> destination, out long offset)
     {
-        offset = _next;
-        if (to.IsEmpty)
+        offset = _nextOffset;
+        if (destination.IsEmpty)
             return 0;
         if (_lost.Count > 0)
         {
             var range = _lost[0];
-            var size = (int)Math.Min(range.Length, to.Length);
+            var size = (int)Math.Min(range.Length, destination.Length);
             offset = range.Start;
-            Copy(offset, to[..size]);
+            Copy(offset, destination[..size]);
             _lost.Remove(offset, offset + size);
             return size;
         }
-        var limit = Math.Min(_ackedTo + windowBytes, _next + to.Length);
-        while (_end < limit && Pull()) { }
-        var count = (int)Math.Max(0, Math.Min(limit, _end) - _next);
+        var limit = Math.Min(_ackedOffset + windowBytes, _nextOffset + destination.Length);
+        while (_endOffset < limit && TryAppendPending()) { }
+        var count = (int)Math.Max(0, Math.Min(limit, _endOffset) - _nextOffset);
         if (count == 0)
             return 0;
-        Copy(_next, to[..count]);
-        _next += count;
+        Copy(_nextOffset, destination[..count]);
+        _nextOffset += count;
         return count;
     }
 
@@ -114,7 +114,7 @@ internal sealed class StreamSender(long capBytes, long windowBytes, IByteAccount
     public void Close()
     {
         _closed = true;
-        while (Pull()) { }
+        while (TryAppendPending()) { }
     }
 
     /// <summary>Discards all queued and unacknowledged data, because the association was aborted.</summary>
@@ -124,7 +124,7 @@ internal sealed class StreamSender(long capBytes, long windowBytes, IByteAccount
         _messages.Clear();
         _lost.Clear();
         _acked.Clear();
-        (_head, _next, _ackedTo) = (0, _end, _end);
+        (_head, _nextOffset, _ackedOffset) = (0, _endOffset, _endOffset);
         DropAll();
     }
 
@@ -133,22 +133,22 @@ internal sealed class StreamSender(long capBytes, long windowBytes, IByteAccount
     /// first message of the stream is kept because it is Akka's handshake.
     /// </summary>
     /// <returns>The number of dropped messages.</returns>
-    public int DropWaiting()
+    public int DropUnsent()
     {
         if (_closed)
             return 0;
-        if (_end == 0)
-            Pull();
+        if (_endOffset == 0)
+            TryAppendPending();
         var dropped = 0;
-        while (_waiting.TryDequeue(out var message))
+        while (_pending.TryDequeue(out var message))
         {
-            Uncount(message.Body);
+            ReleaseCost(message.Body);
             dropped++;
         }
-        while (_messages.Count > _head && _messages[^1].Start >= _next && _messages[^1].Start > 0)
+        while (_messages.Count > _head && _messages[^1].Start >= _nextOffset && _messages[^1].Start > 0)
         {
-            Uncount(_messages[^1].Body);
-            _end = _messages[^1].Start;
+            ReleaseCost(_messages[^1].Body);
+            _endOffset = _messages[^1].Start;
             _messages.RemoveAt(_messages.Count - 1);
             dropped++;
         }
@@ -161,25 +161,25 @@ internal sealed class StreamSender(long capBytes, long windowBytes, IByteAccount
             return; // The stream was abandoned, or the acknowledgement is for data that is already released.
         var end = offset + length;
         _lost.Remove(offset, end);
-        if (offset > _ackedTo)
+        if (offset > _ackedOffset)
         {
             _acked.Add(offset, end);
             return;
         }
-        _ackedTo = Math.Max(_ackedTo, end);
-        while (_acked.Count > 0 && _acked[0].Start <= _ackedTo)
+        _ackedOffset = Math.Max(_ackedOffset, end);
+        while (_acked.Count > 0 && _acked[0].Start <= _ackedOffset)
         {
-            _ackedTo = Math.Max(_ackedTo, _acked[0].End);
+            _ackedOffset = Math.Max(_ackedOffset, _acked[0].End);
             _acked.RemoveAt(0);
         }
-        Release();
+        ReleaseAcked();
     }
 
     public void OnLost(long offset, int length)
     {
         if (_head == _messages.Count)
             return;
-        var (start, end) = (Math.Max(offset, _ackedTo), offset + length);
+        var (start, end) = (Math.Max(offset, _ackedOffset), offset + length);
         if (start >= end)
             return;
         _lost.Add(start, end);
@@ -187,39 +187,39 @@ internal sealed class StreamSender(long capBytes, long windowBytes, IByteAccount
             _lost.Remove(_acked[i].Start, _acked[i].End);
     }
 
-    private void Uncount(ReadOnlyMemory<byte> message)
+    private void ReleaseCost(ReadOnlyMemory<byte> message)
     {
         Interlocked.Add(ref _queuedBytes, -Cost(message));
-        account?.Give(Cost(message));
+        account?.Release(Cost(message));
     }
 
     private void DropAll()
     {
-        _waiting.Clear();
-        var left = Interlocked.Exchange(ref _queuedBytes, 0);
-        if (left != 0)
-            account?.Give(left);
+        _pending.Clear();
+        var remainingBytes = Interlocked.Exchange(ref _queuedBytes, 0);
+        if (remainingBytes != 0)
+            account?.Release(remainingBytes);
     }
 
     private static long Cost(ReadOnlyMemory<byte> message) => message.Length + MessageOverhead;
 
-    private bool Pull()
+    private bool TryAppendPending()
     {
-        if (!_waiting.TryDequeue(out var waiting))
+        if (!_pending.TryDequeue(out var pending))
             return false;
-        var message = new Message(_end, waiting.Body, waiting.IsPooled);
+        var message = new Message(_endOffset, pending.Body, pending.IsPooled);
         _messages.Add(message);
-        _end = message.End;
+        _endOffset = message.End;
         return true;
     }
 
-    private void Release()
+    private void ReleaseAcked()
     {
-        while (_head < _messages.Count && _messages[_head].End <= _ackedTo)
+        while (_head < _messages.Count && _messages[_head].End <= _ackedOffset)
         {
             var (_, body, isPooled) = _messages[_head];
             _messages[_head++] = default;
-            Uncount(body);
+            ReleaseCost(body);
             if (isPooled && MemoryMarshal.TryGetArray(body, out var array))
                 ArrayPool<byte>.Shared.Return(array.Array!);
         }
@@ -231,28 +231,28 @@ internal sealed class StreamSender(long capBytes, long windowBytes, IByteAccount
         _head = 0;
     }
 
-    private void Copy(long offset, Span<byte> to)
+    private void Copy(long offset, Span<byte> destination)
     {
         Span<byte> prefix = stackalloc byte[8];
-        for (var i = IndexOf(offset); !to.IsEmpty; i++)
+        for (var i = IndexOf(offset); !destination.IsEmpty; i++)
         {
             var message = _messages[i];
-            var at = (int)(offset - message.Start);
-            var head = message.PrefixLength;
-            if (at < head)
+            var position = (int)(offset - message.Start);
+            var prefixLength = message.PrefixLength;
+            if (position < prefixLength)
             {
                 Varint.Write(prefix, (ulong)message.Body.Length);
-                var some = Math.Min(head - at, to.Length);
-                prefix.Slice(at, some).CopyTo(to);
-                to = to[some..];
-                offset += some;
-                at += some;
+                var prefixBytes = Math.Min(prefixLength - position, destination.Length);
+                prefix.Slice(position, prefixBytes).CopyTo(destination);
+                destination = destination[prefixBytes..];
+                offset += prefixBytes;
+                position += prefixBytes;
             }
-            if (to.IsEmpty)
+            if (destination.IsEmpty)
                 return;
-            var count = Math.Min(message.Body.Length - (at - head), to.Length);
-            message.Body.Span.Slice(at - head, count).CopyTo(to);
-            to = to[count..];
+            var count = Math.Min(message.Body.Length - (position - prefixLength), destination.Length);
+            message.Body.Span.Slice(position - prefixLength, count).CopyTo(destination);
+            destination = destination[count..];
             offset += count;
         }
     }

@@ -7,13 +7,13 @@ namespace Firecloud.Transport.Sockets;
 internal sealed class SendBatch
 {
     /// <summary>The maximum number of datagrams per system call.</summary>
-    public const int Most = 64;
+    public const int MaxDatagrams = 64;
 
     // The buffer holds several datagrams of the maximum size, or sixteen loopback datagrams.
-    private const int Bytes = 256 * 1024;
+    private const int BufferBytes = 256 * 1024;
 
-    private readonly DatagramTable _table = new(Most, Bytes);
-    private int _used;
+    private readonly DatagramTable _table = new(MaxDatagrams, BufferBytes);
+    private int _usedBytes;
 
     /// <summary>Gets or sets the sender that is currently filling the batch, or null if the batch is not in use.</summary>
     public DatagramSender? Owner { get; set; }
@@ -26,36 +26,36 @@ internal sealed class SendBatch
     /// <returns>False if the batch is full and must be sent first.</returns>
     public bool TryAdd(ReadOnlySpan<byte> datagram, SocketAddress to)
     {
-        if (Count == Most || datagram.Length > Bytes - _used)
+        if (Count == MaxDatagrams || datagram.Length > BufferBytes - _usedBytes)
             return false;
-        datagram.CopyTo(_table.Place(Count, _used, datagram.Length));
-        _table.To(Count, to);
-        _used += datagram.Length;
+        datagram.CopyTo(_table.AssignBuffer(Count, _usedBytes, datagram.Length));
+        _table.SetDestination(Count, to);
+        _usedBytes += datagram.Length;
         Count++;
         return true;
     }
 
-    public void Clear() => (Count, _used) = (0, 0);
+    public void Clear() => (Count, _usedBytes) = (0, 0);
 }
 
 /// <summary>A batch of datagrams that are received with one system call.</summary>
 internal sealed class ReceiveBatch
 {
     /// <summary>The buffer size per datagram in bytes, which fits any UDP datagram.</summary>
-    private const int Room = 65_536;
+    private const int SlotBytes = 65_536;
 
     private readonly DatagramTable _table;
 
-    /// <param name="most">The maximum number of datagrams per system call, from 1 to <see cref="SendBatch.Most"/>.</param>
-    public ReceiveBatch(int most)
+    /// <param name="maxDatagrams">The maximum number of datagrams per system call, from 1 to <see cref="SendBatch.MaxDatagrams"/>.</param>
+    public ReceiveBatch(int maxDatagrams)
     {
-        Most = most;
-        _table = new DatagramTable(most, most * Room);
-        for (var i = 0; i < most; i++)
-            _table.Place(i, i * Room, Room);
+        MaxDatagrams = maxDatagrams;
+        _table = new DatagramTable(maxDatagrams, maxDatagrams * SlotBytes);
+        for (var i = 0; i < maxDatagrams; i++)
+            _table.AssignBuffer(i, i * SlotBytes, SlotBytes);
     }
 
-    public int Most { get; }
+    public int MaxDatagrams { get; }
 
     public DatagramTable Table => _table;
 
@@ -63,9 +63,9 @@ internal sealed class ReceiveBatch
     /// <param name="index">The index of the datagram in the batch.</param>
     /// <param name="from">The buffer that receives the source address.</param>
     /// <returns>The bytes of the datagram, which remain valid until the next receive call.</returns>
-    public Span<byte> Take(int index, SocketAddress from)
+    public Span<byte> GetDatagram(int index, SocketAddress from)
     {
-        _table.From(index, from);
-        return _table.Place(index, index * Room, Room)[.._table.LengthOf(index)];
+        _table.CopySource(index, from);
+        return _table.AssignBuffer(index, index * SlotBytes, SlotBytes)[.._table.GetLength(index)];
     }
 }

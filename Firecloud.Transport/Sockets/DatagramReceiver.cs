@@ -19,30 +19,30 @@ namespace Firecloud.Transport.Sockets;
 /// <param name="faults">The fault injector that tests use.</param>
 internal sealed class DatagramReceiver(UdpNode node, UdpSocket socket, LinkFaults faults)
 {
-    private readonly Doorkeeper _door = new(node);
-    private readonly ReceiveLane _lane = new();
+    private readonly HandshakeListener _handshakeListener = new(node);
+    private readonly InlineWorkQueue _inlineQueue = new();
     private long _datagrams;
     private long _bytes;
-    private volatile bool _isTaking;
+    private volatile bool _isProcessing;
 
     public long Datagrams => Interlocked.Read(ref _datagrams);
 
     public long Bytes => Interlocked.Read(ref _bytes);
 
     /// <summary>Gets the number of received datagrams that belong to an unknown session.</summary>
-    public long UnknownSessions => _door.UnknownSessions;
+    public long UnknownSessions => _handshakeListener.UnknownSessions;
 
     /// <summary>Gets whether any datagrams are unread or are still being processed. This property is thread-safe.</summary>
-    public bool HasWaiting => _isTaking || socket.HasWaiting;
+    public bool HasPending => _isProcessing || socket.HasPending;
 
     /// <summary>Starts the receive thread, which runs until the socket is closed.</summary>
-    public void Start() => new Thread(Loop) { IsBackground = true, Name = "firecloud-udp-receive" }.Start();
+    public void Start() => new Thread(ReceiveLoop) { IsBackground = true, Name = "firecloud-udp-receive" }.Start();
 
-    private void Loop()
+    private void ReceiveLoop()
     {
-        _lane.Enter();
-        if (node.Network.Sender.TakesMany)
-            ReceiveMany();
+        _inlineQueue.BindToCurrentThread();
+        if (node.Network.Sender.SupportsBatching)
+            ReceiveBatches();
         else
             ReceiveOneByOne();
     }
@@ -58,13 +58,13 @@ internal sealed class DatagramReceiver(UdpNode node, UdpSocket socket, LinkFault
                 PauseAfterError();
             else
             {
-                Take(buffer.AsSpan(0, length), from);
-                _lane.Run();
+                ProcessSafely(buffer.AsSpan(0, length), from);
+                _inlineQueue.Run();
             }
         }
     }
 
-    private void ReceiveMany()
+    private void ReceiveBatches()
     {
         var batch = new ReceiveBatch(node.Settings.DatagramsPerCall);
         var from = new SocketAddress(AddressFamily.InterNetwork);
@@ -73,15 +73,15 @@ internal sealed class DatagramReceiver(UdpNode node, UdpSocket socket, LinkFault
             var count = socket.Receive(batch);
             if (count < 0)
                 PauseAfterError();
-            _isTaking = true;
-            var pass = node.Network.Sender.BeginPass();
+            _isProcessing = true;
+            var isBatchOwner = node.Network.Sender.BeginBatch();
             for (var i = 0; i < count && !socket.IsClosed; i++)
-                Take(batch.Take(i, from), from);
-            _isTaking = false;
+                ProcessSafely(batch.GetDatagram(i, from), from);
+            _isProcessing = false;
             // Flush relayed datagrams now, so that they do not wait for the local actors.
-            node.Network.Sender.EndPass(begun: false);
-            _lane.Run();
-            node.Network.Sender.EndPass(pass);
+            node.Network.Sender.EndBatch(isOutermost: false);
+            _inlineQueue.Run();
+            node.Network.Sender.EndBatch(isBatchOwner);
         }
     }
 
@@ -92,7 +92,7 @@ internal sealed class DatagramReceiver(UdpNode node, UdpSocket socket, LinkFault
             Thread.Sleep(1);
     }
 
-    private void Take(Span<byte> datagram, SocketAddress from)
+    private void ProcessSafely(Span<byte> datagram, SocketAddress from)
     {
         try
         {
@@ -100,7 +100,7 @@ internal sealed class DatagramReceiver(UdpNode node, UdpSocket socket, LinkFault
         }
         catch (Exception e)
         {
-            node.News.OnInternalError(e, "receive");
+            node.Events.OnInternalError(e, "receive");
         }
     }
 
@@ -108,38 +108,38 @@ internal sealed class DatagramReceiver(UdpNode node, UdpSocket socket, LinkFault
     {
         _datagrams++; // No atomic increment is needed because only the receive thread writes this counter.
         _bytes += datagram.Length;
-        if (faults.Any && faults.DropsIncoming(PeerKey.Of(from)))
+        if (faults.IsActive && faults.ShouldDropIncoming(PeerKey.From(from)))
             return;
         if (datagram.IsEmpty)
             return; // An empty datagram is a peer's check for a closed port and needs no response.
         if (TextDatagrams.IsText(datagram))
         {
-            node.Texts.Take(datagram, from);
+            node.TextDatagrams.OnDatagram(datagram, from);
             return;
         }
-        if (!node.Network.Take(datagram, ref from, out var via))
+        if (!node.Network.RouteIncoming(datagram, ref from, out var via))
             return;
         if (!DatagramHeader.TryParse(datagram, out var header))
         {
-            node.Refusals.Count(DatagramError.Malformed, from, MonotonicClock.NowUs);
+            node.Rejections.Count(DatagramError.Malformed, from, MonotonicClock.NowUs);
         }
         else if (header.Kind != DatagramKind.Data)
-            _door.Take(header, datagram, from, via);
-        else if (node.Links.ByToken(header.Token) is { } link)
+            _handshakeListener.OnDatagram(header, datagram, from, via);
+        else if (node.Links.FindByToken(header.Token) is { } link)
             OnData(link, header, datagram, from, via);
         else
-            _door.Deny(header, datagram.Length, from, via);
+            _handshakeListener.RejectUnknownSession(header, datagram.Length, from, via);
     }
 
     private void OnData(PeerLink link, in DatagramHeader header, Span<byte> datagram, SocketAddress from, int via)
     {
         try
         {
-            var error = link.OnData(header, datagram, MonotonicClock.NowUs, PeerKey.Of(from), via, out var wants);
-            if (wants)
-                link.SendWaiting(); // The send is deferred to the end of this receive loop iteration.
+            var error = link.OnData(header, datagram, MonotonicClock.NowUs, PeerKey.From(from), via, out var hasDataToSend);
+            if (hasDataToSend)
+                link.SendPending(); // The send is deferred to the end of this receive loop iteration.
             if (error != DatagramError.None)
-                node.Refusals.Count(error, from, MonotonicClock.NowUs);
+                node.Rejections.Count(error, from, MonotonicClock.NowUs);
         }
         catch (Exception e)
         {

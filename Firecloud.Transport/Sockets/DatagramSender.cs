@@ -32,7 +32,7 @@ internal sealed class DatagramSender(UdpSocket socket, LinkFaults faults, Alarm 
     public long Bytes => Interlocked.Read(ref _bytes);
 
     /// <summary>Gets whether several datagrams can be sent with one system call.</summary>
-    public bool TakesMany => datagramsPerCall > 1 && socket.TakesMany;
+    public bool SupportsBatching => datagramsPerCall > 1 && socket.SupportsBatching;
 
     /// <summary>Sends a datagram, or adds it to the calling thread's current batch.</summary>
     /// <param name="datagram">The datagram, which is copied if it is batched or delayed.</param>
@@ -42,23 +42,23 @@ internal sealed class DatagramSender(UdpSocket socket, LinkFaults faults, Alarm 
     {
         Interlocked.Increment(ref _datagrams);
         Interlocked.Add(ref _bytes, datagram.Length);
-        if (!faults.Any)
+        if (!faults.IsActive)
         {
-            Hand(datagram, to);
+            SendOrBatch(datagram, to);
             return;
         }
-        for (var copies = faults.Leaving(key, datagram, to, MonotonicClock.NowUs); copies > 0; copies--)
-            Hand(datagram, to);
+        for (var copies = faults.ApplyToOutgoing(key, datagram, to, MonotonicClock.NowUs); copies > 0; copies--)
+            SendOrBatch(datagram, to);
         alarm.Set(faults.NextDueUs);
     }
 
     /// <summary>Starts batching the datagrams that the calling thread sends.</summary>
     /// <returns>
-    /// The value to pass to <see cref="EndPass"/>. The result is false if a batch is already active or batching is disabled.
+    /// The value to pass to <see cref="EndBatch"/>. The result is false if a batch is already active or batching is disabled.
     /// </returns>
-    public bool BeginPass()
+    public bool BeginBatch()
     {
-        if (!TakesMany)
+        if (!SupportsBatching)
             return false;
         var batch = _threadBatch ??= new SendBatch();
         if (batch.Owner is not null)
@@ -68,19 +68,19 @@ internal sealed class DatagramSender(UdpSocket socket, LinkFaults faults, Alarm 
     }
 
     /// <summary>Sends the batched datagrams, even in a nested batch, and stops batching if this is the outermost batch.</summary>
-    /// <param name="begun">The value that <see cref="BeginPass"/> returned.</param>
-    public void EndPass(bool begun)
+    /// <param name="isOutermost">The value that <see cref="BeginBatch"/> returned.</param>
+    public void EndBatch(bool isOutermost)
     {
         if (_threadBatch is not { } batch || batch.Owner != this)
             return;
         if (batch.Count > 0)
             socket.Send(batch);
-        if (begun)
+        if (isOutermost)
             batch.Owner = null;
     }
 
     // Sends the datagram immediately, or adds it to the batch if a batch is active.
-    private void Hand(ReadOnlySpan<byte> datagram, SocketAddress to)
+    private void SendOrBatch(ReadOnlySpan<byte> datagram, SocketAddress to)
     {
         if (_threadBatch is not { } batch || batch.Owner != this)
         {

@@ -28,9 +28,9 @@ internal sealed class KernelBuffers
     public long Drops => _drops.Read();
 
     /// <summary>Logs a rate-limited warning if the kernel has dropped datagrams since the last check.</summary>
-    public void WarnOfDrops(long nowUs)
+    public void WarnIfDropped(long nowUs)
     {
-        if (_drops.NewSince(nowUs) is not (> 0 and var dropped))
+        if (_drops.PollNewDrops(nowUs) is not (> 0 and var dropped))
             return;
         _log.Warning(
             "F112 The kernel dropped {DroppedCount} datagrams because the receive buffer of {BufferKiB} KiB was full. Retransmitting them "

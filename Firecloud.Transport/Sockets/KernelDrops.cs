@@ -13,13 +13,13 @@ internal sealed class KernelDrops(IPEndPoint local, string file = "/proc/net/udp
     /// <summary>
     /// The interval between reads of the socket table, in microseconds. A read takes about 10 microseconds plus 1 per socket.
     /// </summary>
-    public const long LookEachUs = 10_000_000;
+    public const long PollIntervalUs = 10_000_000;
 
-    private const int LocalAddress = 1;
-    private const int Drops = 12;
+    private const int LocalAddressColumn = 1;
+    private const int DropsColumn = 12;
 
-    private readonly string _local = Hex(local);
-    private long _lookAtUs;
+    private readonly string _local = FormatEndPoint(local);
+    private long _nextPollAtUs;
     private long _reported;
 
     /// <summary>
@@ -44,18 +44,18 @@ internal sealed class KernelDrops(IPEndPoint local, string file = "/proc/net/udp
 
     /// <summary>
     /// Returns the number of datagrams dropped since the previous poll. The table is read at most once per
-    /// <see cref="LookEachUs"/>.
+    /// <see cref="PollIntervalUs"/>.
     /// </summary>
     /// <param name="nowUs">The current time in microseconds.</param>
     /// <returns>The number of new drops, or 0 if the poll interval has not elapsed or the count is unavailable.</returns>
-    public long NewSince(long nowUs)
+    public long PollNewDrops(long nowUs)
     {
-        if (nowUs < _lookAtUs)
+        if (nowUs < _nextPollAtUs)
             return 0;
-        _lookAtUs = nowUs + LookEachUs;
-        var fresh = Math.Max(0, Read() - _reported);
-        _reported += fresh;
-        return fresh;
+        _nextPollAtUs = nowUs + PollIntervalUs;
+        var newDrops = Math.Max(0, Read() - _reported);
+        _reported += newDrops;
+        return newDrops;
     }
 
     /// <summary>Parses the drop count from one line of the socket table.</summary>
@@ -63,16 +63,16 @@ internal sealed class KernelDrops(IPEndPoint local, string file = "/proc/net/udp
     private static long? Parse(string line, string local)
     {
         var columns = line.Split(' ', StringSplitOptions.RemoveEmptyEntries | StringSplitOptions.TrimEntries);
-        if (columns.Length <= Drops || columns[LocalAddress] != local)
+        if (columns.Length <= DropsColumn || columns[LocalAddressColumn] != local)
             return null;
-        return long.TryParse(columns[Drops], NumberStyles.None, CultureInfo.InvariantCulture, out var drops) ? drops : null;
+        return long.TryParse(columns[DropsColumn], NumberStyles.None, CultureInfo.InvariantCulture, out var drops) ? drops : null;
     }
 
     // Formats an endpoint as /proc/net/udp does: the address as a hexadecimal number in host byte order, followed by the
     // hexadecimal port.
-    private static string Hex(IPEndPoint point) =>
+    private static string FormatEndPoint(IPEndPoint endPoint) =>
         string.Create(
             CultureInfo.InvariantCulture,
-            $"{BitConverter.ToUInt32(point.Address.MapToIPv4().GetAddressBytes()):X8}:{point.Port:X4}"
+            $"{BitConverter.ToUInt32(endPoint.Address.MapToIPv4().GetAddressBytes()):X8}:{endPoint.Port:X4}"
         );
 }

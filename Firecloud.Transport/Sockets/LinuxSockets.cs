@@ -17,7 +17,7 @@ internal static class LinuxSockets
     private const int WaitForOne = 0x10000; // MSG_WAITFORONE blocks only until the first datagram arrives.
 
     /// <summary>Returns true if sendmmsg and recvmmsg are both available for a socket.</summary>
-    public static bool Work(SafeSocketHandle socket)
+    public static bool IsSupported(SafeSocketHandle socket)
     {
         if (!OperatingSystem.IsLinux() || !Environment.Is64BitProcess || !BitConverter.IsLittleEndian)
             return false;
@@ -40,13 +40,13 @@ internal static class LinuxSockets
     /// <returns>The number of datagrams sent, or -1 if the first datagram failed.</returns>
     /// <exception cref="ObjectDisposedException">The socket is closed.</exception>
     public static int Send(SafeSocketHandle socket, DatagramTable table, int first, int count) =>
-        SendMany(socket, table.At(first), (uint)count, 0);
+        SendMany(socket, table.GetPointer(first), (uint)count, 0);
 
     /// <summary>Blocks until a datagram arrives, and also reads any other datagrams that are available.</summary>
     /// <returns>The number of datagrams received, or -1 on an error.</returns>
     /// <exception cref="ObjectDisposedException">The socket is closed.</exception>
     public static int Receive(SafeSocketHandle socket, DatagramTable table, int count) =>
-        ReceiveMany(socket, table.At(0), (uint)count, WaitForOne, 0);
+        ReceiveMany(socket, table.GetPointer(0), (uint)count, WaitForOne, 0);
 
     // DllImport is used because LibraryImport requires unsafe code, which this project does not allow.
     [DllImport("libc", EntryPoint = "sendmmsg", SetLastError = true)]
@@ -74,10 +74,10 @@ internal sealed class DatagramTable
         public uint AddressLength;
 
         [FieldOffset(16)]
-        public nint Pieces;
+        public nint IoVectors;
 
         [FieldOffset(24)]
-        public nint PieceCount;
+        public nint IoVectorCount;
 
         [FieldOffset(56)]
         public uint Length;
@@ -85,7 +85,7 @@ internal sealed class DatagramTable
 
     // The layout of struct iovec.
     [StructLayout(LayoutKind.Explicit, Size = 16)]
-    private struct Piece
+    private struct IoVector
     {
         [FieldOffset(0)]
         public nint Start;
@@ -95,7 +95,7 @@ internal sealed class DatagramTable
     }
 
     private readonly Message[] _messages;
-    private readonly Piece[] _pieces;
+    private readonly IoVector[] _ioVectors;
     private readonly byte[] _addresses;
     private readonly byte[] _buffer;
 
@@ -104,15 +104,15 @@ internal sealed class DatagramTable
     public DatagramTable(int count, int bytes)
     {
         _messages = GC.AllocateArray<Message>(count, pinned: true);
-        _pieces = GC.AllocateArray<Piece>(count, pinned: true);
+        _ioVectors = GC.AllocateArray<IoVector>(count, pinned: true);
         _addresses = GC.AllocateArray<byte>(count * AddressSize, pinned: true);
         _buffer = GC.AllocateUninitializedArray<byte>(bytes, pinned: true);
         for (var i = 0; i < count; i++)
         {
             _messages[i].Address = Marshal.UnsafeAddrOfPinnedArrayElement(_addresses, i * AddressSize);
             _messages[i].AddressLength = AddressSize;
-            _messages[i].Pieces = Marshal.UnsafeAddrOfPinnedArrayElement(_pieces, i);
-            _messages[i].PieceCount = 1;
+            _messages[i].IoVectors = Marshal.UnsafeAddrOfPinnedArrayElement(_ioVectors, i);
+            _messages[i].IoVectorCount = 1;
         }
     }
 
@@ -123,26 +123,26 @@ internal sealed class DatagramTable
     /// <param name="start">The offset of the region in the data buffer.</param>
     /// <param name="length">The size of the datagram to send, or the capacity for a datagram to receive, in bytes.</param>
     /// <returns>The assigned region.</returns>
-    public Span<byte> Place(int index, int start, int length)
+    public Span<byte> AssignBuffer(int index, int start, int length)
     {
-        var room = _buffer.AsSpan(start, length);
-        _pieces[index].Start = Marshal.UnsafeAddrOfPinnedArrayElement(_buffer, start);
-        _pieces[index].Length = length;
-        return room;
+        var region = _buffer.AsSpan(start, length);
+        _ioVectors[index].Start = Marshal.UnsafeAddrOfPinnedArrayElement(_buffer, start);
+        _ioVectors[index].Length = length;
+        return region;
     }
 
     /// <summary>Sets the destination address of a datagram.</summary>
-    public void To(int index, SocketAddress to) => to.Buffer.Span[..AddressSize].CopyTo(_addresses.AsSpan(index * AddressSize));
+    public void SetDestination(int index, SocketAddress to) => to.Buffer.Span[..AddressSize].CopyTo(_addresses.AsSpan(index * AddressSize));
 
     /// <summary>Copies the source address of a received datagram.</summary>
-    public void From(int index, SocketAddress from)
+    public void CopySource(int index, SocketAddress from)
     {
         _addresses.AsSpan(index * AddressSize, AddressSize).CopyTo(from.Buffer.Span);
         _messages[index].AddressLength = AddressSize;
     }
 
     /// <summary>Returns the length of a received datagram in bytes.</summary>
-    public int LengthOf(int index) => (int)_messages[index].Length;
+    public int GetLength(int index) => (int)_messages[index].Length;
 
-    internal nint At(int index) => Marshal.UnsafeAddrOfPinnedArrayElement(_messages, index);
+    internal nint GetPointer(int index) => Marshal.UnsafeAddrOfPinnedArrayElement(_messages, index);
 }

@@ -8,11 +8,11 @@ namespace Firecloud.Transport.Sockets;
 /// </summary>
 internal static class PeerKey
 {
-    public static ulong Of(SocketAddress address)
+    public static ulong From(SocketAddress address)
     {
         var bytes = address.Buffer.Span;
         return ((ulong)BinaryPrimitives.ReadUInt16BigEndian(bytes[2..]) << 32) | BinaryPrimitives.ReadUInt32BigEndian(bytes[4..]);
     }
 
-    public static ulong Of(IPEndPoint endPoint) => Of(endPoint.Serialize());
+    public static ulong From(IPEndPoint endPoint) => From(endPoint.Serialize());
 }

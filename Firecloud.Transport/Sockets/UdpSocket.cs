@@ -32,13 +32,13 @@ internal sealed class UdpSocket : IDisposable
     {
         try
         {
-            Grow(ReceiveBufferForce, SocketOptionName.ReceiveBuffer, receiveBufferBytes);
-            Grow(SendBufferForce, SocketOptionName.SendBuffer, sendBufferBytes);
-            NeverFragments = ForbidFragments();
+            SetBufferSize(ReceiveBufferForce, SocketOptionName.ReceiveBuffer, receiveBufferBytes);
+            SetBufferSize(SendBufferForce, SocketOptionName.SendBuffer, sendBufferBytes);
+            IsFragmentationDisabled = TryDisableFragmentation();
             if (OperatingSystem.IsWindows())
                 IgnoreResets();
             _socket.Bind(local);
-            TakesMany = LinuxSockets.Work(_socket.SafeHandle);
+            SupportsBatching = LinuxSockets.IsSupported(_socket.SafeHandle);
         }
         catch
         {
@@ -50,20 +50,20 @@ internal sealed class UdpSocket : IDisposable
     public IPEndPoint Local => (IPEndPoint)_socket.LocalEndPoint!;
 
     /// <summary>Gets the size of the receive buffer that the kernel granted, in bytes.</summary>
-    public int ReceiveBufferBytes => _socket.ReceiveBufferSize / Doubled;
+    public int ReceiveBufferBytes => _socket.ReceiveBufferSize / ReportedSizeFactor;
 
     /// <summary>Gets the size of the send buffer that the kernel granted, in bytes.</summary>
-    public int SendBufferBytes => _socket.SendBufferSize / Doubled;
+    public int SendBufferBytes => _socket.SendBufferSize / ReportedSizeFactor;
 
     // Linux doubles the requested size to allow for bookkeeping overhead, and reports the doubled value (see SO_RCVBUF in
     // socket(7)).
-    private static int Doubled => OperatingSystem.IsLinux() ? 2 : 1;
+    private static int ReportedSizeFactor => OperatingSystem.IsLinux() ? 2 : 1;
 
     /// <summary>Gets whether IP fragmentation is disabled for this socket.</summary>
-    public bool NeverFragments { get; }
+    public bool IsFragmentationDisabled { get; }
 
     /// <summary>Gets whether the socket can transfer several datagrams with one system call.</summary>
-    public bool TakesMany { get; }
+    public bool SupportsBatching { get; }
 
     public long SendErrors => Interlocked.Read(ref _sendErrors);
 
@@ -76,7 +76,7 @@ internal sealed class UdpSocket : IDisposable
     public bool IsClosed => _closed;
 
     /// <summary>Gets whether the socket has an unread datagram.</summary>
-    public bool HasWaiting
+    public bool HasPending
     {
         get
         {
@@ -94,10 +94,10 @@ internal sealed class UdpSocket : IDisposable
 
     /// <summary>Formats the warning for a receive buffer that is smaller than requested.</summary>
     /// <param name="grantedBytes">The buffer size that the kernel granted, in bytes.</param>
-    /// <param name="wantedBytes">The requested buffer size in bytes.</param>
-    public static string TooSmall(int grantedBytes, int wantedBytes) =>
-        $"The kernel granted a receive buffer of {grantedBytes / 1024} KiB instead of the requested {wantedBytes / 1024} KiB, "
-        + $"so datagrams will be dropped and retransmitted under load. Run sysctl -w net.core.rmem_max={wantedBytes} "
+    /// <param name="requestedBytes">The requested buffer size in bytes.</param>
+    public static string FormatSmallBufferWarning(int grantedBytes, int requestedBytes) =>
+        $"The kernel granted a receive buffer of {grantedBytes / 1024} KiB instead of the requested {requestedBytes / 1024} KiB, "
+        + $"so datagrams will be dropped and retransmitted under load. Run sysctl -w net.core.rmem_max={requestedBytes} "
         + "(and add the setting to /etc/sysctl.d), or decrease receive-buffer.";
 
     /// <summary>Blocks until a datagram arrives.</summary>
@@ -126,7 +126,7 @@ internal sealed class UdpSocket : IDisposable
     {
         try
         {
-            var count = LinuxSockets.Receive(_socket.SafeHandle, batch.Table, batch.Most);
+            var count = LinuxSockets.Receive(_socket.SafeHandle, batch.Table, batch.MaxDatagrams);
             if (count > 0)
                 _receiveCalls++;
             return count < 0 && Marshal.GetLastPInvokeError() == LinuxSockets.Interrupted ? 0 : count;
@@ -188,13 +188,13 @@ internal sealed class UdpSocket : IDisposable
         _socket.Dispose();
     }
 
-    private void Grow(int forceOption, SocketOptionName option, int wantedBytes)
+    private void SetBufferSize(int forceOption, SocketOptionName option, int requestedBytes)
     {
         try
         {
             if (OperatingSystem.IsLinux())
             {
-                _socket.SetRawSocketOption(LevelSocket, forceOption, BitConverter.GetBytes(wantedBytes));
+                _socket.SetRawSocketOption(LevelSocket, forceOption, BitConverter.GetBytes(requestedBytes));
                 return;
             }
         }
@@ -202,10 +202,10 @@ internal sealed class UdpSocket : IDisposable
         {
             // The process lacks CAP_NET_ADMIN, so fall back to the unprivileged socket option.
         }
-        _socket.SetSocketOption(SocketOptionLevel.Socket, option, wantedBytes);
+        _socket.SetSocketOption(SocketOptionLevel.Socket, option, requestedBytes);
     }
 
-    private bool ForbidFragments()
+    private bool TryDisableFragmentation()
     {
         try
         {

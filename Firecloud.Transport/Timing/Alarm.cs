@@ -5,27 +5,27 @@ namespace Firecloud.Transport.Timing;
 internal sealed class Alarm
 {
     /// <summary>A wake-up that is later than this many microseconds is treated as a process pause.</summary>
-    private const long StoppedAfterUs = 50_000;
+    private const long PauseThresholdUs = 50_000;
 
-    private const long LongestSleepUs = 1_000_000;
+    private const long MaxSleepUs = 1_000_000;
 
     // A plain object is used because System.Threading.Lock does not support Monitor.Wait.
     private readonly object _gate = new();
-    private long _atUs = long.MaxValue;
+    private long _deadlineUs = long.MaxValue;
     private volatile bool _isOff;
 
     public bool IsOff => _isOff;
 
     /// <summary>Ensures that the timer thread wakes no later than the given time in microseconds.</summary>
-    public void Set(long atUs)
+    public void Set(long deadlineUs)
     {
-        if (atUs >= Volatile.Read(ref _atUs))
+        if (deadlineUs >= Volatile.Read(ref _deadlineUs))
             return;
         lock (_gate)
         {
-            if (atUs >= _atUs)
+            if (deadlineUs >= _deadlineUs)
                 return;
-            _atUs = atUs;
+            _deadlineUs = deadlineUs;
             Monitor.Pulse(_gate);
         }
     }
@@ -42,25 +42,25 @@ internal sealed class Alarm
     /// <returns>
     /// The current time and the duration of a detected process pause (0 if there was none), both in microseconds.
     /// </returns>
-    public (long NowUs, long ExcuseUs) Wait()
+    public (long NowUs, long PauseUs) Wait()
     {
         lock (_gate)
         {
-            var beginUs = MonotonicClock.NowUs;
-            var nowUs = beginUs;
-            var excuseUs = 0L;
-            while (!_isOff && nowUs < _atUs && nowUs < beginUs + LongestSleepUs)
+            var startUs = MonotonicClock.NowUs;
+            var nowUs = startUs;
+            var pauseUs = 0L;
+            while (!_isOff && nowUs < _deadlineUs && nowUs < startUs + MaxSleepUs)
             {
-                var plannedUs = Math.Min(_atUs, beginUs + LongestSleepUs);
+                var plannedUs = Math.Min(_deadlineUs, startUs + MaxSleepUs);
                 Monitor.Wait(_gate, (int)((plannedUs - nowUs + 999) / 1_000));
                 nowUs = MonotonicClock.NowUs;
-                if (nowUs - plannedUs > StoppedAfterUs)
-                    excuseUs = nowUs - plannedUs;
+                if (nowUs - plannedUs > PauseThresholdUs)
+                    pauseUs = nowUs - plannedUs;
             }
             // Reset the deadline before the caller scans its timers. A concurrent call to Set is not lost, because Set only
             // lowers the deadline.
-            _atUs = long.MaxValue;
-            return (nowUs, excuseUs);
+            _deadlineUs = long.MaxValue;
+            return (nowUs, pauseUs);
         }
     }
 }

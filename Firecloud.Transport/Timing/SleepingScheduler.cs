@@ -21,7 +21,7 @@ public sealed class SleepingScheduler(Config config, ILoggingAdapter log)
 {
     // Used as a concurrent set. The values are ignored.
     private readonly ConcurrentDictionary<Job, bool> _jobs = new();
-    private volatile bool _isOff;
+    private volatile bool _isDisposed;
 
     /// <summary>
     /// Gets or sets the clock that drives the timers. A test that needs virtual time replaces the clock before starting a node or
@@ -44,7 +44,7 @@ public sealed class SleepingScheduler(Config config, ILoggingAdapter log)
     /// </summary>
     public void Dispose()
     {
-        _isOff = true;
+        _isDisposed = true;
         foreach (var job in _jobs.Keys)
             job.Run();
     }
@@ -94,7 +94,7 @@ public sealed class SleepingScheduler(Config config, ILoggingAdapter log)
 
     private void Add(TimeSpan delay, TimeSpan? interval, Action action, ICancelable? cancelable)
     {
-        if (_isOff)
+        if (_isDisposed)
             throw new SchedulerException("Cannot schedule a job because the actor system has terminated.");
         if (cancelable is { IsCancellationRequested: true })
             return;
@@ -109,7 +109,7 @@ public sealed class SleepingScheduler(Config config, ILoggingAdapter log)
         /// The maximum delay of one timer period. Longer delays are split, because .NET timers support at most 49 days and Akka
         /// schedules delays of ten years.
         /// </summary>
-        private static readonly TimeSpan LongestWait = TimeSpan.FromDays(1);
+        private static readonly TimeSpan MaxTimerDelay = TimeSpan.FromDays(1);
 
         private readonly SleepingScheduler _scheduler;
         private readonly TimeSpan? _interval;
@@ -118,9 +118,9 @@ public sealed class SleepingScheduler(Config config, ILoggingAdapter log)
         private readonly Lock _gate = new();
         private readonly ITimer _timer;
         private CancellationTokenRegistration _registration;
-        private TimeSpan _left; // The part of the delay that remains after the current timer period.
+        private TimeSpan _remainingDelay; // The part of the delay that remains after the current timer period.
         // The job's lock protects this field and the timer, because a disposed timer must not be changed.
-        private bool _hasEnded;
+        private bool _isStopped;
 
         public Job(SleepingScheduler scheduler, TimeSpan? interval, Action action, ICancelable? cancelable)
         {
@@ -143,11 +143,11 @@ public sealed class SleepingScheduler(Config config, ILoggingAdapter log)
             if (_cancelable is null)
                 return;
             // The callback runs synchronously if the job has already been canceled.
-            var registration = _cancelable.Token.UnsafeRegister(static job => ((Job)job!).End(), this);
+            var registration = _cancelable.Token.UnsafeRegister(static job => ((Job)job!).Stop(), this);
             lock (_gate)
             {
                 _registration = registration;
-                if (!_hasEnded)
+                if (!_isStopped)
                     return;
             }
             registration.Unregister();
@@ -155,8 +155,8 @@ public sealed class SleepingScheduler(Config config, ILoggingAdapter log)
 
         private void OnTimer()
         {
-            if (_left > TimeSpan.Zero)
-                Rearm(_left);
+            if (_remainingDelay > TimeSpan.Zero)
+                Rearm(_remainingDelay);
             else
                 Run();
         }
@@ -167,20 +167,20 @@ public sealed class SleepingScheduler(Config config, ILoggingAdapter log)
                 _cancelable is { IsCancellationRequested: true }
                 || !TryRun()
                 || _interval is not { } interval
-                || _scheduler._isOff
+                || _scheduler._isDisposed
             )
-                End();
+                Stop();
             else
                 Rearm(interval);
         }
 
         private void Rearm(TimeSpan delay)
         {
-            var wait = TimeSpan.FromTicks(Math.Clamp(delay.Ticks, 0, LongestWait.Ticks));
+            var wait = TimeSpan.FromTicks(Math.Clamp(delay.Ticks, 0, MaxTimerDelay.Ticks));
             lock (_gate)
             {
-                _left = delay - wait;
-                if (!_hasEnded)
+                _remainingDelay = delay - wait;
+                if (!_isStopped)
                     _timer.Change(wait, Timeout.InfiniteTimeSpan);
             }
         }
@@ -200,13 +200,13 @@ public sealed class SleepingScheduler(Config config, ILoggingAdapter log)
             }
         }
 
-        private void End()
+        private void Stop()
         {
             lock (_gate)
             {
-                if (_hasEnded)
+                if (_isStopped)
                     return;
-                _hasEnded = true;
+                _isStopped = true;
                 _timer.Dispose();
                 _registration.Unregister();
             }

@@ -8,18 +8,18 @@ namespace Firecloud.Bench;
 /// <summary>Adds range validation to numeric command-line options.</summary>
 internal static class OptionRange
 {
-    public static void Within<T>(this Option<T> option, T least, T most)
-        where T : struct, INumber<T> => option.Validators.Add(r => Check(r, option.Name, r.GetValueOrDefault<T>(), least, most));
+    public static void RequireRange<T>(this Option<T> option, T min, T max)
+        where T : struct, INumber<T> => option.Validators.Add(r => Check(r, option.Name, r.GetValueOrDefault<T>(), min, max));
 
     /// <summary>Adds range validation to an optional numeric option.</summary>
-    public static void Within<T>(this Option<T?> option, T least, T most)
+    public static void RequireRange<T>(this Option<T?> option, T min, T max)
         where T : struct, INumber<T> =>
-        option.Validators.Add(r => Check(r, option.Name, r.GetValueOrDefault<T?>() ?? least, least, most));
+        option.Validators.Add(r => Check(r, option.Name, r.GetValueOrDefault<T?>() ?? min, min, max));
 
-    private static void Check<T>(OptionResult result, string name, T value, T least, T most)
+    private static void Check<T>(OptionResult result, string name, T value, T min, T max)
         where T : struct, INumber<T>
     {
-        if (!(value >= least && value <= most)) // The comparison is negated so that NaN is rejected too.
-            result.AddError(string.Create(CultureInfo.InvariantCulture, $"{name} {value} is out of range. Specify {least} to {most}."));
+        if (!(value >= min && value <= max)) // The comparison is negated so that NaN is rejected too.
+            result.AddError(string.Create(CultureInfo.InvariantCulture, $"{name} {value} is out of range. Specify {min} to {max}."));
     }
 }

@@ -10,13 +10,13 @@ namespace Firecloud.Lab;
 /// <summary>The command line of the fault-injection tests.</summary>
 internal static class LabProgram
 {
-    private const int Failed = 1;
-    private const int BadArguments = 2;
-    private const int Missed = 3;
-    private const int NotHere = 4;
-    private const int Interrupted = 130;
+    private const int ExitFailed = 1;
+    private const int ExitBadArguments = 2;
+    private const int ExitTargetMissed = 3;
+    private const int ExitUnsupported = 4;
+    private const int ExitInterrupted = 130;
 
-    private static readonly string[] Short = ["chain-end", "kill-master", "split"];
+    private static readonly string[] ShortSuite = ["chain-end", "kill-master", "split"];
     private static readonly JsonSerializerOptions Json = new() { WriteIndented = true };
 
     /// <summary>Parses the arguments and runs the selected scenarios or the compare command.</summary>
@@ -26,45 +26,45 @@ internal static class LabProgram
     {
         try
         {
-            return args is ["compare", .. var folders] ? Compare(folders) : await RunAsync(LabArguments.Parse(args));
+            return args is ["compare", .. var directories] ? Compare(directories) : await RunAsync(LabArguments.Parse(args));
         }
         catch (Exception e) when (e is ScenarioException or FileNotFoundException or DirectoryNotFoundException)
         {
             await Console.Error.WriteLineAsync(e.Message);
-            return BadArguments;
+            return ExitBadArguments;
         }
         catch (OperationCanceledException)
         {
             await Console.Error.WriteLineAsync("The run was interrupted. All processes and network namespaces that it created were removed.");
-            return Interrupted;
+            return ExitInterrupted;
         }
     }
 
     private static async Task<int> RunAsync(LabArguments arguments)
     {
-        var all = ScenarioFile.All();
+        var all = ScenarioFile.LoadAll();
         if (arguments.List)
         {
             foreach (var scenario in all)
-                Console.WriteLine($"{scenario.Name, -24} {scenario.About}");
+                Console.WriteLine($"{scenario.Name, -24} {scenario.Description}");
             return 0;
         }
-        if (LabNetwork.WhyNot is { } reason)
+        if (LabNetwork.UnsupportedReason is { } reason)
         {
             await Console.Error.WriteLineAsync($"The fault-injection tests cannot run on this machine. {reason}");
-            return NotHere;
+            return ExitUnsupported;
         }
         using var stop = new CancellationTokenSource();
         using var interrupt = PosixSignalRegistration.Create(PosixSignal.SIGINT, Cancel);
         using var terminate = PosixSignalRegistration.Create(PosixSignal.SIGTERM, Cancel);
         await LabSlot.CleanAllAsync();
         Directory.CreateDirectory(arguments.Out);
-        var broken = new List<string>();
-        var results = await RunAllAsync(Chosen(all, arguments), arguments, broken, stop.Token);
-        var table = LabTables.Of(results);
+        var setupFailures = new List<string>();
+        var results = await RunAllAsync(SelectScenarios(all, arguments), arguments, setupFailures, stop.Token);
+        var table = LabTables.FormatRun(results);
         await File.WriteAllTextAsync(Path.Combine(arguments.Out, "table.md"), table);
         Console.WriteLine($"\n{table}\nTimelines, logs and results: {arguments.Out}");
-        return Tell(results, broken);
+        return PrintProblemsAndGetExitCode(results, setupFailures);
 
         void Cancel(PosixSignalContext context)
         {
@@ -73,11 +73,11 @@ internal static class LabProgram
         }
     }
 
-    private static List<Scenario> Chosen(IReadOnlyList<Scenario> all, LabArguments arguments)
+    private static List<Scenario> SelectScenarios(IReadOnlyList<Scenario> all, LabArguments arguments)
     {
         var names =
             arguments.Names is ["all"] ? [.. all.Select(s => s.Name)]
-            : arguments.Names is ["short"] ? Short
+            : arguments.Names is ["short"] ? ShortSuite
             : arguments.Names;
         var chosen = new List<Scenario>();
         foreach (var name in names)
@@ -86,8 +86,8 @@ internal static class LabProgram
                 ?? throw new ScenarioException(
                     $"Unknown scenario '{name}'. Valid names: {string.Join(", ", all.Select(s => s.Name))}."
                 );
-            if (scenario.For(arguments.Members) is { } fitting)
-                chosen.Add(arguments.Seconds is { } s ? fitting.Lasting(s * 1000) : fitting);
+            if (scenario.ForClusterSize(arguments.Members) is { } adapted)
+                chosen.Add(arguments.Seconds is { } s ? adapted.WithDuration(s * 1000) : adapted);
             else
                 Console.WriteLine($"{name}: skipped, because it affects only nodes that a cluster of {arguments.Members} members does not have.");
         }
@@ -97,7 +97,7 @@ internal static class LabProgram
     private static async Task<List<ScenarioResult>> RunAllAsync(
         List<Scenario> scenarios,
         LabArguments arguments,
-        List<string> broken,
+        List<string> setupFailures,
         CancellationToken stop
     )
     {
@@ -109,7 +109,7 @@ internal static class LabProgram
         );
         foreach (var scenario in scenarios)
         {
-            if (await TryRunAsync(runner, scenario, seed, broken, stop) is not { } result)
+            if (await TryRunAsync(runner, scenario, seed, setupFailures, stop) is not { } result)
                 continue;
             results.Add(result);
             await File.WriteAllTextAsync(Path.Combine(arguments.Out, $"{scenario.Name}.svg"), TimelineSvg.Draw(result), stop);
@@ -119,13 +119,13 @@ internal static class LabProgram
                 JsonSerializer.Serialize(results, Json),
                 stop
             );
-            var gap = result.Worst(c => Math.Max(c.FaultMs ?? 0, c.HealedMs ?? 0));
+            var gap = result.Worst(c => Math.Max(c.FaultGapMs ?? 0, c.HealedGapMs ?? 0));
             var verdict =
                 result.Failures.Count > 0 ? "FAILED"
-                : result.Missed.Count > 0 ? "missed a target"
+                : result.MissedTargets.Count > 0 ? "missed a target"
                 : "ok";
-            var locked = result.Locked > 0 ? $", {result.Locked} lock acquisitions" : "";
-            var watched = result.Watched > 0 ? $", watchers received {result.Watched} changes and {result.WatchGaps} gap events" : "";
+            var locked = result.LockAcquisitions > 0 ? $", {result.LockAcquisitions} lock acquisitions" : "";
+            var watched = result.WatchEvents > 0 ? $", watchers received {result.WatchEvents} changes and {result.WatchGaps} gap events" : "";
             Console.WriteLine(
                 string.Create(
                     CultureInfo.InvariantCulture,
@@ -141,7 +141,7 @@ internal static class LabProgram
         ScenarioRunner runner,
         Scenario scenario,
         int seed,
-        List<string> broken,
+        List<string> setupFailures,
         CancellationToken stop
     )
     {
@@ -152,41 +152,41 @@ internal static class LabProgram
         catch (Exception e) when (e is InvalidOperationException or TimeoutException or IOException or RpcException)
         {
             Console.WriteLine($"{scenario.Name, -24} could not be run");
-            broken.Add($"FAILED {scenario.Name}: could not be run: {e.Message}");
+            setupFailures.Add($"FAILED {scenario.Name}: could not be run: {e.Message}");
             return null;
         }
     }
 
-    private static int Tell(List<ScenarioResult> results, List<string> broken)
+    private static int PrintProblemsAndGetExitCode(List<ScenarioResult> results, List<string> setupFailures)
     {
-        foreach (var line in broken)
+        foreach (var line in setupFailures)
             Console.WriteLine(line);
         foreach (var result in results)
         {
             foreach (var failure in result.Failures)
                 Console.WriteLine($"FAILED {result.Scenario}: {failure}");
-            foreach (var missed in result.Missed)
-                Console.WriteLine($"missed {result.Scenario}: {missed}{DiskOf(result)}");
+            foreach (var missed in result.MissedTargets)
+                Console.WriteLine($"missed {result.Scenario}: {missed}{DescribeSlowestSync(result)}");
         }
-        if (broken.Count > 0 || results.Any(r => r.Failures.Count > 0))
-            return Failed;
-        return results.Any(r => r.Missed.Count > 0) ? Missed : 0;
+        if (setupFailures.Count > 0 || results.Any(r => r.Failures.Count > 0))
+            return ExitFailed;
+        return results.Any(r => r.MissedTargets.Count > 0) ? ExitTargetMissed : 0;
     }
 
     // The slowest sync is reported with a missed target, because a slow disk can explain a gap of the same length.
-    private static string DiskOf(ScenarioResult result) =>
+    private static string DescribeSlowestSync(ScenarioResult result) =>
         result.SlowestSyncMs is { } sync
             ? string.Create(CultureInfo.InvariantCulture, $"; the slowest disk sync took {sync:0} ms")
             : "";
 
-    private static int Compare(string[] folders)
+    private static int Compare(string[] directories)
     {
-        if (folders.Length == 0)
+        if (directories.Length == 0)
             throw new ScenarioException("Usage: compare DIRECTORY... Specify the output directories of earlier runs.");
-        var runs = folders
+        var runs = directories
             .Select(f => JsonSerializer.Deserialize<List<ScenarioResult>>(File.ReadAllText(Path.Combine(f, "results.json")))!)
             .ToList();
-        Console.Write(LabTables.SideBySide([.. runs.Where(r => r.Count > 0)]));
+        Console.Write(LabTables.FormatComparison([.. runs.Where(r => r.Count > 0)]));
         return 0;
     }
 }
@@ -226,36 +226,36 @@ internal sealed record LabArguments
                 "list" => arguments with { List = true },
                 "--peer" => arguments with
                 {
-                    Peer = Value() is "etcd" or "firecloud" ? args[i] : throw Wrong("--peer must be etcd or firecloud"),
+                    Peer = ReadValue() is "etcd" or "firecloud" ? args[i] : throw InvalidValue("--peer must be etcd or firecloud"),
                 },
-                "--members" => arguments with { Members = Number(3, 4) },
-                "--seconds" => arguments with { Seconds = Number(2, 600) },
-                "--seed" => arguments with { Seed = Number(0, int.MaxValue) },
-                "--out" => arguments with { Out = Value() },
+                "--members" => arguments with { Members = ReadNumber(3, 4) },
+                "--seconds" => arguments with { Seconds = ReadNumber(2, 600) },
+                "--seed" => arguments with { Seed = ReadNumber(0, int.MaxValue) },
+                "--out" => arguments with { Out = ReadValue() },
                 "--settings" => arguments with
                 {
-                    Settings = File.Exists(Path.GetFullPath(Value()))
+                    Settings = File.Exists(Path.GetFullPath(ReadValue()))
                         ? Path.GetFullPath(args[i])
-                        : throw Wrong("--settings must be an existing file"),
+                        : throw InvalidValue("--settings must be an existing file"),
                 },
                 _ when args[i].StartsWith('-') => throw new ScenarioException(
                     $"Unknown option '{args[i]}'. Valid options: --peer, --members, --seconds, --seed, --settings, --out."
                 ),
-                _ => Named(args[i]),
+                _ => AddScenarioName(args[i]),
             };
 
-            string Value() => ++i < args.Length ? args[i] : throw new ScenarioException($"Option {args[i - 1]} requires a value.");
+            string ReadValue() => ++i < args.Length ? args[i] : throw new ScenarioException($"Option {args[i - 1]} requires a value.");
 
-            ScenarioException Wrong(string allowed) => new($"{allowed}, but was '{args[i]}'.");
+            ScenarioException InvalidValue(string allowed) => new($"{allowed}, but was '{args[i]}'.");
 
-            int Number(int least, int most) =>
-                int.TryParse(Value(), NumberStyles.None, CultureInfo.InvariantCulture, out var number)
-                && number >= least
-                && number <= most
+            int ReadNumber(int min, int max) =>
+                int.TryParse(ReadValue(), NumberStyles.None, CultureInfo.InvariantCulture, out var number)
+                && number >= min
+                && number <= max
                     ? number
-                    : throw Wrong($"{args[i - 1]} must be an integer from {least} to {most}");
+                    : throw InvalidValue($"{args[i - 1]} must be an integer from {min} to {max}");
 
-            LabArguments Named(string name)
+            LabArguments AddScenarioName(string name)
             {
                 names.Add(name);
                 return arguments;

@@ -12,25 +12,25 @@ namespace Firecloud.Host.Resp;
 internal sealed class RespTls
 {
     // The OID id-kp-clientAuth, defined in RFC 5280, section 4.2.1.12.
-    private const string ForClients = "1.3.6.1.5.5.7.3.2";
-    private const string CommonName = "2.5.4.3";
+    private const string ClientAuthOid = "1.3.6.1.5.5.7.3.2";
+    private const string CommonNameOid = "2.5.4.3";
 
     private readonly X509Certificate2 _certificate;
     private readonly X509Certificate2Collection? _clientCa;
-    private readonly RevocationLists? _revoked;
+    private readonly RevocationLists? _revocationLists;
 
     // Caches the intermediate CA certificates that clients present. Clients send them only during the handshake, but
     // RevocationMonitor needs them later to revalidate established connections.
     private readonly ConcurrentDictionary<string, X509Certificate2> _intermediates = new();
 
-    private RespTls(X509Certificate2 certificate, X509Certificate2Collection? clientCa, RevocationLists? revoked) =>
-        (_certificate, _clientCa, _revoked) = (certificate, clientCa, revoked);
+    private RespTls(X509Certificate2 certificate, X509Certificate2Collection? clientCa, RevocationLists? revocationLists) =>
+        (_certificate, _clientCa, _revocationLists) = (certificate, clientCa, revocationLists);
 
     /// <summary>True if clients must present a certificate.</summary>
-    public bool AsksForCertificates => _clientCa is not null;
+    public bool RequiresClientCertificate => _clientCa is not null;
 
     /// <summary>True if revocation lists are configured.</summary>
-    public bool ChecksRevocation => _revoked is not null;
+    public bool ChecksRevocation => _revocationLists is not null;
 
     /// <summary>Loads the certificate files that the settings specify. Returns null if TLS is not configured.</summary>
     /// <exception cref="RespStartException">A configured file is missing, unreadable or invalid.</exception>
@@ -41,7 +41,7 @@ internal sealed class RespTls
         var certificate = Read("certificate", settings.Certificate, () =>
             X509Certificate2.CreateFromPemFile(settings.Certificate, settings.CertificateKey)
         );
-        if (Read("key", settings.CertificateKey, () => SecretFile.WhyExposed(settings.CertificateKey)) is { } exposed)
+        if (Read("key", settings.CertificateKey, () => SecretFile.GetPermissionError(settings.CertificateKey)) is { } exposed)
         {
             throw new RespStartException($"firecloud.resp.tls.key: {exposed}");
         }
@@ -49,45 +49,45 @@ internal sealed class RespTls
             return new RespTls(certificate, null, null);
         var roots = Read("client-ca", settings.ClientCa, () =>
         {
-            var all = new X509Certificate2Collection();
-            all.ImportFromPemFile(settings.ClientCa);
-            return all.Count > 0 ? all : throw new CryptographicException("The file contains no certificate.");
+            var certificates = new X509Certificate2Collection();
+            certificates.ImportFromPemFile(settings.ClientCa);
+            return certificates.Count > 0 ? certificates : throw new CryptographicException("The file contains no certificate.");
         });
-        var revoked = settings.ClientCrl.Length > 0 ? new RevocationLists(settings.ClientCrl) : null;
-        if (revoked is not null)
-            Read("client-crl", settings.ClientCrl, revoked.Read);
-        return new RespTls(certificate, roots, revoked);
+        var revocationLists = settings.ClientCrl.Length > 0 ? new RevocationLists(settings.ClientCrl) : null;
+        if (revocationLists is not null)
+            Read("client-crl", settings.ClientCrl, revocationLists.Read);
+        return new RespTls(certificate, roots, revocationLists);
     }
 
     /// <summary>
     /// Returns the common name of the certificate's subject, or null if the subject does not have exactly one common name.
     /// </summary>
-    public static string? NameOf(X509Certificate2 certificate)
+    public static string? GetCommonName(X509Certificate2 certificate)
     {
         var names = certificate
             .SubjectName.EnumerateRelativeDistinguishedNames()
-            .Where(n => !n.HasMultipleElements && n.GetSingleElementType().Value == CommonName)
+            .Where(n => !n.HasMultipleElements && n.GetSingleElementType().Value == CommonNameOid)
             .ToList();
         return names.Count == 1 ? names[0].GetSingleElementValue() : null;
     }
 
     /// <summary>Creates the TLS options for a Kestrel listener.</summary>
-    /// <param name="refused">A callback that receives an error message when a client certificate is rejected.</param>
-    public HttpsConnectionAdapterOptions Options(Action<string> refused) =>
+    /// <param name="onRejected">A callback that receives an error message when a client certificate is rejected.</param>
+    public HttpsConnectionAdapterOptions CreateKestrelOptions(Action<string> onRejected) =>
         new()
         {
             ServerCertificate = _certificate,
-            ClientCertificateMode = AsksForCertificates
+            ClientCertificateMode = RequiresClientCertificate
                 ? ClientCertificateMode.RequireCertificate
                 : ClientCertificateMode.NoCertificate,
             ClientCertificateValidation = (certificate, chain, errors) =>
             {
-                var why = errors.HasFlag(SslPolicyErrors.RemoteCertificateNotAvailable)
+                var reason = errors.HasFlag(SslPolicyErrors.RemoteCertificateNotAvailable)
                     ? "the client did not present a certificate"
                     : Validate(certificate, chain);
-                if (why is not null)
-                    refused($"Rejected the certificate {certificate.Subject} of a Redis protocol client: {why}");
-                return why is null;
+                if (reason is not null)
+                    onRejected($"Rejected the certificate {certificate.Subject} of a Redis protocol client: {reason}");
+                return reason is null;
             },
         };
 
@@ -96,7 +96,7 @@ internal sealed class RespTls
     {
         try
         {
-            return _revoked?.Version();
+            return _revocationLists?.Version();
         }
         catch (Exception e) when (IsUnusableFile(e))
         {
@@ -106,8 +106,8 @@ internal sealed class RespTls
 
     /// <summary>Returns the reason why a client certificate is rejected, or null if it is accepted.</summary>
     /// <param name="certificate">The client's certificate.</param>
-    /// <param name="sent">The chain from the handshake, or null for an established connection.</param>
-    public string? Validate(X509Certificate2 certificate, X509Chain? sent)
+    /// <param name="presentedChain">The chain from the handshake, or null for an established connection.</param>
+    public string? Validate(X509Certificate2 certificate, X509Chain? presentedChain)
     {
         using var chain = new X509Chain();
         chain.ChainPolicy.TrustMode = X509ChainTrustMode.CustomRootTrust;
@@ -115,8 +115,8 @@ internal sealed class RespTls
         // The built-in check would use the network. RevocationLists checks a local file instead.
         chain.ChainPolicy.RevocationMode = X509RevocationMode.NoCheck;
         // Require client authentication usage, so that a server certificate is rejected.
-        chain.ChainPolicy.ApplicationPolicy.Add(new Oid(ForClients));
-        chain.ChainPolicy.ExtraStore.AddRange(sent?.ChainPolicy.ExtraStore ?? [.. _intermediates.Values]);
+        chain.ChainPolicy.ApplicationPolicy.Add(new Oid(ClientAuthOid));
+        chain.ChainPolicy.ExtraStore.AddRange(presentedChain?.ChainPolicy.ExtraStore ?? [.. _intermediates.Values]);
         try
         {
             if (!chain.Build(certificate))
@@ -127,7 +127,7 @@ internal sealed class RespTls
                     (_, data) => X509CertificateLoader.LoadCertificate(data),
                     issuer.RawData
                 );
-            return _revoked?.WhyNot(chain.ChainElements);
+            return _revocationLists?.GetRejectionReason(chain.ChainElements);
         }
         catch (Exception e) when (e is not OutOfMemoryException)
         {

@@ -15,26 +15,26 @@ namespace Firecloud.Host.Resp;
 /// <summary>The result of a login attempt.</summary>
 /// <param name="User">The authenticated user, or null if the login failed.</param>
 /// <param name="Error">The error to return to the client, or null if the login succeeded.</param>
-/// <param name="IsChecked">
+/// <param name="WasVerified">
 /// True if the login succeeded or a new password was verified. False if the attempt was rejected without verification, for
 /// example from the cache or by throttling.
 /// </param>
-internal readonly record struct Login(Principal? User, string? Error, bool IsChecked);
+internal readonly record struct LoginResult(Principal? User, string? Error, bool WasVerified);
 
 /// <summary>Authenticates the users that are configured in the settings. This class is thread-safe.</summary>
 internal sealed class RespUsers
 {
-    private const int MaxWrong = 1024;
+    private const int MaxCachedFailures = 1024;
     private const int MaxSources = 4096;
-    private const int MaxPassword = 1024;
+    private const int MaxCredentialLength = 1024;
 
     private readonly Dictionary<string, (PasswordHash Hash, Principal User)> _users;
     private readonly TimeProvider _time;
     private readonly byte[] _key = RandomNumberGenerator.GetBytes(32);
-    private readonly PasswordChecks _checks = new();
+    private readonly PasswordCheckQueue _checks = new();
     private readonly Lock _lock = new();
-    private readonly HashSet<string> _right = [];
-    private readonly HashSet<string> _wrong = [];
+    private readonly HashSet<string> _validCredentials = [];
+    private readonly HashSet<string> _invalidCredentials = [];
     private readonly Dictionary<IPAddress, LoginSource> _sources = [];
 
     /// <param name="users">The configured users.</param>
@@ -46,12 +46,12 @@ internal sealed class RespUsers
     }
 
     /// <summary>True if at least one user is configured.</summary>
-    public bool Any => _users.Count > 0;
+    public bool HasUsers => _users.Count > 0;
 
     /// <summary>
     /// Returns true if a user with this name exists. If no users are configured, only the user "default" exists.
     /// </summary>
-    public bool Has(string name) => Any ? _users.ContainsKey(name) : name == "default";
+    public bool Contains(string name) => HasUsers ? _users.ContainsKey(name) : name == "default";
 
     /// <summary>Returns the user with the given name, or null if there is no such user.</summary>
     public Principal? Find(string name) => _users.TryGetValue(name, out var found) ? found.User : null;
@@ -59,66 +59,66 @@ internal sealed class RespUsers
     /// <summary>Authenticates a client by user name and password.</summary>
     /// <param name="name">The user name, as sent in the AUTH command.</param>
     /// <param name="password">The password, which may contain arbitrary bytes.</param>
-    /// <param name="from">The IP address of the client, or null if it is unknown.</param>
-    /// <param name="gone">A token that is canceled when the client stops waiting for the result.</param>
-    public async Task<Login> LogInAsync(string name, byte[] password, IPAddress? from, CancellationToken gone)
+    /// <param name="clientAddress">The IP address of the client, or null if it is unknown.</param>
+    /// <param name="cancellationToken">A token that is canceled when the client stops waiting for the result.</param>
+    public async Task<LoginResult> LogInAsync(string name, byte[] password, IPAddress? clientAddress, CancellationToken cancellationToken)
     {
-        if (password.Length > MaxPassword || name.Length > MaxPassword || _users.Count == 0)
-            return Wrong(isChecked: false);
+        if (password.Length > MaxCredentialLength || name.Length > MaxCredentialLength || _users.Count == 0)
+            return InvalidCredentials(wasVerified: false);
         // An unknown user name is checked against another user's hash, so that the response time does not reveal which users
         // exist.
         var (hash, user) = _users.TryGetValue(name, out var found)
             ? (found.Hash, found.User)
             : (_users.Values.First().Hash, null);
-        var both = Convert.ToHexString(HMACSHA256.HashData(_key, (byte[])[.. Encoding.UTF8.GetBytes(name), 0, .. password]));
+        var credentialDigest = Convert.ToHexString(HMACSHA256.HashData(_key, (byte[])[.. Encoding.UTF8.GetBytes(name), 0, .. password]));
         Task<bool?>? check;
         LoginSource source;
         lock (_lock)
         {
-            source = SourceOf(RespPlaces.GroupOf(from));
-            var heldMs = source.HeldFor(_time.MonotonicMs());
-            if (heldMs <= 0 || source.HasLoggedIn)
+            source = GetOrAddSource(ConnectionLimiter.NormalizeAddress(clientAddress));
+            var delayMs = source.GetRemainingDelayMs(_time.MonotonicMs());
+            if (delayMs <= 0 || source.HasLoggedIn)
             {
-                if (_right.Contains(both))
+                if (_validCredentials.Contains(credentialDigest))
                 {
                     source.HasLoggedIn = true;
-                    return new Login(user, null, IsChecked: true);
+                    return new LoginResult(user, null, WasVerified: true);
                 }
-                if (_wrong.Contains(both))
-                    return Wrong(isChecked: false);
+                if (_invalidCredentials.Contains(credentialDigest))
+                    return InvalidCredentials(wasVerified: false);
             }
-            if (heldMs > 0)
-                return new Login(null, RespErrors.HeldBack(source.Address, heldMs), IsChecked: false);
-            check = _checks.TryAsync(both, source, () => hash.Matches(password) && user is not null, gone);
+            if (delayMs > 0)
+                return new LoginResult(null, RespErrors.LoginThrottled(source.Address, delayMs), WasVerified: false);
+            check = _checks.TryEnqueueAsync(credentialDigest, source, () => hash.Matches(password) && user is not null, cancellationToken);
         }
-        if ((check is null ? null : await check) is not { } isRight)
-            return new Login(null, RespErrors.TooManyLogins, IsChecked: false);
+        if ((check is null ? null : await check) is not { } isValid)
+            return new LoginResult(null, RespErrors.TooManyLogins, WasVerified: false);
         lock (_lock)
         {
-            if (isRight)
+            if (isValid)
             {
-                _right.Add(both);
+                _validCredentials.Add(credentialDigest);
                 source.HasLoggedIn = true;
-                return new Login(user, null, IsChecked: true);
+                return new LoginResult(user, null, WasVerified: true);
             }
-            if (_wrong.Count == MaxWrong)
-                _wrong.Clear();
+            if (_invalidCredentials.Count == MaxCachedFailures)
+                _invalidCredentials.Clear();
             // Several clients may have waited for the same check, which counts as a single failed attempt.
-            var isNew = _wrong.Add(both);
+            var isNew = _invalidCredentials.Add(credentialDigest);
             if (isNew)
-                source.Fail(_time.MonotonicMs());
-            return Wrong(isNew);
+                source.RecordFailure(_time.MonotonicMs());
+            return InvalidCredentials(isNew);
         }
     }
 
-    private static Login Wrong(bool isChecked) => new(null, RespErrors.WrongPassword, isChecked);
+    private static LoginResult InvalidCredentials(bool wasVerified) => new(null, RespErrors.WrongPassword, wasVerified);
 
-    private LoginSource SourceOf(IPAddress address)
+    private LoginSource GetOrAddSource(IPAddress address)
     {
         if (_sources.TryGetValue(address, out var source))
             return source;
         if (_sources.Count == MaxSources)
-            _sources.Remove(_sources.Values.MinBy(s => s.Turn)!.Address);
+            _sources.Remove(_sources.Values.MinBy(s => s.ScheduleOrder)!.Address);
         return _sources[address] = new LoginSource(address);
     }
 }

@@ -27,7 +27,7 @@ internal sealed class RevocationLists(string file)
     /// <exception cref="CryptographicException">The file contains no valid CRL.</exception>
     /// <exception cref="IOException">The file cannot be read.</exception>
     /// <exception cref="UnauthorizedAccessException">The process has no permission to read the file.</exception>
-    public string? WhyNot(X509ChainElementCollection chain)
+    public string? GetRejectionReason(X509ChainElementCollection chain)
     {
         var lists = Read();
         var parser = new X509CertificateParser();
@@ -35,14 +35,14 @@ internal sealed class RevocationLists(string file)
         {
             var certificate = parser.ReadCertificate(chain[i].Certificate.RawData);
             var issuer = parser.ReadCertificate(chain[i + 1].Certificate.RawData);
-            var own = lists
+            var issuerList = lists
                 .Where(l => l.IssuerDN.Equivalent(issuer.SubjectDN) && l.IsSignatureValid(issuer.GetPublicKey()))
                 .MaxBy(l => l.ThisUpdate);
-            if (own is null && i == 0)
+            if (issuerList is null && i == 0)
                 return $"{file} contains no revocation list from the certificate's issuer";
-            if (own?.NextUpdate < UtcNow)
-                return $"the issuer's revocation list expired at {own.NextUpdate:u}; update {file}";
-            if (own?.IsRevoked(certificate) == true)
+            if (issuerList?.NextUpdate < UtcNow)
+                return $"the issuer's revocation list expired at {issuerList.NextUpdate:u}; update {file}";
+            if (issuerList?.IsRevoked(certificate) == true)
                 return "the certificate has been revoked";
         }
         return null;

@@ -55,7 +55,7 @@ internal sealed class RevocationMonitor : IAsyncDisposable
             foreach (var connections in stale.GroupBy(c => c.Value.Certificate))
             {
                 using var certificate = X509CertificateLoader.LoadCertificate(Convert.FromBase64String(connections.Key));
-                var reason = _tls.Validate(certificate, sent: null);
+                var reason = _tls.Validate(certificate, presentedChain: null);
                 foreach (var (context, entry) in connections)
                 {
                     entry.CheckedVersion = version;

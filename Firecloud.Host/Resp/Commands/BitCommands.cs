@@ -19,7 +19,7 @@ internal static class BitCommands
             Since = "2.2.0",
             Keys = KeyPositions.One,
             Summary = "Sets the bit at an offset to 0 or 1 and returns its previous value. A value that is too short is padded with zero bytes.",
-            Differs = "The command fails if the result would exceed the maximum value size (`limits.value`, 1 MiB by default).",
+            Differences = "The command fails if the result would exceed the maximum value size (`limits.value`, 1 MiB by default).",
             Plan = SetBit,
         },
         new("GETBIT", 3, CommandFlags.ReadOnly | CommandFlags.Fast)
@@ -38,7 +38,7 @@ internal static class BitCommands
             Since = "2.6.0",
             Keys = KeyPositions.One,
             Summary = "Counts the set bits in a value, or in a range of its bytes or bits. Negative offsets count from the end.",
-            Plan = Count,
+            Plan = BitCount,
         },
         new("BITPOS", -3, CommandFlags.ReadOnly)
         {
@@ -48,20 +48,20 @@ internal static class BitCommands
             Keys = KeyPositions.One,
             Summary =
                 "Returns the position of the first bit that has the given value, or -1 if there is none. If `end` is omitted, the value is treated as padded with zeros on the right.",
-            Plan = Find,
+            Plan = BitPosition,
         },
     ];
 
-    private static Answer SetBit(CommandCall call)
+    private static ResponseWriter SetBit(CommandCall call)
     {
-        if (!call.TryInteger(2, out var offset) || offset < 0)
+        if (!call.TryGetInteger(2, out var offset) || offset < 0)
             return Fail("ERR bit offset is not an integer or out of range");
         if (call[3] is not [(byte)'0' or (byte)'1'])
             return Fail("ERR bit is not an integer or out of range");
         if (offset > int.MaxValue)
-            return Fail(RespErrors.TooLong(call));
+            return Fail(RespErrors.ValueTooLong(call));
         var update = new Update { Change = UpdateChange.SetBit, Offset = (int)offset };
-        var request = call.Submit(call[1], Operation.Of(update, [(byte)(call[3][0] - '0')]));
+        var request = call.Submit(call[1], Operation.FromUpdate(update, [(byte)(call[3][0] - '0')]));
         return writer =>
         {
             if (request.Error is { } error)
@@ -69,64 +69,64 @@ internal static class BitCommands
             else if (request.Applied)
                 writer.Integer(request.Result.Number);
             else
-                writer.Error(RespErrors.TooLong(call));
+                writer.Error(RespErrors.ValueTooLong(call));
         };
     }
 
-    private static Answer GetBit(CommandCall call)
+    private static ResponseWriter GetBit(CommandCall call)
     {
-        if (!call.TryInteger(2, out var offset) || offset < 0)
+        if (!call.TryGetInteger(2, out var offset) || offset < 0)
             return Fail("ERR bit offset is not an integer or out of range");
-        return Ask(call, value => offset / 8 < value.Length && IsSet(value, offset) ? 1 : 0);
+        return ReadAndCompute(call, value => offset / 8 < value.Length && IsSet(value, offset) ? 1 : 0);
     }
 
-    private static Answer Count(CommandCall call)
+    private static ResponseWriter BitCount(CommandCall call)
     {
         if (call.Count is 3 or > 5)
             return Fail(RespErrors.Syntax);
         if (call.Count == 2)
-            return Ask(call, value => Ones(value, 0, 8L * value.Length));
-        if (!call.TryInteger(2, out var start) || !call.TryInteger(3, out var end))
+            return ReadAndCompute(call, value => CountSetBits(value, 0, 8L * value.Length));
+        if (!call.TryGetInteger(2, out var start) || !call.TryGetInteger(3, out var end))
             return Fail(RespErrors.NotAnInteger);
-        if (!TryUnit(call, 4, out var unit))
+        if (!TryParseUnit(call, 4, out var unitsPerByte))
             return Fail(RespErrors.Syntax);
-        return Ask(call, value =>
+        return ReadAndCompute(call, value =>
         {
-            var (from, length) = PartCommands.Within(start, end, value.Length * unit).GetOffsetAndLength(value.Length * unit);
-            return Ones(value, from * (8L / unit), (from + length) * (8L / unit));
+            var (from, length) = SubstringCommands.ToRange(start, end, value.Length * unitsPerByte).GetOffsetAndLength(value.Length * unitsPerByte);
+            return CountSetBits(value, from * (8L / unitsPerByte), (from + length) * (8L / unitsPerByte));
         });
     }
 
-    private static Answer Find(CommandCall call)
+    private static ResponseWriter BitPosition(CommandCall call)
     {
         if (call.Count > 6)
             return Fail(RespErrors.Syntax);
-        if (!call.TryInteger(2, out var bit))
+        if (!call.TryGetInteger(2, out var bit))
             return Fail(RespErrors.NotAnInteger);
         if (bit is not (0 or 1))
             return Fail("ERR The bit argument must be 1 or 0.");
         var (start, end) = (0L, -1L);
-        if ((call.Count > 3 && !call.TryInteger(3, out start)) || (call.Count > 4 && !call.TryInteger(4, out end)))
+        if ((call.Count > 3 && !call.TryGetInteger(3, out start)) || (call.Count > 4 && !call.TryGetInteger(4, out end)))
             return Fail(RespErrors.NotAnInteger);
-        if (!TryUnit(call, 5, out var unit))
+        if (!TryParseUnit(call, 5, out var unitsPerByte))
             return Fail(RespErrors.Syntax);
-        return Ask(call, value =>
+        return ReadAndCompute(call, value =>
         {
             // A missing key is treated as an infinite sequence of zeros, regardless of the requested range.
             if (value.IsEmpty)
                 return bit == 0 ? 0 : -1;
-            var (from, length) = PartCommands.Within(start, end, value.Length * unit).GetOffsetAndLength(value.Length * unit);
+            var (from, length) = SubstringCommands.ToRange(start, end, value.Length * unitsPerByte).GetOffsetAndLength(value.Length * unitsPerByte);
             if (length == 0)
                 return -1;
-            var (at, last) = (from * (8L / unit), (from + length) * (8L / unit));
-            var found = First(value, bit == 1, at, last);
+            var (first, last) = (from * (8L / unitsPerByte), (from + length) * (8L / unitsPerByte));
+            var found = FindFirstBit(value, bit == 1, first, last);
             return found >= 0 || bit == 1 || call.Count > 4 ? found : last;
         });
     }
 
-    private delegate long Question(ReadOnlySpan<byte> value);
+    private delegate long BitQuery(ReadOnlySpan<byte> value);
 
-    private static Answer Ask(CommandCall call, Question question)
+    private static ResponseWriter ReadAndCompute(CommandCall call, BitQuery query)
     {
         var get = call.Submit(call[1], Operation.Get);
         return writer =>
@@ -134,20 +134,20 @@ internal static class BitCommands
             if (get.Error is { } error)
                 writer.Error(error);
             else
-                writer.Integer(question(get.Result.Value));
+                writer.Integer(query(get.Result.Value));
         };
     }
 
     // Parses the optional BYTE or BIT argument into the number of offset units per byte, which is 1 or 8.
-    private static bool TryUnit(CommandCall call, int index, out int unit)
+    private static bool TryParseUnit(CommandCall call, int index, out int unitsPerByte)
     {
-        unit = call.Count > index && call.Is(index, "BIT") ? 8 : 1;
-        return call.Count <= index || unit == 8 || call.Is(index, "BYTE");
+        unitsPerByte = call.Count > index && call.Is(index, "BIT") ? 8 : 1;
+        return call.Count <= index || unitsPerByte == 8 || call.Is(index, "BYTE");
     }
 
     private static bool IsSet(ReadOnlySpan<byte> value, long bit) => (value[(int)(bit / 8)] >> (int)(7 - (bit % 8)) & 1) != 0;
 
-    private static long Ones(ReadOnlySpan<byte> value, long from, long to)
+    private static long CountSetBits(ReadOnlySpan<byte> value, long from, long to)
     {
         var count = 0L;
         for (; from < to && from % 8 != 0; from++)
@@ -159,12 +159,12 @@ internal static class BitCommands
         return count;
     }
 
-    private static long First(ReadOnlySpan<byte> value, bool isSet, long from, long to)
+    private static long FindFirstBit(ReadOnlySpan<byte> value, bool isSet, long from, long to)
     {
-        var without = (byte)(isSet ? 0 : 255);
+        var nonMatchingByte = (byte)(isSet ? 0 : 255);
         while (from < to)
         {
-            if (from % 8 == 0 && from + 8 <= to && value[(int)(from / 8)] == without)
+            if (from % 8 == 0 && from + 8 <= to && value[(int)(from / 8)] == nonMatchingByte)
                 from += 8;
             else if (IsSet(value, from) == isSet)
                 return from;
@@ -174,5 +174,5 @@ internal static class BitCommands
         return -1;
     }
 
-    private static Answer Fail(string error) => writer => writer.Error(error);
+    private static ResponseWriter Fail(string error) => writer => writer.Error(error);
 }

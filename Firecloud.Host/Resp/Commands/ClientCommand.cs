@@ -7,7 +7,7 @@ namespace Firecloud.Host.Resp;
 /// <summary>Implements the Redis CLIENT command and its subcommands.</summary>
 internal static class ClientCommand
 {
-    private static readonly string[] Names =
+    private static readonly string[] SubcommandNames =
     [
         "GETNAME",
         "GETREDIR",
@@ -23,7 +23,7 @@ internal static class ClientCommand
         "TRACKING",
     ];
 
-    private static readonly string[] Types = ["normal", "master", "replica", "slave", "pubsub"];
+    private static readonly string[] ClientTypes = ["normal", "master", "replica", "slave", "pubsub"];
 
     public static readonly CommandSpec[] All =
     [
@@ -33,10 +33,10 @@ internal static class ClientCommand
                 "ID | GETNAME | SETNAME name | SETINFO LIB-NAME | LIB-VER text | INFO | LIST [ID id …] | KILL … | REPLY ON | OFF | SKIP | NO-EVICT ON | OFF | TRACKING ON | OFF [BCAST] [PREFIX prefix …]",
             Group = "connection",
             Since = "2.4.0",
-            Subcommands = Names,
+            Subcommands = SubcommandNames,
             AdminSubcommands = ["KILL", "LIST"],
             Summary = "Inspects and configures the current connection, and lists or closes client connections.",
-            Differs =
+            Differences =
                 "LIST and KILL require the `admin` permission and cover only the clients of this node. NO-EVICT has no effect, because Firecloud never evicts. "
                 + "TRACKING requires RESP3 and also notifies a client of its own writes. CACHING, PAUSE, UNPAUSE, UNBLOCK and TRACKINGINFO are not supported.",
             Run = call => call.Count > 2 && call.Is(1, "TRACKING") ? PushCommands.TrackAsync(call) : Task.FromResult(Run(call)),
@@ -44,10 +44,10 @@ internal static class ClientCommand
     ];
 
     /// <summary>Returns an error if the name is not a valid connection name, or null if it is valid.</summary>
-    public static string? WhyNoName(ReadOnlySpan<byte> name) =>
-        IsPlain(name) ? null : "ERR Client names cannot contain spaces, newlines or special characters.";
+    public static string? ValidateName(ReadOnlySpan<byte> name) =>
+        IsPrintableAscii(name) ? null : "ERR Client names cannot contain spaces, newlines or special characters.";
 
-    private static Answer Run(CommandCall call)
+    private static ResponseWriter Run(CommandCall call)
     {
         var session = call.Session;
         switch (Encoding.UTF8.GetString(call[1]).ToUpperInvariant())
@@ -57,7 +57,7 @@ internal static class ClientCommand
             case "GETREDIR" when call.Count == 2:
                 return writer => writer.Integer(-1);
             case "INFO" when call.Count == 2:
-                return writer => writer.Verbatim(session.Line() + "\n");
+                return writer => writer.Verbatim(session.FormatClientInfo() + "\n");
             case "GETNAME" when call.Count == 2:
                 return writer => writer.Bulk(session.Name.Length == 0 ? null : Encoding.UTF8.GetBytes(session.Name));
             case "SETNAME" when call.Count == 3:
@@ -73,24 +73,24 @@ internal static class ClientCommand
             case "KILL" when call.Count > 2:
                 return Kill(call);
             default:
-                return Subcommands.Other(call);
+                return Subcommands.HandleUnmatched(call);
         }
     }
 
-    private static Answer SetName(CommandCall call)
+    private static ResponseWriter SetName(CommandCall call)
     {
-        if (WhyNoName(call[2]) is { } wrong)
-            return Fail(wrong);
+        if (ValidateName(call[2]) is { } error)
+            return Fail(error);
         call.Session.Name = call.Text(2);
         return writer => writer.Ok();
     }
 
-    private static Answer SetInfo(CommandCall call)
+    private static ResponseWriter SetInfo(CommandCall call)
     {
         var isName = call.Is(2, "LIB-NAME");
         if (!isName && !call.Is(2, "LIB-VER"))
-            return Fail($"ERR Unrecognized option '{RespErrors.Shown(call[2])}'");
-        if (!IsPlain(call[3]))
+            return Fail($"ERR Unrecognized option '{RespErrors.Excerpt(call[2])}'");
+        if (!IsPrintableAscii(call[3]))
             return Fail($"ERR {call.Text(2).ToLowerInvariant()} cannot contain spaces, newlines or special characters.");
         if (isName)
             call.Session.Library = call.Text(3);
@@ -99,7 +99,7 @@ internal static class ClientCommand
         return writer => writer.Ok();
     }
 
-    private static Answer Reply(CommandCall call)
+    private static ResponseWriter Reply(CommandCall call)
     {
         var session = call.Session;
         if (call.Is(2, "ON"))
@@ -109,19 +109,19 @@ internal static class ClientCommand
         else if (!call.Is(2, "SKIP"))
             return Fail(RespErrors.Syntax);
         else if (session.WantsReplies)
-            session.Skip = 2; // Suppress the response to this command and to the next one.
+            session.RepliesToSkip = 2; // Suppress the response to this command and to the next one.
         return writer => writer.Ok();
     }
 
-    private static Answer List(CommandCall call)
+    private static ResponseWriter List(CommandCall call)
     {
         var clients = call.Server.Clients;
         if (call.Count > 2)
         {
             if (call.Is(2, "TYPE") && call.Count == 4)
             {
-                if (WhyNoType(call[3]) is { } wrong)
-                    return Fail(wrong);
+                if (ValidateType(call[3]) is { } error)
+                    return Fail(error);
                 if (!call.Is(3, "normal"))
                     clients = [];
             }
@@ -130,7 +130,7 @@ internal static class ClientCommand
                 var ids = new HashSet<long>();
                 for (var i = 3; i < call.Count; i++)
                 {
-                    if (!call.TryInteger(i, out var id))
+                    if (!call.TryGetInteger(i, out var id))
                         return Fail("ERR Invalid client ID");
                     ids.Add(id);
                 }
@@ -141,66 +141,66 @@ internal static class ClientCommand
                 return Fail(RespErrors.Syntax);
             }
         }
-        var text = string.Concat(clients.Select(c => c.Session.Line() + "\n"));
+        var text = string.Concat(clients.Select(c => c.Session.FormatClientInfo() + "\n"));
         return writer => writer.Verbatim(text);
     }
 
     // Handles both forms of CLIENT KILL: a single address, or a list of filters that must all match.
-    private static Answer Kill(CommandCall call)
+    private static ResponseWriter Kill(CommandCall call)
     {
         if (call.Count == 3)
         {
-            var one = call.Server.Clients.FirstOrDefault(c => $"{c.Session.From}" == call.Text(2));
-            if (one is null)
+            var target = call.Server.Clients.FirstOrDefault(c => $"{c.Session.RemoteEndPoint}" == call.Text(2));
+            if (target is null)
                 return Fail("ERR No such client");
-            End(call, one);
+            CloseClient(call, target);
             return writer => writer.Ok();
         }
         if (call.Count % 2 != 0)
             return Fail(RespErrors.Syntax);
-        var (filters, skipsMe) = (new List<Func<RespSession, bool>>(), true);
+        var (filters, skipSelf) = (new List<Func<RespSession, bool>>(), true);
         for (var i = 2; i < call.Count; i += 2)
         {
             var text = call.Text(i + 1);
             switch (call.Text(i).ToUpperInvariant())
             {
                 case "ID":
-                    if (!call.TryInteger(i + 1, out var id) || id < 1)
+                    if (!call.TryGetInteger(i + 1, out var id) || id < 1)
                         return Fail("ERR client-id should be greater than 0");
                     filters.Add(s => s.Id == id);
                     break;
                 case "ADDR":
-                    filters.Add(s => Is(s.From, text));
+                    filters.Add(s => MatchesAddress(s.RemoteEndPoint, text));
                     break;
                 case "LADDR":
-                    filters.Add(s => Is(s.At, text));
+                    filters.Add(s => MatchesAddress(s.LocalEndPoint, text));
                     break;
-                case "USER" when !call.Server.Users.Has(text):
-                    return Fail($"ERR No such user '{RespErrors.Shown(call[i + 1])}'");
+                case "USER" when !call.Server.Users.Contains(text):
+                    return Fail($"ERR No such user '{RespErrors.Excerpt(call[i + 1])}'");
                 case "USER":
                     filters.Add(s => s.User?.Name == text);
                     break;
-                case "TYPE" when WhyNoType(call[i + 1]) is { } wrong:
-                    return Fail(wrong);
+                case "TYPE" when ValidateType(call[i + 1]) is { } error:
+                    return Fail(error);
                 case "TYPE":
                     filters.Add(_ => text.Equals("normal", StringComparison.OrdinalIgnoreCase));
                     break;
                 case "SKIPME" when call.Is(i + 1, "yes") || call.Is(i + 1, "no"):
-                    skipsMe = call.Is(i + 1, "yes");
+                    skipSelf = call.Is(i + 1, "yes");
                     break;
                 default:
                     return Fail(RespErrors.Syntax);
             }
         }
-        var ended = call
-            .Server.Clients.Where(c => (!skipsMe || c != call.Connection) && filters.TrueForAll(f => f(c.Session)))
+        var targets = call
+            .Server.Clients.Where(c => (!skipSelf || c != call.Connection) && filters.TrueForAll(f => f(c.Session)))
             .ToList();
-        foreach (var client in ended)
-            End(call, client);
-        return writer => writer.Integer(ended.Count);
+        foreach (var client in targets)
+            CloseClient(call, client);
+        return writer => writer.Integer(targets.Count);
     }
 
-    private static void End(CommandCall call, RespConnection client)
+    private static void CloseClient(CommandCall call, RespConnection client)
     {
         if (client == call.Connection)
             client.Close();
@@ -208,14 +208,14 @@ internal static class ClientCommand
             client.Abort("CLIENT KILL");
     }
 
-    private static bool Is(EndPoint? address, string text) => string.Create(CultureInfo.InvariantCulture, $"{address}") == text;
+    private static bool MatchesAddress(EndPoint? address, string text) => string.Create(CultureInfo.InvariantCulture, $"{address}") == text;
 
     // Validates a client type. Every connection has the type "normal", because other nodes use a separate endpoint and
     // subscribers are not classified separately.
-    private static string? WhyNoType(byte[] type) =>
-        Types.Any(t => CommandCall.Is(type, t)) ? null : $"ERR Unknown client type '{RespErrors.Shown(type)}'";
+    private static string? ValidateType(byte[] type) =>
+        ClientTypes.Any(t => CommandCall.Is(type, t)) ? null : $"ERR Unknown client type '{RespErrors.Excerpt(type)}'";
 
-    private static bool IsPlain(ReadOnlySpan<byte> text) => text.IndexOfAnyExceptInRange((byte)'!', (byte)'~') < 0;
+    private static bool IsPrintableAscii(ReadOnlySpan<byte> text) => text.IndexOfAnyExceptInRange((byte)'!', (byte)'~') < 0;
 
-    private static Answer Fail(string error) => writer => writer.Error(error);
+    private static ResponseWriter Fail(string error) => writer => writer.Error(error);
 }

@@ -14,7 +14,7 @@ internal sealed record CommandCall(RespConnection Connection, CommandSpec Spec, 
     /// <summary>
     /// The list that collects the command's operations inside a transaction, or null if they are added to the connection's batch.
     /// </summary>
-    public List<RespRequest>? Collected { get; init; }
+    public List<RespRequest>? TransactionRequests { get; init; }
 
     /// <summary>Gets the node's Redis protocol server.</summary>
     public RespServer Server => Connection.Server;
@@ -43,7 +43,7 @@ internal sealed record CommandCall(RespConnection Connection, CommandSpec Spec, 
     public static bool Is(ReadOnlySpan<byte> argument, string word) => Ascii.EqualsIgnoreCase(argument, word);
 
     /// <summary>Parses the argument at the given index as a 64-bit integer.</summary>
-    public bool TryInteger(int index, out long number) => RespNumber.TryRead(Arguments[index], out number);
+    public bool TryGetInteger(int index, out long number) => RespNumber.TryParse(Arguments[index], out number);
 
     /// <summary>
     /// Adds an operation to the connection's batch. If the key or value violates a size limit, the request is refused without
@@ -54,14 +54,14 @@ internal sealed record CommandCall(RespConnection Connection, CommandSpec Spec, 
     public RespRequest Submit(byte[] key, Operation operation)
     {
         var settings = Server.Node.Settings;
-        var name = key.Length == 0 ? NoKey : new Key(key);
-        var wrong =
-            key.Length == 0 ? settings.Limits.Violation(0, 0) : settings.Limits.Violation(name, operation.Value?.Length ?? 0);
+        var name = key.Length == 0 ? PlaceholderKey : new Key(key);
+        var violation =
+            key.Length == 0 ? settings.Limits.Validate(0, 0) : settings.Limits.Validate(name, operation.Value?.Length ?? 0);
         var request = new RespRequest(Connection.Batch, Spec, name, operation, settings.RequestTimeoutMs);
-        if (wrong is not null)
-            request.Refuse(wrong);
-        else if (Collected is not null)
-            Collected.Add(request);
+        if (violation is not null)
+            request.Refuse(violation);
+        else if (TransactionRequests is not null)
+            TransactionRequests.Add(request);
         else
             Connection.Batch.Add(request);
         return request;
@@ -78,5 +78,5 @@ internal sealed record CommandCall(RespConnection Connection, CommandSpec Spec, 
     }
 
     // A placeholder for the empty key, used in requests that are refused before they are sent.
-    private static readonly Key NoKey = new([0]);
+    private static readonly Key PlaceholderKey = new([0]);
 }

@@ -5,7 +5,7 @@ namespace Firecloud.Host.Resp;
 /// <summary>Implements the Redis COMMAND command, which describes the supported commands to clients.</summary>
 internal static class CommandCommand
 {
-    private static readonly string[] Names = ["COUNT", "DOCS", "GETKEYS", "INFO", "LIST"];
+    private static readonly string[] SubcommandNames = ["COUNT", "DOCS", "GETKEYS", "INFO", "LIST"];
 
     public static readonly CommandSpec[] All =
     [
@@ -14,59 +14,59 @@ internal static class CommandCommand
             Syntax = "[COUNT | DOCS [name …] | INFO [name …] | LIST [FILTERBY PATTERN pattern] | GETKEYS command …]",
             Group = "server",
             Since = "2.8.13",
-            Subcommands = Names,
+            Subcommands = SubcommandNames,
             Summary = "Returns information about the supported commands.",
-            Differs = "DOCS does not describe individual arguments. The MODULE and ACLCAT filters of LIST always return an empty result.",
+            Differences = "DOCS does not describe individual arguments. The MODULE and ACLCAT filters of LIST always return an empty result.",
             Plan = Run,
         },
     ];
 
-    private static Answer Run(CommandCall call)
+    private static ResponseWriter Run(CommandCall call)
     {
         if (call.Count == 1)
-            return writer => WriteInfo(writer, CommandTable.Served);
-        var (names, most) = (call.Arguments[2..], call.Server.Settings.MaxPipeline);
+            return writer => WriteInfo(writer, CommandTable.Supported);
+        var (names, maxNames) = (call.Arguments[2..], call.Server.Settings.MaxPipeline);
         // Limit the number of names, because the description of a command is many times larger than its name.
-        if (names.Length > most)
-            return Fail($"ERR COMMAND accepts at most {most} command names per call (firecloud.resp.max-pipeline).");
+        if (names.Length > maxNames)
+            return Fail($"ERR COMMAND accepts at most {maxNames} command names per call (firecloud.resp.max-pipeline).");
         switch (Encoding.UTF8.GetString(call[1]).ToUpperInvariant())
         {
             case "COUNT" when call.Count == 2:
-                return writer => writer.Integer(CommandTable.Served.Count);
+                return writer => writer.Integer(CommandTable.Supported.Count);
             case "INFO" when call.Count == 2:
-                return writer => WriteInfo(writer, CommandTable.Served);
+                return writer => WriteInfo(writer, CommandTable.Supported);
             case "INFO":
-                return writer => WriteInfo(writer, names.Select(Served).ToList());
+                return writer => WriteInfo(writer, names.Select(FindSupported).ToList());
             case "DOCS":
                 return writer =>
-                    WriteDocs(writer, names.Length == 0 ? CommandTable.Served : [.. names.Select(Served).OfType<CommandSpec>()]);
+                    WriteDocs(writer, names.Length == 0 ? CommandTable.Supported : [.. names.Select(FindSupported).OfType<CommandSpec>()]);
             case "LIST":
                 return List(call);
             case "GETKEYS" when call.Count > 3:
                 return GetKeys(names);
             default:
-                return Subcommands.Other(call);
+                return Subcommands.HandleUnmatched(call);
         }
     }
 
-    private static CommandSpec? Served(byte[] name) =>
-        CommandTable.Find(name) is { } spec && spec.Group != RefusedCommands.Group ? spec : null;
+    private static CommandSpec? FindSupported(byte[] name) =>
+        CommandTable.Find(name) is { } spec && spec.Group != UnsupportedCommands.Group ? spec : null;
 
-    private static Answer List(CommandCall call)
+    private static ResponseWriter List(CommandCall call)
     {
-        var served = CommandTable.Served.AsEnumerable();
+        var commands = CommandTable.Supported.AsEnumerable();
         if (call.Count > 2)
         {
             if (call.Count != 5 || !call.Is(2, "FILTERBY"))
                 return Fail(RespErrors.Syntax);
             if (call.Is(3, "PATTERN"))
-                served = served.Where(s => Glob.Matches(call[4], Encoding.UTF8.GetBytes(s.Name), ignoreCase: true));
+                commands = commands.Where(s => Glob.Matches(call[4], Encoding.UTF8.GetBytes(s.Name), ignoreCase: true));
             else if (call.Is(3, "MODULE") || call.Is(3, "ACLCAT"))
-                served = [];
+                commands = [];
             else
                 return Fail(RespErrors.Syntax);
         }
-        var names = served.Select(s => s.LowerName).ToList();
+        var names = commands.Select(s => s.LowerName).ToList();
         return writer =>
         {
             writer.Set(names.Count);
@@ -75,13 +75,13 @@ internal static class CommandCommand
         };
     }
 
-    private static Answer GetKeys(byte[][] command)
+    private static ResponseWriter GetKeys(byte[][] command)
     {
-        if (Served(command[0]) is not { } spec)
+        if (FindSupported(command[0]) is not { } spec)
             return Fail("ERR Invalid command specified");
-        if (!spec.Takes(command.Length))
+        if (!spec.AcceptsArgumentCount(command.Length))
             return Fail("ERR Invalid number of arguments specified for command");
-        var keys = spec.Keys.Of(command).ToList();
+        var keys = spec.Keys.GetKeys(command).ToList();
         if (keys.Count == 0)
             return Fail("ERR The command has no key arguments");
         return writer =>
@@ -137,5 +137,5 @@ internal static class CommandCommand
         }
     }
 
-    private static Answer Fail(string error) => writer => writer.Error(error);
+    private static ResponseWriter Fail(string error) => writer => writer.Error(error);
 }

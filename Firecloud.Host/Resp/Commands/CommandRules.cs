@@ -9,16 +9,16 @@ namespace Firecloud.Host.Resp;
 internal static class CommandRules
 {
     /// <summary>Returns the error with which the command must be rejected, or null if the command may run.</summary>
-    public static string? WhyNot(CommandCall call)
+    public static string? GetRejectionReason(CommandCall call)
     {
         var spec = call.Spec;
-        if (!spec.Takes(call.Count))
+        if (!spec.AcceptsArgumentCount(call.Count))
             return RespErrors.WrongArity(spec.LowerName);
         // A subscribed RESP2 client cannot distinguish responses from published messages, so most commands are not allowed in
         // that state.
         if (
             call.Session.Protocol == 2
-            && call.Connection.Pushes.Subscriptions > 0
+            && call.Connection.Notifications.SubscriptionCount > 0
             && spec.Group != "pubsub"
             && spec.Name is not ("PING" or "QUIT" or "RESET")
         )
@@ -29,10 +29,10 @@ internal static class CommandRules
             return denied;
         if (spec.Keys.First == 0)
             return null;
-        var most = call.Server.Settings.MaxPipeline;
-        var keys = (call.Count - spec.Keys.First + spec.Keys.Step - 1) / spec.Keys.Step;
-        return spec.Keys.Last < 0 && keys > most
-            ? $"ERR {spec.Name} was called with {keys} keys, but the limit is {most} (firecloud.resp.max-pipeline). Use fewer keys per command."
+        var maxKeys = call.Server.Settings.MaxPipeline;
+        var keyCount = (call.Count - spec.Keys.First + spec.Keys.Step - 1) / spec.Keys.Step;
+        return spec.Keys.Last < 0 && keyCount > maxKeys
+            ? $"ERR {spec.Name} was called with {keyCount} keys, but the limit is {maxKeys} (firecloud.resp.max-pipeline). Use fewer keys per command."
             : null;
     }
 
@@ -58,7 +58,7 @@ internal static class CommandRules
     }
 
     private static string? AuthorizeKeys(Principal user, AccessLevel required, CommandCall call) =>
-        call.Spec.Keys.Of(call.Arguments).All(key => AccessPolicy.Authorize(user, required, key) == AccessDecision.Allowed)
+        call.Spec.Keys.GetKeys(call.Arguments).All(key => AccessPolicy.Authorize(user, required, key) == AccessDecision.Allowed)
             ? null
             : "NOPERM No permissions to access a key";
 }

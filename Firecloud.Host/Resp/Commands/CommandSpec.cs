@@ -42,7 +42,7 @@ internal enum ValueKind
 /// Writes the response to a command. The delegate is invoked after all of the command's operations have completed.
 /// </summary>
 /// <param name="writer">The writer for the client's connection.</param>
-internal delegate void Answer(RespWriter writer);
+internal delegate void ResponseWriter(RespWriter writer);
 
 /// <summary>
 /// The positions of the keys among a command's arguments, in the format of the Redis COMMAND command. Position 0 is the command
@@ -64,7 +64,7 @@ internal readonly record struct KeyPositions(int First, int Last, int Step)
 
     /// <summary>Extracts the keys from a command's arguments.</summary>
     /// <param name="arguments">The command name followed by its arguments.</param>
-    public IEnumerable<byte[]> Of(byte[][] arguments)
+    public IEnumerable<byte[]> GetKeys(byte[][] arguments)
     {
         if (First == 0)
             yield break;
@@ -122,7 +122,7 @@ internal sealed record CommandSpec(string Name, int Arity, CommandFlags Flags)
     /// A user-facing description of the differences from Redis, or null if there are none. Every difference that the
     /// compatibility tests find must be listed here.
     /// </summary>
-    public string? Differs { get; init; }
+    public string? Differences { get; init; }
 
     /// <summary>The subcommand names of a container command such as CLIENT.</summary>
     public IReadOnlyList<string> Subcommands { get; init; } = [];
@@ -134,17 +134,17 @@ internal sealed record CommandSpec(string Name, int Arity, CommandFlags Flags)
     /// The handler of a pipelined command. The handler adds the command's operations to the connection's batch and returns a
     /// delegate that writes the response.
     /// </summary>
-    public Func<CommandCall, Answer>? Plan { get; init; }
+    public Func<CommandCall, ResponseWriter>? Plan { get; init; }
 
     /// <summary>
     /// The handler of a command that runs exclusively, after all earlier commands of the connection have completed. Commands that
     /// modify the session or need several steps use this handler.
     /// </summary>
-    public Func<CommandCall, Task<Answer>>? Run { get; init; }
+    public Func<CommandCall, Task<ResponseWriter>>? Run { get; init; }
 
     /// <summary>Returns true if the command accepts the given number of arguments.</summary>
     /// <param name="count">The number of arguments, including the command name.</param>
-    public bool Takes(int count) => Arity >= 0 ? count == Arity : count >= -Arity;
+    public bool AcceptsArgumentCount(int count) => Arity >= 0 ? count == Arity : count >= -Arity;
 
     /// <summary>Returns the names that Redis uses for the command's flags.</summary>
     public IEnumerable<string> FlagNames()

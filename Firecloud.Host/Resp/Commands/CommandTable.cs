@@ -8,7 +8,7 @@ namespace Firecloud.Host.Resp;
 /// </summary>
 internal static class CommandTable
 {
-    private const int LongestName = 32;
+    private const int MaxNameLength = 32;
 
     /// <summary>The placeholder definition for an unrecognized command name.</summary>
     public static readonly CommandSpec Unknown = new("UNKNOWN", -1, CommandFlags.None) { Summary = "", Group = "" };
@@ -21,7 +21,7 @@ internal static class CommandTable
                 .. ServerCommands.All,
                 .. CommandCommand.All,
                 .. StringCommands.All,
-                .. PartCommands.All,
+                .. SubstringCommands.All,
                 .. BitCommands.All,
                 .. HashCommands.All,
                 .. LcsCommand.All,
@@ -35,21 +35,21 @@ internal static class CommandTable
                 .. FirecloudCommands.All,
                 .. LockCommands.All,
                 .. PushCommands.All,
-                .. RefusedCommands.All,
+                .. UnsupportedCommands.All,
             ]
     ).ToFrozenDictionary(c => c.Name, StringComparer.OrdinalIgnoreCase);
 
     /// <summary>Gets the supported commands, sorted by name.</summary>
-    public static IReadOnlyList<CommandSpec> Served { get; } =
-    [.. ByName.Values.Where(c => c.Group != RefusedCommands.Group).OrderBy(c => c.Name, StringComparer.Ordinal)];
+    public static IReadOnlyList<CommandSpec> Supported { get; } =
+    [.. ByName.Values.Where(c => c.Group != UnsupportedCommands.Group).OrderBy(c => c.Name, StringComparer.Ordinal)];
 
     /// <summary>Returns the definition of a command, or null if the name is unknown.</summary>
     /// <param name="name">The command name, which is matched case-insensitively.</param>
     public static CommandSpec? Find(ReadOnlySpan<byte> name)
     {
-        if (name.Length is 0 or > LongestName)
+        if (name.Length is 0 or > MaxNameLength)
             return null;
-        Span<char> text = stackalloc char[LongestName];
+        Span<char> text = stackalloc char[MaxNameLength];
         var length = Encoding.Latin1.GetChars(name, text);
         return ByName.GetAlternateLookup<ReadOnlySpan<char>>().TryGetValue(text[..length], out var spec) ? spec : null;
     }

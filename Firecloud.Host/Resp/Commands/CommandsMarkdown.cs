@@ -20,7 +20,7 @@ internal static class CommandsMarkdown
         ("server", "Server"),
     ];
 
-    private const string Head = """
+    private const string Introduction = """
         # Redis command reference
 
         This page is generated from the server's command table by `Firecloud.Host commands-md`, and a test checks that it is up to date. To enable
@@ -54,7 +54,7 @@ internal static class CommandsMarkdown
 
         """;
 
-    private static readonly (string Package, string What)[] Packages =
+    private static readonly (string Package, string Compatibility)[] Packages =
     [
         (
             "StackExchange.Redis",
@@ -78,57 +78,57 @@ internal static class CommandsMarkdown
     /// <summary>Returns the complete command reference as Markdown.</summary>
     public static string Print()
     {
-        var text = new StringBuilder(Head.ReplaceLineEndings("\n"));
-        Line(text, "");
-        Line(text, "## Compatible .NET packages");
-        Line(text, "These NuGet packages work without modification. Tests cover the features that are listed as supported.");
-        Line(text, "");
-        Line(text, "| Package | Compatibility |");
-        Line(text, "| --- | --- |");
-        foreach (var (package, what) in Packages)
-            Line(text, $"| {package} | {what} |");
-        Line(text, "");
-        Line(text, "## Firecloud-specific errors");
-        Line(text, "Redis client libraries do not automatically retry any of these errors.");
-        Line(text, "");
-        Line(text, "| Error prefix | Meaning |");
-        Line(text, "| --- | --- |");
-        foreach (var (word, meaning) in RespErrors.Words)
-            Line(text, $"| `{word}` | {meaning} |");
+        var text = new StringBuilder(Introduction.ReplaceLineEndings("\n"));
+        AppendLine(text, "");
+        AppendLine(text, "## Compatible .NET packages");
+        AppendLine(text, "These NuGet packages work without modification. Tests cover the features that are listed as supported.");
+        AppendLine(text, "");
+        AppendLine(text, "| Package | Compatibility |");
+        AppendLine(text, "| --- | --- |");
+        foreach (var (package, compatibility) in Packages)
+            AppendLine(text, $"| {package} | {compatibility} |");
+        AppendLine(text, "");
+        AppendLine(text, "## Firecloud-specific errors");
+        AppendLine(text, "Redis client libraries do not automatically retry any of these errors.");
+        AppendLine(text, "");
+        AppendLine(text, "| Error prefix | Meaning |");
+        AppendLine(text, "| --- | --- |");
+        foreach (var (word, meaning) in RespErrors.Prefixes)
+            AppendLine(text, $"| `{word}` | {meaning} |");
         foreach (var (group, title) in Groups)
         {
-            Line(text, "");
-            Line(text, $"## {title}");
-            foreach (var spec in CommandTable.Served.Where(s => s.Group == group))
+            AppendLine(text, "");
+            AppendLine(text, $"## {title}");
+            foreach (var spec in CommandTable.Supported.Where(s => s.Group == group))
                 Print(text, spec);
         }
-        Line(text, "");
-        Line(text, "## Unsupported commands");
-        Line(text, "Firecloud recognizes these commands and returns an error that suggests an alternative.");
-        Line(text, "");
-        Line(text, "| Category | Alternative | Commands |");
-        Line(text, "| --- | --- | --- |");
-        foreach (var (family, instead, names) in RefusedCommands.Families)
-            Line(text, $"| {family} | {instead} | {string.Join(", ", names)} |");
+        AppendLine(text, "");
+        AppendLine(text, "## Unsupported commands");
+        AppendLine(text, "Firecloud recognizes these commands and returns an error that suggests an alternative.");
+        AppendLine(text, "");
+        AppendLine(text, "| Category | Alternative | Commands |");
+        AppendLine(text, "| --- | --- | --- |");
+        foreach (var (family, alternative, names) in UnsupportedCommands.Families)
+            AppendLine(text, $"| {family} | {alternative} | {string.Join(", ", names)} |");
         return text.ToString();
     }
 
     private static void Print(StringBuilder text, CommandSpec spec)
     {
-        Line(text, "");
-        Line(text, $"### {spec.Name}");
-        Line(text, $"`{(spec.Name + " " + spec.Syntax).Trim()}`: {spec.Summary}");
-        var rights =
+        AppendLine(text, "");
+        AppendLine(text, $"### {spec.Name}");
+        AppendLine(text, $"`{(spec.Name + " " + spec.Syntax).Trim()}`: {spec.Summary}");
+        var permission =
             spec.Flags.HasFlag(CommandFlags.Admin) ? "admin"
             : spec.Flags.HasFlag(CommandFlags.Write) ? "write"
             : null;
-        if (rights is not null)
-            Line(text, $"- Required permission: `{rights}`.");
+        if (permission is not null)
+            AppendLine(text, $"- Required permission: `{permission}`.");
         if (spec.Atomicity is not null)
-            Line(text, $"- Atomicity: {spec.Atomicity}");
-        if (spec.Differs is not null)
-            Line(text, $"- Differences from Redis: {spec.Differs}");
+            AppendLine(text, $"- Atomicity: {spec.Atomicity}");
+        if (spec.Differences is not null)
+            AppendLine(text, $"- Differences from Redis: {spec.Differences}");
     }
 
-    private static void Line(StringBuilder text, string line) => text.Append(line).Append('\n');
+    private static void AppendLine(StringBuilder text, string line) => text.Append(line).Append('\n');
 }

@@ -6,12 +6,12 @@ namespace Firecloud.Host.Resp;
 /// <summary>Implements the Redis connection management commands, such as HELLO, AUTH and PING.</summary>
 internal static class ConnectionCommands
 {
-    private const CommandFlags Open = CommandFlags.NoAuth | CommandFlags.Fast;
+    private const CommandFlags PreAuthFlags = CommandFlags.NoAuth | CommandFlags.Fast;
     private const string Group = "connection";
 
     public static readonly CommandSpec[] All =
     [
-        new("HELLO", -1, Open)
+        new("HELLO", -1, PreAuthFlags)
         {
             Syntax = "[2 | 3 [AUTH user password] [SETNAME name]]",
             Group = Group,
@@ -19,7 +19,7 @@ internal static class ConnectionCommands
             Summary = "Selects the protocol version, and optionally authenticates the client and names the connection.",
             Run = HelloAsync,
         },
-        new("AUTH", -2, Open)
+        new("AUTH", -2, PreAuthFlags)
         {
             Syntax = "[user] password",
             Group = Group,
@@ -40,13 +40,13 @@ internal static class ConnectionCommands
             Summary = "Returns the given message.",
             Plan = call => writer => writer.Bulk(call[1].AsSpan()),
         },
-        new("QUIT", -1, Open)
+        new("QUIT", -1, PreAuthFlags)
         {
             Group = Group,
             Summary = "Closes the connection.",
             Run = Quit,
         },
-        new("RESET", 1, Open)
+        new("RESET", 1, PreAuthFlags)
         {
             Group = Group,
             Since = "6.2.0",
@@ -58,15 +58,15 @@ internal static class ConnectionCommands
             Syntax = "0",
             Group = Group,
             Summary = "Selects a database. Only database 0 exists.",
-            Differs = "Redis has 16 databases; Firecloud has one.",
+            Differences = "Redis has 16 databases; Firecloud has one.",
             Plan = Select,
         },
     ];
 
-    private static async Task<Answer> HelloAsync(CommandCall call)
+    private static async Task<ResponseWriter> HelloAsync(CommandCall call)
     {
         var (session, version) = (call.Session, (long)call.Session.Protocol);
-        if (call.Count > 1 && !call.TryInteger(1, out version))
+        if (call.Count > 1 && !call.TryGetInteger(1, out version))
             return Fail("ERR Protocol version is not an integer or out of range");
         if (version is < 2 or > 3)
             return Fail("NOPROTO unsupported protocol version");
@@ -83,13 +83,13 @@ internal static class ConnectionCommands
             }
             else if (call.Is(i, "SETNAME") && i + 1 < call.Count)
             {
-                if (ClientCommand.WhyNoName(call[i + 1]) is { } wrong)
-                    return Fail(wrong);
+                if (ClientCommand.ValidateName(call[i + 1]) is { } nameError)
+                    return Fail(nameError);
                 name = call.Text(++i);
             }
             else
             {
-                return Fail($"ERR Syntax error in HELLO option '{RespErrors.Shown(call[i])}'");
+                return Fail($"ERR Syntax error in HELLO option '{RespErrors.Excerpt(call[i])}'");
             }
         }
         if (user is null)
@@ -100,10 +100,10 @@ internal static class ConnectionCommands
                     + AccessPolicy.Remedy
             );
         }
-        if (call.Connection.LogIn(user) is { } full)
-            return Fail(full);
+        if (call.Connection.LogIn(user) is { } limitError)
+            return Fail(limitError);
         if (version == 2)
-            await call.Connection.EndPushesAsync(); // A RESP2 client would mistake push messages for responses.
+            await call.Connection.StopNotificationsAsync(); // A RESP2 client would mistake push messages for responses.
         (session.Protocol, session.Name) = ((int)version, name ?? session.Name);
         return writer => WriteHello(writer, session);
     }
@@ -128,11 +128,11 @@ internal static class ConnectionCommands
         writer.Array(0);
     }
 
-    private static async Task<Answer> AuthAsync(CommandCall call)
+    private static async Task<ResponseWriter> AuthAsync(CommandCall call)
     {
         if (call.Count > 3)
             return Fail(RespErrors.Syntax);
-        if (!call.Server.Users.Any && call.Session.Anonymous is not null && call.Count == 2)
+        if (!call.Server.Users.HasUsers && call.Session.Anonymous is not null && call.Count == 2)
         {
             return Fail(
                 "ERR AUTH <password> called without any password configured for the default user. Are you sure your configuration is correct?"
@@ -144,39 +144,39 @@ internal static class ConnectionCommands
         return writer => writer.Ok();
     }
 
-    private static async Task<Login> LogInAsync(CommandCall call, string name, byte[] password)
+    private static async Task<LoginResult> LogInAsync(CommandCall call, string name, byte[] password)
     {
         var (server, session) = (call.Server, call.Session);
-        if (!server.Users.Any)
+        if (!server.Users.HasUsers)
         {
             // As in Redis, the default user accepts any password if no users are configured. Such a login grants only the rights
             // of an anonymous client.
-            return session.Anonymous is null ? new Login(null, $"{RespErrors.WrongPassword} {AccessPolicy.Remedy}", false)
-                : name == session.Anonymous.Name ? new Login(session.Anonymous, null, false)
-                : new Login(null, RespErrors.WrongPassword, false);
+            return session.Anonymous is null ? new LoginResult(null, $"{RespErrors.WrongPassword} {AccessPolicy.Remedy}", false)
+                : name == session.Anonymous.Name ? new LoginResult(session.Anonymous, null, false)
+                : new LoginResult(null, RespErrors.WrongPassword, false);
         }
-        Login login;
+        LoginResult login;
         try
         {
-            login = await call.Connection.WhileReadingAsync(gone =>
-                server.Users.LogInAsync(name, password, (session.From as IPEndPoint)?.Address, gone)
+            login = await call.Connection.RunWhileReadingAsync(cancellationToken =>
+                server.Users.LogInAsync(name, password, (session.RemoteEndPoint as IPEndPoint)?.Address, cancellationToken)
             );
         }
         catch (OperationCanceledException)
         {
             call.Connection.Close();
             // The client either sent too much data during the login or has disconnected.
-            return new Login(null, RespErrors.TooMuchOfStranger, false);
+            return new LoginResult(null, RespErrors.UnauthenticatedInputTooLarge, false);
         }
-        server.Audit.NoteLogin(session.From, name, login);
+        server.Audit.LogLogin(session.RemoteEndPoint, name, login);
         return login;
     }
 
-    private static Answer Ping(CommandCall call)
+    private static ResponseWriter Ping(CommandCall call)
     {
         if (call.Count > 2)
             return writer => writer.Error(RespErrors.WrongArity("ping"));
-        if (call.Session.Protocol == 2 && call.Connection.Pushes.Subscriptions > 0)
+        if (call.Session.Protocol == 2 && call.Connection.Notifications.SubscriptionCount > 0)
         {
             return writer =>
             {
@@ -190,18 +190,18 @@ internal static class ConnectionCommands
         return writer => writer.Simple("PONG");
     }
 
-    private static Task<Answer> Quit(CommandCall call)
+    private static Task<ResponseWriter> Quit(CommandCall call)
     {
         call.Connection.Close();
-        return Task.FromResult<Answer>(writer => writer.Ok());
+        return Task.FromResult<ResponseWriter>(writer => writer.Ok());
     }
 
-    private static async Task<Answer> Reset(CommandCall call)
+    private static async Task<ResponseWriter> Reset(CommandCall call)
     {
         var session = call.Session;
-        (session.Protocol, session.Name, session.WantsReplies, session.Skip) = (2, "", true, 0);
+        (session.Protocol, session.Name, session.WantsReplies, session.RepliesToSkip) = (2, "", true, 0);
         TransactionCommands.Discard(call);
-        await call.Connection.EndPushesAsync();
+        await call.Connection.StopNotificationsAsync();
         if (session.Anonymous is null)
             call.Connection.LogOut();
         else if (call.Connection.LogIn(session.Anonymous) is { } error)
@@ -209,14 +209,14 @@ internal static class ConnectionCommands
         return writer => writer.Simple("RESET");
     }
 
-    private static Answer Select(CommandCall call)
+    private static ResponseWriter Select(CommandCall call)
     {
-        if (!call.TryInteger(1, out var database))
+        if (!call.TryGetInteger(1, out var database))
             return writer => writer.Error(RespErrors.NotAnInteger);
         if (database != 0)
             return writer => writer.Error("ERR DB index is out of range");
         return writer => writer.Ok();
     }
 
-    internal static Answer Fail(string error) => writer => writer.Error(error);
+    internal static ResponseWriter Fail(string error) => writer => writer.Error(error);
 }

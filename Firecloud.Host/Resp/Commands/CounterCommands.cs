@@ -6,17 +6,17 @@ namespace Firecloud.Host.Resp;
 internal static class CounterCommands
 {
     private const CommandFlags Flags = CommandFlags.Write | CommandFlags.Fast;
-    private const string Numbers = "Stored values such as +5 or 007 are accepted as integers. Redis accepts only the canonical forms 5 and 7.";
+    private const string IntegerFormatDifference = "Stored values such as +5 or 007 are accepted as integers. Redis accepts only the canonical forms 5 and 7.";
 
     private static readonly Update AddDecimal = new() { Change = UpdateChange.AddDecimal, ReturnsNew = true };
 
     public static readonly CommandSpec[] All =
     [
-        Row("INCR", 2, "key", "Increments a 64-bit integer by 1 and returns the result. A missing key is treated as 0.", _ => 1),
-        Row("DECR", 2, "key", "Decrements a 64-bit integer by 1 and returns the result.", _ => -1),
-        Row("INCRBY", 3, "key number", "Increments a 64-bit integer by the given number and returns the result.", call => call.TryInteger(2, out var number) ? number : null),
-        Row("DECRBY", 3, "key number", "Decrements a 64-bit integer by the given number and returns the result.", call =>
-            call.TryInteger(2, out var number) ? unchecked(-number) : null
+        CreateSpec("INCR", 2, "key", "Increments a 64-bit integer by 1 and returns the result. A missing key is treated as 0.", _ => 1),
+        CreateSpec("DECR", 2, "key", "Decrements a 64-bit integer by 1 and returns the result.", _ => -1),
+        CreateSpec("INCRBY", 3, "key number", "Increments a 64-bit integer by the given number and returns the result.", call => call.TryGetInteger(2, out var number) ? number : null),
+        CreateSpec("DECRBY", 3, "key number", "Decrements a 64-bit integer by the given number and returns the result.", call =>
+            call.TryGetInteger(2, out var number) ? unchecked(-number) : null
         ),
         new("INCRBYFLOAT", 3, Flags)
         {
@@ -25,25 +25,25 @@ internal static class CounterCommands
             Since = "2.6.0",
             Keys = KeyPositions.One,
             Summary = "Increments a value by a decimal number and returns the result. A missing key is treated as 0.",
-            Differs =
+            Differences =
                 "Firecloud uses exact decimal arithmetic with 28 digits, up to 17 of them after the decimal point, so 0.1 plus 0.2 is 0.3. Redis uses binary floating point, "
                 + "so its last digits may differ. Magnitudes above 1e28, inf, nan and hexadecimal numbers are refused.",
             Plan = AddFloat,
         },
     ];
 
-    private static CommandSpec Row(string name, int arity, string syntax, string summary, Func<CommandCall, long?> delta) =>
+    private static CommandSpec CreateSpec(string name, int arity, string syntax, string summary, Func<CommandCall, long?> delta) =>
         new(name, arity, Flags)
         {
             Syntax = syntax,
             Group = "string",
             Keys = KeyPositions.One,
             Summary = summary,
-            Differs = Numbers,
+            Differences = IntegerFormatDifference,
             Plan = call => Add(call, delta(call)),
         };
 
-    private static Answer Add(CommandCall call, long? delta)
+    private static ResponseWriter Add(CommandCall call, long? delta)
     {
         if (delta is not { } number)
             return writer => writer.Error(RespErrors.NotAnInteger);
@@ -62,31 +62,31 @@ internal static class CounterCommands
             writer.Integer(request.Result.Number);
         else
             writer.Error(
-                request.Result.ValueKnown && RespNumber.TryRead(request.Result.Value ?? "0"u8, out _)
+                request.Result.ValueKnown && RespNumber.TryParse(request.Result.Value ?? "0"u8, out _)
                     ? RespErrors.Overflow
                     : RespErrors.NotAnInteger
             );
     }
 
-    private static Answer AddFloat(CommandCall call)
+    private static ResponseWriter AddFloat(CommandCall call)
     {
         if (!Decimals.TryRead(call[2], out _))
             return writer => writer.Error(RespErrors.NotAFloat);
-        var request = call.Submit(call[1], Operation.Of(AddDecimal, call[2]));
+        var request = call.Submit(call[1], Operation.FromUpdate(AddDecimal, call[2]));
         return writer =>
         {
             if (request.Error is { } error)
                 writer.Error(error);
             else if (!request.Applied)
-                writer.Error(WhyNotAdded(request));
+                writer.Error(GetIncrementError(request));
             else if (request.Result.ValueKnown)
                 writer.Bulk(request.Result.Value);
             else
-                writer.Error(RespErrors.NotKept);
+                writer.Error(RespErrors.ResultUnavailable);
         };
     }
 
-    private static string WhyNotAdded(RespRequest request)
+    private static string GetIncrementError(RespRequest request)
     {
         var isNumber =
             request.Result is { ValueKnown: true, Value: var value } && (value is null || Decimals.TryRead(value, out _));

@@ -10,13 +10,13 @@ namespace Firecloud.Host.Resp;
 internal static class ExpiryCommands
 {
     private const string Group = "generic";
-    private const string Conditions =
+    private const string ConditionsDescription =
         "The options apply the change only if the key has no expiration (NX), if it has one (XX), or if the new expiration is later (GT) or earlier (LT). Returns 1 if the expiration was set, and 0 otherwise.";
 
     /// <summary>
     /// Gets the update that removes a key's expiration. The update is applied only if the key has an expiration.
     /// </summary>
-    public static Update Stay { get; } =
+    public static Update RemoveExpiry { get; } =
         new()
         {
             Change = UpdateChange.Keep,
@@ -28,32 +28,32 @@ internal static class ExpiryCommands
 
     public static readonly CommandSpec[] All =
     [
-        Ask(
+        CreateQuerySpec(
             "TTL",
             "1.0.0",
             "Returns the remaining time to live of a key, rounded to seconds. Returns -1 if the key has no expiration, and -2 if the key does not exist.",
             1000,
             isAbsolute: false
         ),
-        Ask("PTTL", "2.6.0", "Returns the remaining time to live of a key like TTL, but in milliseconds.", 1, isAbsolute: false),
-        Ask(
+        CreateQuerySpec("PTTL", "2.6.0", "Returns the remaining time to live of a key like TTL, but in milliseconds.", 1, isAbsolute: false),
+        CreateQuerySpec(
             "EXPIRETIME",
             "7.0.0",
             "Returns the expiration time of a key as a Unix timestamp in seconds. Returns -1 if the key has no expiration, and -2 if the key does not exist.",
             1000,
             isAbsolute: true
         ),
-        Ask("PEXPIRETIME", "7.0.0", "Returns the expiration time of a key like EXPIRETIME, but in milliseconds.", 1, isAbsolute: true),
-        Expire("EXPIRE", "1.0.0", "seconds", $"Sets the time to live of a key in seconds. {Conditions}", TimeForm.Seconds),
-        Expire("PEXPIRE", "2.6.0", "milliseconds", "Sets the time to live of a key like EXPIRE, but in milliseconds.", TimeForm.Milliseconds),
-        Expire(
+        CreateQuerySpec("PEXPIRETIME", "7.0.0", "Returns the expiration time of a key like EXPIRETIME, but in milliseconds.", 1, isAbsolute: true),
+        CreateExpireSpec("EXPIRE", "1.0.0", "seconds", $"Sets the time to live of a key in seconds. {ConditionsDescription}", ExpiryFormat.Seconds),
+        CreateExpireSpec("PEXPIRE", "2.6.0", "milliseconds", "Sets the time to live of a key like EXPIRE, but in milliseconds.", ExpiryFormat.Milliseconds),
+        CreateExpireSpec(
             "EXPIREAT",
             "1.2.0",
             "seconds",
-            $"Sets the expiration time of a key as a Unix timestamp in seconds. {Conditions}",
-            TimeForm.SecondsSince1970
+            $"Sets the expiration time of a key as a Unix timestamp in seconds. {ConditionsDescription}",
+            ExpiryFormat.UnixSeconds
         ),
-        Expire("PEXPIREAT", "2.6.0", "milliseconds", "Sets the expiration time of a key like EXPIREAT, but in milliseconds.", TimeForm.MillisecondsSince1970),
+        CreateExpireSpec("PEXPIREAT", "2.6.0", "milliseconds", "Sets the expiration time of a key like EXPIREAT, but in milliseconds.", ExpiryFormat.UnixMilliseconds),
         new("PERSIST", 2, CommandFlags.Write | CommandFlags.Fast)
         {
             Syntax = "key",
@@ -61,11 +61,11 @@ internal static class ExpiryCommands
             Since = "2.2.0",
             Keys = KeyPositions.One,
             Summary = "Removes the expiration of a key. Returns 1 on success, and 0 if the key does not exist or has no expiration.",
-            Plan = call => StringCommands.Flag(call.Submit(call[1], Operation.Of(Stay))),
+            Plan = call => StringCommands.RespondWithApplied(call.Submit(call[1], Operation.FromUpdate(RemoveExpiry))),
         },
     ];
 
-    private static CommandSpec Ask(string name, string since, string summary, long unitMs, bool isAbsolute) =>
+    private static CommandSpec CreateQuerySpec(string name, string since, string summary, long unitMs, bool isAbsolute) =>
         new(name, 2, CommandFlags.ReadOnly | CommandFlags.Fast)
         {
             Syntax = "key",
@@ -73,10 +73,10 @@ internal static class ExpiryCommands
             Since = since,
             Keys = KeyPositions.One,
             Summary = summary,
-            Plan = call => Tell(call, unitMs, isAbsolute),
+            Plan = call => GetExpiry(call, unitMs, isAbsolute),
         };
 
-    private static CommandSpec Expire(string name, string since, string unit, string summary, TimeForm form) =>
+    private static CommandSpec CreateExpireSpec(string name, string since, string unit, string summary, ExpiryFormat format) =>
         new(name, -3, CommandFlags.Write | CommandFlags.Fast)
         {
             Syntax = $"key {unit} [NX | XX | GT | LT]",
@@ -84,10 +84,10 @@ internal static class ExpiryCommands
             Since = since,
             Keys = KeyPositions.One,
             Summary = summary,
-            Plan = call => SetExpiry(call, form),
+            Plan = call => SetExpiry(call, format),
         };
 
-    private static Answer Tell(CommandCall call, long unitMs, bool isAbsolute)
+    private static ResponseWriter GetExpiry(CommandCall call, long unitMs, bool isAbsolute)
     {
         var get = call.Submit(call[1], GetWithExpiry);
         return writer =>
@@ -96,23 +96,23 @@ internal static class ExpiryCommands
                 writer.Error(error);
             else if (get.Result.Value is null)
                 writer.Integer(-2);
-            else if (get.Result.ExpiresAt is var at && at == 0)
+            else if (get.Result.ExpiresAt is var expiresAt && expiresAt == 0)
                 writer.Integer(-1);
             else
-                writer.Integer(Rounded(isAbsolute ? at : Math.Max(0, at - call.Server.Time.UnixMs()), unitMs));
+                writer.Integer(RoundToUnit(isAbsolute ? expiresAt : Math.Max(0, expiresAt - call.Server.Time.UnixMs()), unitMs));
         };
     }
 
-    private static long Rounded(long ms, long unitMs) => (ms / unitMs) + (2 * (ms % unitMs) >= unitMs && unitMs > 1 ? 1 : 0);
+    private static long RoundToUnit(long ms, long unitMs) => (ms / unitMs) + (2 * (ms % unitMs) >= unitMs && unitMs > 1 ? 1 : 0);
 
-    private static Answer SetExpiry(CommandCall call, TimeForm form)
+    private static ResponseWriter SetExpiry(CommandCall call, ExpiryFormat format)
     {
         var conditions = ExpiryConditions.None;
         for (var i = 3; i < call.Count; i++)
         {
-            var condition = Condition(call, i);
+            var condition = ParseCondition(call, i);
             if (condition == ExpiryConditions.None)
-                return Fail($"ERR Unsupported option {RespErrors.Shown(call[i])}");
+                return Fail($"ERR Unsupported option {RespErrors.Excerpt(call[i])}");
             conditions |= condition;
         }
         if (conditions.HasFlag(ExpiryConditions.Unset) && conditions != ExpiryConditions.Unset)
@@ -121,25 +121,25 @@ internal static class ExpiryCommands
         }
         if (conditions.HasFlag(ExpiryConditions.Later | ExpiryConditions.Earlier))
             return Fail("ERR GT and LT options at the same time are not compatible");
-        if (!call.TryInteger(2, out var number))
+        if (!call.TryGetInteger(2, out var number))
             return Fail(RespErrors.NotAnInteger);
-        if (form.At(number, call.Server.Time) is not { } time)
-            return Fail(ExpiryTime.Wrong(call));
+        if (format.ToExpiryTime(number, call.Server.Time) is not { } time)
+            return Fail(ExpiryTime.InvalidTimeError(call));
         var update = new Update
         {
-            Change = time.IsOver ? UpdateChange.Delete : UpdateChange.Keep,
+            Change = time.IsInPast ? UpdateChange.Delete : UpdateChange.Keep,
             Expiry = ExpiryRule.At,
             ExpiryIf = conditions,
         };
-        return StringCommands.Flag(call.Submit(call[1], time.On(Operation.Of(update))));
+        return StringCommands.RespondWithApplied(call.Submit(call[1], time.ApplyTo(Operation.FromUpdate(update))));
     }
 
-    private static ExpiryConditions Condition(CommandCall call, int index) =>
+    private static ExpiryConditions ParseCondition(CommandCall call, int index) =>
         call.Is(index, "NX") ? ExpiryConditions.Unset
         : call.Is(index, "XX") ? ExpiryConditions.Set
         : call.Is(index, "GT") ? ExpiryConditions.Later
         : call.Is(index, "LT") ? ExpiryConditions.Earlier
         : ExpiryConditions.None;
 
-    private static Answer Fail(string error) => writer => writer.Error(error);
+    private static ResponseWriter Fail(string error) => writer => writer.Error(error);
 }

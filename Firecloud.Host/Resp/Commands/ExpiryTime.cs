@@ -8,33 +8,33 @@ namespace Firecloud.Host.Resp;
 /// </summary>
 /// <param name="UnitMs">The length of one unit of the argument, in milliseconds.</param>
 /// <param name="IsAbsolute">True if the argument is a Unix timestamp, false if it is relative to the current time.</param>
-internal readonly record struct TimeForm(long UnitMs, bool IsAbsolute)
+internal readonly record struct ExpiryFormat(long UnitMs, bool IsAbsolute)
 {
     /// <summary>Gets the format of the EX option, a relative time in seconds.</summary>
-    public static TimeForm Seconds => new(1000, false);
+    public static ExpiryFormat Seconds => new(1000, false);
 
     /// <summary>Gets the format of the PX option, a relative time in milliseconds.</summary>
-    public static TimeForm Milliseconds => new(1, false);
+    public static ExpiryFormat Milliseconds => new(1, false);
 
     /// <summary>Gets the format of the EXAT option, a Unix timestamp in seconds.</summary>
-    public static TimeForm SecondsSince1970 => new(1000, true);
+    public static ExpiryFormat UnixSeconds => new(1000, true);
 
     /// <summary>Gets the format of the PXAT option, a Unix timestamp in milliseconds.</summary>
-    public static TimeForm MillisecondsSince1970 => new(1, true);
+    public static ExpiryFormat UnixMilliseconds => new(1, true);
 
     /// <summary>Returns the time format of the option EX, PX, EXAT or PXAT, or null for any other option.</summary>
-    public static TimeForm? Of(ReadOnlySpan<byte> option) =>
+    public static ExpiryFormat? FromOption(ReadOnlySpan<byte> option) =>
         CommandCall.Is(option, "EX") ? Seconds
         : CommandCall.Is(option, "PX") ? Milliseconds
-        : CommandCall.Is(option, "EXAT") ? SecondsSince1970
-        : CommandCall.Is(option, "PXAT") ? MillisecondsSince1970
+        : CommandCall.Is(option, "EXAT") ? UnixSeconds
+        : CommandCall.Is(option, "PXAT") ? UnixMilliseconds
         : null;
 
     /// <summary>Converts a command argument to an expiry time.</summary>
     /// <param name="number">The argument, in the unit of this option.</param>
     /// <param name="clock">The clock against which a relative time is checked for overflow.</param>
     /// <returns>The expiry time, or null if it is out of range.</returns>
-    public ExpiryTime? At(long number, TimeProvider clock)
+    public ExpiryTime? ToExpiryTime(long number, TimeProvider clock)
     {
         if (number > long.MaxValue / UnitMs || number < long.MinValue / UnitMs)
             return null;
@@ -45,36 +45,36 @@ internal readonly record struct TimeForm(long UnitMs, bool IsAbsolute)
 
 /// <summary>An absolute or relative expiration time.</summary>
 /// <param name="Ms">The Unix timestamp or the relative time, in milliseconds.</param>
-/// <param name="FromNow">
+/// <param name="IsRelative">
 /// True if the time is relative. The key's owner resolves a relative time with its own clock when it applies the operation,
 /// because the local clock may be wrong.
 /// </param>
-internal readonly record struct ExpiryTime(long Ms, bool FromNow)
+internal readonly record struct ExpiryTime(long Ms, bool IsRelative)
 {
     /// <summary>True if the time is zero or negative, and is therefore in the past on every node's clock.</summary>
-    public bool IsOver => Ms <= 0;
+    public bool IsInPast => Ms <= 0;
 
     /// <summary>Parses an expiration argument that must be positive.</summary>
     /// <param name="call">The command that contains the argument.</param>
     /// <param name="index">The index of the expiration argument.</param>
-    /// <param name="form">The format of the expiration argument.</param>
+    /// <param name="format">The format of the expiration argument.</param>
     /// <param name="time">Receives the parsed expiration time.</param>
     /// <returns>The error to return to the client, or null if the argument is valid.</returns>
-    public static string? TryRead(CommandCall call, int index, TimeForm form, out ExpiryTime time)
+    public static string? Parse(CommandCall call, int index, ExpiryFormat format, out ExpiryTime time)
     {
         time = default;
-        if (!call.TryInteger(index, out var number))
+        if (!call.TryGetInteger(index, out var number))
             return RespErrors.NotAnInteger;
-        if (number <= 0 || form.At(number, call.Server.Time) is not { } read)
-            return Wrong(call);
-        time = read;
+        if (number <= 0 || format.ToExpiryTime(number, call.Server.Time) is not { } parsed)
+            return InvalidTimeError(call);
+        time = parsed;
         return null;
     }
 
     /// <summary>Returns the Redis error for an expiration time that is out of range.</summary>
-    public static string Wrong(CommandCall call) => $"ERR invalid expire time in '{call.Spec.LowerName}' command";
+    public static string InvalidTimeError(CommandCall call) => $"ERR invalid expire time in '{call.Spec.LowerName}' command";
 
     /// <summary>Returns a copy of the operation that carries this expiration time.</summary>
     /// <param name="operation">A put operation, or an update whose expiry rule sets an expiration.</param>
-    public Operation On(Operation operation) => operation with { ExpiresAt = Math.Max(1, Ms), ExpiresFromNow = FromNow };
+    public Operation ApplyTo(Operation operation) => operation with { ExpiresAt = Math.Max(1, Ms), ExpiresFromNow = IsRelative };
 }

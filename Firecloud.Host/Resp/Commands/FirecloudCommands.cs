@@ -8,7 +8,7 @@ namespace Firecloud.Host.Resp;
 internal static class FirecloudCommands
 {
     private const string Group = "firecloud";
-    private static readonly TimeSpan Patience = TimeSpan.FromSeconds(2);
+    private static readonly TimeSpan StatusTimeout = TimeSpan.FromSeconds(2);
 
     public static readonly CommandSpec[] All =
     [
@@ -50,7 +50,7 @@ internal static class FirecloudCommands
         MemberCommand.Spec,
     ];
 
-    private static Answer Get(CommandCall call)
+    private static ResponseWriter Get(CommandCall call)
     {
         var get = call.Submit(call[1], Operation.Get);
         return writer =>
@@ -66,39 +66,39 @@ internal static class FirecloudCommands
         };
     }
 
-    private static Answer CompareAndSet(CommandCall call)
+    private static ResponseWriter CompareAndSet(CommandCall call)
     {
         if (!EntryVersion.TryParse(call.Text(2), out var version))
         {
             return writer =>
                 writer.Error(
-                    $"ERR '{RespErrors.Shown(call[2])}' is not a valid version. Use a version returned by FIRECLOUD.GET, or 'none' for a key that does not exist."
+                    $"ERR '{RespErrors.Excerpt(call[2])}' is not a valid version. Use a version returned by FIRECLOUD.GET, or 'none' for a key that does not exist."
                 );
         }
-        var swap = call.Submit(call[1], Operation.CompareAndSet(version, call[3]));
+        var request = call.Submit(call[1], Operation.CompareAndSet(version, call[3]));
         return writer =>
         {
-            if (swap.Error is { } error)
+            if (request.Error is { } error)
                 writer.Error(error);
-            else if (swap.Applied)
-                writer.Bulk(swap.Result.Version.ToString());
+            else if (request.Applied)
+                writer.Bulk(request.Result.Version.ToString());
             else
                 writer.Null();
         };
     }
 
-    private static async Task<Answer> StatusAsync(CommandCall call, Action<RespWriter, NodeStatus> write)
+    private static async Task<ResponseWriter> StatusAsync(CommandCall call, Action<RespWriter, NodeStatus> write)
     {
         try
         {
-            var status = await call.Server.Node.StatusAsync(Patience).WaitAsync(call.Server.Stopping);
+            var status = await call.Server.Node.StatusAsync(StatusTimeout).WaitAsync(call.Server.Stopping);
             return writer => write(writer, status);
         }
         catch (AskTimeoutException)
         {
             return writer =>
                 writer.Error(
-                    $"TIMEDOUT {call.Spec.Name}: the node did not report its status within {Patience.TotalSeconds:0} s. Retry the command."
+                    $"TIMEDOUT {call.Spec.Name}: the node did not report its status within {StatusTimeout.TotalSeconds:0} s. Retry the command."
                 );
         }
     }

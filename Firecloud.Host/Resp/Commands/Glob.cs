@@ -15,74 +15,74 @@ internal static class Glob
     /// <param name="ignoreCase">True to ignore the case of ASCII letters.</param>
     public static bool Matches(ReadOnlySpan<byte> pattern, ReadOnlySpan<byte> text, bool ignoreCase = false)
     {
-        var (at, place) = (0, 0);
+        var (patternIndex, textIndex) = (0, 0);
         // The backtracking point: the pattern position after the last asterisk, and the end of the text that the asterisk has
         // consumed.
-        var (star, from) = (-1, 0);
-        while (place < text.Length)
+        var (afterStar, starTextEnd) = (-1, 0);
+        while (textIndex < text.Length)
         {
-            if (at < pattern.Length && pattern[at] == '*')
+            if (patternIndex < pattern.Length && pattern[patternIndex] == '*')
             {
-                (star, from) = (++at, place);
+                (afterStar, starTextEnd) = (++patternIndex, textIndex);
                 continue;
             }
-            var next = at;
-            if (at < pattern.Length && One(pattern, ref next, text[place], ignoreCase))
+            var next = patternIndex;
+            if (patternIndex < pattern.Length && MatchElement(pattern, ref next, text[textIndex], ignoreCase))
             {
-                (at, place) = (next, place + 1);
+                (patternIndex, textIndex) = (next, textIndex + 1);
                 continue;
             }
-            if (star < 0)
+            if (afterStar < 0)
                 return false;
-            (at, place) = (star, ++from);
+            (patternIndex, textIndex) = (afterStar, ++starTextEnd);
         }
-        return pattern[at..].IndexOfAnyExcept((byte)'*') < 0;
+        return pattern[patternIndex..].IndexOfAnyExcept((byte)'*') < 0;
     }
 
     // Matches one byte against the pattern element at the given position, and advances the position past that element.
-    private static bool One(ReadOnlySpan<byte> pattern, ref int at, byte value, bool ignoreCase)
+    private static bool MatchElement(ReadOnlySpan<byte> pattern, ref int patternIndex, byte value, bool ignoreCase)
     {
-        switch (pattern[at])
+        switch (pattern[patternIndex])
         {
             case (byte)'?':
-                at++;
+                patternIndex++;
                 return true;
             case (byte)'[':
-                return Class(pattern, ref at, Fold(value, ignoreCase), ignoreCase);
-            case (byte)'\\' when at + 1 < pattern.Length:
-                at++;
+                return MatchCharacterClass(pattern, ref patternIndex, FoldCase(value, ignoreCase), ignoreCase);
+            case (byte)'\\' when patternIndex + 1 < pattern.Length:
+                patternIndex++;
                 break;
         }
-        return Fold(pattern[at++], ignoreCase) == Fold(value, ignoreCase);
+        return FoldCase(pattern[patternIndex++], ignoreCase) == FoldCase(value, ignoreCase);
     }
 
     // Matches one byte against a character class. An unterminated class extends to the end of the pattern.
-    private static bool Class(ReadOnlySpan<byte> pattern, ref int at, byte value, bool ignoreCase)
+    private static bool MatchCharacterClass(ReadOnlySpan<byte> pattern, ref int patternIndex, byte value, bool ignoreCase)
     {
-        at++;
-        var negated = at < pattern.Length && pattern[at] == '^';
+        patternIndex++;
+        var negated = patternIndex < pattern.Length && pattern[patternIndex] == '^';
         if (negated)
-            at++;
+            patternIndex++;
         var found = false;
-        for (; at < pattern.Length && pattern[at] != ']'; at++)
+        for (; patternIndex < pattern.Length && pattern[patternIndex] != ']'; patternIndex++)
         {
-            if (pattern[at] == '\\' && at + 1 < pattern.Length)
-                at++;
-            var (low, high) = (Fold(pattern[at], ignoreCase), Fold(pattern[at], ignoreCase));
-            if (at + 2 < pattern.Length && pattern[at + 1] == '-')
+            if (pattern[patternIndex] == '\\' && patternIndex + 1 < pattern.Length)
+                patternIndex++;
+            var (low, high) = (FoldCase(pattern[patternIndex], ignoreCase), FoldCase(pattern[patternIndex], ignoreCase));
+            if (patternIndex + 2 < pattern.Length && pattern[patternIndex + 1] == '-')
             {
-                at += 2;
-                high = Fold(pattern[at], ignoreCase);
+                patternIndex += 2;
+                high = FoldCase(pattern[patternIndex], ignoreCase);
                 if (low > high)
                     (low, high) = (high, low);
             }
             found |= value >= low && value <= high;
         }
-        if (at < pattern.Length)
-            at++;
+        if (patternIndex < pattern.Length)
+            patternIndex++;
         return found != negated;
     }
 
-    private static byte Fold(byte value, bool ignoreCase) =>
+    private static byte FoldCase(byte value, bool ignoreCase) =>
         ignoreCase && value is >= (byte)'A' and <= (byte)'Z' ? (byte)(value + 32) : value;
 }

@@ -11,8 +11,8 @@ internal static class HashCommands
     private const string Group = "hash";
     private const CommandFlags Write = CommandFlags.Write | CommandFlags.Fast;
     // The maximum cost of an HSCAN, measured as the pattern length times the hash size in bytes.
-    private const long MostCompared = 64 << 20;
-    private const string Sorted = "Fields are returned in bytewise order of their names.";
+    private const long MaxMatchCost = 64 << 20;
+    private const string FieldOrderDifference = "Fields are returned in bytewise order of their names.";
 
     public static readonly CommandSpec[] All =
     [
@@ -23,7 +23,7 @@ internal static class HashCommands
             Since = "2.0.0",
             Keys = KeyPositions.One,
             Summary = "Sets one or more fields of a hash and returns the number of fields that were added.",
-            Differs =
+            Differences =
                 "A hash is stored as a single value, so its total size, including 8 bytes of overhead per field, is limited by `limits.value` (1 MiB by default). "
                 + "Every change rewrites the entire hash. Use separate keys for large amounts of data.",
             Plan = call => Set(call, (writer, request) => writer.Integer(request.Result.Number)),
@@ -45,7 +45,7 @@ internal static class HashCommands
             Keys = KeyPositions.One,
             Summary = "Sets a field only if it does not exist. Returns 1 if the field was set, and 0 otherwise.",
             Plan = call =>
-                Change(call, UpdateChange.HashSetAbsent, [(call[2], call[3])], (writer, request) => writer.Flag(request.Applied)),
+                UpdateFields(call, UpdateChange.HashSetAbsent, [(call[2], call[3])], (writer, request) => writer.Flag(request.Applied)),
         },
         new("HDEL", -3, Write)
         {
@@ -55,7 +55,7 @@ internal static class HashCommands
             Keys = KeyPositions.One,
             Summary = "Removes fields from a hash and returns the number of removed fields. Removing the last field deletes the key.",
             Plan = call =>
-                Change(
+                UpdateFields(
                     call,
                     UpdateChange.HashRemove,
                     call.Arguments.Skip(2).Select(name => (name, Array.Empty<byte>())),
@@ -69,7 +69,7 @@ internal static class HashCommands
             Since = "2.0.0",
             Keys = KeyPositions.One,
             Summary = "Increments a field by an integer and returns the result. A missing field is treated as 0.",
-            Plan = Add,
+            Plan = Increment,
         },
         new("HINCRBYFLOAT", 4, Write)
         {
@@ -78,10 +78,10 @@ internal static class HashCommands
             Since = "2.6.0",
             Keys = KeyPositions.One,
             Summary = "Increments a field by a decimal number and returns the result. A missing field is treated as 0.",
-            Differs = "Firecloud uses exact decimal arithmetic, as in INCRBYFLOAT.",
-            Plan = AddFloat,
+            Differences = "Firecloud uses exact decimal arithmetic, as in INCRBYFLOAT.",
+            Plan = IncrementFloat,
         },
-        Ask("HGET", 3, "key field", "2.0.0", "Returns the value of a field, or null if the field does not exist.", null, (writer, hash, call) =>
+        CreateReadSpec("HGET", 3, "key field", "2.0.0", "Returns the value of a field, or null if the field does not exist.", null, (writer, hash, call) =>
         {
             var fields = new HashFields(hash);
             if (fields.Find(call[2]))
@@ -89,35 +89,35 @@ internal static class HashCommands
             else
                 writer.Null();
         }),
-        Ask("HMGET", -3, "key field [field …]", "2.0.0", "Returns the values of the given fields, with null for each field that does not exist.", null, Several),
-        Ask("HGETALL", 2, "key", "2.0.0", "Returns all fields of a hash and their values.", Sorted, (writer, hash, _) =>
+        CreateReadSpec("HMGET", -3, "key field [field …]", "2.0.0", "Returns the values of the given fields, with null for each field that does not exist.", null, WriteFieldValues),
+        CreateReadSpec("HGETALL", 2, "key", "2.0.0", "Returns all fields of a hash and their values.", FieldOrderDifference, (writer, hash, _) =>
         {
-            writer.Map(Count(hash));
-            for (var fields = new HashFields(hash); fields.Next(); )
+            writer.Map(CountFields(hash));
+            for (var fields = new HashFields(hash); fields.MoveNext(); )
             {
                 writer.Bulk(fields.Name);
                 writer.Bulk(fields.Value);
             }
         }),
-        Ask("HKEYS", 2, "key", "2.0.0", "Returns the names of all fields of a hash.", Sorted, (writer, hash, _) =>
+        CreateReadSpec("HKEYS", 2, "key", "2.0.0", "Returns the names of all fields of a hash.", FieldOrderDifference, (writer, hash, _) =>
         {
-            writer.Array(Count(hash));
-            for (var fields = new HashFields(hash); fields.Next(); )
+            writer.Array(CountFields(hash));
+            for (var fields = new HashFields(hash); fields.MoveNext(); )
                 writer.Bulk(fields.Name);
         }),
-        Ask("HVALS", 2, "key", "2.0.0", "Returns the values of all fields of a hash.", Sorted, (writer, hash, _) =>
+        CreateReadSpec("HVALS", 2, "key", "2.0.0", "Returns the values of all fields of a hash.", FieldOrderDifference, (writer, hash, _) =>
         {
-            writer.Array(Count(hash));
-            for (var fields = new HashFields(hash); fields.Next(); )
+            writer.Array(CountFields(hash));
+            for (var fields = new HashFields(hash); fields.MoveNext(); )
                 writer.Bulk(fields.Value);
         }),
-        Ask("HLEN", 2, "key", "2.0.0", "Returns the number of fields in a hash.", null, (writer, hash, _) => writer.Integer(Count(hash))),
-        Ask("HEXISTS", 3, "key field", "2.0.0", "Returns 1 if the field exists, and 0 otherwise.", null, (writer, hash, call) =>
+        CreateReadSpec("HLEN", 2, "key", "2.0.0", "Returns the number of fields in a hash.", null, (writer, hash, _) => writer.Integer(CountFields(hash))),
+        CreateReadSpec("HEXISTS", 3, "key field", "2.0.0", "Returns 1 if the field exists, and 0 otherwise.", null, (writer, hash, call) =>
         {
             var fields = new HashFields(hash);
             writer.Flag(fields.Find(call[2]));
         }),
-        Ask("HSTRLEN", 3, "key field", "3.2.0", "Returns the length of a field's value in bytes, or 0 if the field does not exist.", null, (writer, hash, call) =>
+        CreateReadSpec("HSTRLEN", 3, "key field", "3.2.0", "Returns the length of a field's value in bytes, or 0 if the field does not exist.", null, (writer, hash, call) =>
         {
             var fields = new HashFields(hash);
             writer.Integer(fields.Find(call[2]) ? fields.Value.Length : 0);
@@ -129,21 +129,21 @@ internal static class HashCommands
             Since = "2.8.0",
             Keys = KeyPositions.One,
             Summary = "Returns the fields of a hash and their values. One call returns all matching fields, so the returned cursor is always 0.",
-            Differs = Sorted + " NOVALUES requires Redis 7.4 or later.",
+            Differences = FieldOrderDifference + " NOVALUES requires Redis 7.4 or later.",
             Plan = Scan,
         },
     ];
 
-    private delegate void Tell(RespWriter writer, ReadOnlySpan<byte> hash, CommandCall call);
+    private delegate void HashResponseWriter(RespWriter writer, ReadOnlySpan<byte> hash, CommandCall call);
 
-    private static CommandSpec Ask(
+    private static CommandSpec CreateReadSpec(
         string name,
         int arity,
         string syntax,
         string since,
         string summary,
-        string? differs,
-        Tell tell
+        string? differences,
+        HashResponseWriter writeResponse
     ) =>
         new(name, arity, CommandFlags.ReadOnly | CommandFlags.Fast)
         {
@@ -152,11 +152,11 @@ internal static class HashCommands
             Since = since,
             Keys = KeyPositions.One,
             Summary = summary,
-            Differs = differs,
-            Plan = call => Read(call, tell),
+            Differences = differences,
+            Plan = call => Read(call, writeResponse),
         };
 
-    private static Answer Read(CommandCall call, Tell tell)
+    private static ResponseWriter Read(CommandCall call, HashResponseWriter writeResponse)
     {
         var get = call.Submit(call[1], Operation.Get);
         return writer =>
@@ -164,62 +164,62 @@ internal static class HashCommands
             if (get.Error is { } error)
                 writer.Error(error);
             else
-                tell(writer, get.Result.Value, call);
+                writeResponse(writer, get.Result.Value, call);
         };
     }
 
-    private static Answer Set(CommandCall call, Action<RespWriter, RespRequest> tell) =>
+    private static ResponseWriter Set(CommandCall call, Action<RespWriter, RespRequest> writeResponse) =>
         call.Count % 2 != 0
             ? Fail(RespErrors.WrongArity(call.Spec.LowerName))
-            : Change(
+            : UpdateFields(
                 call,
                 UpdateChange.HashSet,
                 Enumerable.Range(1, (call.Count - 2) / 2).Select(i => (call[2 * i], call[(2 * i) + 1])),
-                tell
+                writeResponse
             );
 
-    private static Answer Change(
+    private static ResponseWriter UpdateFields(
         CommandCall call,
         UpdateChange change,
         IEnumerable<(byte[] Name, byte[] Value)> fields,
-        Action<RespWriter, RespRequest> tell,
+        Action<RespWriter, RespRequest> writeResponse,
         bool returnsNew = false
     )
     {
         var update = new Update { Change = change, ReturnsNew = returnsNew };
-        var request = call.Submit(call[1], Operation.Of(update, HashValue.Of(fields)));
+        var request = call.Submit(call[1], Operation.FromUpdate(update, HashValue.Encode(fields)));
         return writer =>
         {
             if (request.Error is { } error)
                 writer.Error(error);
             else if (request.Result.Outcome == Outcome.TooLarge)
-                writer.Error(RespErrors.TooLong(call));
+                writer.Error(RespErrors.ValueTooLong(call));
             else
-                tell(writer, request);
+                writeResponse(writer, request);
         };
     }
 
-    private static Answer Add(CommandCall call)
+    private static ResponseWriter Increment(CommandCall call)
     {
-        if (!call.TryInteger(3, out _))
+        if (!call.TryGetInteger(3, out _))
             return Fail(RespErrors.NotAnInteger);
-        return Change(call, UpdateChange.HashAdd, [(call[2], call[3])], (writer, request) =>
+        return UpdateFields(call, UpdateChange.HashAdd, [(call[2], call[3])], (writer, request) =>
         {
             var fields = new HashFields(request.Result.Value);
             if (request.Applied)
                 writer.Integer(request.Result.Number);
-            else if (fields.Find(call[2]) && RespNumber.TryRead(fields.Value, out _))
+            else if (fields.Find(call[2]) && RespNumber.TryParse(fields.Value, out _))
                 writer.Error(RespErrors.Overflow);
             else
                 writer.Error("ERR hash value is not an integer");
         });
     }
 
-    private static Answer AddFloat(CommandCall call)
+    private static ResponseWriter IncrementFloat(CommandCall call)
     {
         if (!Decimals.TryRead(call[3], out _))
             return Fail(RespErrors.NotAFloat);
-        return Change(
+        return UpdateFields(
             call,
             UpdateChange.HashAddDecimal,
             [(call[2], call[3])],
@@ -231,39 +231,39 @@ internal static class HashCommands
                 else if (request.Result.ValueKnown && fields.Find(call[2]))
                     writer.Bulk(fields.Value);
                 else
-                    writer.Error(RespErrors.NotKept);
+                    writer.Error(RespErrors.ResultUnavailable);
             },
             returnsNew: true
         );
     }
 
-    private static void Several(RespWriter writer, ReadOnlySpan<byte> hash, CommandCall call)
+    private static void WriteFieldValues(RespWriter writer, ReadOnlySpan<byte> hash, CommandCall call)
     {
         var (found, bytes) = (new byte[]?[call.Count], 0L);
         var fields = new HashFields(hash);
         // Looking up the fields in the hash's sort order finds all of them in one pass. A field that is requested twice is copied
         // only once.
-        var before = 0;
+        var previousIndex = 0;
         foreach (var i in Enumerable.Range(2, call.Count - 2).OrderBy(i => call[i], HashValue.ByName))
         {
             // Reject duplicate fields in a transaction, because EXEC limits its response size by the size of the values that its
             // commands read.
-            if (call.Collected is not null && before > 0 && call[before].AsSpan().SequenceEqual(call[i]))
+            if (call.TransactionRequests is not null && previousIndex > 0 && call[previousIndex].AsSpan().SequenceEqual(call[i]))
             {
                 writer.Error("ERR HMGET cannot request the same field twice inside a transaction.");
                 return;
             }
             found[i] =
                 !fields.Find(call[i]) ? null
-                : before > 0 && call[before].AsSpan().SequenceEqual(call[i]) ? found[before]
+                : previousIndex > 0 && call[previousIndex].AsSpan().SequenceEqual(call[i]) ? found[previousIndex]
                 : fields.Value.ToArray();
             bytes += found[i]?.Length ?? 0;
-            before = i;
+            previousIndex = i;
         }
-        var most = call.Server.Settings.MaxOutputBytes;
-        if (bytes > most)
+        var maxBytes = call.Server.Settings.MaxOutputBytes;
+        if (bytes > maxBytes)
         {
-            writer.Error($"ERR HMGET would return {bytes} bytes, but the limit is {most} (firecloud.resp.max-output).");
+            writer.Error($"ERR HMGET would return {bytes} bytes, but the limit is {maxBytes} (firecloud.resp.max-output).");
             return;
         }
         writer.Array(call.Count - 2);
@@ -271,16 +271,16 @@ internal static class HashCommands
             writer.Bulk(found[i]);
     }
 
-    private static Answer Scan(CommandCall call)
+    private static ResponseWriter Scan(CommandCall call)
     {
-        if (!call.TryInteger(2, out var cursor) || cursor < 0)
+        if (!call.TryGetInteger(2, out var cursor) || cursor < 0)
             return Fail("ERR invalid cursor");
-        var (pattern, hasValues) = (default(byte[]), true);
+        var (pattern, includeValues) = (default(byte[]), true);
         for (var i = 3; i < call.Count; i++)
         {
             if (call.Is(i, "NOVALUES"))
             {
-                hasValues = false;
+                includeValues = false;
             }
             else if (call.Is(i, "MATCH") && i + 1 < call.Count)
             {
@@ -288,7 +288,7 @@ internal static class HashCommands
             }
             else if (call.Is(i, "COUNT") && i + 1 < call.Count)
             {
-                if (!call.TryInteger(++i, out var count))
+                if (!call.TryGetInteger(++i, out var count))
                     return Fail(RespErrors.NotAnInteger);
                 if (count < 1)
                     return Fail(RespErrors.Syntax);
@@ -301,37 +301,37 @@ internal static class HashCommands
         return Read(call, (writer, hash, _) =>
         {
             // Limit the cost of matching, which grows with the product of the pattern length and the hash size.
-            if ((long)(pattern?.Length ?? 0) * hash.Length > MostCompared)
+            if ((long)(pattern?.Length ?? 0) * hash.Length > MaxMatchCost)
             {
                 writer.Error($"ERR A pattern of {pattern!.Length} bytes is too long to match against a hash of {hash.Length} bytes. Use a shorter pattern.");
                 return;
             }
             var count = 0;
-            for (var fields = new HashFields(hash); fields.Next(); )
-                count += IsMeant(fields.Name) ? 1 : 0;
+            for (var fields = new HashFields(hash); fields.MoveNext(); )
+                count += IsMatch(fields.Name) ? 1 : 0;
             writer.Array(2);
             writer.Bulk("0");
-            writer.Array(hasValues ? 2 * count : count);
-            for (var fields = new HashFields(hash); fields.Next(); )
+            writer.Array(includeValues ? 2 * count : count);
+            for (var fields = new HashFields(hash); fields.MoveNext(); )
             {
-                if (!IsMeant(fields.Name))
+                if (!IsMatch(fields.Name))
                     continue;
                 writer.Bulk(fields.Name);
-                if (hasValues)
+                if (includeValues)
                     writer.Bulk(fields.Value);
             }
         });
 
-        bool IsMeant(ReadOnlySpan<byte> name) => pattern is null || Glob.Matches(pattern, name);
+        bool IsMatch(ReadOnlySpan<byte> name) => pattern is null || Glob.Matches(pattern, name);
     }
 
-    private static int Count(ReadOnlySpan<byte> hash)
+    private static int CountFields(ReadOnlySpan<byte> hash)
     {
         var count = 0;
-        for (var fields = new HashFields(hash); fields.Next(); )
+        for (var fields = new HashFields(hash); fields.MoveNext(); )
             count++;
         return count;
     }
 
-    private static Answer Fail(string error) => writer => writer.Error(error);
+    private static ResponseWriter Fail(string error) => writer => writer.Error(error);
 }

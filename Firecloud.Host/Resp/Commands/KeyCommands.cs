@@ -6,7 +6,7 @@ namespace Firecloud.Host.Resp;
 internal static class KeyCommands
 {
     private const string Group = "generic";
-    private const string EachByItself = "Atomic per key only. Each key is processed independently at some point between the request and the response.";
+    private const string PerKeyAtomicity = "Atomic per key only. Each key is processed independently at some point between the request and the response.";
 
     private const CommandFlags Write = CommandFlags.Write;
     private const CommandFlags Read = CommandFlags.ReadOnly;
@@ -14,7 +14,7 @@ internal static class KeyCommands
 
     // This delete reports whether the key existed without returning its value, because many large values could exceed the
     // client's memory limit.
-    private static readonly Operation DeletePresent = Operation.Of(new Update { Change = UpdateChange.Delete });
+    private static readonly Operation DeleteIfExists = Operation.FromUpdate(new Update { Change = UpdateChange.Delete });
 
     public static readonly CommandSpec[] All =
     [
@@ -24,7 +24,7 @@ internal static class KeyCommands
             Group = Group,
             Keys = KeyPositions.All,
             Summary = "Deletes the given keys and returns the number of keys that existed.",
-            Atomicity = EachByItself + " If only some of the deletions succeed, the command returns PARTIAL or UNKNOWN.",
+            Atomicity = PerKeyAtomicity + " If only some of the deletions succeed, the command returns PARTIAL or UNKNOWN.",
             Plan = Delete,
         },
         new("UNLINK", -2, Write | Fast)
@@ -34,7 +34,7 @@ internal static class KeyCommands
             Since = "4.0.0",
             Keys = KeyPositions.All,
             Summary = "Deletes the given keys. This command is an alias of DEL.",
-            Atomicity = EachByItself + " If only some of the deletions succeed, the command returns PARTIAL or UNKNOWN.",
+            Atomicity = PerKeyAtomicity + " If only some of the deletions succeed, the command returns PARTIAL or UNKNOWN.",
             Plan = Delete,
         },
         new("DELIFEQ", 3, Write | Fast)
@@ -44,8 +44,8 @@ internal static class KeyCommands
             Since = "9.0.0",
             Keys = KeyPositions.One,
             Summary = "Deletes a key only if it has the given value. Returns 1 if the key was deleted, and 0 otherwise.",
-            Differs = "This command comes from Valkey and does not exist in Redis 7.",
-            Plan = call => StringCommands.Flag(call.Submit(call[1], Operation.CompareAndSet(call[2], null))),
+            Differences = "This command comes from Valkey and does not exist in Redis 7.",
+            Plan = call => StringCommands.RespondWithApplied(call.Submit(call[1], Operation.CompareAndSet(call[2], null))),
         },
         new("DELEX", -2, Write | Fast)
         {
@@ -54,7 +54,7 @@ internal static class KeyCommands
             Since = "8.4.0",
             Keys = KeyPositions.One,
             Summary = "Deletes a key if its value or digest equals (IFEQ, IFDEQ) or differs from (IFNE, IFDNE) the argument. Returns 1 if the key was deleted, and 0 otherwise.",
-            Differs = "This command requires Redis 8.4 or later.",
+            Differences = "This command requires Redis 8.4 or later.",
             Plan = DeleteIf,
         },
         new("EXISTS", -2, Read | Fast)
@@ -63,8 +63,8 @@ internal static class KeyCommands
             Group = Group,
             Keys = KeyPositions.All,
             Summary = "Returns how many of the given keys exist. A key that is listed twice is counted twice.",
-            Atomicity = EachByItself,
-            Plan = Count,
+            Atomicity = PerKeyAtomicity,
+            Plan = CountExisting,
         },
         new("TOUCH", -2, Read | Fast)
         {
@@ -73,8 +73,8 @@ internal static class KeyCommands
             Since = "3.2.1",
             Keys = KeyPositions.All,
             Summary = "Returns how many of the given keys exist, like EXISTS. It has no other effect, because Firecloud never evicts keys.",
-            Atomicity = EachByItself,
-            Plan = Count,
+            Atomicity = PerKeyAtomicity,
+            Plan = CountExisting,
         },
         new("TYPE", 2, Read | Fast)
         {
@@ -91,7 +91,7 @@ internal static class KeyCommands
             Keys = new KeyPositions(1, 2, 1),
             Summary = "Supported only if both names are the same, in which case it returns OK if the key exists. Any other rename is refused.",
             Atomicity = "The command never modifies a key.",
-            Differs = "Firecloud cannot change two keys atomically. Use COPY followed by DEL instead.",
+            Differences = "Firecloud cannot change two keys atomically. Use COPY followed by DEL instead.",
             Plan = call => RenameToItself(call, writer => writer.Ok()),
         },
         new("RENAMENX", 3, Write | Fast)
@@ -101,7 +101,7 @@ internal static class KeyCommands
             Keys = new KeyPositions(1, 2, 1),
             Summary = "Supported only if both names are the same, in which case it returns 0 if the key exists. Any other rename is refused.",
             Atomicity = "The command never modifies a key.",
-            Differs = "Firecloud cannot change two keys atomically. Use COPY followed by DEL instead.",
+            Differences = "Firecloud cannot change two keys atomically. Use COPY followed by DEL instead.",
             Plan = call => RenameToItself(call, writer => writer.Flag(false)),
         },
         new("COPY", -3, Write)
@@ -113,24 +113,24 @@ internal static class KeyCommands
             Summary =
                 "Copies a value and its expiration to another key. Returns 1 on success, and 0 if the source does not exist, or if the destination exists and REPLACE is not given.",
             Atomicity = "Not atomic. The command reads the source and then writes the destination in a second step.",
-            Differs = "In Redis, the copy is atomic. Firecloud has only database 0.",
+            Differences = "In Redis, the copy is atomic. Firecloud has only database 0.",
             Run = CopyAsync,
         },
     ];
 
-    private static Answer Delete(CommandCall call)
+    private static ResponseWriter Delete(CommandCall call)
     {
-        var deletes = call.Arguments[1..].Select(key => call.Submit(key, DeletePresent)).ToArray();
+        var deletes = call.Arguments[1..].Select(key => call.Submit(key, DeleteIfExists)).ToArray();
         return writer =>
         {
-            if (StringCommands.WhyPartial(call.Spec.Name, deletes) is { } error)
+            if (StringCommands.GetMultiKeyWriteError(call.Spec.Name, deletes) is { } error)
                 writer.Error(error);
             else
                 writer.Integer(deletes.Count(d => d.Applied));
         };
     }
 
-    private static Answer Count(CommandCall call)
+    private static ResponseWriter CountExisting(CommandCall call)
     {
         var gets = call.Arguments[1..].Select(key => call.Submit(key, Operation.Get)).ToArray();
         return writer =>
@@ -142,7 +142,7 @@ internal static class KeyCommands
         };
     }
 
-    private static Answer Type(CommandCall call)
+    private static ResponseWriter Type(CommandCall call)
     {
         var get = call.Submit(call[1], Operation.Get);
         return writer =>
@@ -158,30 +158,30 @@ internal static class KeyCommands
         };
     }
 
-    private static Answer DeleteIf(CommandCall call)
+    private static ResponseWriter DeleteIf(CommandCall call)
     {
         if (call.Count == 2)
             return Delete(call);
         if (call.Count != 4)
             return Fail(RespErrors.WrongArity("delex"));
-        if (!ValueComparison.TryRead(call, 2, out var comparison, out var error))
+        if (!ValueComparison.TryParse(call, 2, out var comparison, out var error))
             return Fail(error);
         var delete = call.Submit(
             call[1],
-            comparison.On(Operation.Of(new Update { Change = UpdateChange.Delete, SparesHashes = true }))
+            comparison.ApplyTo(Operation.FromUpdate(new Update { Change = UpdateChange.Delete, FailsOnHash = true }))
         );
         return writer =>
         {
             if (delete.Failure is { } failure)
                 writer.Error(failure);
             else if (delete.Result.Outcome == Outcome.NotANumber)
-                writer.Error(RespErrors.WrongKind);
+                writer.Error(RespErrors.WrongType);
             else
                 writer.Flag(delete.Applied);
         };
     }
 
-    private static Answer RenameToItself(CommandCall call, Answer answer)
+    private static ResponseWriter RenameToItself(CommandCall call, ResponseWriter writeResponse)
     {
         if (!call[1].AsSpan().SequenceEqual(call[2]))
             return Fail(
@@ -195,22 +195,22 @@ internal static class KeyCommands
             else if (get.Result.Value is null)
                 writer.Error("ERR no such key");
             else
-                answer(writer);
+                writeResponse(writer);
         };
     }
 
-    private static async Task<Answer> CopyAsync(CommandCall call)
+    private static async Task<ResponseWriter> CopyAsync(CommandCall call)
     {
-        var replaces = false;
+        var replace = false;
         for (var i = 3; i < call.Count; i++)
         {
             if (call.Is(i, "REPLACE"))
             {
-                replaces = true;
+                replace = true;
             }
             else if (call.Is(i, "DB") && i + 1 < call.Count)
             {
-                if (!call.TryInteger(++i, out var database))
+                if (!call.TryGetInteger(++i, out var database))
                     return Fail(RespErrors.NotAnInteger);
                 if (database != 0)
                     return Fail("ERR DB index is out of range");
@@ -225,21 +225,21 @@ internal static class KeyCommands
         var limits = call.Server.Node.Settings.Limits;
         foreach (var key in call.Arguments[1..3])
         {
-            if ((key.Length == 0 ? limits.Violation(0, 0) : limits.Violation(new Key(key), 0)) is { } wrong)
-                return Fail($"ERR COPY: {wrong}");
+            if ((key.Length == 0 ? limits.Validate(0, 0) : limits.Validate(new Key(key), 0)) is { } violation)
+                return Fail($"ERR COPY: {violation}");
         }
         var source = await call.RunAsync(new Key(call[1]), Operation.Get with { ReturnsExpiry = true });
         if (source.Kind != ResultKind.Done)
-            return Fail(RespErrors.Of("COPY", source));
+            return Fail(RespErrors.FromResult("COPY", source));
         if (source.Value is not { } value)
             return writer => writer.Flag(false);
-        var put = await call.RunAsync(new Key(call[2]), ToPut(value, source, replaces));
+        var put = await call.RunAsync(new Key(call[2]), CreateCopyOperation(value, source, replace));
         return put.Kind == ResultKind.Done
             ? writer => writer.Flag(put.Outcome == Outcome.Applied)
-            : Fail(RespErrors.Of("COPY", put));
+            : Fail(RespErrors.FromResult("COPY", put));
     }
 
-    private static Operation ToPut(byte[] value, in OperationResult source, bool replaces)
+    private static Operation CreateCopyOperation(byte[] value, in OperationResult source, bool replace)
     {
         var ifAbsent = new Update
         {
@@ -247,9 +247,9 @@ internal static class KeyCommands
             Change = UpdateChange.Set,
             Expiry = source.ExpiresAt > 0 ? ExpiryRule.At : ExpiryRule.None,
         };
-        var put = replaces ? Operation.Put(value) : Operation.Of(ifAbsent, value);
+        var put = replace ? Operation.Put(value) : Operation.FromUpdate(ifAbsent, value);
         return put.WithExpiryOf(source.ExpiresAt, source.LeaseMs);
     }
 
-    private static Answer Fail(string error) => writer => writer.Error(error);
+    private static ResponseWriter Fail(string error) => writer => writer.Error(error);
 }

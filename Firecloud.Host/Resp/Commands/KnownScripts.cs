@@ -33,8 +33,8 @@ internal enum KnownScript
 /// <summary>Recognizes the supported Lua scripts by their text or SHA-1 hash.</summary>
 internal static class KnownScripts
 {
-    private const int MostRemembered = 1024;
-    private const int LongestText = 1024;
+    private const int MaxCachedHashes = 1024;
+    private const int MaxScriptLength = 1024;
     private const string Get = "redis.call('get',KEYS[1])";
 
     private static readonly Dictionary<string, KnownScript> ByText = new()
@@ -64,12 +64,12 @@ internal static class KnownScripts
     /// <param name="text">The script text, exactly as the client sent it.</param>
     public static (KnownScript Script, string Hash)? Find(byte[] text)
     {
-        if (text.Length > LongestText || !ByText.TryGetValue(Plain(text), out var script))
+        if (text.Length > MaxScriptLength || !ByText.TryGetValue(Normalize(text), out var script))
             return null;
-        var hash = HashOf(text);
+        var hash = ComputeHash(text);
         // A client could fill the cache with whitespace variants. Clearing the cache is safe, because a client resends the text
         // after a NOSCRIPT error.
-        if (ByHash.Count >= MostRemembered)
+        if (ByHash.Count >= MaxCachedHashes)
             ByHash.Clear();
         ByHash[hash] = script;
         return (script, hash);
@@ -78,14 +78,14 @@ internal static class KnownScripts
     /// <summary>
     /// Returns the script with the given hexadecimal SHA-1 hash, or null if this node has not cached the script.
     /// </summary>
-    public static KnownScript? FindHash(string hash) => ByHash.TryGetValue(hash, out var script) ? script : null;
+    public static KnownScript? FindByHash(string hash) => ByHash.TryGetValue(hash, out var script) ? script : null;
 
     // The Redis protocol identifies scripts by SHA-1. The hash is not used for security.
-    private static string HashOf(byte[] text) =>
+    private static string ComputeHash(byte[] text) =>
 #pragma warning disable CA5350
         Convert.ToHexStringLower(SHA1.HashData(text));
 #pragma warning restore CA5350
 
-    private static string Plain(byte[] text) =>
+    private static string Normalize(byte[] text) =>
         string.Concat(Encoding.Latin1.GetString(text).Where(c => !char.IsWhiteSpace(c) && c != ';')).Replace('"', '\'');
 }

@@ -9,7 +9,7 @@ namespace Firecloud.Host.Resp;
 internal static class LcsCommand
 {
     /// <summary>The maximum product of the two value lengths, which bounds both CPU time and memory.</summary>
-    private const long MostCells = 1024 * 1024;
+    private const long MaxCells = 1024 * 1024;
 
     public static readonly CommandSpec[] All =
     [
@@ -21,28 +21,28 @@ internal static class LcsCommand
             Keys = new KeyPositions(1, 2, 1),
             Summary = "Returns the longest common subsequence of two values, its length (LEN), or the positions of the matches (IDX).",
             Atomicity = "Atomic per key only. Each value is read independently at some point between the request and the response.",
-            Differs = $"The product of the two value lengths must not exceed {MostCells}. Compare longer values in the client.",
+            Differences = $"The product of the two value lengths must not exceed {MaxCells}. Compare longer values in the client.",
             Plan = Plan,
         },
     ];
 
-    private static Answer Plan(CommandCall call)
+    private static ResponseWriter Plan(CommandCall call)
     {
-        var (wantsLength, wantsPlaces, hasLengths, least) = (false, false, false, 0L);
+        var (wantsLength, wantsIndexes, includeMatchLengths, minMatchLength) = (false, false, false, 0L);
         for (var i = 3; i < call.Count; i++)
         {
             if (call.Is(i, "LEN"))
                 wantsLength = true;
             else if (call.Is(i, "IDX"))
-                wantsPlaces = true;
+                wantsIndexes = true;
             else if (call.Is(i, "WITHMATCHLEN"))
-                hasLengths = true;
+                includeMatchLengths = true;
             else if (!call.Is(i, "MINMATCHLEN") || ++i == call.Count)
                 return Fail(RespErrors.Syntax);
-            else if (!call.TryInteger(i, out least))
+            else if (!call.TryGetInteger(i, out minMatchLength))
                 return Fail(RespErrors.NotAnInteger);
         }
-        if (wantsLength && wantsPlaces)
+        if (wantsLength && wantsIndexes)
             return Fail("ERR If you want both the length and indexes, please just use IDX.");
         var (first, second) = (call.Submit(call[1], Operation.Get), call.Submit(call[2], Operation.Get));
         return writer =>
@@ -58,40 +58,40 @@ internal static class LcsCommand
                 return;
             }
             var (a, b) = (first.Result.Value ?? [], second.Result.Value ?? []);
-            if ((long)a.Length * b.Length > MostCells)
+            if ((long)a.Length * b.Length > MaxCells)
             {
                 writer.Error(
-                    $"ERR LCS cannot compare values of {a.Length} and {b.Length} bytes, because the product of their lengths must not exceed {MostCells}."
+                    $"ERR LCS cannot compare values of {a.Length} and {b.Length} bytes, because the product of their lengths must not exceed {MaxCells}."
                 );
                 return;
             }
-            var lengths = Lengths(a, b);
-            var (parts, length) = (Parts(a, b, lengths), lengths[a.Length, b.Length]);
-            if (wantsPlaces)
-                Write(writer, parts.Where(p => p.Length >= least).ToList(), length, hasLengths);
+            var lengths = ComputeLengthTable(a, b);
+            var (matches, length) = (FindMatches(a, b, lengths), lengths[a.Length, b.Length]);
+            if (wantsIndexes)
+                Write(writer, matches.Where(p => p.Length >= minMatchLength).ToList(), length, includeMatchLengths);
             else if (wantsLength)
                 writer.Integer(length);
             else
-                writer.Bulk(parts.AsEnumerable().Reverse().SelectMany(p => a[p.A..(p.A + p.Length)]).ToArray());
+                writer.Bulk(matches.AsEnumerable().Reverse().SelectMany(p => a[p.A..(p.A + p.Length)]).ToArray());
         };
     }
 
-    private static void Write(RespWriter writer, List<(int A, int B, int Length)> parts, int length, bool hasLengths)
+    private static void Write(RespWriter writer, List<(int A, int B, int Length)> matches, int length, bool includeMatchLengths)
     {
         writer.Map(2);
         writer.Bulk("matches");
-        writer.Array(parts.Count);
-        foreach (var part in parts)
+        writer.Array(matches.Count);
+        foreach (var match in matches)
         {
-            writer.Array(hasLengths ? 3 : 2);
-            foreach (var start in new[] { part.A, part.B })
+            writer.Array(includeMatchLengths ? 3 : 2);
+            foreach (var start in new[] { match.A, match.B })
             {
                 writer.Array(2);
                 writer.Integer(start);
-                writer.Integer(start + part.Length - 1);
+                writer.Integer(start + match.Length - 1);
             }
-            if (hasLengths)
-                writer.Integer(part.Length);
+            if (includeMatchLengths)
+                writer.Integer(match.Length);
         }
         writer.Bulk("len");
         writer.Integer(length);
@@ -101,7 +101,7 @@ internal static class LcsCommand
     /// A table whose element [i, j] is the length of the longest common subsequence of the first i bytes of a and the first j
     /// bytes of b.
     /// </returns>
-    private static int[,] Lengths(byte[] a, byte[] b)
+    private static int[,] ComputeLengthTable(byte[] a, byte[] b)
     {
         var lengths = new int[a.Length + 1, b.Length + 1];
         for (var i = 1; i <= a.Length; i++)
@@ -116,23 +116,23 @@ internal static class LcsCommand
 
     // Backtracks from the ends of both values to collect the matching ranges. A tie is resolved by stepping back in the second
     // value, so that the result is the same as in Redis.
-    private static List<(int A, int B, int Length)> Parts(byte[] a, byte[] b, int[,] lengths)
+    private static List<(int A, int B, int Length)> FindMatches(byte[] a, byte[] b, int[,] lengths)
     {
-        var parts = new List<(int A, int B, int Length)>();
+        var matches = new List<(int A, int B, int Length)>();
         for (var (i, j) = (a.Length, b.Length); i > 0 && j > 0; )
         {
             var length = 0;
             for (; i > 0 && j > 0 && a[i - 1] == b[j - 1]; length++)
                 (i, j) = (i - 1, j - 1);
             if (length > 0)
-                parts.Add((i, j, length));
+                matches.Add((i, j, length));
             else if (lengths[i - 1, j] > lengths[i, j - 1])
                 i--;
             else
                 j--;
         }
-        return parts;
+        return matches;
     }
 
-    private static Answer Fail(string error) => writer => writer.Error(error);
+    private static ResponseWriter Fail(string error) => writer => writer.Error(error);
 }

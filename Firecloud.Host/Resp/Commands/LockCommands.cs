@@ -15,27 +15,27 @@ internal static class LockCommands
 
     public static readonly CommandSpec[] All =
     [
-        Row(
+        CreateSpec(
             "FIRECLOUD.LOCK",
             4,
             "key holder milliseconds",
             "Acquires a lock for the given holder and duration. Returns a fencing token, or null if the lock is already held, even by the same holder.",
-            call => Lock(call, LockOperations.Take(call[2]))
+            call => AcquireOrRenew(call, LockOperations.Acquire(call[2]))
         ),
-        Row(
+        CreateSpec(
             "FIRECLOUD.RENEW",
             4,
             "key holder milliseconds",
             "Extends a lock to the given duration from now, if the given holder owns it. Returns a new, higher fencing token, or null if the holder does not own the lock. "
                 + "Use this command after an UNKNOWN error to find out whether the lock was acquired.",
-            call => Lock(call, LockOperations.Renew(call[2]))
+            call => AcquireOrRenew(call, LockOperations.Renew(call[2]))
         ),
-        Row("FIRECLOUD.UNLOCK", 3, "key holder", "Releases a lock if the given holder owns it. Returns 1 if the lock was released, and 0 otherwise.", call =>
-            StringCommands.Flag(call.Submit(call[1], LockOperations.Release(call[2])))
+        CreateSpec("FIRECLOUD.UNLOCK", 3, "key holder", "Releases a lock if the given holder owns it. Returns 1 if the lock was released, and 0 otherwise.", call =>
+            StringCommands.RespondWithApplied(call.Submit(call[1], LockOperations.Release(call[2])))
         ),
     ];
 
-    private static CommandSpec Row(string name, int arity, string syntax, string summary, Func<CommandCall, Answer> plan) =>
+    private static CommandSpec CreateSpec(string name, int arity, string syntax, string summary, Func<CommandCall, ResponseWriter> plan) =>
         new(name, arity, Flags)
         {
             Syntax = syntax,
@@ -46,11 +46,11 @@ internal static class LockCommands
             Plan = plan,
         };
 
-    private static Answer Lock(CommandCall call, Operation operation)
+    private static ResponseWriter AcquireOrRenew(CommandCall call, Operation operation)
     {
-        if (ExpiryTime.TryRead(call, 3, TimeForm.Milliseconds, out var time) is { } wrong)
-            return writer => writer.Error(wrong);
-        var request = call.Submit(call[1], time.On(operation));
+        if (ExpiryTime.Parse(call, 3, ExpiryFormat.Milliseconds, out var time) is { } timeError)
+            return writer => writer.Error(timeError);
+        var request = call.Submit(call[1], time.ApplyTo(operation));
         return writer =>
         {
             if (request.Error is { } error)

@@ -9,7 +9,7 @@ namespace Firecloud.Host.Resp;
 /// </summary>
 internal static class MemberCommand
 {
-    private static readonly TimeSpan Patience = TimeSpan.FromSeconds(10);
+    private static readonly TimeSpan CommandTimeout = TimeSpan.FromSeconds(10);
 
     public static readonly CommandSpec Spec = new("FIRECLOUD.MEMBER", -2, CommandFlags.Admin)
     {
@@ -21,9 +21,9 @@ internal static class MemberCommand
         Run = RunAsync,
     };
 
-    private static async Task<Answer> RunAsync(CommandCall call)
+    private static async Task<ResponseWriter> RunAsync(CommandCall call)
     {
-        if (Read([.. Enumerable.Range(1, call.Count - 1).Select(call.Text)]) is not { } request)
+        if (ParseRequest([.. Enumerable.Range(1, call.Count - 1).Select(call.Text)]) is not { } request)
         {
             return writer =>
                 writer.Error(
@@ -32,7 +32,7 @@ internal static class MemberCommand
         }
         try
         {
-            var reply = await call.Server.Node.OrderAsync(request, Patience).WaitAsync(call.Server.Stopping);
+            var reply = await call.Server.Node.ExecuteMembershipCommandAsync(request, CommandTimeout).WaitAsync(call.Server.Stopping);
             return writer =>
             {
                 if (reply.Done)
@@ -47,17 +47,17 @@ internal static class MemberCommand
         }
     }
 
-    private static MemberRequest? Read(string[] words) =>
-        (words[0].ToUpperInvariant(), words[1..]) switch
+    private static MemberRequest? ParseRequest(string[] arguments) =>
+        (arguments[0].ToUpperInvariant(), arguments[1..]) switch
         {
-            ("REPLACE", [var old, var comes]) => new MemberRequest(MemberOrder.Replace, old, comes),
-            ("ADDRESS", [var old, var now]) => new MemberRequest(MemberOrder.Move, old, now),
-            ("ADD", [var comes]) => new MemberRequest(MemberOrder.Add, "", comes, 1),
-            ("ADD", [var comes, var votes]) when int.TryParse(votes, out var number) && number is >= 0 and <= 100 =>
-                new MemberRequest(MemberOrder.Add, "", comes, number),
-            ("REMOVE", [var old]) => new MemberRequest(MemberOrder.Remove, old, ""),
-            ("MASTER", [var to]) => new MemberRequest(MemberOrder.MoveMaster, to, ""),
-            ("ABORT", []) => new MemberRequest(MemberOrder.Abort, "", ""),
+            ("REPLACE", [var old, var newMember]) => new MemberRequest(MembershipCommand.Replace, old, newMember),
+            ("ADDRESS", [var old, var newAddress]) => new MemberRequest(MembershipCommand.Move, old, newAddress),
+            ("ADD", [var newMember]) => new MemberRequest(MembershipCommand.Add, "", newMember, 1),
+            ("ADD", [var newMember, var votes]) when int.TryParse(votes, out var number) && number is >= 0 and <= 100 =>
+                new MemberRequest(MembershipCommand.Add, "", newMember, number),
+            ("REMOVE", [var old]) => new MemberRequest(MembershipCommand.Remove, old, ""),
+            ("MASTER", [var newMaster]) => new MemberRequest(MembershipCommand.MoveMaster, newMaster, ""),
+            ("ABORT", []) => new MemberRequest(MembershipCommand.Abort, "", ""),
             _ => null,
         };
 }

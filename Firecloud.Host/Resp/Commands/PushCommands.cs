@@ -10,7 +10,7 @@ internal static class PushCommands
 {
     public const string KeySpace = "__keyspace@0__:";
     public const string KeyEvent = "__keyevent@0__:";
-    private const string Differs =
+    private const string PubSubDifferences =
         "The only channels are __keyspace@0__:KEY, __keyevent@0__:set and __keyevent@0__:del, and they are always enabled. Rapid changes of a key may be merged "
         + "into one message, and an expiration is reported as `del`. If changes may have been missed, the node closes the connection.";
     private const string NoPermission = "NOPERM This user may not access any of the keys that the subscription covers.";
@@ -23,10 +23,10 @@ internal static class PushCommands
 
     public static readonly CommandSpec[] All =
     [
-        Subscribe("SUBSCRIBE", "channel …", isPattern: false),
-        Subscribe("PSUBSCRIBE", "pattern …", isPattern: true),
-        Unsubscribe("UNSUBSCRIBE", "[channel …]", isPattern: false),
-        Unsubscribe("PUNSUBSCRIBE", "[pattern …]", isPattern: true),
+        CreateSubscribeSpec("SUBSCRIBE", "channel …", isPattern: false),
+        CreateSubscribeSpec("PSUBSCRIBE", "pattern …", isPattern: true),
+        CreateUnsubscribeSpec("UNSUBSCRIBE", "[channel …]", isPattern: false),
+        CreateUnsubscribeSpec("PUNSUBSCRIBE", "[pattern …]", isPattern: true),
         new("FIRECLOUD.WATCH", -1, CommandFlags.ReadOnly)
         {
             Syntax = "[prefix]",
@@ -39,12 +39,12 @@ internal static class PushCommands
         {
             Group = "firecloud",
             Summary = "Stops the watch that FIRECLOUD.WATCH started.",
-            Run = async call => Ok(await ApplyAsync(call, [], () => call.Connection.Pushes.Watch(null))),
+            Run = async call => OkOrError(await ApplyAsync(call, [], () => call.Connection.Notifications.Watch(null))),
         },
     ];
 
     /// <summary>Handles CLIENT TRACKING, which enables or disables invalidation messages for client-side caching.</summary>
-    public static async Task<Answer> TrackAsync(CommandCall call)
+    public static async Task<ResponseWriter> TrackAsync(CommandCall call)
     {
         var (prefixes, isBroadcast) = (new List<byte[]>(), false);
         for (var i = 3; i < call.Count; i++)
@@ -60,37 +60,37 @@ internal static class PushCommands
             else
                 return Fail(RespErrors.Syntax);
         }
-        var pushes = call.Connection.Pushes;
+        var pushes = call.Connection.Notifications;
         if (call.Is(2, "OFF"))
-            return Ok(await ApplyAsync(call, [], pushes.CacheNothing));
+            return OkOrError(await ApplyAsync(call, [], pushes.DisableTracking));
         if (!call.Is(2, "ON"))
             return Fail(RespErrors.Syntax);
         if (call.Session.Protocol == 2)
             return Fail("ERR CLIENT TRACKING requires RESP3. Send HELLO 3 first.");
         if (prefixes.Count > 0 && !isBroadcast)
             return Fail("ERR PREFIX option requires BCAST mode to be enabled");
-        if (prefixes.FirstOrDefault(p => WhyNoPrefix(call, p) is not null) is { } wrong)
-            return Fail(WhyNoPrefix(call, wrong)!);
+        if (prefixes.FirstOrDefault(p => ValidatePrefix(call, p) is not null) is { } invalidPrefix)
+            return Fail(ValidatePrefix(call, invalidPrefix)!);
         if (isBroadcast && prefixes.Count == 0)
             prefixes.Add([]);
-        if (!pushes.CanCache(isBroadcast))
+        if (!pushes.CanEnableTracking(isBroadcast))
             return Fail("ERR BCAST mode cannot be changed while tracking is enabled. Send CLIENT TRACKING OFF first.");
         var broadcast = isBroadcast ? prefixes.Select(Encoding.UTF8.GetString).ToHashSet() : null;
-        return Ok(await ApplyAsync(call, broadcast ?? [""], () => pushes.Cache(broadcast)));
+        return OkOrError(await ApplyAsync(call, broadcast ?? [""], () => pushes.EnableTracking(broadcast)));
     }
 
-    private static CommandSpec Subscribe(string name, string syntax, bool isPattern) =>
+    private static CommandSpec CreateSubscribeSpec(string name, string syntax, bool isPattern) =>
         new(name, -2, CommandFlags.None)
         {
             Syntax = syntax,
             Group = "pubsub",
             Since = "2.0.0",
             Summary = isPattern ? "Subscribes to the keyspace notification channels that match the given patterns." : "Subscribes to the given keyspace notification channels.",
-            Differs = Differs,
+            Differences = PubSubDifferences,
             Run = call => SubscribeAsync(call, isPattern),
         };
 
-    private static CommandSpec Unsubscribe(string name, string syntax, bool isPattern) =>
+    private static CommandSpec CreateUnsubscribeSpec(string name, string syntax, bool isPattern) =>
         new(name, -1, CommandFlags.None)
         {
             Syntax = syntax,
@@ -99,125 +99,125 @@ internal static class PushCommands
             Summary = isPattern
                 ? "Unsubscribes from the given patterns, or from all patterns if none is given."
                 : "Unsubscribes from the given channels, or from all channels if none is given.",
-            Run = call => EndAsync(call, isPattern),
+            Run = call => UnsubscribeAsync(call, isPattern),
         };
 
-    private static async Task<Answer> SubscribeAsync(CommandCall call, bool isPattern)
+    private static async Task<ResponseWriter> SubscribeAsync(CommandCall call, bool isPattern)
     {
-        var (pushes, counts) = (call.Connection.Pushes, new List<int>());
+        var (pushes, counts) = (call.Connection.Notifications, new List<int>());
         byte[][] channels = [.. call.Arguments.Skip(1)];
         foreach (var channel in channels)
         {
-            if (PrefixOf(channel, isPattern) is not { } prefix)
+            if (GetKeyPrefix(channel, isPattern) is not { } prefix)
                 return Fail(
-                    $"ERR '{RespErrors.Shown(channel)}' would never receive a message. Use {KeySpace}KEY, {KeyEvent}set or {KeyEvent}del. Expirations are reported as del."
+                    $"ERR '{RespErrors.Excerpt(channel)}' would never receive a message. Use {KeySpace}KEY, {KeyEvent}set or {KeyEvent}del. Expirations are reported as del."
                 );
-            if (!isPattern && prefix.Length > 0 && call.Session.User?.MayName(prefix) != true)
+            if (!isPattern && prefix.Length > 0 && call.Session.User?.CanSeeKey(prefix) != true)
                 return Fail(NoPermission);
-            if (WhyNoPrefix(call, prefix) is { } wrong)
-                return Fail(wrong);
-            if (channel.Length > call.Server.Node.Settings.Limits.Key + KeySpace.Length)
+            if (ValidatePrefix(call, prefix) is { } prefixError)
+                return Fail(prefixError);
+            if (channel.Length > call.Server.Node.Settings.Limits.MaxKeyBytes + KeySpace.Length)
                 return Fail(
-                    $"ERR The channel name of {channel.Length} bytes is too long, because keys are limited to {call.Server.Node.Settings.Limits.Key} bytes."
+                    $"ERR The channel name of {channel.Length} bytes is too long, because keys are limited to {call.Server.Node.Settings.Limits.MaxKeyBytes} bytes."
                 );
         }
-        if (pushes.Subscriptions + channels.Length > ClientPushes.MostNames)
-            return Fail($"ERR A client can have at most {ClientPushes.MostNames} subscriptions.");
-        string[] prefixes = [.. channels.Select(c => Encoding.UTF8.GetString(PrefixOf(c, isPattern)!))];
+        if (pushes.SubscriptionCount + channels.Length > ClientNotifications.MaxSubscriptions)
+            return Fail($"ERR A client can have at most {ClientNotifications.MaxSubscriptions} subscriptions.");
+        string[] prefixes = [.. channels.Select(c => Encoding.UTF8.GetString(GetKeyPrefix(c, isPattern)!))];
         var error = await ApplyAsync(call, [.. prefixes], () =>
         {
             foreach (var (channel, prefix) in channels.Zip(prefixes))
             {
                 pushes.Subscribe(channel, isPattern, prefix);
-                counts.Add(pushes.Subscriptions);
+                counts.Add(pushes.SubscriptionCount);
             }
         });
-        return error is null ? Told(isPattern ? "psubscribe" : "subscribe", channels, counts) : Fail(error);
+        return error is null ? RespondWithSubscriptionCounts(isPattern ? "psubscribe" : "subscribe", channels, counts) : Fail(error);
     }
 
-    private static async Task<Answer> EndAsync(CommandCall call, bool isPattern)
+    private static async Task<ResponseWriter> UnsubscribeAsync(CommandCall call, bool isPattern)
     {
-        var (pushes, counts) = (call.Connection.Pushes, new List<int>());
-        byte[][] channels = call.Count > 1 ? [.. call.Arguments.Skip(1)] : pushes.NamesOf(isPattern);
+        var (pushes, counts) = (call.Connection.Notifications, new List<int>());
+        byte[][] channels = call.Count > 1 ? [.. call.Arguments.Skip(1)] : pushes.GetSubscriptions(isPattern);
         await ApplyAsync(call, [], () =>
         {
             foreach (var channel in channels)
             {
                 pushes.Unsubscribe(channel, isPattern);
-                counts.Add(pushes.Subscriptions);
+                counts.Add(pushes.SubscriptionCount);
             }
         });
         if (channels.Length == 0)
-            counts.Add(pushes.Subscriptions);
-        var answer = Told(isPattern ? "punsubscribe" : "unsubscribe", channels, counts);
+            counts.Add(pushes.SubscriptionCount);
+        var writeResponse = RespondWithSubscriptionCounts(isPattern ? "punsubscribe" : "unsubscribe", channels, counts);
         return writer =>
         {
             // Write pending messages first, because a RESP2 client that has unsubscribed would mistake them for responses.
             pushes.WriteTo(writer);
-            answer(writer);
+            writeResponse(writer);
         };
     }
 
-    private static Answer Told(string what, byte[][] channels, List<int> counts) =>
+    private static ResponseWriter RespondWithSubscriptionCounts(string messageKind, byte[][] channels, List<int> counts) =>
         writer =>
         {
             for (var i = 0; i < counts.Count; i++)
             {
                 writer.Push(3);
-                writer.Bulk(what);
+                writer.Bulk(messageKind);
                 writer.Bulk(i < channels.Length ? channels[i] : null);
                 writer.Integer(counts[i]);
             }
         };
 
-    private static async Task<Answer> WatchAsync(CommandCall call)
+    private static async Task<ResponseWriter> WatchAsync(CommandCall call)
     {
         if (call.Session.Protocol == 2)
             return Fail("ERR FIRECLOUD.WATCH requires RESP3. Send HELLO 3 first.");
         if (call.Count > 2)
             return Fail(RespErrors.Syntax);
         var prefix = call.Count == 2 ? call[1] : [];
-        if (WhyNoPrefix(call, prefix) is { } wrong)
-            return Fail(wrong);
+        if (ValidatePrefix(call, prefix) is { } prefixError)
+            return Fail(prefixError);
         var text = Encoding.UTF8.GetString(prefix);
-        return Ok(await ApplyAsync(call, [text], () => call.Connection.Pushes.Watch(text)));
+        return OkOrError(await ApplyAsync(call, [text], () => call.Connection.Notifications.Watch(text)));
     }
 
     // Applies a change to the connection's subscriptions or tracking only after the watches that the change needs are
     // established. If a watch cannot be established, the command is refused and changes nothing.
-    private static async Task<string?> ApplyAsync(CommandCall call, HashSet<string> needed, Action change)
+    private static async Task<string?> ApplyAsync(CommandCall call, HashSet<string> requiredPrefixes, Action change)
     {
-        var (watches, pushes) = (call.Server.Watches, call.Connection.Pushes);
-        var error = needed.Count == 0 ? null : await watches.FollowAsync(pushes, needed);
+        var (watches, pushes) = (call.Server.Watches, call.Connection.Notifications);
+        var error = requiredPrefixes.Count == 0 ? null : await watches.SubscribeAsync(pushes, requiredPrefixes);
         if (error is null)
             change();
         watches.Retain(pushes, pushes.Prefixes);
         return error;
     }
 
-    private static Answer Ok(string? error) => error is null ? writer => writer.Ok() : Fail(error);
+    private static ResponseWriter OkOrError(string? error) => error is null ? writer => writer.Ok() : Fail(error);
 
-    private static string? WhyNoPrefix(CommandCall call, byte[] prefix) =>
+    private static string? ValidatePrefix(CommandCall call, byte[] prefix) =>
         !Utf8.IsValid(prefix) ? "ERR The key prefix must be valid UTF-8."
-        : prefix.Length > call.Server.Node.Settings.Limits.Key
-            ? $"ERR The prefix of {prefix.Length} bytes is too long, because keys are limited to {call.Server.Node.Settings.Limits.Key} bytes."
-        : call.Session.User?.MayNameAnyWith(prefix) != true ? NoPermission
+        : prefix.Length > call.Server.Node.Settings.Limits.MaxKeyBytes
+            ? $"ERR The prefix of {prefix.Length} bytes is too long, because keys are limited to {call.Server.Node.Settings.Limits.MaxKeyBytes} bytes."
+        : call.Session.User?.CanSeeAnyKeyWithPrefix(prefix) != true ? NoPermission
         : null;
 
     // Returns the common prefix of the keys that a channel or channel pattern can report on, or null if it can never receive a
     // message.
-    private static byte[]? PrefixOf(byte[] channel, bool isPattern)
+    private static byte[]? GetKeyPrefix(byte[] channel, bool isPattern)
     {
         var text = Encoding.Latin1.GetString(channel);
         var end = isPattern ? text.IndexOfAny(['*', '?', '[', '\\']) : -1;
-        var plain = end < 0 ? text : text[..end];
-        if (plain.StartsWith(KeySpace, StringComparison.Ordinal))
-            return Encoding.Latin1.GetBytes(plain[KeySpace.Length..]);
-        var isAboutAll =
-            (end >= 0 && KeySpace.StartsWith(plain, StringComparison.Ordinal))
+        var literalPrefix = end < 0 ? text : text[..end];
+        if (literalPrefix.StartsWith(KeySpace, StringComparison.Ordinal))
+            return Encoding.Latin1.GetBytes(literalPrefix[KeySpace.Length..]);
+        var coversAllKeys =
+            (end >= 0 && KeySpace.StartsWith(literalPrefix, StringComparison.Ordinal))
             || EventChannels.Any(e => isPattern ? Glob.Matches(channel, e) : channel.AsSpan().SequenceEqual(e));
-        return isAboutAll ? [] : null;
+        return coversAllKeys ? [] : null;
     }
 
-    private static Answer Fail(string error) => writer => writer.Error(error);
+    private static ResponseWriter Fail(string error) => writer => writer.Error(error);
 }

@@ -12,7 +12,7 @@ namespace Firecloud.Host.Resp;
 /// <summary>Implements the Redis INFO command.</summary>
 internal static class RespInfo
 {
-    private static readonly TimeSpan Patience = TimeSpan.FromSeconds(1);
+    private static readonly TimeSpan StatusTimeout = TimeSpan.FromSeconds(1);
 
     private static readonly string[] Sections =
     [
@@ -30,26 +30,26 @@ internal static class RespInfo
     /// <summary>Gets the version of Firecloud, as opposed to the Redis version that is reported to clients.</summary>
     public static string Version => NodeContext.ProgramVersion;
 
-    public static async Task<Answer> RunAsync(CommandCall call)
+    public static async Task<ResponseWriter> RunAsync(CommandCall call)
     {
-        var asked = call.Arguments.Skip(1).Select(a => Encoding.UTF8.GetString(a).ToLowerInvariant()).ToHashSet();
-        var all = asked.Count == 0 || asked.Overlaps(["all", "default", "everything"]);
+        var requestedSections = call.Arguments.Skip(1).Select(a => Encoding.UTF8.GetString(a).ToLowerInvariant()).ToHashSet();
+        var includeAll = requestedSections.Count == 0 || requestedSections.Overlaps(["all", "default", "everything"]);
         var text = new StringBuilder();
-        foreach (var section in Sections.Where(s => all || asked.Contains(s)))
+        foreach (var section in Sections.Where(s => includeAll || requestedSections.Contains(s)))
         {
             if (text.Length > 0)
                 text.Append("\r\n");
             text.Append(CultureInfo.InvariantCulture, $"# {char.ToUpperInvariant(section[0])}{section[1..]}\r\n");
-            foreach (var (name, value) in await FieldsAsync(section, call.Server))
+            foreach (var (name, value) in await GetSectionFieldsAsync(section, call.Server))
                 text.Append(CultureInfo.InvariantCulture, $"{name}:{value}\r\n");
         }
         return writer => writer.Verbatim(text.ToString());
     }
 
-    private static async Task<IReadOnlyList<(string Name, object Value)>> FieldsAsync(string section, RespServer server) =>
+    private static async Task<IReadOnlyList<(string Name, object Value)>> GetSectionFieldsAsync(string section, RespServer server) =>
         section switch
         {
-            "server" => Server(server),
+            "server" => GetServerFields(server),
             "clients" => [("connected_clients", server.ClientCount), ("maxclients", server.MaxClients), ("blocked_clients", 0)],
             "memory" =>
             [
@@ -71,12 +71,12 @@ internal static class RespInfo
                 ("protocol_errors", server.Counters.ProtocolErrors),
             ],
             "replication" => [("role", "master"), ("connected_slaves", 0)],
-            "cpu" => Cpu(),
+            "cpu" => GetCpuFields(),
             "keyspace" => server.Node.Counters.Keys is > 0 and var keys ? [("db0", $"keys={keys},expires=0,avg_ttl=0")] : [],
-            _ => await FirecloudAsync(server),
+            _ => await GetFirecloudFieldsAsync(server),
         };
 
-    private static (string, object)[] Server(RespServer server)
+    private static (string, object)[] GetServerFields(RespServer server)
     {
         var uptime = (server.Time.MonotonicMs() - server.StartedMs) / 1000;
         return
@@ -93,7 +93,7 @@ internal static class RespInfo
         ];
     }
 
-    private static (string, object)[] Cpu()
+    private static (string, object)[] GetCpuFields()
     {
         using var process = Process.GetCurrentProcess();
         return
@@ -103,12 +103,12 @@ internal static class RespInfo
         ];
     }
 
-    internal static async Task<IReadOnlyList<(string, object)>> FirecloudAsync(RespServer server)
+    internal static async Task<IReadOnlyList<(string, object)>> GetFirecloudFieldsAsync(RespServer server)
     {
         NodeStatus status;
         try
         {
-            status = await server.Node.StatusAsync(Patience);
+            status = await server.Node.StatusAsync(StatusTimeout);
         }
         catch (AskTimeoutException)
         {

@@ -12,9 +12,9 @@ internal static class ScanCommands
     private const int DefaultCount = 10;
     private const int MaxCount = 10_000;
     private const int RoundsPerCall = 4;
-    private const int DeletesAtOnce = 256;
-    private const int GetsAtOnce = 16; // This limit is low because each read may return a value of the maximum size.
-    private const string EachKey =
+    private const int MaxConcurrentDeletes = 256;
+    private const int MaxConcurrentGets = 16; // This limit is low because each read may return a value of the maximum size.
+    private const string ScanAtomicity =
         "Not a snapshot. A quorum confirmed that each returned key existed at some point between the request and the response.";
 
     public static readonly CommandSpec[] All =
@@ -28,26 +28,26 @@ internal static class ScanCommands
             Atomicity =
                 "Not a snapshot. A key that exists throughout the iteration is returned exactly once, and a key that never exists during the iteration is not returned. "
                 + "Cursors need no server-side state, so they never expire and work on any node.",
-            Differs =
+            Differences =
                 "Redis may return a key more than once. COUNT is capped at 10000, and keys with the same hash are returned in the same batch. The TYPE option reads the value of every key.",
-            Run = call => Guard(call, ScanAsync(call)),
+            Run = call => HandleScanFailureAsync(call, ScanAsync(call)),
         },
         new("KEYS", 2, CommandFlags.ReadOnly)
         {
             Syntax = "pattern",
             Group = Group,
             Summary = "Returns all keys that match a pattern. The command reads every key on every member, so use SCAN for large keyspaces.",
-            Atomicity = EachKey,
-            Differs = "Redis returns a point-in-time snapshot. The command fails if the keys total more than `max-output` bytes.",
-            Run = call => Guard(call, KeysAsync(call)),
+            Atomicity = ScanAtomicity,
+            Differences = "Redis returns a point-in-time snapshot. The command fails if the keys total more than `max-output` bytes.",
+            Run = call => HandleScanFailureAsync(call, KeysAsync(call)),
         },
         new("RANDOMKEY", 1, CommandFlags.ReadOnly)
         {
             Group = Group,
             Summary = "Returns a random key, or null if there are no keys.",
-            Atomicity = EachKey,
-            Differs = "The choice is not uniform. A key that follows a large gap in hash order is returned more often.",
-            Run = call => Guard(call, RandomAsync(call)),
+            Atomicity = ScanAtomicity,
+            Differences = "The choice is not uniform. A key that follows a large gap in hash order is returned more often.",
+            Run = call => HandleScanFailureAsync(call, RandomKeyAsync(call)),
         },
         new("FLUSHALL", -1, CommandFlags.Write | CommandFlags.Admin)
         {
@@ -55,7 +55,7 @@ internal static class ScanCommands
             Group = "server",
             Summary = "Deletes all keys individually. The command requires `firecloud.resp.allow-flushall = on`.",
             Atomicity = "Atomic per key only. A key that is written while the command runs may survive.",
-            Differs = "The command is disabled by default. In Redis, it is atomic.",
+            Differences = "The command is disabled by default. In Redis, it is atomic.",
             Run = FlushAsync,
         },
         new("FLUSHDB", -1, CommandFlags.Write | CommandFlags.Admin)
@@ -64,12 +64,12 @@ internal static class ScanCommands
             Group = "server",
             Summary = "Deletes all keys. This command is an alias of FLUSHALL.",
             Atomicity = "Atomic per key only.",
-            Differs = "The command is disabled by default. In Redis, it is atomic.",
+            Differences = "The command is disabled by default. In Redis, it is atomic.",
             Run = FlushAsync,
         },
     ];
 
-    private static async Task<Answer> Guard(CommandCall call, Task<Answer> run)
+    private static async Task<ResponseWriter> HandleScanFailureAsync(CommandCall call, Task<ResponseWriter> run)
     {
         try
         {
@@ -77,11 +77,11 @@ internal static class ScanCommands
         }
         catch (KeyScanException e)
         {
-            return Fail(RespErrors.Of(call.Spec.Name, e.Result));
+            return Fail(RespErrors.FromResult(call.Spec.Name, e.Result));
         }
     }
 
-    private static async Task<Answer> ScanAsync(CommandCall call)
+    private static async Task<ResponseWriter> ScanAsync(CommandCall call)
     {
         if (!Utf8Parser.TryParse(call[1], out ulong cursor, out var used) || used != call[1].Length)
             return Fail("ERR invalid cursor");
@@ -96,7 +96,7 @@ internal static class ScanCommands
             }
             else if (call.Is(i, "COUNT"))
             {
-                if (!call.TryInteger(i + 1, out count))
+                if (!call.TryGetInteger(i + 1, out count))
                     return Fail(RespErrors.NotAnInteger);
                 if (count < 1)
                     return Fail(RespErrors.Syntax);
@@ -110,32 +110,32 @@ internal static class ScanCommands
                 return Fail(RespErrors.Syntax);
             }
         }
-        var filter = Filter(call, pattern);
-        var isKnown = type is null or "string" or "hash";
+        var filter = CreateFilter(call, pattern);
+        var isSupportedType = type is null or "string" or "hash";
         var from = cursor > long.MaxValue ? long.MaxValue : (long)cursor;
         var page = await new KeyScan(call.Server.Node).ReadAsync(
             from,
             (int)Math.Min(count, MaxCount),
             RoundsPerCall,
-            k => isKnown && filter(k),
+            k => isSupportedType && filter(k),
             call.Server.Stopping
         );
-        var keys = type is null ? page.Keys : await OfTypeAsync(call, page.Keys, type == "hash");
+        var keys = type is null ? page.Keys : await FilterByTypeAsync(call, page.Keys, type == "hash");
         return writer =>
         {
             writer.Array(2);
             writer.Bulk(page.Cursor.ToString(CultureInfo.InvariantCulture));
-            Write(writer, keys);
+            WriteKeys(writer, keys);
         };
     }
 
     // Filters keys by type. Each value must be read, because the type is encoded only in the value.
-    private static async Task<IReadOnlyList<Key>> OfTypeAsync(CommandCall call, IReadOnlyList<Key> keys, bool wantsHashes)
+    private static async Task<IReadOnlyList<Key>> FilterByTypeAsync(CommandCall call, IReadOnlyList<Key> keys, bool wantsHashes)
     {
         var found = new List<Key>();
-        foreach (var part in keys.Chunk(GetsAtOnce))
+        foreach (var chunk in keys.Chunk(MaxConcurrentGets))
         {
-            foreach (var (key, result) in part.Zip(await Task.WhenAll(part.Select(k => call.RunAsync(k, Operation.Get)))))
+            foreach (var (key, result) in chunk.Zip(await Task.WhenAll(chunk.Select(k => call.RunAsync(k, Operation.Get)))))
             {
                 if (result.Kind != ResultKind.Done)
                     throw new KeyScanException(result);
@@ -146,11 +146,11 @@ internal static class ScanCommands
         return found;
     }
 
-    private static async Task<Answer> KeysAsync(CommandCall call)
+    private static async Task<ResponseWriter> KeysAsync(CommandCall call)
     {
-        var (scan, filter, found, bytes, most) = (
+        var (scan, filter, found, bytes, maxBytes) = (
             new KeyScan(call.Server.Node),
-            Filter(call, call[1]),
+            CreateFilter(call, call[1]),
             new List<Key>(),
             0L,
             call.Server.Settings.MaxOutputBytes
@@ -159,21 +159,21 @@ internal static class ScanCommands
         {
             var page = await scan.ReadAsync(cursor, MaxCount, RoundsPerCall, filter, call.Server.Stopping);
             found.AddRange(page.Keys);
-            bytes += page.Keys.Sum(k => (long)k.Length + RespParser.ArgumentCost);
-            if (bytes > most)
-                return Fail($"ERR KEYS matched more than {most} bytes of keys (firecloud.resp.max-output). Use SCAN instead.");
-            if (!call.Connection.Keep(bytes))
-                return Fail(RespErrors.MemoryUsedUp);
+            bytes += page.Keys.Sum(k => (long)k.Length + RespParser.ArgumentOverheadBytes);
+            if (bytes > maxBytes)
+                return Fail($"ERR KEYS matched more than {maxBytes} bytes of keys (firecloud.resp.max-output). Use SCAN instead.");
+            if (!call.Connection.ChargeRetainedBytes(bytes))
+                return Fail(RespErrors.Evicted);
             cursor = page.Cursor;
             if (cursor == 0)
-                return writer => Write(writer, found);
+                return writer => WriteKeys(writer, found);
         }
     }
 
-    private static async Task<Answer> RandomAsync(CommandCall call)
+    private static async Task<ResponseWriter> RandomKeyAsync(CommandCall call)
     {
-        var (scan, filter) = (new KeyScan(call.Server.Node), Filter(call, null));
-        var start = Random.Shared.NextInt64(KeyScan.Places(call.Server.Node));
+        var (scan, filter) = (new KeyScan(call.Server.Node), CreateFilter(call, null));
+        var start = Random.Shared.NextInt64(KeyScan.GetLeafCount(call.Server.Node));
         for (var (cursor, wrapped) = (start, false); ; )
         {
             var page = await scan.ReadAsync(cursor, 1, RoundsPerCall, filter, call.Server.Stopping);
@@ -189,7 +189,7 @@ internal static class ScanCommands
         }
     }
 
-    private static async Task<Answer> FlushAsync(CommandCall call)
+    private static async Task<ResponseWriter> FlushAsync(CommandCall call)
     {
         if (call.Count > 2 || (call.Count == 2 && !call.Is(1, "ASYNC") && !call.Is(1, "SYNC")))
             return Fail(RespErrors.Syntax);
@@ -199,15 +199,15 @@ internal static class ScanCommands
                 $"ERR {call.Spec.Name} is disabled. Set firecloud.resp.allow-flushall = on for this node, or delete the keys with SCAN and DEL."
             );
         }
-        var (scan, filter, deleted) = (new KeyScan(call.Server.Node), Filter(call, null), 0L);
+        var (scan, filter, deleted) = (new KeyScan(call.Server.Node), CreateFilter(call, null), 0L);
         try
         {
             for (var cursor = 0L; ; )
             {
                 var page = await scan.ReadAsync(cursor, MaxCount, RoundsPerCall, filter, call.Server.Stopping);
-                foreach (var part in page.Keys.Chunk(DeletesAtOnce))
+                foreach (var chunk in page.Keys.Chunk(MaxConcurrentDeletes))
                 {
-                    var results = await DeleteAsync(call, part);
+                    var results = await DeleteAsync(call, chunk);
                     deleted += results.Count(r => r.Kind == ResultKind.Done);
                     if (FlushError(call.Spec.Name, deleted, results) is { } error)
                         return Fail(error);
@@ -235,8 +235,8 @@ internal static class ScanCommands
         if (failures.Length == 0)
             return null;
         if (Array.FindIndex(failures, r => r.Kind == ResultKind.Unknown) is >= 0 and var unknown)
-            return $"{RespErrors.Of(command, failures[unknown])} At least {deleted} keys were deleted.";
-        var error = RespErrors.Of(command, failures[^1]);
+            return $"{RespErrors.FromResult(command, failures[unknown])} At least {deleted} keys were deleted.";
+        var error = RespErrors.FromResult(command, failures[^1]);
         return deleted == 0 ? error : $"PARTIAL {command} deleted only {deleted} keys. It is safe to retry. {error}";
     }
 
@@ -249,18 +249,18 @@ internal static class ScanCommands
     }
 
     // Creates a filter that matches the pattern and hides the keys outside the user's allowed prefixes.
-    private static Predicate<Key> Filter(CommandCall call, byte[]? pattern)
+    private static Predicate<Key> CreateFilter(CommandCall call, byte[]? pattern)
     {
         var user = call.Session.User!;
-        return key => user.MayName(key.Bytes) && (pattern is null || Glob.Matches(pattern, key.Span));
+        return key => user.CanSeeKey(key.Bytes) && (pattern is null || Glob.Matches(pattern, key.Span));
     }
 
-    private static void Write(RespWriter writer, IReadOnlyList<Key> keys)
+    private static void WriteKeys(RespWriter writer, IReadOnlyList<Key> keys)
     {
         writer.Array(keys.Count);
         foreach (var key in keys)
             writer.Bulk(key.Span);
     }
 
-    private static Answer Fail(string error) => writer => writer.Error(error);
+    private static ResponseWriter Fail(string error) => writer => writer.Error(error);
 }

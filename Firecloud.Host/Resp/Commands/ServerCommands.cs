@@ -15,7 +15,7 @@ internal static class ServerCommands
     private const string Group = "server";
 
     // The approximate memory overhead of a record in bytes, excluding its key and value.
-    private const int RecordCost = 300;
+    private const int RecordOverheadBytes = 300;
 
     public static readonly CommandSpec[] All =
     [
@@ -24,7 +24,7 @@ internal static class ServerCommands
             Syntax = "[section …]",
             Group = Group,
             Summary = "Returns information and statistics about this node, in the sections server, clients, memory, persistence, stats, replication, cpu, keyspace and firecloud.",
-            Differs = "Only the fields that apply to Firecloud are returned. Every node reports the role `master`, because every node accepts writes.",
+            Differences = "Only the fields that apply to Firecloud are returned. Every node reports the role `master`, because every node accepts writes.",
             Run = RespInfo.RunAsync,
         },
         new("CONFIG", -2, CommandFlags.None)
@@ -34,7 +34,7 @@ internal static class ServerCommands
             Since = "2.0.0",
             Subcommands = ["GET"],
             Summary = "Returns the Redis configuration parameters that client libraries commonly query.",
-            Differs = "SET, REWRITE and RESETSTAT are refused. Change settings in the node's HOCON configuration file.",
+            Differences = "SET, REWRITE and RESETSTAT are refused. Change settings in the node's HOCON configuration file.",
             Plan = Config,
         },
         new("TIME", 1, CommandFlags.Fast)
@@ -42,7 +42,7 @@ internal static class ServerCommands
             Group = Group,
             Since = "2.6.0",
             Summary = "Returns the current time of this node as a Unix timestamp in seconds, plus microseconds.",
-            Plan = call => writer => Time(writer, call.Server.Time),
+            Plan = call => writer => WriteTime(writer, call.Server.Time),
         },
         new("DBSIZE", 1, CommandFlags.ReadOnly | CommandFlags.Fast)
         {
@@ -50,7 +50,7 @@ internal static class ServerCommands
             Summary = "Returns the number of keys in this node's replica.",
             Atomicity =
                 "Not linearizable. The count is local to this node, may be out of date, and includes deleted keys until their tombstones are purged.",
-            Differs = "Redis returns an exact count.",
+            Differences = "Redis returns an exact count.",
             Plan = call => writer => writer.Integer(call.Server.Node.Counters.Keys),
         },
         new("MEMORY", -2, CommandFlags.ReadOnly)
@@ -61,12 +61,12 @@ internal static class ServerCommands
             Keys = new KeyPositions(2, 2, 1),
             Subcommands = ["USAGE"],
             Summary = "Returns the approximate number of bytes that a key occupies on each member.",
-            Differs = "The result is a Firecloud-specific estimate. Other subcommands, such as DOCTOR and STATS, are not supported.",
-            Plan = Memory,
+            Differences = "The result is a Firecloud-specific estimate. Other subcommands, such as DOCTOR and STATS, are not supported.",
+            Plan = MemoryUsage,
         },
     ];
 
-    private static Answer Config(CommandCall call)
+    private static ResponseWriter Config(CommandCall call)
     {
         if (call.Is(1, "GET") && call.Count > 2)
             return ConfigGet(call);
@@ -74,13 +74,13 @@ internal static class ServerCommands
             ? Fail(
                 "ERR Settings cannot be changed at runtime. Edit the firecloud section of the node's HOCON configuration file and restart the node."
             )
-            : Subcommands.Other(call);
+            : Subcommands.HandleUnmatched(call);
     }
 
-    private static Answer ConfigGet(CommandCall call)
+    private static ResponseWriter ConfigGet(CommandCall call)
     {
         var patterns = call.Arguments[2..];
-        var found = Settings(call.Server)
+        var found = GetConfigParameters(call.Server)
             .Where(s => patterns.Any(p => Glob.Matches(p, Encoding.UTF8.GetBytes(s.Name), ignoreCase: true)))
             .ToList();
         return writer =>
@@ -95,39 +95,39 @@ internal static class ServerCommands
     }
 
     // Returns the Redis parameters that client libraries query. They are informational and do not affect Firecloud's behavior.
-    private static IEnumerable<(string Name, string Value)> Settings(RespServer server) =>
+    private static IEnumerable<(string Name, string Value)> GetConfigParameters(RespServer server) =>
         [
             ("appendonly", "yes"),
             ("databases", "1"),
-            ("maxclients", Number(server.MaxClients)),
+            ("maxclients", FormatNumber(server.MaxClients)),
             ("maxmemory", "0"),
             ("maxmemory-policy", "noeviction"),
-            ("port", Number(server.Settings.Listen!.Port)),
-            ("proto-max-bulk-len", Number(server.Settings.MaxQueryBytes)),
+            ("port", FormatNumber(server.Settings.Listen!.Port)),
+            ("proto-max-bulk-len", FormatNumber(server.Settings.MaxQueryBytes)),
             ("replica-read-only", "no"),
             ("save", ""),
             ("slave-read-only", "no"),
-            ("tcp-keepalive", Number(server.Settings.KeepAliveMs / 1000)),
-            ("timeout", Number(server.Settings.IdleTimeoutMs / 1000)),
+            ("tcp-keepalive", FormatNumber(server.Settings.KeepAliveMs / 1000)),
+            ("timeout", FormatNumber(server.Settings.IdleTimeoutMs / 1000)),
         ];
 
-    private static void Time(RespWriter writer, TimeProvider clock)
+    private static void WriteTime(RespWriter writer, TimeProvider clock)
     {
         var micros = (clock.GetUtcNow() - DateTimeOffset.UnixEpoch).Ticks / TimeSpan.TicksPerMicrosecond;
         writer.Array(2);
-        writer.Bulk(Number(micros / 1_000_000));
-        writer.Bulk(Number(micros % 1_000_000));
+        writer.Bulk(FormatNumber(micros / 1_000_000));
+        writer.Bulk(FormatNumber(micros % 1_000_000));
     }
 
-    private static Answer Memory(CommandCall call)
+    private static ResponseWriter MemoryUsage(CommandCall call)
     {
         if (!call.Is(1, "USAGE") || call.Count < 3)
-            return Subcommands.Other(call);
+            return Subcommands.HandleUnmatched(call);
         if (call.Count > 3)
         {
             if (call.Count != 5 || !call.Is(3, "SAMPLES"))
                 return Fail(RespErrors.Syntax);
-            if (!call.TryInteger(4, out var samples))
+            if (!call.TryGetInteger(4, out var samples))
                 return Fail(RespErrors.NotAnInteger);
             if (samples < 0)
                 return Fail(RespErrors.Syntax);
@@ -138,13 +138,13 @@ internal static class ServerCommands
             if (get.Error is { } error)
                 writer.Error(error);
             else if (get.Result.Value is { } value)
-                writer.Integer(value.Length + get.Key.Length + RecordCost);
+                writer.Integer(value.Length + get.Key.Length + RecordOverheadBytes);
             else
                 writer.Null();
         };
     }
 
-    private static string Number(long number) => number.ToString(CultureInfo.InvariantCulture);
+    private static string FormatNumber(long number) => number.ToString(CultureInfo.InvariantCulture);
 
-    private static Answer Fail(string error) => writer => writer.Error(error);
+    private static ResponseWriter Fail(string error) => writer => writer.Error(error);
 }

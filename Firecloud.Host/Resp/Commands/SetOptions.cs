@@ -5,8 +5,8 @@ namespace Firecloud.Host.Resp;
 /// <summary>The parsed options of a Redis SET command, which follow the key and the value.</summary>
 internal sealed class SetOptions
 {
-    private TimeForm? _form;
-    private int _time; // The index of the expiration argument.
+    private ExpiryFormat? _format;
+    private int _timeIndex; // The index of the expiration argument.
     private bool _keepsExpiry;
     private ExpiryTime? _expiry;
 
@@ -22,31 +22,31 @@ internal sealed class SetOptions
     public byte[]? Expected { get; private set; }
 
     /// <summary>True if the GET option was given, so that the command returns the previous value.</summary>
-    public bool ReturnsOld { get; private set; }
+    public bool ReturnsPreviousValue { get; private set; }
 
     /// <summary>Parses the options of a SET command.</summary>
     /// <param name="call">The SET command to parse.</param>
     /// <param name="error">Receives the error for the client if the options are invalid.</param>
     /// <returns>The parsed options, or null if they are invalid.</returns>
-    public static SetOptions? TryRead(CommandCall call, out string error)
+    public static SetOptions? TryParse(CommandCall call, out string error)
     {
         var options = new SetOptions();
         error = RespErrors.Syntax;
         for (var i = 3; i < call.Count; i++)
         {
-            if (!options.TryTake(call, ref i, ref error))
+            if (!options.TryParseOption(call, ref i, ref error))
                 return null;
         }
         error = "";
-        if (options._form is not { } form)
+        if (options._format is not { } format)
             return options;
-        error = ExpiryTime.TryRead(call, options._time, form, out var time) ?? "";
+        error = ExpiryTime.Parse(call, options._timeIndex, format, out var time) ?? "";
         options._expiry = time;
         return error.Length == 0 ? options : null;
     }
 
     /// <summary>True if a satisfied condition already determines the previous value, as with NX and IFEQ.</summary>
-    public bool SaysOld => Condition is UpdateCondition.Absent or UpdateCondition.ValueEquals;
+    public bool ConditionImpliesPreviousValue => Condition is UpdateCondition.Absent or UpdateCondition.ValueEquals;
 
     /// <summary>
     /// Creates the single operation that implements the SET command. The operation requests the previous value only if the
@@ -55,9 +55,9 @@ internal sealed class SetOptions
     /// <param name="value">The value to set.</param>
     public Operation ToOperation(byte[] value)
     {
-        var isPut = Condition == UpdateCondition.None && !_keepsExpiry && !ReturnsOld;
+        var isPut = Condition == UpdateCondition.None && !_keepsExpiry && !ReturnsPreviousValue;
         var operation = isPut ? Operation.Put(value) : ToUpdate(value);
-        return _expiry is { } expiry ? expiry.On(operation) : operation;
+        return _expiry is { } expiry ? expiry.ApplyTo(operation) : operation;
     }
 
     private Operation ToUpdate(byte[] value)
@@ -66,53 +66,53 @@ internal sealed class SetOptions
             _keepsExpiry ? ExpiryRule.Keep
             : _expiry is null ? ExpiryRule.None
             : ExpiryRule.At;
-        return Operation.Of(
+        return Operation.FromUpdate(
             new Update
             {
                 If = Condition,
                 Change = UpdateChange.Set,
                 Expiry = rule,
-                SparesHashes = ReturnsOld || Expected is not null,
+                FailsOnHash = ReturnsPreviousValue || Expected is not null,
             },
             value
         ) with
         {
             Expected = Expected,
-            ReturnsOld = ReturnsOld && !SaysOld,
+            ReturnsOld = ReturnsPreviousValue && !ConditionImpliesPreviousValue,
         };
     }
 
-    private bool TryTake(CommandCall call, ref int at, ref string error)
+    private bool TryParseOption(CommandCall call, ref int index, ref string error)
     {
-        var hasNext = at + 1 < call.Count;
-        if (call.Is(at, "NX"))
-            return TryCondition(UpdateCondition.Absent);
-        if (call.Is(at, "XX"))
-            return TryCondition(UpdateCondition.Present);
-        if (ValueComparison.Of(call[at]) is not null)
+        var hasNext = index + 1 < call.Count;
+        if (call.Is(index, "NX"))
+            return TrySetCondition(UpdateCondition.Absent);
+        if (call.Is(index, "XX"))
+            return TrySetCondition(UpdateCondition.Present);
+        if (ValueComparison.ParseCondition(call[index]) is not null)
         {
             if (Condition != UpdateCondition.None)
                 return false;
-            if (!ValueComparison.TryRead(call, at, out var comparison, out var wrong))
+            if (!ValueComparison.TryParse(call, index, out var comparison, out var comparisonError))
             {
-                error = wrong;
+                error = comparisonError;
                 return false;
             }
-            at++;
+            index++;
             Expected = comparison.Expected;
-            return TryCondition(comparison.Condition);
+            return TrySetCondition(comparison.Condition);
         }
-        if (call.Is(at, "GET"))
-            return ReturnsOld = true;
-        if (call.Is(at, "KEEPTTL") && _form is null)
+        if (call.Is(index, "GET"))
+            return ReturnsPreviousValue = true;
+        if (call.Is(index, "KEEPTTL") && _format is null)
             return _keepsExpiry = true;
-        if (TimeForm.Of(call[at]) is not { } form || _keepsExpiry || !hasNext || (_form is { } other && other != form))
+        if (ExpiryFormat.FromOption(call[index]) is not { } format || _keepsExpiry || !hasNext || (_format is { } other && other != format))
             return false;
-        (_form, _time) = (form, ++at);
+        (_format, _timeIndex) = (format, ++index);
         return true;
     }
 
-    private bool TryCondition(UpdateCondition condition)
+    private bool TrySetCondition(UpdateCondition condition)
     {
         if (Condition != UpdateCondition.None && Condition != condition)
             return false;

@@ -11,7 +11,7 @@ internal static class Subcommands
     /// else returns an error.
     /// </summary>
     /// <param name="call">The command, whose first argument is the subcommand name.</param>
-    public static Answer Other(CommandCall call)
+    public static ResponseWriter HandleUnmatched(CommandCall call)
     {
         var (spec, name) = (call.Spec, call.Text(1).ToUpperInvariant());
         if (name == "HELP" && call.Count == 2)
@@ -23,13 +23,13 @@ internal static class Subcommands
         return writer => writer.Error(error);
     }
 
-    private static Answer Help(CommandSpec spec)
+    private static ResponseWriter Help(CommandSpec spec)
     {
         string[] lines =
         [
             $"{spec.Name} {spec.Syntax}",
             spec.Summary,
-            .. spec.Differs is null ? [] : new[] { $"Differences from Redis: {spec.Differs}" },
+            .. spec.Differences is null ? [] : new[] { $"Differences from Redis: {spec.Differences}" },
             $"{spec.Name} HELP",
             "Prints this help.",
         ];

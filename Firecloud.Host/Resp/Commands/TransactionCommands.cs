@@ -38,9 +38,9 @@ internal sealed class QueuedCommands
     /// <param name="call">The command to queue.</param>
     /// <param name="error">The error from earlier validation of the command, or null if it passed.</param>
     /// <returns>The call to audit and the immediate response, which is QUEUED or an error.</returns>
-    public (CommandCall Call, Answer Answer) Add(CommandCall call, string? error)
+    public (CommandCall Call, ResponseWriter Response) Add(CommandCall call, string? error)
     {
-        error ??= WhyNot(call);
+        error ??= GetRejectionReason(call);
         if (error is not null)
         {
             Refuse(call);
@@ -49,23 +49,23 @@ internal sealed class QueuedCommands
         if (!IsRefused)
         {
             _calls.Add(call);
-            call.Connection.KeepQueued(_bytes);
+            call.Connection.ChargeQueuedBytes(_bytes);
         }
         return (call with { Spec = Queued }, writer => writer.Simple("QUEUED"));
     }
 
-    private string? WhyNot(CommandCall call)
+    private string? GetRejectionReason(CommandCall call)
     {
         var (spec, settings) = (call.Spec, call.Server.Settings);
-        if (spec.Plan is null || call.IsAdmin || spec.Group is "firecloud" or RefusedCommands.Group)
+        if (spec.Plan is null || call.IsAdmin || spec.Group is "firecloud" or UnsupportedCommands.Group)
             return $"ERR {spec.Name} is not allowed inside a transaction.";
-        foreach (var key in spec.Keys.Of(call.Arguments))
+        foreach (var key in spec.Keys.GetKeys(call.Arguments))
         {
             Key ??= key;
             if (!Key.AsSpan().SequenceEqual(key))
-                return $"ERR {spec.Name} uses the key '{RespErrors.Shown(key)}', but the transaction already uses '{RespErrors.Shown(Key)}'. Firecloud transactions are limited to one key. Store data that must change atomically in one value or one hash.";
+                return $"ERR {spec.Name} uses the key '{RespErrors.Excerpt(key)}', but the transaction already uses '{RespErrors.Excerpt(Key)}'. Firecloud transactions are limited to one key. Store data that must change atomically in one value or one hash.";
         }
-        _bytes += call.Arguments.Sum(a => (long)a.Length + RespParser.ArgumentCost);
+        _bytes += call.Arguments.Sum(a => (long)a.Length + RespParser.ArgumentOverheadBytes);
         return _calls.Count >= settings.MaxPipeline
                 ? $"ERR A transaction can contain at most {settings.MaxPipeline} commands (firecloud.resp.max-pipeline)."
             : _bytes > settings.MaxQueryBytes
@@ -77,7 +77,7 @@ internal sealed class QueuedCommands
     {
         IsRefused = true;
         _calls.Clear();
-        call.Connection.KeepQueued(0);
+        call.Connection.ChargeQueuedBytes(0);
     }
 }
 
@@ -94,10 +94,10 @@ internal static class TransactionCommands
             Group = Group,
             Since = "1.2.0",
             Summary = "Starts a transaction. Subsequent commands are queued, and EXEC runs them atomically.",
-            Differs =
+            Differences =
                 "All commands in a transaction must use the same key. A command with a different key is refused, and EXEC then aborts the transaction. Multi-step commands "
                 + "(SCAN, COPY), scripts and FIRECLOUD.* commands are refused in the same way.",
-            Plan = Begin,
+            Plan = Multi,
         },
         // EXEC has no flags, because permissions are checked for each queued command.
         new("EXEC", 1, CommandFlags.None)
@@ -105,7 +105,7 @@ internal static class TransactionCommands
             Group = Group,
             Since = "1.2.0",
             Summary = "Runs the queued commands and returns their responses. Returns null if the watched key has changed.",
-            Differs = "A transaction is limited to one key.",
+            Differences = "A transaction is limited to one key.",
             Atomicity =
                 "The entire transaction is atomic, so other clients see the key either before or after it. An UNKNOWN error means that either all of the commands or none of them were applied.",
             Run = async call =>
@@ -116,7 +116,7 @@ internal static class TransactionCommands
                 }
                 finally
                 {
-                    call.Connection.KeepQueued(0);
+                    call.Connection.ChargeQueuedBytes(0);
                 }
             },
         },
@@ -135,7 +135,7 @@ internal static class TransactionCommands
             Keys = KeyPositions.All,
             Summary = "Watches a key, so that the next EXEC aborts if the key has changed.",
             Atomicity = "Atomic, because the command accepts only one key.",
-            Differs =
+            Differences =
                 "Only one key can be watched at a time. A key that is missing at both WATCH and EXEC counts as unchanged, even if it existed in between.",
             Plan = Watch,
         },
@@ -144,23 +144,23 @@ internal static class TransactionCommands
             Group = Group,
             Since = "2.2.0",
             Summary = "Stops watching the key that WATCH registered.",
-            Plan = call => Forget(call.Session),
+            Plan = call => Unwatch(call.Session),
         },
     ];
 
     /// <summary>Returns true if the command runs immediately inside a transaction instead of being queued.</summary>
-    public static bool IsRunAtOnce(CommandSpec spec) =>
+    public static bool BypassesQueue(CommandSpec spec) =>
         spec.Name is "MULTI" or "EXEC" or "DISCARD" or "WATCH" or "RESET" or "QUIT";
 
     /// <summary>Discards the session's transaction, if there is one, and clears the watched key.</summary>
-    public static Answer Discard(CommandCall call)
+    public static ResponseWriter Discard(CommandCall call)
     {
         call.Session.Transaction = null;
-        call.Connection.KeepQueued(0);
-        return Forget(call.Session);
+        call.Connection.ChargeQueuedBytes(0);
+        return Unwatch(call.Session);
     }
 
-    private static Answer Begin(CommandCall call)
+    private static ResponseWriter Multi(CommandCall call)
     {
         if (call.Session.Transaction is not null)
             return Fail("ERR MULTI calls can not be nested");
@@ -170,14 +170,14 @@ internal static class TransactionCommands
 
     // The watched key is cleared when the response is written. WATCH also takes effect at that point, so pipelined commands stay
     // in order.
-    private static Answer Forget(RespSession session) =>
+    private static ResponseWriter Unwatch(RespSession session) =>
         writer =>
         {
             session.Watched = null;
             writer.Ok();
         };
 
-    private static Answer Watch(CommandCall call)
+    private static ResponseWriter Watch(CommandCall call)
     {
         var session = call.Session;
         if (session.Transaction is not null)
@@ -185,8 +185,8 @@ internal static class TransactionCommands
         var get = call.Submit(call[1], Operation.Get);
         return writer =>
         {
-            var isOther = session.Watched is { } before && before.Key != get.Key;
-            if (isOther || call.Arguments.Skip(2).Any(key => !key.AsSpan().SequenceEqual(call[1])))
+            var isDifferentKey = session.Watched is { } previous && previous.Key != get.Key;
+            if (isDifferentKey || call.Arguments.Skip(2).Any(key => !key.AsSpan().SequenceEqual(call[1])))
             {
                 session.Watched = new WatchedKey(get.Key, null);
                 writer.Error("ERR Firecloud cannot WATCH more than one key at a time. The next EXEC will abort unless you send UNWATCH first.");
@@ -205,7 +205,7 @@ internal static class TransactionCommands
         };
     }
 
-    private static async Task<Answer> ExecuteAsync(CommandCall call)
+    private static async Task<ResponseWriter> ExecuteAsync(CommandCall call)
     {
         var (session, settings) = (call.Session, call.Server.Node.Settings);
         var (transaction, watched) = (session.Transaction, session.Watched);
@@ -216,39 +216,39 @@ internal static class TransactionCommands
             return Fail("EXECABORT Transaction discarded because of previous errors.");
         if (watched is { Version: null })
             return Fail("EXECABORT Transaction discarded because WATCH failed.");
-        foreach (var each in transaction.Calls)
-            call.Connection.Pushes.OnReading(each.Spec, each.Arguments);
+        foreach (var queued in transaction.Calls)
+            call.Connection.Notifications.TrackReads(queued.Spec, queued.Arguments);
         var requests = new List<RespRequest>();
-        var answers = transaction.Calls.Select(c => (Call: c, Answer: c.Spec.Plan!(c with { Collected = requests }))).ToList();
+        var responses = transaction.Calls.Select(c => (Call: c, Response: c.Spec.Plan!(c with { TransactionRequests = requests }))).ToList();
         var key = requests.Count > 0 ? requests[0].Key : watched?.Key;
-        if (key is { } one && watched is not null && one != watched.Key)
+        if (key is { } transactionKey && watched is not null && transactionKey != watched.Key)
             return Fail("EXECABORT Transaction discarded because its key differs from the watched key.");
-        var instead = key is { } its ? await RunAsync(call, its, requests, watched?.Version) : null;
-        return instead ?? (writer => Write(writer, session, answers));
+        var abortResponse = key is { } targetKey ? await CommitAsync(call, targetKey, requests, watched?.Version) : null;
+        return abortResponse ?? (writer => WriteResponses(writer, session, responses));
     }
 
     /// <summary>Runs the operations of a transaction atomically and sets the results of their requests.</summary>
     /// <param name="call">The EXEC command.</param>
     /// <param name="key">The key that all of the operations use.</param>
     /// <param name="requests">The requests that the queued commands produced.</param>
-    /// <param name="watched">The version that the key must have, or null if the key is not watched.</param>
+    /// <param name="watchedVersion">The version that the key must have, or null if the key is not watched.</param>
     /// <returns>
     /// Null if the transaction committed. Otherwise, the response that EXEC returns instead of the individual results.
     /// </returns>
-    private static async Task<Answer?> RunAsync(CommandCall call, Key key, List<RespRequest> requests, EntryVersion? watched)
+    private static async Task<ResponseWriter?> CommitAsync(CommandCall call, Key key, List<RespRequest> requests, EntryVersion? watchedVersion)
     {
         var (node, time) = (call.Server.Node, call.Server.Time);
         var startedMs = time.MonotonicMs();
-        for (var seen = await call.RunAsync(key, GetWithExpiry); ; )
+        for (var current = await call.RunAsync(key, GetWithExpiry); ; )
         {
-            if (seen.Kind != ResultKind.Done)
-                return Fail(RespErrors.Of("EXEC", seen));
-            if (watched is { } version && version != seen.Version)
+            if (current.Kind != ResultKind.Done)
+                return Fail(RespErrors.FromResult("EXEC", current));
+            if (watchedVersion is { } version && version != current.Version)
                 return writer => writer.NullArray();
-            var (transaction, bytes) = (new KeyTransaction(seen), 0L);
+            var (transaction, bytes) = (new KeyTransaction(current), 0L);
             foreach (var request in requests)
             {
-                request.Settle(transaction.Run(request.Operation, node.Settings.Limits.Value, time.UnixMs()));
+                request.SetResult(transaction.Run(request.Operation, node.Settings.Limits.MaxValueBytes, time.UnixMs()));
                 bytes += request.Result.Value?.Length ?? 0;
             }
             if (bytes > call.Server.Settings.MaxOutputBytes)
@@ -257,31 +257,31 @@ internal static class TransactionCommands
                     $"ERR EXEC would return {bytes} bytes of values, but the limit per client is {call.Server.Settings.MaxOutputBytes} (firecloud.resp.max-output). The transaction was not applied."
                 );
             }
-            if (transaction.Write is not { } write)
+            if (transaction.CommitOperation is not { } write)
                 return null;
             var written = await call.RunAsync(key, write);
             if (written is { Kind: ResultKind.Done, Outcome: Outcome.Applied })
                 return null;
             if (written.Kind != ResultKind.Done)
-                return Fail(RespErrors.Of("EXEC", written)); // The write was refused, or its outcome is unknown.
+                return Fail(RespErrors.FromResult("EXEC", written)); // The write was refused, or its outcome is unknown.
             if (time.MonotonicMs() - startedMs > node.Settings.RequestTimeoutMs)
                 return Fail("TIMEDOUT EXEC: the key kept changing because of concurrent writes. The transaction was not applied and can be retried.");
-            seen = written is { Kind: ResultKind.Done, ValueKnown: false } ? await call.RunAsync(key, GetWithExpiry) : written;
+            current = written is { Kind: ResultKind.Done, ValueKnown: false } ? await call.RunAsync(key, GetWithExpiry) : written;
         }
     }
 
-    private static void Write(RespWriter writer, RespSession session, List<(CommandCall Call, Answer Answer)> answers)
+    private static void WriteResponses(RespWriter writer, RespSession session, List<(CommandCall Call, ResponseWriter Response)> responses)
     {
         session.Executing = null;
-        writer.Array(answers.Count);
-        foreach (var (call, answer) in answers)
+        writer.Array(responses.Count);
+        foreach (var (call, response) in responses)
         {
             writer.FirstError = null;
-            answer(writer);
-            call.Server.Audit.Note(call, writer.FirstError);
+            response(writer);
+            call.Server.Audit.Log(call, writer.FirstError);
         }
         writer.FirstError = null;
     }
 
-    private static Answer Fail(string error) => writer => writer.Error(error);
+    private static ResponseWriter Fail(string error) => writer => writer.Error(error);
 }

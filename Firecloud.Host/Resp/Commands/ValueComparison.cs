@@ -15,17 +15,17 @@ internal readonly record struct ValueComparison(UpdateCondition Condition, byte[
     /// <param name="comparison">Receives the parsed comparison.</param>
     /// <param name="error">Receives the error for the client if the option is invalid.</param>
     /// <returns>True if the option and its argument are valid.</returns>
-    public static bool TryRead(CommandCall call, int index, out ValueComparison comparison, out string error)
+    public static bool TryParse(CommandCall call, int index, out ValueComparison comparison, out string error)
     {
         (comparison, error) = (default, RespErrors.Syntax);
-        if (Of(call[index]) is not { } condition || index + 1 >= call.Count)
+        if (ParseCondition(call[index]) is not { } condition || index + 1 >= call.Count)
             return false;
         var expected = call[index + 1];
         if (condition is UpdateCondition.DigestEquals or UpdateCondition.DigestDiffers)
         {
             error = $"ERR must be exactly {DigestDigits} hexadecimal characters";
             var digest = new byte[Update.DigestBytes];
-            if (expected.Length != DigestDigits || !TryReadHex(expected, digest))
+            if (expected.Length != DigestDigits || !TryParseHex(expected, digest))
                 return false;
             expected = digest;
         }
@@ -34,7 +34,7 @@ internal readonly record struct ValueComparison(UpdateCondition Condition, byte[
     }
 
     /// <summary>Returns the condition for the option IFEQ, IFNE, IFDEQ or IFDNE, or null for any other option.</summary>
-    public static UpdateCondition? Of(ReadOnlySpan<byte> option) =>
+    public static UpdateCondition? ParseCondition(ReadOnlySpan<byte> option) =>
         CommandCall.Is(option, "IFEQ") ? UpdateCondition.ValueEquals
         : CommandCall.Is(option, "IFNE") ? UpdateCondition.ValueDiffers
         : CommandCall.Is(option, "IFDEQ") ? UpdateCondition.DigestEquals
@@ -42,9 +42,9 @@ internal readonly record struct ValueComparison(UpdateCondition Condition, byte[
         : null;
 
     /// <summary>Returns a copy of the update that is applied only if this comparison holds.</summary>
-    public Operation On(Operation update) => update with { Update = update.Update! with { If = Condition }, Expected = Expected };
+    public Operation ApplyTo(Operation update) => update with { Update = update.Update! with { If = Condition }, Expected = Expected };
 
-    private static bool TryReadHex(byte[] text, byte[] bytes) =>
+    private static bool TryParseHex(byte[] text, byte[] bytes) =>
         Convert.FromHexString(System.Text.Encoding.Latin1.GetString(text), bytes, out _, out _)
         == System.Buffers.OperationStatus.Done;
 }

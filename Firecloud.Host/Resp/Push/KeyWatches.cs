@@ -8,18 +8,18 @@ namespace Firecloud.Host.Resp;
 /// Receives the change events for a set of key prefixes. Callbacks can run on any thread, are serialized per prefix, and must not
 /// block.
 /// </summary>
-internal interface IKeyFollower
+internal interface IKeySubscriber
 {
     /// <summary>True if the subscriber has disconnected and must not be given new prefixes.</summary>
-    bool HasLeft { get; }
+    bool IsDisconnected { get; }
 
     /// <summary>Gets the name of the subscriber's user. All connections of a user share one quota of watched prefixes.</summary>
     string User { get; }
 
     /// <summary>Handles a watch event, which reports a changed key or a gap in which changes may have been missed.</summary>
     /// <param name="prefix">The key prefix of the watch that produced the event.</param>
-    /// <param name="told">The watch event.</param>
-    void OnTold(string prefix, in WatchEvent told);
+    /// <param name="watchEvent">The watch event.</param>
+    void OnWatchEvent(string prefix, in WatchEvent watchEvent);
 
     /// <summary>Closes the subscriber's connection because an event could not be delivered.</summary>
     /// <param name="reason">The reason, for the log.</param>
@@ -34,9 +34,9 @@ internal interface IKeyFollower
 /// <param name="warn">Logs the reason why a watch failed.</param>
 internal sealed class KeyWatches(Func<FirecloudClient> client, TimeProvider time, Action<string>? warn = null) : IDisposable
 {
-    private const int MostPrefixes = 512;
-    private const int MostOfOne = 64;
-    private static readonly TimeSpan Pause = TimeSpan.FromSeconds(1);
+    private const int MaxPrefixes = 512;
+    private const int MaxPrefixesPerClient = 64;
+    private static readonly TimeSpan RetryDelay = TimeSpan.FromSeconds(1);
 
     // Fail the watch when it stalls, so that its subscribers receive a gap. A partitioned node receives no changes, and its
     // subscribers would otherwise continue to trust stale caches.
@@ -46,69 +46,69 @@ internal sealed class KeyWatches(Func<FirecloudClient> client, TimeProvider time
     private readonly Dictionary<string, KeyWatch> _byPrefix = [];
 
     // For each subscriber, maps each of its prefixes to the requester whose quota the prefix counts against.
-    private readonly Dictionary<IKeyFollower, Dictionary<string, Requester>> _taken = [];
-    private readonly UserPrefixes _shares = new(MostPrefixes);
+    private readonly Dictionary<IKeySubscriber, Dictionary<string, Requester>> _prefixesBySubscriber = [];
+    private readonly UserPrefixQuota _quota = new(MaxPrefixes);
     private readonly CancellationTokenSource _stopping = new();
 
     /// <summary>
     /// Adds prefixes to a subscriber and waits until their watches are established. The subscriber keeps its other prefixes. Call
     /// <see cref="Retain"/> afterwards to release the prefixes that turn out to be unused.
     /// </summary>
-    /// <param name="follower">The subscriber that receives the events.</param>
+    /// <param name="subscriber">The subscriber that receives the events.</param>
     /// <param name="prefixes">The key prefixes to add.</param>
     /// <returns>The error for the client, or null if every later change or a gap will be reported.</returns>
-    public async Task<string?> FollowAsync(IKeyFollower follower, IReadOnlySet<string> prefixes)
+    public async Task<string?> SubscribeAsync(IKeySubscriber subscriber, IReadOnlySet<string> prefixes)
     {
         Task<string?>[] established;
         lock (_lock)
         {
-            if (follower.HasLeft)
+            if (subscriber.IsDisconnected)
                 return "ERR The connection is closed.";
-            var taken = _taken.GetValueOrDefault(follower) ?? [];
-            string[] added = [.. prefixes.Where(p => !taken.ContainsKey(p))];
-            var count = taken.Count + added.Length;
-            if (count > MostOfOne)
-                return $"ERR This client would watch {count} prefixes; the limit is {MostOfOne}.";
-            var user = new Requester(follower.User, null, IsTrusted: false);
-            if (_shares.Take(user, added, time.MonotonicMs()) is { } why)
-                return $"ERR {why}";
-            _taken[follower] = taken;
+            var ownedPrefixes = _prefixesBySubscriber.GetValueOrDefault(subscriber) ?? [];
+            string[] added = [.. prefixes.Where(p => !ownedPrefixes.ContainsKey(p))];
+            var count = ownedPrefixes.Count + added.Length;
+            if (count > MaxPrefixesPerClient)
+                return $"ERR This client would watch {count} prefixes; the limit is {MaxPrefixesPerClient}.";
+            var user = new Requester(subscriber.User, null, IsTrusted: false);
+            if (_quota.Acquire(user, added, time.MonotonicMs()) is { } reason)
+                return $"ERR {reason}";
+            _prefixesBySubscriber[subscriber] = ownedPrefixes;
             foreach (var prefix in added)
             {
-                taken[prefix] = user;
+                ownedPrefixes[prefix] = user;
                 if (!_byPrefix.TryGetValue(prefix, out var watch))
                     _byPrefix[prefix] = watch = new KeyWatch(client, prefix, warn, _stopping.Token);
-                watch.Add(follower);
+                watch.Add(subscriber);
             }
             established = [.. prefixes.Select(p => _byPrefix[p].Established)];
         }
         return (await Task.WhenAll(established)).FirstOrDefault(e => e is not null) is { } error
-            ? $"NOQUORUM This node cannot watch these keys now; retry later or use another node. {RespErrors.Printable(error)}"
+            ? $"NOQUORUM This node cannot watch these keys now; retry later or use another node. {RespErrors.Sanitize(error)}"
             : null;
     }
 
     /// <summary>Releases all prefixes of a subscriber.</summary>
-    public void Leave(IKeyFollower follower) => Retain(follower, new HashSet<string>());
+    public void UnsubscribeAll(IKeySubscriber subscriber) => Retain(subscriber, new HashSet<string>());
 
     /// <summary>Releases all prefixes of a subscriber except the given ones.</summary>
-    public void Retain(IKeyFollower follower, IReadOnlySet<string> prefixes)
+    public void Retain(IKeySubscriber subscriber, IReadOnlySet<string> prefixes)
     {
         lock (_lock)
         {
-            if (!_taken.TryGetValue(follower, out var taken))
+            if (!_prefixesBySubscriber.TryGetValue(subscriber, out var ownedPrefixes))
                 return;
-            foreach (var (prefix, user) in taken.Where(t => !prefixes.Contains(t.Key)).ToArray())
+            foreach (var (prefix, user) in ownedPrefixes.Where(t => !prefixes.Contains(t.Key)).ToArray())
             {
-                taken.Remove(prefix);
-                _shares.Give(user, [prefix], time.MonotonicMs());
+                ownedPrefixes.Remove(prefix);
+                _quota.Release(user, [prefix], time.MonotonicMs());
                 var watch = _byPrefix[prefix];
-                if (watch.Remove(follower))
+                if (watch.Remove(subscriber))
                     continue;
                 _byPrefix.Remove(prefix);
                 watch.Stop();
             }
-            if (taken.Count == 0)
-                _taken.Remove(follower);
+            if (ownedPrefixes.Count == 0)
+                _prefixesBySubscriber.Remove(subscriber);
         }
     }
 
@@ -122,28 +122,28 @@ internal sealed class KeyWatches(Func<FirecloudClient> client, TimeProvider time
     {
         private static readonly WatchEvent Gap = new(WatchEventKind.Gap, default, null);
 
-        private readonly CancellationTokenSource _ends;
+        private readonly CancellationTokenSource _cancellation;
         private volatile TaskCompletionSource<string?> _attempt = NewAttempt();
-        private volatile IKeyFollower[] _followers = [];
+        private volatile IKeySubscriber[] _subscribers = [];
 
         public KeyWatch(Func<FirecloudClient> client, string prefix, Action<string>? warn, CancellationToken stopping)
         {
-            _ends = CancellationTokenSource.CreateLinkedTokenSource(stopping);
-            _ = RunAsync(client, prefix, warn, _ends.Token);
+            _cancellation = CancellationTokenSource.CreateLinkedTokenSource(stopping);
+            _ = RunAsync(client, prefix, warn, _cancellation.Token);
         }
 
         /// <summary>Completes with null when the current attempt has established the watch, or with its error.</summary>
         public Task<string?> Established => _attempt.Task;
 
-        public void Add(IKeyFollower follower) => _followers = [.. _followers, follower];
+        public void Add(IKeySubscriber subscriber) => _subscribers = [.. _subscribers, subscriber];
 
         /// <returns>True if the watch still has subscribers.</returns>
-        public bool Remove(IKeyFollower follower) => (_followers = [.. _followers.Where(f => f != follower)]).Length > 0;
+        public bool Remove(IKeySubscriber subscriber) => (_subscribers = [.. _subscribers.Where(f => f != subscriber)]).Length > 0;
 
         public void Stop()
         {
-            _ends.Cancel();
-            _ends.Dispose();
+            _cancellation.Cancel();
+            _cancellation.Dispose();
         }
 
         private static TaskCompletionSource<string?> NewAttempt() => new(TaskCreationOptions.RunContinuationsAsynchronously);
@@ -156,41 +156,41 @@ internal sealed class KeyWatches(Func<FirecloudClient> client, TimeProvider time
             {
                 try
                 {
-                    await foreach (var told in client().WatchAsync(prefix, Options, stop))
+                    await foreach (var watchEvent in client().WatchAsync(prefix, Options, stop))
                     {
                         // The watch has recovered from a failure that was already reported as a gap. Report another gap, because
                         // subscribers may have cached keys while the watch was down.
                         if (hasFailed)
-                            Tell(prefix, Gap);
+                            Notify(prefix, Gap);
                         hasFailed = false;
-                        if (told.Kind == WatchEventKind.Current)
+                        if (watchEvent.Kind == WatchEventKind.CaughtUp)
                             _attempt.TrySetResult(null);
-                        Tell(prefix, told);
+                        Notify(prefix, watchEvent);
                     }
                 }
                 catch (Exception e)
                 {
                     Interlocked.Exchange(ref _attempt, NewAttempt()).TrySetResult(e.Message);
-                    Tell(prefix, Gap);
+                    Notify(prefix, Gap);
                     if (!stop.IsCancellationRequested)
                         warn?.Invoke(e.Message);
-                    await Task.Delay(Pause, stop).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+                    await Task.Delay(RetryDelay, stop).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
                 }
             }
             _attempt.TrySetResult("The watch was stopped.");
         }
 
-        private void Tell(string prefix, in WatchEvent told)
+        private void Notify(string prefix, in WatchEvent watchEvent)
         {
-            foreach (var follower in _followers)
+            foreach (var subscriber in _subscribers)
             {
                 try
                 {
-                    follower.OnTold(prefix, told);
+                    subscriber.OnWatchEvent(prefix, watchEvent);
                 }
                 catch (Exception e)
                 {
-                    follower.Disconnect($"A notification could not be delivered: {e.Message}");
+                    subscriber.Disconnect($"A notification could not be delivered: {e.Message}");
                 }
             }
         }

@@ -11,17 +11,17 @@ namespace Firecloud.Host.Resp;
 internal sealed class ClientInput(PipeReader pipe)
 {
     /// <summary>The maximum number of bytes that a client may send before it authenticates.</summary>
-    public const int MaxOfStrangers = 16 * 1024;
+    public const int MaxUnauthenticatedBytes = 16 * 1024;
 
     /// <summary>
     /// The maximum number of bytes that Kestrel reads ahead from a client's socket. These bytes are not counted toward any memory
     /// limit.
     /// </summary>
-    public const int MaxReadAhead = RespMemory.Step;
+    public const int MaxReadAhead = RespMemory.GranularityBytes;
 
-    private long _taken; // The number of bytes that the parser consumed while the client was unauthenticated.
+    private long _consumedBytes; // The number of bytes that the parser consumed while the client was unauthenticated.
     // The number of unconsumed bytes examined by read-ahead. The pipe requires later calls to report them as examined.
-    private long _readOn;
+    private long _examinedBytes;
 
     /// <summary>
     /// Waits for input that has not been examined yet. If the result is marked as canceled, the caller must parse the buffered
@@ -33,52 +33,52 @@ internal sealed class ClientInput(PipeReader pipe)
     public void Wake() => pipe.CancelPendingRead();
 
     /// <summary>Advances the pipe past the bytes that the parser consumed.</summary>
-    /// <param name="all">The buffer that the read returned.</param>
-    /// <param name="rest">The part of the buffer that the parser did not consume.</param>
+    /// <param name="buffer">The buffer that the read returned.</param>
+    /// <param name="remaining">The part of the buffer that the parser did not consume.</param>
     /// <param name="hasMore">
     /// True if the remainder may contain complete commands. If false, the next read waits for new input.
     /// </param>
-    /// <param name="isStranger">True if the client is unauthenticated, so that the consumed bytes count toward its limit.</param>
-    public void Advance(in ReadOnlySequence<byte> all, in ReadOnlySequence<byte> rest, bool hasMore, bool isStranger)
+    /// <param name="isUnauthenticated">True if the client is unauthenticated, so that the consumed bytes count toward its limit.</param>
+    public void Advance(in ReadOnlySequence<byte> buffer, in ReadOnlySequence<byte> remaining, bool hasMore, bool isUnauthenticated)
     {
-        var seen = 0L;
-        if (isStranger || _readOn > 0)
+        var examined = 0L;
+        if (isUnauthenticated || _examinedBytes > 0)
         {
-            var taken = all.Length - rest.Length;
-            _taken += taken;
-            seen = _readOn = Math.Max(0, _readOn - taken);
+            var consumed = buffer.Length - remaining.Length;
+            _consumedBytes += consumed;
+            examined = _examinedBytes = Math.Max(0, _examinedBytes - consumed);
         }
         pipe.AdvanceTo(
-            rest.Start,
-            !hasMore ? rest.End
-                : seen == 0 ? rest.Start
-                : rest.GetPosition(Math.Min(seen, rest.Length))
+            remaining.Start,
+            !hasMore ? remaining.End
+                : examined == 0 ? remaining.Start
+                : remaining.GetPosition(Math.Min(examined, remaining.Length))
         );
-        if (hasMore && seen > 0)
+        if (hasMore && examined > 0)
             pipe.CancelPendingRead();
     }
 
     /// <summary>Returns true if an unauthenticated client has sent more bytes than it is allowed to.</summary>
-    /// <param name="waiting">The number of buffered bytes that the parser has not consumed yet.</param>
-    public bool IsTooMuch(long waiting) => _taken + waiting > MaxOfStrangers;
+    /// <param name="bufferedBytes">The number of buffered bytes that the parser has not consumed yet.</param>
+    public bool ExceedsUnauthenticatedLimit(long bufferedBytes) => _consumedBytes + bufferedBytes > MaxUnauthenticatedBytes;
 
     /// <summary>Resets the count of unauthenticated bytes after the client logs in or out.</summary>
-    public void Forget() => _taken = 0;
+    public void ResetUnauthenticatedBytes() => _consumedBytes = 0;
 
     /// <summary>Awaits an operation for an unauthenticated client while continuing to read the client's input.</summary>
-    /// <param name="wait">
+    /// <param name="operation">
     /// The operation to await. Its token is canceled if the client disconnects or exceeds the input limit.
     /// </param>
-    public async Task<T> WhileReadingAsync<T>(Func<CancellationToken, Task<T>> wait)
+    public async Task<T> RunWhileReadingAsync<T>(Func<CancellationToken, Task<T>> operation)
     {
-        using var gone = new CancellationTokenSource();
-        var waiting = wait(gone.Token);
-        if (waiting.IsCompleted)
-            return await waiting;
-        var reading = ReadOnAsync(gone);
+        using var cancellation = new CancellationTokenSource();
+        var pending = operation(cancellation.Token);
+        if (pending.IsCompleted)
+            return await pending;
+        var reading = ReadAheadAsync(cancellation);
         try
         {
-            return await waiting;
+            return await pending;
         }
         finally
         {
@@ -89,18 +89,18 @@ internal sealed class ClientInput(PipeReader pipe)
         }
     }
 
-    private async Task ReadOnAsync(CancellationTokenSource gone)
+    private async Task ReadAheadAsync(CancellationTokenSource cancellation)
     {
         while (true)
         {
             var read = await pipe.ReadAsync();
-            _readOn = read.Buffer.Length;
+            _examinedBytes = read.Buffer.Length;
             pipe.AdvanceTo(read.Buffer.Start, read.Buffer.End);
             if (read.IsCanceled)
                 return;
-            if (!read.IsCompleted && !IsTooMuch(_readOn))
+            if (!read.IsCompleted && !ExceedsUnauthenticatedLimit(_examinedBytes))
                 continue;
-            await gone.CancelAsync();
+            await cancellation.CancelAsync();
             return;
         }
     }

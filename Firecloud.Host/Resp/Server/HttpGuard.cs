@@ -23,6 +23,6 @@ internal static class HttpGuard
             return true;
         return arguments.Length == 3
             && arguments[2].AsSpan().StartsWith("HTTP/1."u8)
-            && CommandTable.Find(name)?.Takes(3) != true;
+            && CommandTable.Find(name)?.AcceptsArgumentCount(3) != true;
     }
 }

@@ -46,27 +46,27 @@ internal sealed class RespRequest : PendingRequest
     public bool Applied => Result is { Kind: ResultKind.Done, Outcome: Outcome.Applied };
 
     /// <summary>Gets the Redis error if the operation was refused or its outcome is unknown, or null if it completed.</summary>
-    public string? Failure => Result.Kind == ResultKind.Done ? null : RespErrors.Of(_spec.Name, Result);
+    public string? Failure => Result.Kind == ResultKind.Done ? null : RespErrors.FromResult(_spec.Name, Result);
 
     /// <summary>
     /// Gets the error for the client, or null if there is none. This is <see cref="Failure"/>, or WRONGTYPE if the key holds a
     /// different type than the command requires.
     /// </summary>
-    public string? Error => Failure ?? (HasWrongKind ? RespErrors.WrongKind : null);
+    public string? Error => Failure ?? (HasWrongType ? RespErrors.WrongType : null);
 
     // The owner reports a write to a value of the wrong type as NotANumber. Increments get the same outcome if the value has the
     // right type but is not numeric, so the two cases must be distinguished.
-    private bool HasWrongKind
+    private bool HasWrongType
     {
         get
         {
             if (_spec.ValueKind == ValueKind.Any)
                 return false;
-            var isOther = Result.Value is { } value && HashValue.IsHash(value) != (_spec.ValueKind == ValueKind.Hash);
+            var isOtherType = Result.Value is { } value && HashValue.IsHash(value) != (_spec.ValueKind == ValueKind.Hash);
             var addsNumber =
                 Operation.Kind == OperationKind.Increment
                 || Operation.Update?.Change is UpdateChange.AddDecimal or UpdateChange.HashAdd or UpdateChange.HashAddDecimal;
-            return Result.Outcome == Outcome.NotANumber ? isOther || !addsNumber : Operation.IsGet && isOther;
+            return Result.Outcome == Outcome.NotANumber ? isOtherType || !addsNumber : Operation.IsGet && isOtherType;
         }
     }
 
@@ -76,40 +76,40 @@ internal sealed class RespRequest : PendingRequest
     /// <summary>
     /// The next request in the chain of coalesced requests, which share this request's result instead of being sent.
     /// </summary>
-    public RespRequest? Joined { get; set; }
+    public RespRequest? Coalesced { get; set; }
 
     /// <summary>
     /// Returns true if this request can be coalesced with the previous one. Gets, puts that do not return the previous value, and
     /// increments with the same sign can be coalesced.
     /// </summary>
-    /// <param name="before">The previous request for the same key.</param>
-    public bool MayJoin(RespRequest before) =>
-        Operation.Kind == before.Operation.Kind
+    /// <param name="previous">The previous request for the same key.</param>
+    public bool CanCoalesceWith(RespRequest previous) =>
+        Operation.Kind == previous.Operation.Kind
         && Operation.Kind switch
         {
-            OperationKind.Get => before.Operation.ReturnsExpiry == Operation.ReturnsExpiry,
-            OperationKind.Put => !Operation.ReturnsOld && !before.Operation.ReturnsOld,
-            OperationKind.Increment => IsOneWay(Operation.Delta, before.Operation.Delta),
+            OperationKind.Get => previous.Operation.ReturnsExpiry == Operation.ReturnsExpiry,
+            OperationKind.Put => !Operation.ReturnsOld && !previous.Operation.ReturnsOld,
+            OperationKind.Increment => CanSumSafely(Operation.Delta, previous.Operation.Delta),
             _ => false,
         };
 
     /// <summary>Coalesces the previous request into this one, so that only this request is sent.</summary>
-    /// <param name="before">
-    /// The previous request, including any requests already coalesced into it. <see cref="MayJoin"/> must be true for it.
+    /// <param name="previous">
+    /// The previous request, including any requests already coalesced into it. <see cref="CanCoalesceWith"/> must be true for it.
     /// </param>
-    public void TakePlaceOf(RespRequest before)
+    public void CoalesceWith(RespRequest previous)
     {
-        Joined = before;
+        Coalesced = previous;
         _isSum = Operation.Kind == OperationKind.Increment;
         if (_isSum)
-            Operation = Operation.Increment(Operation.Delta + before.Operation.Delta);
+            Operation = Operation.Increment(Operation.Delta + previous.Operation.Delta);
     }
 
     /// <summary>Refuses the request without sending it. Call this method only before the batch runs.</summary>
-    public void Refuse(string why) => Result = OperationResult.Refused(RefusalReason.BadRequest, why);
+    public void Refuse(string reason) => Result = OperationResult.Refused(RefusalReason.BadRequest, reason);
 
     /// <summary>Sets the result of a request that was evaluated as part of a transaction instead of being sent.</summary>
-    public void Settle(in OperationResult result) => Result = result;
+    public void SetResult(in OperationResult result) => Result = result;
 
     /// <inheritdoc/>
     public override void Complete(in OperationResult result)
@@ -120,63 +120,63 @@ internal sealed class RespRequest : PendingRequest
             && (result.Value is null || Operation.TryReadNumber(result.Value, out _))
         )
         {
-            SendOneByOne();
+            ResendIndividually();
             return;
         }
         var next = Next;
-        var done = 0;
-        for (var each = this; each is not null; each = each.Joined)
-            done++;
-        var kept = _batch.TryKeep((long)done * (result.Value?.Length ?? 0)) ? result : result with { Value = null };
-        for (var each = this; each is not null; each = each.Joined)
+        var completedCount = 0;
+        for (var request = this; request is not null; request = request.Coalesced)
+            completedCount++;
+        var retained = _batch.TryReserve((long)completedCount * (result.Value?.Length ?? 0)) ? result : result with { Value = null };
+        for (var request = this; request is not null; request = request.Coalesced)
         {
-            each.Result = kept;
-            kept = kept with { Number = kept.Number - each._delta };
+            request.Result = retained;
+            retained = retained with { Number = retained.Number - request._delta };
         }
         if (next is not null)
             _batch.Send(next);
-        _batch.OnDone(done);
+        _batch.OnCompleted(completedCount);
     }
 
     // Resends coalesced increments individually after their sum caused an overflow.
-    private void SendOneByOne()
+    private void ResendIndividually()
     {
         var (next, count) = (Next, 0);
-        for (RespRequest? each = this, before; each is not null; each = before)
+        for (RespRequest? request = this, previous; request is not null; request = previous)
         {
-            (before, each.Joined) = (each.Joined, null);
-            var operation = Operation.Increment(each._delta);
+            (previous, request.Coalesced) = (request.Coalesced, null);
+            var operation = Operation.Increment(request._delta);
             next = new RespRequest(_batch, _spec, Key, operation, TimeoutMs)
             {
-                Joined = each,
+                Coalesced = request,
                 Next = next,
                 _delta = 0,
             };
             count++;
         }
-        _batch.SendMore(next!, count);
+        _batch.SendAdditional(next!, count);
     }
 
     // Returns true if both increments have the same sign and their sum does not overflow. Then no intermediate value can overflow
     // unless the final value does.
-    private static bool IsOneWay(long delta, long other) =>
+    private static bool CanSumSafely(long delta, long other) =>
         (delta >= 0) == (other >= 0) && (unchecked(delta + other) >= 0) == (delta >= 0);
 }
 
 /// <summary>A batch of pipelined operations from one client, which are submitted together.</summary>
 /// <param name="node">The node that executes the operations.</param>
-/// <param name="mostBytes">
+/// <param name="maxBytes">
 /// The maximum total size of the returned values, in bytes. Beyond this limit, further values are discarded and the client is
 /// disconnected.
 /// </param>
-/// <param name="holder">The client's memory account, which is charged for the returned values.</param>
-internal sealed class RespBatch(FirecloudNode node, long mostBytes, RespHolder holder)
+/// <param name="memoryAccount">The client's memory account, which is charged for the returned values.</param>
+internal sealed class RespBatch(FirecloudNode node, long maxBytes, ClientMemoryAccount memoryAccount)
 {
-    private readonly List<RespRequest> _first = [];
-    private readonly Dictionary<Key, KeyUse> _uses = [];
-    private volatile TaskCompletionSource? _done;
+    private readonly List<RespRequest> _initialRequests = [];
+    private readonly Dictionary<Key, KeyChain> _chains = [];
+    private volatile TaskCompletionSource? _completion;
     private volatile bool _isAbandoned;
-    private int _open;
+    private int _pendingCount;
     private long _bytes;
 
     /// <summary>Gets the number of operations in the batch.</summary>
@@ -189,29 +189,29 @@ internal sealed class RespBatch(FirecloudNode node, long mostBytes, RespHolder h
     public void Add(RespRequest request)
     {
         Count++;
-        ref var use = ref CollectionsMarshal.GetValueRefOrAddDefault(_uses, request.Key, out var exists);
+        ref var chain = ref CollectionsMarshal.GetValueRefOrAddDefault(_chains, request.Key, out var exists);
         if (!exists)
         {
-            use = new KeyUse { Place = _first.Count, Last = request };
-            _first.Add(request);
+            chain = new KeyChain { FirstIndex = _initialRequests.Count, Last = request };
+            _initialRequests.Add(request);
         }
-        else if (!request.MayJoin(use.Last))
+        else if (!request.CanCoalesceWith(chain.Last))
         {
-            use.Last.Next = request;
-            (use.Before, use.Last) = (use.Last, request);
+            chain.Last.Next = request;
+            (chain.Previous, chain.Last) = (chain.Last, request);
         }
         else if (request.Operation.IsGet)
         {
-            (request.Joined, use.Last.Joined) = (use.Last.Joined, request);
+            (request.Coalesced, chain.Last.Coalesced) = (chain.Last.Coalesced, request);
         }
         else
         {
-            request.TakePlaceOf(use.Last);
-            use.Last = request;
-            if (use.Before is { } before)
-                before.Next = request;
+            request.CoalesceWith(chain.Last);
+            chain.Last = request;
+            if (chain.Previous is { } previous)
+                previous.Next = request;
             else
-                _first[use.Place] = request;
+                _initialRequests[chain.FirstIndex] = request;
         }
     }
 
@@ -224,14 +224,14 @@ internal sealed class RespBatch(FirecloudNode node, long mostBytes, RespHolder h
         if (Count == 0)
             return Task.CompletedTask;
         var done = new TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously);
-        (_done, _open) = (done, Count);
+        (_completion, _pendingCount) = (done, Count);
         if (_isAbandoned)
             done.TrySetCanceled();
-        if (_first.Count == 1)
-            node.Submit(_first[0]);
+        if (_initialRequests.Count == 1)
+            node.Submit(_initialRequests[0]);
         else
             // Submit a copy, because the list is cleared when the batch completes, and the node may still be iterating over it.
-            node.Submit(_first.ToArray());
+            node.Submit(_initialRequests.ToArray());
         return done.Task;
     }
 
@@ -239,16 +239,16 @@ internal sealed class RespBatch(FirecloudNode node, long mostBytes, RespHolder h
     public void Abandon()
     {
         _isAbandoned = true;
-        _done?.TrySetCanceled();
+        _completion?.TrySetCanceled();
     }
 
     /// <summary>Resets the batch for reuse and releases the memory that was charged for its values.</summary>
     public void Clear()
     {
         Count = 0;
-        _first.Clear();
-        _uses.Clear();
-        holder.Change(_bytes, 0);
+        _initialRequests.Clear();
+        _chains.Clear();
+        memoryAccount.Adjust(_bytes, 0);
         _bytes = 0;
     }
 
@@ -257,30 +257,30 @@ internal sealed class RespBatch(FirecloudNode node, long mostBytes, RespHolder h
     /// <summary>Sends a chain of additional requests that are not yet included in the pending count.</summary>
     /// <param name="first">The first request of the chain. The others are sent in order as each one completes.</param>
     /// <param name="count">The number of additional requests.</param>
-    internal void SendMore(RespRequest first, int count)
+    internal void SendAdditional(RespRequest first, int count)
     {
-        Interlocked.Add(ref _open, count);
+        Interlocked.Add(ref _pendingCount, count);
         Send(first);
     }
 
-    internal bool TryKeep(long bytes)
+    internal bool TryReserve(long bytes)
     {
-        var all = Interlocked.Add(ref _bytes, bytes);
-        return all <= mostBytes && holder.Change(all - bytes, all);
+        var totalBytes = Interlocked.Add(ref _bytes, bytes);
+        return totalBytes <= maxBytes && memoryAccount.Adjust(totalBytes - bytes, totalBytes);
     }
 
-    internal void OnDone(int count)
+    internal void OnCompleted(int count)
     {
-        if (Interlocked.Add(ref _open, -count) == 0)
-            _done!.TrySetResult();
+        if (Interlocked.Add(ref _pendingCount, -count) == 0)
+            _completion!.TrySetResult();
     }
 
     // The state of one key's request chain: the index of its first request in the list of initial requests, and its last two
     // requests.
-    private struct KeyUse
+    private struct KeyChain
     {
-        public int Place;
-        public RespRequest? Before;
+        public int FirstIndex;
+        public RespRequest? Previous;
         public RespRequest Last;
     }
 }

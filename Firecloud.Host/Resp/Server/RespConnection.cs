@@ -16,39 +16,39 @@ namespace Firecloud.Host.Resp;
 /// <summary>Serves one Redis protocol client connection.</summary>
 internal sealed class RespConnection
 {
-    private const int FlushAt = 64 * 1024;
+    private const int FlushThresholdBytes = 64 * 1024;
 
     // The minimum number of bytes that a client must read per output-timeout. Without this minimum, a client that reads one byte
     // at a time could hold max-output bytes indefinitely.
-    private const long LeastTaken = 64 * 1024;
+    private const long MinProgressBytes = 64 * 1024;
 
     private readonly ConnectionContext _context;
-    private readonly RespPlace _place;
+    private readonly ConnectionSlot _slot;
     private readonly ClientInput _input;
     private readonly RespParser _parser;
     private readonly RespWriter _writer;
     private readonly List<byte[][]> _commands = [];
-    private readonly Queue<(CommandCall Call, Answer Answer)> _answers = [];
-    private readonly CancellationTokenSource _cut = new();
-    private (byte[] Name, CommandSpec? Spec) _last = ([], null);
+    private readonly Queue<(CommandCall Call, ResponseWriter Response)> _responses = [];
+    private readonly CancellationTokenSource _eviction = new();
+    private (byte[] Name, CommandSpec? Spec) _lastLookup = ([], null);
     private bool _closing;
 
     // The bytes charged to this client: unprocessed input, commands queued for EXEC, data that a command retains for its
     // response, and output that the client has not read yet.
-    private long _sent;
-    private long _queued;
-    private long _kept;
-    private long _untaken;
+    private long _inputBytes;
+    private long _queuedBytes;
+    private long _retainedBytes;
+    private long _unflushedBytes;
 
-    public RespConnection(RespServer server, ConnectionContext context, RespPlace place, RespSession session)
+    public RespConnection(RespServer server, ConnectionContext context, ConnectionSlot slot, RespSession session)
     {
-        (Server, _context, _place, Session) = (server, context, place, session);
+        (Server, _context, _slot, Session) = (server, context, slot, session);
         _input = new ClientInput(context.Transport.Input);
         _parser = new RespParser(server.Settings.MaxQueryBytes);
         _writer = new RespWriter(context.Transport.Output);
-        Holder = new RespHolder(server.Memory, place.From, () => session.User?.Name ?? "", CutOff);
-        Batch = new RespBatch(server.Node, server.Settings.MaxOutputBytes, Holder);
-        Pushes = new ClientPushes(this, _input.Wake);
+        MemoryAccount = new ClientMemoryAccount(server.Memory, slot.Address, () => session.User?.Name ?? "", OnEvicted);
+        Batch = new RespBatch(server.Node, server.Settings.MaxOutputBytes, MemoryAccount);
+        Notifications = new ClientNotifications(this, _input.Wake);
     }
 
     public RespServer Server { get; }
@@ -58,10 +58,10 @@ internal sealed class RespConnection
     public RespBatch Batch { get; }
 
     /// <summary>Gets the client's subscriptions and queued push messages.</summary>
-    public ClientPushes Pushes { get; }
+    public ClientNotifications Notifications { get; }
 
     /// <summary>Gets the account that tracks this client's share of the memory limit for all clients.</summary>
-    public RespHolder Holder { get; }
+    public ClientMemoryAccount MemoryAccount { get; }
 
     /// <summary>True if the connection has been aborted and is closing.</summary>
     public bool IsAborted { get; private set; }
@@ -73,11 +73,11 @@ internal sealed class RespConnection
     public void Close() => _closing = true;
 
     /// <summary>Aborts the connection immediately. This method is thread-safe.</summary>
-    /// <param name="why">The reason for the abort, which is logged.</param>
-    public void Abort(string why)
+    /// <param name="reason">The reason for the abort, which is logged.</param>
+    public void Abort(string reason)
     {
         IsAborted = true;
-        _context.Abort(new ConnectionAbortedException(why)); // Ends any wait for the client.
+        _context.Abort(new ConnectionAbortedException(reason)); // Ends any wait for the client.
         Batch.Abandon(); // Ends any wait for the node.
     }
 
@@ -86,34 +86,34 @@ internal sealed class RespConnection
     /// </summary>
     /// <param name="bytes">The total number of bytes that the command retains.</param>
     /// <returns>False if the client has been evicted, in which case the command must stop.</returns>
-    public bool Keep(long bytes) => Holder.Hold(ref _kept, bytes);
+    public bool ChargeRetainedBytes(long bytes) => MemoryAccount.SetUsage(ref _retainedBytes, bytes);
 
     /// <summary>Charges the client for the memory of the commands that are queued for EXEC.</summary>
     /// <param name="bytes">The total size of the queued commands, in bytes.</param>
-    public void KeepQueued(long bytes) => Holder.Hold(ref _queued, bytes);
+    public void ChargeQueuedBytes(long bytes) => MemoryAccount.SetUsage(ref _queuedBytes, bytes);
 
     /// <summary>Marks the connection as authenticated as the given user.</summary>
     /// <returns>Null on success. If the client limit has been reached, returns an error and closes the connection.</returns>
     public string? LogIn(Principal user)
     {
-        if (!Server.Places.TryLogIn(_place))
+        if (!Server.Limiter.TryLogIn(_slot))
         {
             Close();
             Server.Counters.CountRejected();
             return RespErrors.TooManyClients;
         }
-        _input.Forget();
+        _input.ResetUnauthenticatedBytes();
         if (Session.User is not null && Session.User != user)
-            Pushes.OnOtherUser();
+            Notifications.OnUserChanged();
         Session.User = user;
         return null;
     }
 
     /// <summary>Ends all of the client's subscriptions, tracking and watches.</summary>
-    public Task EndPushesAsync()
+    public Task StopNotificationsAsync()
     {
-        Pushes.End();
-        Server.Watches.Leave(Pushes);
+        Notifications.Reset();
+        Server.Watches.UnsubscribeAll(Notifications);
         return Task.CompletedTask;
     }
 
@@ -121,17 +121,17 @@ internal sealed class RespConnection
     public void LogOut()
     {
         Session.User = null;
-        _input.Forget();
-        Server.LogOut(_place);
+        _input.ResetUnauthenticatedBytes();
+        Server.LogOut(_slot);
     }
 
     /// <summary>Awaits an operation, such as a password check, that may run before the client has authenticated.</summary>
-    /// <param name="wait">
+    /// <param name="operation">
     /// The operation to await. Its token is canceled if the client disconnects or exceeds the input limit for unauthenticated
     /// clients.
     /// </param>
-    public Task<T> WhileReadingAsync<T>(Func<CancellationToken, Task<T>> wait) =>
-        Session.User is null ? _input.WhileReadingAsync(wait) : wait(_context.ConnectionClosed);
+    public Task<T> RunWhileReadingAsync<T>(Func<CancellationToken, Task<T>> operation) =>
+        Session.User is null ? _input.RunWhileReadingAsync(operation) : operation(_context.ConnectionClosed);
 
     /// <summary>Serves the client until the connection closes.</summary>
     public async Task RunAsync()
@@ -144,24 +144,24 @@ internal sealed class RespConnection
         {
             // Commands that were in flight when the connection closed may have been applied, so they are audited with an unknown
             // outcome.
-            foreach (var (call, _) in _answers)
-                Server.Audit.Note(call, RespErrors.NeverAnswered);
+            foreach (var (call, _) in _responses)
+                Server.Audit.Log(call, RespErrors.ConnectionClosedInFlight);
             // Release everything explicitly, because the node keeps a reference to the batch while any of its operations is in
             // flight.
-            Pushes.Leave();
-            Server.Watches.Leave(Pushes);
-            Holder.Leave();
+            Notifications.MarkDisconnected();
+            Server.Watches.UnsubscribeAll(Notifications);
+            MemoryAccount.Release();
             Batch.Clear();
-            if (Holder.IsCut)
-                Server.NoteEvicted(Session);
+            if (MemoryAccount.IsEvicted)
+                Server.RecordEviction(Session);
         }
     }
 
     // Called on another thread when the client is evicted. It cancels every wait of the connection, which then notices the
     // eviction.
-    private void CutOff()
+    private void OnEvicted()
     {
-        _cut.Cancel();
+        _eviction.Cancel();
         Batch.Abandon();
         _input.Wake();
     }
@@ -173,55 +173,55 @@ internal sealed class RespConnection
             IsWaiting = true;
             var read = await _input.ReadAsync();
             IsWaiting = false;
-            Session.LastMs = Server.Time.MonotonicMs();
+            Session.LastActivityMs = Server.Time.MonotonicMs();
             var buffer = read.Buffer;
-            var isStranger = Session.User is null;
-            var more = Parse(ref buffer, isStranger);
-            var isTooMuch = isStranger && _input.IsTooMuch(read.Buffer.Length);
-            var waiting = buffer.Length;
-            _input.Advance(read.Buffer, buffer, more, isStranger);
-            Holder.Hold(ref _sent, waiting + _parser.Held);
-            var cut = Holder.IsCut ? RespErrors.MemoryUsedUp : null;
+            var isUnauthenticated = Session.User is null;
+            var hasMore = Parse(ref buffer, isUnauthenticated);
+            var exceedsInputLimit = isUnauthenticated && _input.ExceedsUnauthenticatedLimit(read.Buffer.Length);
+            var unparsedBytes = buffer.Length;
+            _input.Advance(read.Buffer, buffer, hasMore, isUnauthenticated);
+            MemoryAccount.SetUsage(ref _inputBytes, unparsedBytes + _parser.RetainedBytes);
+            var evictionError = MemoryAccount.IsEvicted ? RespErrors.Evicted : null;
             try
             {
-                if (cut is null)
+                if (evictionError is null)
                 {
                     // Usually only the batch completes asynchronously. Awaiting it in this long-running method avoids an
                     // allocation per batch.
                     await ExecuteAsync();
                     await Batch.RunAsync();
-                    await AnswerAsync();
+                    await WriteResponsesAsync();
                 }
             }
-            catch (OperationCanceledException e) when (Holder.IsCut && e is not ConnectionAbortedException)
+            catch (OperationCanceledException e) when (MemoryAccount.IsEvicted && e is not ConnectionAbortedException)
             {
-                cut = RespErrors.MemoryUsedUpMeanwhile;
+                evictionError = RespErrors.EvictedWithCommandsInFlight;
             }
             _parser.Release();
-            Holder.Hold(ref _sent, waiting + _parser.Held);
-            var error = cut ?? _parser.Error ?? (isTooMuch && Session.User is null ? RespErrors.TooMuchOfStranger : null);
+            MemoryAccount.SetUsage(ref _inputBytes, unparsedBytes + _parser.RetainedBytes);
+            var error = evictionError ?? _parser.Error ?? (exceedsInputLimit && Session.User is null ? RespErrors.UnauthenticatedInputTooLarge : null);
             if (error is not null && !_closing)
             {
-                if (cut is null)
+                if (evictionError is null)
                     Server.Counters.CountProtocolError();
                 _writer.Error(error);
                 _closing = true;
             }
             (_writer.Protocol, _writer.IsMuted) = (Session.Protocol, false);
-            Pushes.WriteTo(_writer);
-            if (!await FlushAsync() || (read.IsCompleted && !more))
+            Notifications.WriteTo(_writer);
+            if (!await FlushAsync() || (read.IsCompleted && !hasMore))
                 break;
-            Session.LastMs = Server.Time.MonotonicMs();
+            Session.LastActivityMs = Server.Time.MonotonicMs();
         }
     }
 
     /// <returns>True if parsing stopped at the command limit, so that the buffer may contain more commands.</returns>
-    private bool Parse(ref ReadOnlySequence<byte> buffer, bool isStranger)
+    private bool Parse(ref ReadOnlySequence<byte> buffer, bool isUnauthenticated)
     {
         // Parse one command at a time before authentication, because a login changes the limits for the commands that follow.
-        var most = isStranger ? 1 : Server.Settings.MaxPipeline;
-        _parser.IsStranger = isStranger;
-        while (_commands.Count < most)
+        var maxCommands = isUnauthenticated ? 1 : Server.Settings.MaxPipeline;
+        _parser.IsUnauthenticated = isUnauthenticated;
+        while (_commands.Count < maxCommands)
         {
             if (_parser.TryRead(ref buffer, out var command) != ParseStatus.Command)
                 return false;
@@ -231,7 +231,7 @@ internal sealed class RespConnection
             // Discard the HTTP request and every command that arrived with it.
             _commands.Clear();
             _closing = true;
-            Server.WarnOfHttp(Session);
+            Server.LogHttpRequestWarning(Session);
             return false;
         }
         return true;
@@ -243,37 +243,37 @@ internal sealed class RespConnection
         {
             if (_closing)
                 break;
-            var spec = Find(arguments[0]);
+            var spec = FindCommand(arguments[0]);
             var call = new CommandCall(this, spec ?? CommandTable.Unknown, arguments);
             if (spec is not null)
                 Session.LastCommand = spec.LowerName;
-            var error = spec is null ? RespErrors.UnknownCommand(arguments) : CommandRules.WhyNot(call);
-            if (Session.Transaction is { } transaction && !TransactionCommands.IsRunAtOnce(call.Spec))
+            var error = spec is null ? RespErrors.UnknownCommand(arguments) : CommandRules.GetRejectionReason(call);
+            if (Session.Transaction is { } transaction && !TransactionCommands.BypassesQueue(call.Spec))
             {
-                _answers.Enqueue(transaction.Add(call, error));
+                _responses.Enqueue(transaction.Add(call, error));
             }
             else if (error is not null)
             {
-                _answers.Enqueue((call, Refusal(error)));
+                _responses.Enqueue((call, RespondWithError(error)));
             }
             else if (spec!.Plan is { } plan)
             {
-                Pushes.OnReading(spec, arguments);
-                _answers.Enqueue((call, plan(call)));
+                Notifications.TrackReads(spec, arguments);
+                _responses.Enqueue((call, plan(call)));
                 if (Batch.Count >= Server.Settings.MaxPipeline)
-                    await FinishAsync();
+                    await CompleteBatchAsync();
             }
             else
             {
-                await FinishAsync();
-                _answers.Enqueue((call, _ => { }));
-                Pushes.OnReading(spec, arguments);
-                var answer = await spec.Run!(call).WaitAsync(_cut.Token);
-                ThrowIfCut();
-                _answers.Dequeue();
-                Write(call, answer);
-                Keep(0);
-                if (_writer.Written >= FlushAt)
+                await CompleteBatchAsync();
+                _responses.Enqueue((call, _ => { }));
+                Notifications.TrackReads(spec, arguments);
+                var response = await spec.Run!(call).WaitAsync(_eviction.Token);
+                ThrowIfEvicted();
+                _responses.Dequeue();
+                WriteResponse(call, response);
+                ChargeRetainedBytes(0);
+                if (_writer.BytesWritten >= FlushThresholdBytes)
                     await FlushAsync();
             }
         }
@@ -282,26 +282,26 @@ internal sealed class RespConnection
     }
 
     // This is a separate method because a lambda in the command loop would allocate a closure for every command.
-    private static Answer Refusal(string error) => writer => writer.Error(error);
+    private static ResponseWriter RespondWithError(string error) => writer => writer.Error(error);
 
     // The parser reuses one name array for consecutive commands with the same name, so a reference comparison can skip the
     // lookup.
-    private CommandSpec? Find(byte[] name)
+    private CommandSpec? FindCommand(byte[] name)
     {
-        if (!ReferenceEquals(name, _last.Name))
-            _last = (name, CommandTable.Find(name));
-        return _last.Spec;
+        if (!ReferenceEquals(name, _lastLookup.Name))
+            _lastLookup = (name, CommandTable.Find(name));
+        return _lastLookup.Spec;
     }
 
-    private async Task FinishAsync()
+    private async Task CompleteBatchAsync()
     {
         await Batch.RunAsync();
-        await AnswerAsync();
+        await WriteResponsesAsync();
     }
 
-    private async Task AnswerAsync()
+    private async Task WriteResponsesAsync()
     {
-        ThrowIfCut();
+        ThrowIfEvicted();
         if (Batch.Bytes > Server.Settings.MaxOutputBytes)
         {
             _closing = true;
@@ -310,85 +310,85 @@ internal sealed class RespConnection
                     + "(firecloud.resp.max-output). Request fewer keys at a time."
             );
         }
-        while (_answers.TryDequeue(out var next))
+        while (_responses.TryDequeue(out var next))
         {
-            Write(next.Call, next.Answer);
+            WriteResponse(next.Call, next.Response);
             // All values have been copied to the output. Release them now, so that they are not counted twice while the client
             // reads.
-            if (_answers.Count == 0)
+            if (_responses.Count == 0)
                 Batch.Clear();
-            if (_writer.Written >= FlushAt)
+            if (_writer.BytesWritten >= FlushThresholdBytes)
                 await FlushAsync();
         }
     }
 
     // No further responses may be written for an evicted client, because some of its values may have been discarded.
-    private void ThrowIfCut()
+    private void ThrowIfEvicted()
     {
-        if (Holder.IsCut)
-            throw new OperationCanceledException(RespErrors.MemoryUsedUpMeanwhile);
+        if (MemoryAccount.IsEvicted)
+            throw new OperationCanceledException(RespErrors.EvictedWithCommandsInFlight);
     }
 
-    private void Write(CommandCall call, Answer answer)
+    private void WriteResponse(CommandCall call, ResponseWriter response)
     {
         _writer.Protocol = Session.Protocol;
-        _writer.IsMuted = !Session.WantsReplies || Session.Skip > 0;
-        if (Session.Skip > 0)
-            Session.Skip--;
+        _writer.IsMuted = !Session.WantsReplies || Session.RepliesToSkip > 0;
+        if (Session.RepliesToSkip > 0)
+            Session.RepliesToSkip--;
         _writer.FirstError = null;
-        answer(_writer);
-        Server.Audit.Note(call, _writer.FirstError);
+        response(_writer);
+        Server.Audit.Log(call, _writer.FirstError);
     }
 
     private async ValueTask<bool> FlushAsync()
     {
-        var written = _writer.TakeWritten();
+        var written = _writer.ResetBytesWritten();
         Server.Counters.CountOutput(written);
         var flush = _context.Transport.Output.FlushAsync();
         if (flush.IsCompletedSuccessfully)
-            return IsThere(flush.Result);
-        Holder.Hold(ref _untaken, written);
-        var result = await TakenAsync(flush.AsTask());
-        Holder.Hold(ref _untaken, 0);
-        return IsThere(result);
+            return IsConnected(flush.Result);
+        MemoryAccount.SetUsage(ref _unflushedBytes, written);
+        var result = await WaitForFlushAsync(flush.AsTask());
+        MemoryAccount.SetUsage(ref _unflushedBytes, 0);
+        return IsConnected(result);
 
-        static bool IsThere(FlushResult result) => !result.IsCompleted && !result.IsCanceled;
+        static bool IsConnected(FlushResult result) => !result.IsCompleted && !result.IsCanceled;
     }
 
-    private Task<FlushResult> TakenAsync(Task<FlushResult> flush) =>
+    private Task<FlushResult> WaitForFlushAsync(Task<FlushResult> flush) =>
         // The client may have closed its sending side and still be waiting for the responses.
         Session.User
             is null
-            ? _input.WhileReadingAsync(gone => TakenAsync(flush, gone))
-            : TakenAsync(flush, _cut.Token);
+            ? _input.RunWhileReadingAsync(cancellationToken => WaitForFlushAsync(flush, cancellationToken))
+            : WaitForFlushAsync(flush, _eviction.Token);
 
     // Waits for a flush to complete. A slow client is tolerated, but a client that stops reading is disconnected.
-    private async Task<FlushResult> TakenAsync(Task<FlushResult> flush, CancellationToken gone)
+    private async Task<FlushResult> WaitForFlushAsync(Task<FlushResult> flush, CancellationToken cancellationToken)
     {
         var socket = _context.Features.Get<IConnectionSocketFeature>()?.Socket;
-        for (var arrived = TcpProgress.Arrived(socket); ; )
+        for (var ackedBefore = TcpProgress.GetAcknowledgedBytes(socket); ; )
         {
             try
             {
-                return await flush.WaitAsync(TimeSpan.FromMilliseconds(Server.Settings.OutputTimeoutMs), gone);
+                return await flush.WaitAsync(TimeSpan.FromMilliseconds(Server.Settings.OutputTimeoutMs), cancellationToken);
             }
             catch (TimeoutException)
             {
-                var now = TcpProgress.Arrived(socket);
-                if (now - arrived < LeastTaken)
+                var ackedNow = TcpProgress.GetAcknowledgedBytes(socket);
+                if (ackedNow - ackedBefore < MinProgressBytes)
                 {
                     _closing = true;
                     throw new ConnectionAbortedException(
                         $"The client stopped reading responses for {Server.Settings.OutputTimeoutMs} ms (firecloud.resp.output-timeout)."
                     );
                 }
-                arrived = now;
+                ackedBefore = ackedNow;
             }
-            catch (OperationCanceledException) when (Holder.IsCut)
+            catch (OperationCanceledException) when (MemoryAccount.IsEvicted)
             {
                 _closing = true;
                 // Abort the connection, because that is the only way to free the unread responses.
-                throw new ConnectionAbortedException(RespErrors.MemoryUsedUp);
+                throw new ConnectionAbortedException(RespErrors.Evicted);
             }
         }
     }

@@ -16,130 +16,130 @@ namespace Firecloud.Host.Resp;
 internal sealed class RespMemory(long limit)
 {
     /// <summary>The granularity of memory accounting, in bytes.</summary>
-    public const int Step = 64 * 1024;
+    public const int GranularityBytes = 64 * 1024;
 
     private readonly Lock _lock = new();
-    private readonly Dictionary<(string User, IPAddress From), HolderGroup> _groups = [];
+    private readonly Dictionary<(string User, IPAddress Address), MemoryAccountGroup> _groups = [];
     private long _bytes;
 
-    /// <summary>Gets the total number of bytes charged to clients, which is a multiple of <see cref="Step"/>.</summary>
+    /// <summary>Gets the total number of bytes charged to clients, which is a multiple of <see cref="GranularityBytes"/>.</summary>
     public long Bytes => Interlocked.Read(ref _bytes);
 
     /// <summary>Adjusts a client's memory usage, and evicts clients if the total then exceeds the limit.</summary>
-    /// <param name="holder">The client's memory account.</param>
-    /// <param name="bytes">The change in bytes, which is a positive or negative multiple of <see cref="Step"/>.</param>
-    internal void Change(RespHolder holder, long bytes)
+    /// <param name="account">The client's memory account.</param>
+    /// <param name="bytes">The change in bytes, which is a positive or negative multiple of <see cref="GranularityBytes"/>.</param>
+    internal void Adjust(ClientMemoryAccount account, long bytes)
     {
         lock (_lock)
         {
-            if (holder.IsGone)
+            if (account.IsClosed)
                 return;
-            Add(holder, bytes);
+            Add(account, bytes);
             while (bytes > 0 && _bytes > limit)
-                CutOff(Greediest());
+                Evict(FindLargestConsumer());
         }
     }
 
     /// <summary>Releases all memory that is charged to a disconnected client.</summary>
-    internal void Leave(RespHolder holder)
+    internal void Release(ClientMemoryAccount account)
     {
         lock (_lock)
         {
-            Forget(holder);
+            CloseAccount(account);
         }
     }
 
-    private RespHolder Greediest() =>
+    private ClientMemoryAccount FindLargestConsumer() =>
         _groups
             .Values.GroupBy(g => g.Name.User)
             .MaxBy(u => u.Sum(g => g.Bytes))!
             .MaxBy(g => g.Bytes)!
-            .Holders.MaxBy(h => h.Bytes)!;
+            .Accounts.MaxBy(h => h.Bytes)!;
 
     // An account belongs to a group only while its usage is above zero.
-    private void Add(RespHolder holder, long bytes)
+    private void Add(ClientMemoryAccount account, long bytes)
     {
-        var group = holder.Group ??= GroupOf((holder.User, holder.From));
+        var group = account.Group ??= GetOrAddGroup((account.User, account.Address));
         _bytes += bytes;
         group.Bytes += bytes;
-        holder.Bytes += bytes;
-        if (holder.Bytes > 0)
+        account.Bytes += bytes;
+        if (account.Bytes > 0)
         {
-            group.Holders.Add(holder);
+            group.Accounts.Add(account);
             return;
         }
-        holder.Group = null;
-        group.Holders.Remove(holder);
-        if (group.Holders.Count == 0)
+        account.Group = null;
+        group.Accounts.Remove(account);
+        if (group.Accounts.Count == 0)
             _groups.Remove(group.Name);
     }
 
-    private HolderGroup GroupOf((string User, IPAddress From) name)
+    private MemoryAccountGroup GetOrAddGroup((string User, IPAddress Address) name)
     {
         if (!_groups.TryGetValue(name, out var group))
-            _groups[name] = group = new HolderGroup(name);
+            _groups[name] = group = new MemoryAccountGroup(name);
         return group;
     }
 
     // The memory is released from the total immediately, because the evicted connection frees it shortly afterwards.
-    private void CutOff(RespHolder holder)
+    private void Evict(ClientMemoryAccount account)
     {
-        holder.IsCut = true;
-        Forget(holder);
+        account.IsEvicted = true;
+        CloseAccount(account);
         // Run the callback on the thread pool, because the caller may be another client's connection or the node's coordinator.
-        ThreadPool.UnsafeQueueUserWorkItem(static h => h.OnCut(), holder, preferLocal: false);
+        ThreadPool.UnsafeQueueUserWorkItem(static h => h.NotifyEvicted(), account, preferLocal: false);
     }
 
-    private void Forget(RespHolder holder)
+    private void CloseAccount(ClientMemoryAccount account)
     {
-        holder.IsGone = true;
-        if (holder.Bytes > 0)
-            Add(holder, -holder.Bytes);
+        account.IsClosed = true;
+        if (account.Bytes > 0)
+            Add(account, -account.Bytes);
     }
 }
 
 /// <summary>The memory accounts with nonzero usage that belong to one user at one address.</summary>
 /// <param name="name">The user name and client address that identify the group.</param>
-internal sealed class HolderGroup((string User, IPAddress From) name)
+internal sealed class MemoryAccountGroup((string User, IPAddress Address) name)
 {
-    public (string User, IPAddress From) Name => name;
+    public (string User, IPAddress Address) Name => name;
 
     /// <summary>The total number of bytes charged to the accounts in this group.</summary>
     public long Bytes { get; set; }
 
-    public HashSet<RespHolder> Holders { get; } = [];
+    public HashSet<ClientMemoryAccount> Accounts { get; } = [];
 }
 
 /// <summary>Tracks one client's usage of the memory that all clients share.</summary>
 /// <param name="memory">The shared memory limit that this account is charged against.</param>
-/// <param name="from">The client address, as normalized by <see cref="RespPlaces.GroupOf"/>.</param>
+/// <param name="address">The client address, as normalized by <see cref="ConnectionLimiter.NormalizeAddress"/>.</param>
 /// <param name="user">A function that returns the name of the client's current user.</param>
-/// <param name="onCut">A callback that closes the connection when the client is evicted. It runs on a thread pool thread.</param>
-internal sealed class RespHolder(RespMemory memory, IPAddress from, Func<string> user, Action onCut)
+/// <param name="onEvicted">A callback that closes the connection when the client is evicted. It runs on a thread pool thread.</param>
+internal sealed class ClientMemoryAccount(RespMemory memory, IPAddress address, Func<string> user, Action onEvicted)
 {
     // Cleared on disconnect, because the node may reference this account after the connection has closed.
-    private Action? _onCut = onCut;
-    private volatile bool _isCut;
-    private volatile bool _isGone;
+    private Action? _onEvicted = onEvicted;
+    private volatile bool _isEvicted;
+    private volatile bool _isClosed;
 
-    public IPAddress From => from;
+    public IPAddress Address => address;
 
     public string User => user();
 
     /// <summary>
     /// True if the client was evicted to free memory. No further responses may be written to an evicted client.
     /// </summary>
-    public bool IsCut
+    public bool IsEvicted
     {
-        get => _isCut;
-        internal set => _isCut = value;
+        get => _isEvicted;
+        internal set => _isEvicted = value;
     }
 
     /// <summary>True if the client was evicted or has disconnected, so that no more memory can be charged to it.</summary>
-    public bool IsGone
+    public bool IsClosed
     {
-        get => _isGone;
-        internal set => _isGone = value;
+        get => _isClosed;
+        internal set => _isClosed = value;
     }
 
     /// <summary>
@@ -151,39 +151,39 @@ internal sealed class RespHolder(RespMemory memory, IPAddress from, Func<string>
     /// The group that this account is charged to, or null if its usage is zero. Only <see cref="RespMemory"/> accesses this
     /// property.
     /// </summary>
-    internal HolderGroup? Group { get; set; }
+    internal MemoryAccountGroup? Group { get; set; }
 
     /// <summary>Reports that one of the client's buffers has changed in size.</summary>
-    /// <param name="before">The previous size of the buffer, in bytes.</param>
-    /// <param name="now">The new size of the buffer, in bytes.</param>
+    /// <param name="previousBytes">The previous size of the buffer, in bytes.</param>
+    /// <param name="currentBytes">The new size of the buffer, in bytes.</param>
     /// <returns>False if the client was evicted or has disconnected, in which case it must not retain more memory.</returns>
-    public bool Change(long before, long now)
+    public bool Adjust(long previousBytes, long currentBytes)
     {
-        var steps = (now / RespMemory.Step) - (before / RespMemory.Step);
+        var steps = (currentBytes / RespMemory.GranularityBytes) - (previousBytes / RespMemory.GranularityBytes);
         if (steps != 0)
-            memory.Change(this, steps * RespMemory.Step);
-        return !IsGone;
+            memory.Adjust(this, steps * RespMemory.GranularityBytes);
+        return !IsClosed;
     }
 
     /// <summary>
     /// Stores and reports the new size of one of the client's buffers. Only one thread at a time may update a given buffer.
     /// </summary>
-    /// <param name="held">The variable that holds the buffer's size. It is set to the new size.</param>
-    /// <param name="now">The new size of the buffer, in bytes.</param>
-    /// <inheritdoc cref="Change"/>
-    public bool Hold(ref long held, long now)
+    /// <param name="trackedBytes">The variable that holds the buffer's size. It is set to the new size.</param>
+    /// <param name="currentBytes">The new size of the buffer, in bytes.</param>
+    /// <inheritdoc cref="Adjust"/>
+    public bool SetUsage(ref long trackedBytes, long currentBytes)
     {
-        var before = held;
-        held = now;
-        return Change(before, now);
+        var previousBytes = trackedBytes;
+        trackedBytes = currentBytes;
+        return Adjust(previousBytes, currentBytes);
     }
 
     /// <summary>Closes the account and releases its memory after the client has disconnected.</summary>
-    public void Leave()
+    public void Release()
     {
-        memory.Leave(this);
-        _onCut = null;
+        memory.Release(this);
+        _onEvicted = null;
     }
 
-    internal void OnCut() => _onCut?.Invoke();
+    internal void NotifyEvicted() => _onEvicted?.Invoke();
 }

@@ -29,19 +29,19 @@ namespace Firecloud.Host.Resp;
 /// <summary>The Redis protocol (RESP) server of a node.</summary>
 internal sealed class RespServer : IAsyncDisposable
 {
-    private static readonly TimeSpan StopTime = TimeSpan.FromSeconds(1);
-    private static readonly TimeSpan SweepTime = TimeSpan.FromSeconds(1);
+    private static readonly TimeSpan ShutdownTimeout = TimeSpan.FromSeconds(1);
+    private static readonly TimeSpan TimeoutCheckInterval = TimeSpan.FromSeconds(1);
 
     private readonly ConcurrentDictionary<long, RespConnection> _clients = new();
     private readonly CancellationTokenSource _stopping = new();
     private readonly WebApplication _web;
-    private readonly ITimer _sweeper;
+    private readonly ITimer _timeoutTimer;
     private readonly RevocationMonitor _revocations;
-    private readonly SeldomWarning _http;
-    private readonly SeldomWarning _cutStrangers;
-    private readonly SeldomWarning _cutClients;
-    private readonly SeldomWarning _cutHolders;
-    private readonly SeldomWarning _certificates;
+    private readonly RateLimitedWarning _httpWarning;
+    private readonly RateLimitedWarning _unauthenticatedDisconnectWarning;
+    private readonly RateLimitedWarning _disconnectWarning;
+    private readonly RateLimitedWarning _evictionWarning;
+    private readonly RateLimitedWarning _certificateWarning;
     private long _lastId;
 
     private RespServer(
@@ -57,34 +57,34 @@ internal sealed class RespServer : IAsyncDisposable
         (Node, Settings, Time) = (node, settings, time);
         StartedMs = Time.MonotonicMs();
         Log = Logging.GetLogger(system, "resp");
-        var places = ConnectionLimits(settings);
-        if (places.Clients < settings.MaxClients)
+        var limits = ComputeConnectionLimits(settings);
+        if (limits.Clients < settings.MaxClients)
         {
             Log.Warning(
                 "F304 The Redis protocol server is limited to {MaxClients} clients instead of the configured {ConfiguredMaxClients} (firecloud.resp.max-clients), because the open-file limit of this process is {OpenFileLimit}. "
                     + "Raise the limit (ulimit -n, or LimitNOFILE in systemd), or lower max-clients",
-                places.Clients,
+                limits.Clients,
                 settings.MaxClients,
-                OpenFiles.Limit()
+                OpenFiles.GetLimit()
             );
         }
-        (MaxClients, Places) = (places.Clients, new RespPlaces(places));
-        (_http, _cutStrangers, _cutClients, _cutHolders) = (
-            new SeldomWarning(Log, 306, Time),
-            new SeldomWarning(Log, 307, Time),
-            new SeldomWarning(Log, 308, Time),
-            new SeldomWarning(Log, 309, Time)
+        (MaxClients, Limiter) = (limits.Clients, new ConnectionLimiter(limits));
+        (_httpWarning, _unauthenticatedDisconnectWarning, _disconnectWarning, _evictionWarning) = (
+            new RateLimitedWarning(Log, 306, Time),
+            new RateLimitedWarning(Log, 307, Time),
+            new RateLimitedWarning(Log, 308, Time),
+            new RateLimitedWarning(Log, 309, Time)
         );
         Memory = new RespMemory(settings.MemoryBytes);
         Users = users;
         var client = new Lazy<FirecloudClient>(() => FirecloudClient.For(system));
-        Watches = new KeyWatches(() => client.Value, Time, new SeldomWarning(Log, 315, Time).Say);
+        Watches = new KeyWatches(() => client.Value, Time, new RateLimitedWarning(Log, 315, Time).Log);
         Audit = new RespAudit(settings.Audit, Log, Time);
-        _certificates = new SeldomWarning(Log, 310, Time);
+        _certificateWarning = new RateLimitedWarning(Log, 310, Time);
         _revocations = new RevocationMonitor(tls);
-        TakesStrangers = !settings.IsProtected || Users.Any || tls?.AsksForCertificates == true;
-        _web = Create(address, tls, places);
-        _sweeper = Time.CreateTimer(_ => EndLate(), null, SweepTime, SweepTime);
+        AcceptsRemoteClients = !settings.IsProtected || Users.HasUsers || tls?.RequiresClientCertificate == true;
+        _web = CreateHost(address, tls, limits);
+        _timeoutTimer = Time.CreateTimer(_ => CloseTimedOutConnections(), null, TimeoutCheckInterval, TimeoutCheckInterval);
     }
 
     public FirecloudNode Node { get; }
@@ -97,7 +97,7 @@ internal sealed class RespServer : IAsyncDisposable
     public int MaxClients { get; }
 
     /// <summary>Gets the limiter for authenticated and unauthenticated connections.</summary>
-    public RespPlaces Places { get; }
+    public ConnectionLimiter Limiter { get; }
 
     /// <summary>Gets the memory limit that all clients share.</summary>
     public RespMemory Memory { get; }
@@ -124,7 +124,7 @@ internal sealed class RespServer : IAsyncDisposable
     /// <summary>
     /// True if remote clients can connect. False if protected mode restricts the server to loopback connections.
     /// </summary>
-    public bool TakesStrangers { get; }
+    public bool AcceptsRemoteClients { get; }
 
     /// <summary>Gets the endpoint that the server listens on.</summary>
     public IPEndPoint Address { get; private set; } = new(IPAddress.None, 0);
@@ -136,8 +136,8 @@ internal sealed class RespServer : IAsyncDisposable
 
     /// <summary>Computes how many connections the open-file limit of this process allows.</summary>
     /// <exception cref="RespStartException">The limit is too low for any client.</exception>
-    public static PlaceCounts ConnectionLimits(RespSettings settings) =>
-        PlaceCounts.For(settings, OpenFiles.Limit(), OpenFiles.InUse() + OpenFiles.OfStore + WebServer.MostConnections);
+    public static ConnectionQuota ComputeConnectionLimits(RespSettings settings) =>
+        ConnectionQuota.Compute(settings, OpenFiles.GetLimit(), OpenFiles.CountOpen() + OpenFiles.StoreLimit + WebServer.MaxConnections);
 
     /// <summary>Starts listening on the address in the node's settings.</summary>
     /// <param name="system">The actor system, which provides the log.</param>
@@ -181,13 +181,13 @@ internal sealed class RespServer : IAsyncDisposable
 
     public async ValueTask DisposeAsync()
     {
-        await _sweeper.DisposeAsync();
+        await _timeoutTimer.DisposeAsync();
         await _revocations.DisposeAsync();
         await _stopping.CancelAsync();
         foreach (var client in Clients)
             client.Abort("The node is shutting down.");
-        using var late = new CancellationTokenSource(StopTime);
-        await _web.StopAsync(late.Token);
+        using var shutdownTimeout = new CancellationTokenSource(ShutdownTimeout);
+        await _web.StopAsync(shutdownTimeout.Token);
         await _web.DisposeAsync();
         Watches.Dispose();
         _stopping.Dispose();
@@ -196,25 +196,25 @@ internal sealed class RespServer : IAsyncDisposable
     /// <summary>
     /// Moves a client that has logged out to an unauthenticated slot, which may evict another unauthenticated connection.
     /// </summary>
-    public void LogOut(RespPlace place)
+    public void LogOut(ConnectionSlot slot)
     {
-        Places.LogOut(place, Time.MonotonicMs(), out var gone);
-        CutStranger(gone, "the limit firecloud.resp.max-unauthenticated-connections was exceeded");
+        Limiter.LogOut(slot, Time.MonotonicMs(), out var evicted);
+        CloseUnauthenticated(evicted, "the limit firecloud.resp.max-unauthenticated-connections was exceeded");
     }
 
     /// <summary>Logs a rate-limited warning that a client sent an HTTP request to the Redis port.</summary>
-    public void WarnOfHttp(RespSession session) =>
-        _http.Say(
-            $"Disconnected client {session.From} because it sent an HTTP request to the Redis protocol port. No commands from the request were run. "
+    public void LogHttpRequestWarning(RespSession session) =>
+        _httpWarning.Log(
+            $"Disconnected client {session.RemoteEndPoint} because it sent an HTTP request to the Redis protocol port. No commands from the request were run. "
                 + "A web page may be trying to reach this node through a user's browser"
         );
 
     /// <summary>Counts and logs the eviction of a client that was disconnected to free memory.</summary>
-    public void NoteEvicted(RespSession session)
+    public void RecordEviction(RespSession session)
     {
         Counters.CountEvicted();
-        _cutHolders.Say(
-            $"Disconnected client {session.From} because clients used more than {Settings.MemoryBytes} bytes in total (firecloud.resp.memory), "
+        _evictionWarning.Log(
+            $"Disconnected client {session.RemoteEndPoint} because clients used more than {Settings.MemoryBytes} bytes in total (firecloud.resp.memory), "
                 + $"and user {session.User?.Name ?? "(none)"} at this address was the largest consumer"
         );
     }
@@ -222,19 +222,19 @@ internal sealed class RespServer : IAsyncDisposable
     /// <summary>Connection middleware that holds a connection slot for the lifetime of the connection.</summary>
     /// <param name="context">The new connection, before the TLS handshake.</param>
     /// <param name="next">The next middleware in the pipeline.</param>
-    public async Task EnterAsync(ConnectionContext context, ConnectionDelegate next)
+    public async Task HoldSlotAsync(ConnectionContext context, ConnectionDelegate next)
     {
-        TcpProgress.KeepAlive(context.Features.Get<IConnectionSocketFeature>()?.Socket, Settings.KeepAliveMs);
-        var place = Places.Enter(context, Time.MonotonicMs(), out var gone);
-        CutStranger(gone, "the limit firecloud.resp.max-unauthenticated-connections was exceeded");
-        context.Features.Set(place);
+        TcpProgress.EnableKeepAlive(context.Features.Get<IConnectionSocketFeature>()?.Socket, Settings.KeepAliveMs);
+        var slot = Limiter.Acquire(context, Time.MonotonicMs(), out var evicted);
+        CloseUnauthenticated(evicted, "the limit firecloud.resp.max-unauthenticated-connections was exceeded");
+        context.Features.Set(slot);
         try
         {
             await next(context);
         }
         finally
         {
-            Places.Leave(place);
+            Limiter.Release(slot);
         }
     }
 
@@ -244,15 +244,15 @@ internal sealed class RespServer : IAsyncDisposable
         var session = new RespSession(Time)
         {
             Id = Interlocked.Increment(ref _lastId),
-            From = context.RemoteEndPoint,
-            At = context.LocalEndPoint,
-            Anonymous = AnonymousFor((context.RemoteEndPoint as IPEndPoint)?.Address),
+            RemoteEndPoint = context.RemoteEndPoint,
+            LocalEndPoint = context.LocalEndPoint,
+            Anonymous = GetAnonymousPrincipal((context.RemoteEndPoint as IPEndPoint)?.Address),
         };
-        var connection = new RespConnection(this, context, context.Features.Get<RespPlace>()!, session);
-        var refusal = WhyNot((context.RemoteEndPoint as IPEndPoint)?.Address);
+        var connection = new RespConnection(this, context, context.Features.Get<ConnectionSlot>()!, session);
+        var refusal = GetRejectionReason((context.RemoteEndPoint as IPEndPoint)?.Address);
         if (refusal is not null)
             Counters.CountRejected();
-        else if ((UserOf(context) ?? session.Anonymous) is { } user)
+        else if ((GetCertificateUser(context) ?? session.Anonymous) is { } user)
             refusal = connection.LogIn(user);
         if (refusal is not null)
         {
@@ -267,8 +267,8 @@ internal sealed class RespServer : IAsyncDisposable
         }
         catch (ConnectionAbortedException e)
         {
-            if (session.User is not null && !connection.Holder.IsCut)
-                _cutClients.Say($"Disconnected client {session.From}: {e.Message}");
+            if (session.User is not null && !connection.MemoryAccount.IsEvicted)
+                _disconnectWarning.Log($"Disconnected client {session.RemoteEndPoint}: {e.Message}");
             context.Abort(e);
         }
         catch (Exception e) when (e is OperationCanceledException or IOException)
@@ -277,7 +277,7 @@ internal sealed class RespServer : IAsyncDisposable
         }
         catch (Exception e)
         {
-            Log.Error(e, "F305 Disconnected client {ClientAddress} because of an internal error in command {Command}. Please report this bug", session.From, session.LastCommand);
+            Log.Error(e, "F305 Disconnected client {ClientAddress} because of an internal error in command {Command}. Please report this bug", session.RemoteEndPoint, session.LastCommand);
             context.Abort(new ConnectionAbortedException(e.Message));
         }
         finally
@@ -287,9 +287,9 @@ internal sealed class RespServer : IAsyncDisposable
     }
 
     /// <summary>Returns the error with which a client at this address is rejected, or null if the client may connect.</summary>
-    internal string? WhyNot(IPAddress? from)
+    internal string? GetRejectionReason(IPAddress? clientAddress)
     {
-        if (TakesStrangers || (from is not null && IPAddress.IsLoopback(from)))
+        if (AcceptsRemoteClients || (clientAddress is not null && IPAddress.IsLoopback(clientAddress)))
             return null;
         if (Node.Settings.Access.Anonymous.Level < AccessLevel.Read)
             return $"DENIED Authentication is required, and no user is configured. {AccessPolicy.Remedy}";
@@ -299,49 +299,49 @@ internal sealed class RespServer : IAsyncDisposable
     }
 
     /// <summary>Returns the principal of a client at this address that has not logged in, or null if it must log in.</summary>
-    internal Principal? AnonymousFor(IPAddress? from)
+    internal Principal? GetAnonymousPrincipal(IPAddress? clientAddress)
     {
         var anonymous = Node.Settings.Access.Anonymous;
         var isAdmitted =
-            !Settings.IsProtected || Settings.ClientCa.Length > 0 || (from is not null && IPAddress.IsLoopback(from));
+            !Settings.IsProtected || Settings.ClientCa.Length > 0 || (clientAddress is not null && IPAddress.IsLoopback(clientAddress));
         return isAdmitted && AccessPolicy.Authorize(anonymous, AccessLevel.Read) == AccessDecision.Allowed ? anonymous : null;
     }
 
     // Returns the user that the client's certificate identifies, or null.
-    private Principal? UserOf(ConnectionContext context)
+    private Principal? GetCertificateUser(ConnectionContext context)
     {
         if (!Settings.SubjectIsUser || context.Features.Get<ITlsConnectionFeature>()?.ClientCertificate is not { } certificate)
             return null;
-        return RespTls.NameOf(certificate) is { } name ? Users.Find(name)?.WithoutAdmin() : null;
+        return RespTls.GetCommonName(certificate) is { } name ? Users.Find(name)?.WithoutAdmin() : null;
     }
 
-    private void EndLate()
+    private void CloseTimedOutConnections()
     {
         var now = Time.MonotonicMs();
-        foreach (var place in Places.Late(now - Settings.LoginTimeoutMs))
-            CutStranger(place, "the client did not log in within firecloud.resp.login-timeout");
+        foreach (var slot in Limiter.GetUnauthenticatedBefore(now - Settings.LoginTimeoutMs))
+            CloseUnauthenticated(slot, "the client did not log in within firecloud.resp.login-timeout");
         if (Settings.IdleTimeoutMs == 0)
             return;
-        foreach (var client in _clients.Values.Where(c => c.IsWaiting && c.Session.LastMs < now - Settings.IdleTimeoutMs))
+        foreach (var client in _clients.Values.Where(c => c.IsWaiting && c.Session.LastActivityMs < now - Settings.IdleTimeoutMs))
         {
-            if (!client.Pushes.IsListening)
+            if (!client.Notifications.IsListening)
                 client.Abort("The connection was idle for longer than firecloud.resp.idle-timeout.");
         }
     }
 
-    private void CutStranger(RespPlace? place, string why)
+    private void CloseUnauthenticated(ConnectionSlot? slot, string reason)
     {
-        if (place is null)
+        if (slot is null)
             return;
         Counters.CountRejected();
-        _cutStrangers.Say($"Closed an unauthenticated connection from {place.Context.RemoteEndPoint}: {why}");
-        place.Context.Abort(new ConnectionAbortedException(why));
+        _unauthenticatedDisconnectWarning.Log($"Closed an unauthenticated connection from {slot.Context.RemoteEndPoint}: {reason}");
+        slot.Context.Abort(new ConnectionAbortedException(reason));
     }
 
-    private WebApplication Create(IPEndPoint address, RespTls? tls, PlaceCounts places)
+    private WebApplication CreateHost(IPEndPoint address, RespTls? tls, ConnectionQuota limits)
     {
         var builder = WebApplication.CreateEmptyBuilder(new WebApplicationOptions());
-        builder.Services.AddSingleton<IHostLifetime, NoLifetime>();
+        builder.Services.AddSingleton<IHostLifetime, NoOpHostLifetime>();
         builder.Services.AddLogging();
         // Inline scheduling serves a client on the thread that received its socket event, which is safe because the server never
         // blocks. Allocating the buffer before data arrives saves one system call per read, at a cost of 4 KiB per idle client.
@@ -360,14 +360,14 @@ internal sealed class RespServer : IAsyncDisposable
             {
                 options.AddServerHeader = false;
                 // Closing connections are included, because each of them still holds a file descriptor.
-                options.Limits.MaxConcurrentConnections = places.Clients + places.Strangers + places.Leaving;
+                options.Limits.MaxConcurrentConnections = limits.Clients + limits.Unauthenticated + limits.Closing;
                 options.Listen(address, listen =>
                 {
                     listen.Protocols = HttpProtocols.None;
-                    listen.Use(next => context => EnterAsync(context, next));
+                    listen.Use(next => context => HoldSlotAsync(context, next));
                     if (tls is not null)
                     {
-                        listen.UseHttps(tls.Options(_certificates.Say));
+                        listen.UseHttps(tls.CreateKestrelOptions(_certificateWarning.Log));
                         listen.Use(next => context => _revocations.TrackAsync(context, next));
                     }
                     listen.Run(ServeAsync);

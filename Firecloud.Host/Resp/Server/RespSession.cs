@@ -15,16 +15,16 @@ internal sealed class RespSession(TimeProvider time)
     public required long Id { get; init; }
 
     /// <summary>The remote endpoint of the connection.</summary>
-    public required EndPoint? From { get; init; }
+    public required EndPoint? RemoteEndPoint { get; init; }
 
     /// <summary>The local endpoint of the connection.</summary>
-    public required EndPoint? At { get; init; }
+    public required EndPoint? LocalEndPoint { get; init; }
 
     /// <summary>The monotonic time at which the client connected, in milliseconds.</summary>
-    public long SinceMs { get; } = time.MonotonicMs();
+    public long ConnectedMs { get; } = time.MonotonicMs();
 
     /// <summary>The monotonic time of the last activity on the connection, in milliseconds.</summary>
-    public long LastMs { get; set; } = time.MonotonicMs();
+    public long LastActivityMs { get; set; } = time.MonotonicMs();
 
     /// <summary>The RESP protocol version of the connection, 2 or 3.</summary>
     public int Protocol { get; set; } = 2;
@@ -56,7 +56,7 @@ internal sealed class RespSession(TimeProvider time)
     /// <summary>
     /// The number of responses, including the current one, that remain to be suppressed after CLIENT REPLY SKIP.
     /// </summary>
-    public int Skip { get; set; }
+    public int RepliesToSkip { get; set; }
 
     /// <summary>The commands queued since MULTI, or null if no transaction is open.</summary>
     public QueuedCommands? Transaction { get; set; }
@@ -67,12 +67,12 @@ internal sealed class RespSession(TimeProvider time)
     /// <summary>
     /// Formats the session as a line of CLIENT LIST output. Fields that do not apply to Firecloud are omitted or constant.
     /// </summary>
-    public string Line(int database = 0) =>
+    public string FormatClientInfo(int database = 0) =>
         string.Create(
             CultureInfo.InvariantCulture,
-            $"id={Id} addr={From} laddr={At} fd=-1 name={Name} age={Age(SinceMs)} idle={Age(LastMs)} flags=N db={database} sub=0 psub=0 ssub=0 "
+            $"id={Id} addr={RemoteEndPoint} laddr={LocalEndPoint} fd=-1 name={Name} age={SecondsSince(ConnectedMs)} idle={SecondsSince(LastActivityMs)} flags=N db={database} sub=0 psub=0 ssub=0 "
                 + $"multi={Transaction?.Count ?? -1} events=r cmd={LastCommand} user={User?.Name ?? "(none)"} redir=-1 resp={Protocol} lib-name={Library} lib-ver={LibraryVersion}"
         );
 
-    private long Age(long sinceMs) => (time.MonotonicMs() - sinceMs) / 1000;
+    private long SecondsSince(long sinceMs) => (time.MonotonicMs() - sinceMs) / 1000;
 }

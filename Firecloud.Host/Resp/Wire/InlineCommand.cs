@@ -15,19 +15,19 @@ internal static class InlineCommand
     public static bool TrySplit(ReadOnlySpan<byte> line, out byte[][] words)
     {
         words = [];
-        var zero = line.IndexOf((byte)0);
-        if (zero >= 0)
-            line = line[..zero];
+        var nulIndex = line.IndexOf((byte)0);
+        if (nulIndex >= 0)
+            line = line[..nulIndex];
         var found = new List<byte[]>();
         var word = new List<byte>();
-        for (var at = 0; ; )
+        for (var position = 0; ; )
         {
-            while (at < line.Length && IsSpace(line[at]))
-                at++;
-            if (at == line.Length)
+            while (position < line.Length && IsSpace(line[position]))
+                position++;
+            if (position == line.Length)
                 break;
             word.Clear();
-            if (!TryWord(line, ref at, word))
+            if (!TryReadWord(line, ref position, word))
                 return false;
             found.Add([.. word]);
         }
@@ -35,48 +35,48 @@ internal static class InlineCommand
         return true;
     }
 
-    private static bool TryWord(ReadOnlySpan<byte> line, ref int at, List<byte> word)
+    private static bool TryReadWord(ReadOnlySpan<byte> line, ref int position, List<byte> word)
     {
-        for (; at < line.Length && !IsSpace(line[at]); at++)
+        for (; position < line.Length && !IsSpace(line[position]); position++)
         {
-            if (line[at] is not ((byte)'"' or (byte)'\''))
+            if (line[position] is not ((byte)'"' or (byte)'\''))
             {
-                word.Add(line[at]);
+                word.Add(line[position]);
                 continue;
             }
-            if (!TryQuoted(line, ref at, word))
+            if (!TryReadQuoted(line, ref position, word))
                 return false;
-            return at == line.Length || IsSpace(line[at]);
+            return position == line.Length || IsSpace(line[position]);
         }
         return true;
     }
 
     // Reads a quoted string. The position starts at the opening quote and ends after the closing quote.
-    private static bool TryQuoted(ReadOnlySpan<byte> line, ref int at, List<byte> word)
+    private static bool TryReadQuoted(ReadOnlySpan<byte> line, ref int position, List<byte> word)
     {
-        var quote = line[at++];
-        for (; at < line.Length; at++)
+        var quote = line[position++];
+        for (; position < line.Length; position++)
         {
-            if (line[at] == quote)
+            if (line[position] == quote)
             {
-                at++;
+                position++;
                 return true;
             }
-            var escapes = line[at] == '\\' && at + 1 < line.Length && (quote == '"' || line[at + 1] == '\'');
-            word.Add(escapes ? Escaped(line, ref at) : line[at]);
+            var isEscape = line[position] == '\\' && position + 1 < line.Length && (quote == '"' || line[position + 1] == '\'');
+            word.Add(isEscape ? ReadEscape(line, ref position) : line[position]);
         }
         return false;
     }
 
     // Decodes an escape sequence. The position starts at the backslash and ends at the last byte of the sequence.
-    private static byte Escaped(ReadOnlySpan<byte> line, ref int at)
+    private static byte ReadEscape(ReadOnlySpan<byte> line, ref int position)
     {
-        if (line[at + 1] == 'x' && at + 3 < line.Length && IsHex(line[at + 2]) && IsHex(line[at + 3]))
+        if (line[position + 1] == 'x' && position + 3 < line.Length && IsHex(line[position + 2]) && IsHex(line[position + 3]))
         {
-            at += 3;
-            return (byte)((Hex(line[at - 1]) << 4) + Hex(line[at]));
+            position += 3;
+            return (byte)((HexDigitValue(line[position - 1]) << 4) + HexDigitValue(line[position]));
         }
-        return line[++at] switch
+        return line[++position] switch
         {
             (byte)'n' => (byte)'\n',
             (byte)'r' => (byte)'\r',
@@ -91,5 +91,5 @@ internal static class InlineCommand
 
     private static bool IsHex(byte value) => char.IsAsciiHexDigit((char)value);
 
-    private static int Hex(byte value) => value <= '9' ? value - '0' : (value | 0x20) - 'a' + 10;
+    private static int HexDigitValue(byte value) => value <= '9' ? value - '0' : (value | 0x20) - 'a' + 10;
 }

@@ -19,39 +19,39 @@ internal static class RespErrors
 
     public const string TooManyClients = "ERR max number of clients reached";
     public const string TooManyLogins = "BUSY Too many login attempts are waiting to be verified. Retry later.";
-    public const string TooMuchOfStranger =
+    public const string UnauthenticatedInputTooLarge =
         "ERR Protocol error: the client sent more than 16384 bytes before authenticating. Wait for the response to AUTH before sending more data.";
 
     /// <summary>The error for a client that is evicted to free memory while it has no commands in flight.</summary>
-    public const string MemoryUsedUp =
+    public const string Evicted =
         "BUSY The memory limit for all clients (firecloud.resp.memory) was exceeded, and your user at this address is the largest consumer. "
         + "Commands that have not received a response were not applied.";
 
     /// <summary>The error for a client that is evicted to free memory while it has commands in flight.</summary>
-    public const string MemoryUsedUpMeanwhile =
+    public const string EvictedWithCommandsInFlight =
         "UNKNOWN The memory limit for all clients (firecloud.resp.memory) was exceeded, and your user at this address is the largest "
         + "consumer. Commands that have not received a response may have been applied.";
 
     /// <summary>The outcome that the audit log records for a command that was in flight when its connection closed.</summary>
-    public const string NeverAnswered = "UNKNOWN";
+    public const string ConnectionClosedInFlight = "UNKNOWN";
 
-    public const string WrongKind = "WRONGTYPE Operation against a key holding the wrong kind of value";
+    public const string WrongType = "WRONGTYPE Operation against a key holding the wrong kind of value";
 
     public const string NotAFloat = "ERR value is not a valid float";
 
     /// <summary>
     /// The error for a command that an earlier internal attempt completed, but whose return value is no longer available.
     /// </summary>
-    public const string NotKept =
+    public const string ResultUnavailable =
         "UNKNOWN The command completed in an earlier internal attempt, but its return value is no longer available because the key has been "
         + "written since. Read the key before you retry the write.";
 
-    private const int MaxShown = 128;
+    private const int MaxExcerptLength = 128;
 
     /// <summary>
     /// Gets the error prefixes that have a Firecloud-specific meaning, with the descriptions that appear in COMMANDS.md.
     /// </summary>
-    public static IReadOnlyList<(string Word, string Meaning)> Words { get; } =
+    public static IReadOnlyList<(string Prefix, string Meaning)> Prefixes { get; } =
     [
         ("NOQUORUM", "The node cannot reach a quorum. The command was not applied. Retry when `FIRECLOUD.NODES` shows enough reachable members."),
         ("BUSY", "The node is overloaded. The command was not applied. Retry with fewer concurrent commands."),
@@ -71,11 +71,11 @@ internal static class RespErrors
     /// <summary>Formats the Redis error for an operation that was refused or whose outcome is unknown.</summary>
     /// <param name="command">The name of the command that issued the operation.</param>
     /// <param name="result">The result of the operation, which must be refused or unknown.</param>
-    public static string Of(string command, in OperationResult result)
+    public static string FromResult(string command, in OperationResult result)
     {
         if (result.Kind == ResultKind.Unknown)
             return $"UNKNOWN {command} may have been applied: {result.Message}";
-        var word = result.Reason switch
+        var prefix = result.Reason switch
         {
             RefusalReason.NoQuorum => "NOQUORUM",
             RefusalReason.Busy => "BUSY",
@@ -84,51 +84,51 @@ internal static class RespErrors
             RefusalReason.DiskFull => "DISKFULL",
             _ => "ERR",
         };
-        return $"{word} {command}: {result.Message}";
+        return $"{prefix} {command}: {result.Message}";
     }
 
     /// <summary>
     /// Returns the error for an update that would exceed the maximum value size. The message starts with the same text as the
     /// Redis error.
     /// </summary>
-    public static string TooLong(CommandCall call) =>
-        $"ERR string exceeds maximum allowed size: {call.Spec.Name} would make the value longer than {call.Server.Node.Settings.Limits.Value} bytes (firecloud.limits.value). The value was not changed.";
+    public static string ValueTooLong(CommandCall call) =>
+        $"ERR string exceeds maximum allowed size: {call.Spec.Name} would make the value longer than {call.Server.Node.Settings.Limits.MaxValueBytes} bytes (firecloud.limits.value). The value was not changed.";
 
     /// <summary>Returns the Redis error for an unknown command.</summary>
     public static string UnknownCommand(byte[][] arguments)
     {
-        var text = new StringBuilder($"ERR unknown command '{Shown(arguments[0])}', with args beginning with: ");
-        for (int i = 1, bytes = 0; i < arguments.Length && bytes < MaxShown; i++)
+        var text = new StringBuilder($"ERR unknown command '{Excerpt(arguments[0])}', with args beginning with: ");
+        for (int i = 1, bytes = 0; i < arguments.Length && bytes < MaxExcerptLength; i++)
         {
-            text.Append('\'').Append(Shown(arguments[i], MaxShown - bytes)).Append("' ");
+            text.Append('\'').Append(Excerpt(arguments[i], MaxExcerptLength - bytes)).Append("' ");
             bytes += arguments[i].Length + 3;
         }
         return text.ToString();
     }
 
     /// <summary>Returns the error for a login from an address that is throttled after too many failed attempts.</summary>
-    public static string HeldBack(IPAddress from, long forMs) =>
-        $"BUSY Too many failed logins from {from}. Retry in {forMs} ms.";
+    public static string LoginThrottled(IPAddress from, long delayMs) =>
+        $"BUSY Too many failed logins from {from}. Retry in {delayMs} ms.";
 
     public static string WrongArity(string command) => $"ERR wrong number of arguments for '{command}' command";
 
     public static string UnknownSubcommand(string command, byte[] name) =>
-        $"ERR unknown subcommand '{Shown(name)}'. Try {command} HELP.";
+        $"ERR unknown subcommand '{Excerpt(name)}'. Try {command} HELP.";
 
     /// <summary>
     /// Sanitizes untrusted text for the log. Control characters are replaced so that the text cannot forge a log line, and long
     /// text is truncated.
     /// </summary>
     /// <param name="text">The text to sanitize.</param>
-    /// <param name="most">The maximum number of characters to keep.</param>
-    public static string Printable(string text, int most = 2048)
+    /// <param name="maxLength">The maximum number of characters to keep.</param>
+    public static string Sanitize(string text, int maxLength = 2048)
     {
-        if (text.Length > most)
-            text = $"{text.AsSpan(0, most)}…";
+        if (text.Length > maxLength)
+            text = $"{text.AsSpan(0, maxLength)}…";
         return text.Any(char.IsControl) ? string.Concat(text.Select(c => char.IsControl(c) ? ' ' : c)) : text;
     }
 
     /// <summary>Decodes client-supplied bytes as UTF-8 for use in an error message, and truncates long input.</summary>
-    public static string Shown(byte[] text, int most = MaxShown) =>
-        Encoding.UTF8.GetString(text.AsSpan(0, Math.Min(most, text.Length)));
+    public static string Excerpt(byte[] text, int maxLength = MaxExcerptLength) =>
+        Encoding.UTF8.GetString(text.AsSpan(0, Math.Min(maxLength, text.Length)));
 }

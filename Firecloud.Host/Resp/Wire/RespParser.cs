@@ -19,44 +19,44 @@ internal enum ParseStatus
     Command,
 
     /// <summary>The input violates the protocol. The server returns an error and closes the connection.</summary>
-    Broken,
+    Invalid,
 }
 
 /// <summary>Incrementally parses the RESP commands of one client.</summary>
 /// <param name="maxBytes">
-/// The maximum size of one command in bytes, including an overhead of <see cref="ArgumentCost"/> per argument.
+/// The maximum size of one command in bytes, including an overhead of <see cref="ArgumentOverheadBytes"/> per argument.
 /// </param>
 internal sealed class RespParser(int maxBytes)
 {
     /// <summary>The maximum length in bytes of an inline command or a length header.</summary>
-    public const int MaxLine = 64 * 1024;
+    public const int MaxLineLength = 64 * 1024;
 
     /// <summary>The maximum number of arguments in one command.</summary>
     public const int MaxArguments = 1024 * 1024;
 
     /// <summary>The estimated memory overhead of one argument, in bytes.</summary>
-    public const int ArgumentCost = 32;
+    public const int ArgumentOverheadBytes = 32;
 
-    private const int MaxArgumentsOfWhole = 8;
-    private const int MaxArgumentsOfStrangers = 10;
-    private const int MaxBulkOfStrangers = 16 * 1024;
+    private const int MaxFastPathArguments = 8;
+    private const int MaxUnauthenticatedArguments = 10;
+    private const int MaxUnauthenticatedBulkLength = 16 * 1024;
 
     private byte[][] _arguments = [];
-    private byte[] _name = []; // The name of the previous command.
-    private int _count; // The argument count of the command being parsed, or 0 between commands.
-    private int _taken;
-    private int _bulk = -1; // The length of the argument being parsed, or -1 between arguments.
-    private long _bytes;
-    private long _given;
+    private byte[] _lastName = []; // The name of the previous command.
+    private int _argumentCount; // The argument count of the command being parsed, or 0 between commands.
+    private int _parsedCount;
+    private int _bulkLength = -1; // The length of the argument being parsed, or -1 between arguments.
+    private long _currentBytes;
+    private long _returnedBytes;
 
     /// <summary>
     /// Gets the memory, in bytes, used by the commands returned since the last <see cref="Release"/> and by the partially parsed
     /// command.
     /// </summary>
-    public long Held => _given + _bytes - (_bulk < 0 ? 0 : _bulk + ArgumentCost);
+    public long RetainedBytes => _returnedBytes + _currentBytes - (_bulkLength < 0 ? 0 : _bulkLength + ArgumentOverheadBytes);
 
     /// <summary>True if the client has not authenticated, in which case only small commands are accepted.</summary>
-    public bool IsStranger { get; set; }
+    public bool IsUnauthenticated { get; set; }
 
     /// <summary>Gets the protocol error message without the leading dash, or null if no error has occurred.</summary>
     public string? Error { get; private set; }
@@ -64,7 +64,7 @@ internal sealed class RespParser(int maxBytes)
     /// <summary>
     /// Stops counting the memory of the commands returned so far. Call this method after those commands have completed.
     /// </summary>
-    public void Release() => _given = 0;
+    public void Release() => _returnedBytes = 0;
 
     /// <summary>Parses the next command from the input.</summary>
     /// <param name="input">The unconsumed input. The parser advances it past the bytes that it consumes.</param>
@@ -74,101 +74,101 @@ internal sealed class RespParser(int maxBytes)
         command = [];
         while (Error is null)
         {
-            if (_count == 0)
+            if (_argumentCount == 0)
             {
                 if (input.IsEmpty)
                     return ParseStatus.NeedsMore;
-                if (!IsStranger && TryWhole(input.FirstSpan, out command) is > 0 and var length)
+                if (!IsUnauthenticated && TryParseFast(input.FirstSpan, out command) is > 0 and var length)
                 {
                     input = input.Slice(length);
                     return ParseStatus.Command;
                 }
-                var isArray = input.FirstSpan.Length > 0 ? input.FirstSpan[0] == '*' : First(input) == '*';
-                var begun = isArray ? TryBegin(ref input) : TryInline(ref input, out command);
-                if (!begun)
+                var isArray = input.FirstSpan.Length > 0 ? input.FirstSpan[0] == '*' : FirstByte(input) == '*';
+                var hasAdvanced = isArray ? TryParseArrayHeader(ref input) : TryParseInline(ref input, out command);
+                if (!hasAdvanced)
                     break;
                 if (command.Length == 0)
                     continue;
-                _given += command.Sum(a => (long)a.Length + ArgumentCost);
+                _returnedBytes += command.Sum(a => (long)a.Length + ArgumentOverheadBytes);
                 return ParseStatus.Command;
             }
-            else if (_taken < _count)
+            else if (_parsedCount < _argumentCount)
             {
-                if (!TryArgument(ref input))
+                if (!TryParseArgument(ref input))
                     break;
             }
             else
             {
                 command = _arguments;
-                _given += _bytes;
-                (_arguments, _count, _taken, _bytes) = ([], 0, 0, 0);
+                _returnedBytes += _currentBytes;
+                (_arguments, _argumentCount, _parsedCount, _currentBytes) = ([], 0, 0, 0);
                 return ParseStatus.Command;
             }
         }
-        return Error is null ? ParseStatus.NeedsMore : ParseStatus.Broken;
+        return Error is null ? ParseStatus.NeedsMore : ParseStatus.Invalid;
     }
 
     // The fast path for short commands that lie entirely within one buffer segment. Returns the number of bytes consumed, or 0 to
     // leave the command and any error handling to the general path.
-    private int TryWhole(ReadOnlySpan<byte> input, out byte[][] command)
+    private int TryParseFast(ReadOnlySpan<byte> input, out byte[][] command)
     {
         command = [];
-        var (at, bytes) = (0, 0L);
-        var count = ReadLength(input, '*', ref at);
-        if (count is < 1 or > MaxArgumentsOfWhole)
+        var (position, bytes) = (0, 0L);
+        var count = ReadLength(input, '*', ref position);
+        if (count is < 1 or > MaxFastPathArguments)
             return 0;
-        Span<Range> arguments = stackalloc Range[MaxArgumentsOfWhole];
+        Span<Range> arguments = stackalloc Range[MaxFastPathArguments];
         foreach (ref var argument in arguments[..count])
         {
-            var length = ReadLength(input, '$', ref at);
-            bytes += length + ArgumentCost;
-            if (length < 0 || length > input.Length - at - 2 || bytes > maxBytes)
+            var length = ReadLength(input, '$', ref position);
+            bytes += length + ArgumentOverheadBytes;
+            if (length < 0 || length > input.Length - position - 2 || bytes > maxBytes)
                 return 0;
-            argument = at..(at + length);
-            at += length + 2;
+            argument = position..(position + length);
+            position += length + 2;
         }
         command = new byte[count][];
-        command[0] = NameOf(input[arguments[0]]);
+        command[0] = InternName(input[arguments[0]]);
         for (var i = 1; i < count; i++)
             command[i] = input[arguments[i]].ToArray();
-        _given += bytes;
-        return at;
+        _returnedBytes += bytes;
+        return position;
     }
 
     // Reads a length header that consists of the type marker, one to five digits without a leading zero, and CRLF. Returns -1 for
     // any other input.
-    private static int ReadLength(ReadOnlySpan<byte> input, char sign, ref int at)
+    private static int ReadLength(ReadOnlySpan<byte> input, char marker, ref int position)
     {
-        var line = input[at..];
-        if (line.Length < 4 || line[0] != sign || line[1] == '0')
+        var line = input[position..];
+        if (line.Length < 4 || line[0] != marker || line[1] == '0')
             return -1;
         var (length, end) = (0, 1);
         for (; end <= 5 && end < line.Length && char.IsAsciiDigit((char)line[end]); end++)
             length = 10 * length + line[end] - '0';
-        at += end + 2;
+        position += end + 2;
         return length > 0 && line[end..].StartsWith("\r\n"u8) ? length : -1;
     }
 
     // Reuses the previous name array if the name is the same, because clients usually repeat the same command.
-    private byte[] NameOf(ReadOnlySpan<byte> name) => name.SequenceEqual(_name) ? _name : _name = name.ToArray();
+    private byte[] InternName(ReadOnlySpan<byte> name) => name.SequenceEqual(_lastName) ? _lastName : _lastName = name.ToArray();
 
-    private static byte First(in ReadOnlySequence<byte> input)
+    private static byte FirstByte(in ReadOnlySequence<byte> input)
     {
-        foreach (var piece in input)
+        foreach (var segment in input)
         {
-            if (piece.Length > 0)
-                return piece.Span[0];
+            if (segment.Length > 0)
+                return segment.Span[0];
         }
         return 0;
     }
 
-    private bool TryInline(ref ReadOnlySequence<byte> input, out byte[][] command)
+    private bool TryParseInline(ref ReadOnlySequence<byte> input, out byte[][] command)
     {
         command = [];
         if (input.PositionOf((byte)'\n') is not { } end)
-            return input.Length > MaxLine && Fail("too big inline request");
+            return input.Length > MaxLineLength && Fail("too big inline request");
         var line = input.Slice(0, end);
-        if (line.Length > MaxLine)
+        if (line.Length > MaxLineLength)
             return Fail("too big inline request");
         var text = line.IsSingleSegment ? line.FirstSpan : line.ToArray();
         if (text.EndsWith("\r"u8))
@@ -180,52 +180,52 @@ internal sealed class RespParser(int maxBytes)
     }
 
     // Parses the array header "*COUNT" that starts a command.
-    private bool TryBegin(ref ReadOnlySequence<byte> input)
+    private bool TryParseArrayHeader(ref ReadOnlySequence<byte> input)
     {
-        if (!TryLine(ref input, out var line, "too big mbulk count string"))
+        if (!TryReadLine(ref input, out var line, "too big mbulk count string"))
             return false;
-        if (!RespNumber.TryRead(line[1..], out var count) || count > MaxArguments)
+        if (!RespNumber.TryParse(line[1..], out var count) || count > MaxArguments)
             return Fail("invalid multibulk length");
-        if (IsStranger && count > MaxArgumentsOfStrangers)
+        if (IsUnauthenticated && count > MaxUnauthenticatedArguments)
             return Fail("unauthenticated multibulk length");
         if (count <= 0)
             return true;
-        _count = (int)count;
-        _arguments = new byte[Math.Min(_count, 64)][];
+        _argumentCount = (int)count;
+        _arguments = new byte[Math.Min(_argumentCount, 64)][];
         return true;
     }
 
     // Parses one bulk string, which consists of the header "$LENGTH", the payload and a two-byte terminator.
-    private bool TryArgument(ref ReadOnlySequence<byte> input)
+    private bool TryParseArgument(ref ReadOnlySequence<byte> input)
     {
-        if (_bulk < 0)
+        if (_bulkLength < 0)
         {
-            if (!TryLine(ref input, out var line, "too big bulk count string"))
+            if (!TryReadLine(ref input, out var line, "too big bulk count string"))
                 return false;
             if (line.IsEmpty || line[0] != '$')
                 return Fail($"expected '$', got '{(line.IsEmpty ? ' ' : Printable(line[0]))}'");
-            if (!RespNumber.TryRead(line[1..], out var length) || length < 0 || length > maxBytes)
+            if (!RespNumber.TryParse(line[1..], out var length) || length < 0 || length > maxBytes)
                 return Fail("invalid bulk length");
-            if (IsStranger && length > MaxBulkOfStrangers)
+            if (IsUnauthenticated && length > MaxUnauthenticatedBulkLength)
                 return Fail("unauthenticated bulk length");
-            if (_bytes + length + ArgumentCost > maxBytes)
+            if (_currentBytes + length + ArgumentOverheadBytes > maxBytes)
                 return Fail($"the command is larger than {maxBytes} bytes (firecloud.resp.max-query-buffer)");
-            _bytes += length + ArgumentCost;
-            _bulk = (int)length;
+            _currentBytes += length + ArgumentOverheadBytes;
+            _bulkLength = (int)length;
         }
-        if (input.Length < _bulk + 2L)
+        if (input.Length < _bulkLength + 2L)
             return false;
-        var argument = input.Slice(0, _bulk).ToArray();
-        input = input.Slice(_bulk + 2L);
-        if (_taken == _arguments.Length)
-            Array.Resize(ref _arguments, (int)Math.Min(2L * _taken, _count));
-        _arguments[_taken++] = argument;
-        _bulk = -1;
+        var argument = input.Slice(0, _bulkLength).ToArray();
+        input = input.Slice(_bulkLength + 2L);
+        if (_parsedCount == _arguments.Length)
+            Array.Resize(ref _arguments, (int)Math.Min(2L * _parsedCount, _argumentCount));
+        _arguments[_parsedCount++] = argument;
+        _bulkLength = -1;
         return true;
     }
 
     // Reads a line up to the next CR, and consumes the CR and the byte that follows it.
-    private bool TryLine(ref ReadOnlySequence<byte> input, out ReadOnlySpan<byte> line, string tooLong)
+    private bool TryReadLine(ref ReadOnlySequence<byte> input, out ReadOnlySpan<byte> line, string tooLongError)
     {
         var first = input.FirstSpan;
         var end = first.IndexOf((byte)'\r');
@@ -237,15 +237,15 @@ internal sealed class RespParser(int maxBytes)
         }
         line = default;
         if (input.PositionOf((byte)'\r') is not { } found || input.Slice(found).Length < 2)
-            return input.Length > MaxLine && Fail(tooLong);
+            return input.Length > MaxLineLength && Fail(tooLongError);
         line = input.Slice(0, found).ToArray();
         input = input.Slice(input.GetPosition(2, found));
         return true;
     }
 
-    private bool Fail(string what)
+    private bool Fail(string message)
     {
-        Error = $"ERR Protocol error: {what}";
+        Error = $"ERR Protocol error: {message}";
         return false;
     }
 
@@ -258,7 +258,7 @@ internal static class RespNumber
     /// <summary>Parses a signed 64-bit decimal integer.</summary>
     /// <param name="text">The ASCII text to parse, for example "-17".</param>
     /// <param name="number">Receives the parsed number, or 0 if parsing fails.</param>
-    public static bool TryRead(ReadOnlySpan<byte> text, out long number)
+    public static bool TryParse(ReadOnlySpan<byte> text, out long number)
     {
         number = 0;
         if (text.Length is 0 or > 20)

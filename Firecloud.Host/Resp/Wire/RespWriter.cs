@@ -11,11 +11,11 @@ namespace Firecloud.Host.Resp;
 /// <param name="output">The buffer that receives the encoded responses.</param>
 internal sealed class RespWriter(IBufferWriter<byte> output)
 {
-    private const int MostOfHead = 24; // The maximum length of a type and length header, in bytes.
+    private const int MaxHeaderLength = 24; // The maximum length of a type and length header, in bytes.
     // The maximum size in bytes of a value that is written together with its header in a single span.
-    private const int MostInOnePiece = 512;
+    private const int MaxSingleSpanValueLength = 512;
 
-    private static ReadOnlySpan<byte> End => "\r\n"u8;
+    private static ReadOnlySpan<byte> Crlf => "\r\n"u8;
 
     /// <summary>The RESP protocol version to write, 2 or 3.</summary>
     public int Protocol { get; set; } = 2;
@@ -28,24 +28,24 @@ internal sealed class RespWriter(IBufferWriter<byte> output)
     /// </summary>
     public string? FirstError { get; set; }
 
-    /// <summary>Gets the number of bytes written since the last call to <see cref="TakeWritten"/>.</summary>
-    public long Written { get; private set; }
+    /// <summary>Gets the number of bytes written since the last call to <see cref="ResetBytesWritten"/>.</summary>
+    public long BytesWritten { get; private set; }
 
-    /// <summary>Resets <see cref="Written"/> to zero.</summary>
+    /// <summary>Resets <see cref="BytesWritten"/> to zero.</summary>
     /// <returns>The number of bytes written since the previous reset.</returns>
-    public long TakeWritten()
+    public long ResetBytesWritten()
     {
-        var written = Written;
-        Written = 0;
+        var written = BytesWritten;
+        BytesWritten = 0;
         return written;
     }
 
     /// <summary>Writes a RESP simple string, such as OK.</summary>
     /// <param name="text">Trusted text that contains no line breaks.</param>
-    public void Simple(string text) => Line('+', text);
+    public void Simple(string text) => WriteLine('+', text);
 
     /// <summary>Writes the simple string OK.</summary>
-    public void Ok() => Put("+OK\r\n"u8);
+    public void Ok() => WriteRaw("+OK\r\n"u8);
 
     /// <summary>Writes a RESP error. The first word of the message identifies the kind of error.</summary>
     /// <param name="text">
@@ -54,14 +54,14 @@ internal sealed class RespWriter(IBufferWriter<byte> output)
     public void Error(string text)
     {
         FirstError ??= text;
-        Line('-', text.Replace('\r', ' ').Replace('\n', ' '));
+        WriteLine('-', text.Replace('\r', ' ').Replace('\n', ' '));
     }
 
     /// <summary>Writes a RESP integer.</summary>
-    public void Integer(long number) => Head((byte)':', number);
+    public void Integer(long number) => WriteHeader((byte)':', number);
 
     /// <summary>Writes a Boolean as the integer 1 or 0, as Redis does for all of the commands that Firecloud supports.</summary>
-    public void Flag(bool value) => Put(value ? ":1\r\n"u8 : ":0\r\n"u8);
+    public void Flag(bool value) => WriteRaw(value ? ":1\r\n"u8 : ":0\r\n"u8);
 
     /// <summary>Writes a bulk string, or a RESP null if the value is null.</summary>
     public void Bulk(byte[]? value)
@@ -75,21 +75,21 @@ internal sealed class RespWriter(IBufferWriter<byte> output)
     /// <summary>Writes a bulk string.</summary>
     public void Bulk(ReadOnlySpan<byte> value)
     {
-        if (value.Length > MostInOnePiece || IsMuted)
+        if (value.Length > MaxSingleSpanValueLength || IsMuted)
         {
-            Head((byte)'$', value.Length);
-            Put(value);
-            Put(End);
+            WriteHeader((byte)'$', value.Length);
+            WriteRaw(value);
+            WriteRaw(Crlf);
             return;
         }
         // Write the header, value and terminator into one span, because each separate write takes the pipe's lock.
-        var room = output.GetSpan(MostOfHead + value.Length + End.Length);
-        var length = WriteHead(room, (byte)'$', value.Length);
-        value.CopyTo(room[length..]);
-        End.CopyTo(room[(length + value.Length)..]);
-        length += value.Length + End.Length;
+        var destination = output.GetSpan(MaxHeaderLength + value.Length + Crlf.Length);
+        var length = FormatHeader(destination, (byte)'$', value.Length);
+        value.CopyTo(destination[length..]);
+        Crlf.CopyTo(destination[(length + value.Length)..]);
+        length += value.Length + Crlf.Length;
         output.Advance(length);
-        Written += length;
+        BytesWritten += length;
     }
 
     /// <summary>Writes text as a UTF-8 bulk string.</summary>
@@ -104,52 +104,52 @@ internal sealed class RespWriter(IBufferWriter<byte> output)
             return;
         }
         var bytes = Encoding.UTF8.GetBytes(text);
-        Head((byte)'=', bytes.Length + 4);
-        Put("txt:"u8);
-        Put(bytes);
-        Put(End);
+        WriteHeader((byte)'=', bytes.Length + 4);
+        WriteRaw("txt:"u8);
+        WriteRaw(bytes);
+        WriteRaw(Crlf);
     }
 
     /// <summary>Writes a null value.</summary>
-    public void Null() => Put(Protocol == 2 ? "$-1\r\n"u8 : "_\r\n"u8);
+    public void Null() => WriteRaw(Protocol == 2 ? "$-1\r\n"u8 : "_\r\n"u8);
 
     /// <summary>Writes a null array, which EXEC returns when a watched key has changed.</summary>
-    public void NullArray() => Put(Protocol == 2 ? "*-1\r\n"u8 : "_\r\n"u8);
+    public void NullArray() => WriteRaw(Protocol == 2 ? "*-1\r\n"u8 : "_\r\n"u8);
 
     /// <summary>Writes the header of an array with the given number of elements.</summary>
-    public void Array(int count) => Head((byte)'*', count);
+    public void Array(int count) => WriteHeader((byte)'*', count);
 
     /// <summary>Writes the header of a push message with the given number of elements. RESP2 encodes it as an array.</summary>
-    public void Push(int count) => Head(Protocol == 2 ? (byte)'*' : (byte)'>', count);
+    public void Push(int count) => WriteHeader(Protocol == 2 ? (byte)'*' : (byte)'>', count);
 
     /// <summary>Writes the header of a map with the given number of key-value pairs. RESP2 encodes it as a flat array.</summary>
-    public void Map(int pairs) => Head(Protocol == 2 ? (byte)'*' : (byte)'%', Protocol == 2 ? 2L * pairs : pairs);
+    public void Map(int pairs) => WriteHeader(Protocol == 2 ? (byte)'*' : (byte)'%', Protocol == 2 ? 2L * pairs : pairs);
 
     /// <summary>Writes the header of a set with the given number of elements. RESP2 encodes it as an array.</summary>
-    public void Set(int count) => Head(Protocol == 2 ? (byte)'*' : (byte)'~', count);
+    public void Set(int count) => WriteHeader(Protocol == 2 ? (byte)'*' : (byte)'~', count);
 
-    private void Line(char kind, string text) =>
-        Put(Encoding.UTF8.GetBytes(string.Create(CultureInfo.InvariantCulture, $"{kind}{text}\r\n")));
+    private void WriteLine(char kind, string text) =>
+        WriteRaw(Encoding.UTF8.GetBytes(string.Create(CultureInfo.InvariantCulture, $"{kind}{text}\r\n")));
 
-    private void Head(byte kind, long number)
+    private void WriteHeader(byte kind, long number)
     {
-        Span<byte> line = stackalloc byte[MostOfHead];
-        Put(line[..WriteHead(line, kind, number)]);
+        Span<byte> line = stackalloc byte[MaxHeaderLength];
+        WriteRaw(line[..FormatHeader(line, kind, number)]);
     }
 
-    private static int WriteHead(Span<byte> line, byte kind, long number)
+    private static int FormatHeader(Span<byte> line, byte kind, long number)
     {
         line[0] = kind;
         Utf8Formatter.TryFormat(number, line[1..], out var digits);
-        End.CopyTo(line[(1 + digits)..]);
+        Crlf.CopyTo(line[(1 + digits)..]);
         return digits + 3;
     }
 
-    private void Put(ReadOnlySpan<byte> bytes)
+    private void WriteRaw(ReadOnlySpan<byte> bytes)
     {
         if (IsMuted)
             return;
         output.Write(bytes);
-        Written += bytes.Length;
+        BytesWritten += bytes.Length;
     }
 }

@@ -8,7 +8,7 @@ namespace Firecloud.Tests.Transport.Congestion;
 public class LossDetectionTests
 {
     [Fact]
-    public void Round_trip_follows_RFC_9002_section_5_3()
+    public void RttEstimator_follows_RFC_9002_section_5_3()
     {
         var rtt = new RttEstimator();
         rtt.OnSample(10_000, 0, 2_000);
@@ -26,7 +26,7 @@ public class LossDetectionTests
     }
 
     [Fact]
-    public void Loss_is_found_by_number_and_by_time_as_in_RFC_9002_section_6_1()
+    public void LossDetection_applies_the_packet_and_time_thresholds_of_RFC_9002()
     {
         var rtt = new RttEstimator();
         var loss = new LossDetection(rtt, 2_000, 50_000, 10_000, 100_000);
@@ -40,20 +40,20 @@ public class LossDetectionTests
                 }
             );
         var (acked, lost) = (new List<SentPacket>(), new List<SentPacket>());
-        loss.OnAck(Ack(4), 10_400, acked, lost);
+        loss.OnAck(CreateAck(4), 10_400, acked, lost);
         Assert.Equal([4L], acked.Select(p => p.Number));
         // Packets 0 and 1 are at least 3 below the largest acknowledged packet.
         Assert.Equal([0L, 1L], lost.Select(p => p.Number));
         Assert.Equal(20, loss.BytesInFlight);
         // Packet 2 is declared lost 9/8 of an RTT after it was sent.
-        Assert.Equal(200 + (9 * 10_000 / 8), loss.LossAtUs);
+        Assert.Equal(200 + (9 * 10_000 / 8), loss.LossTimeUs);
         lost.Clear();
-        loss.DetectLost(loss.LossAtUs, lost);
+        loss.DetectLost(loss.LossTimeUs, lost);
         Assert.Equal([2L], lost.Select(p => p.Number));
     }
 
     [Fact]
-    public void Probes_double_up_to_the_most_and_an_acknowledgement_starts_anew()
+    public void Probe_timeout_doubles_up_to_the_maximum_and_resets_after_an_acknowledgement()
     {
         var loss = new LossDetection(new RttEstimator(), 2_000, 50_000, 10_000, 100_000);
         var list = new List<SentPacket>();
@@ -66,17 +66,17 @@ public class LossDetectionTests
             }
         );
         Assert.Equal(50_000, loss.DeadlineUs);
-        loss.OnProbe(50_000, list, 2);
+        loss.OnProbeTimeout(50_000, list, 2);
         Assert.Equal(150_000, loss.DeadlineUs);
-        loss.OnProbe(150_000, list, 2);
+        loss.OnProbeTimeout(150_000, list, 2);
         Assert.Equal(250_000, loss.DeadlineUs); // The probe timeout is capped at its configured maximum.
-        loss.OnAck(Ack(0), 1_000, list, []);
+        loss.OnAck(CreateAck(0), 1_000, list, []);
         Assert.Equal((0, long.MaxValue), (loss.ProbeCount, loss.DeadlineUs));
         Assert.Equal(10_000, loss.ProbeTimeoutUs);
     }
 
     [Fact]
-    public void A_steady_stream_of_packets_does_not_put_the_probe_off()
+    public void Probe_timeout_is_not_postponed_by_sending_more_packets()
     {
         var loss = new LossDetection(new RttEstimator(), 2_000, 50_000, 10_000, 100_000);
         for (var i = 0; i < 40; i++)
@@ -89,11 +89,11 @@ public class LossDetectionTests
                 }
             );
         Assert.Equal(50_000, loss.DeadlineUs);
-        loss.OnAck(Ack(30), 155_000, [], []);
+        loss.OnAck(CreateAck(30), 155_000, [], []);
         Assert.True(loss.DeadlineUs > 155_000);
     }
 
-    private static AckFrame Ack(long number)
+    private static AckFrame CreateAck(long number)
     {
         var ranges = new AckRanges();
         ranges.Add(number);

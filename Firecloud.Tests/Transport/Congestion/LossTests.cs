@@ -19,17 +19,17 @@ public class LossTests(ITestOutputHelper output)
     [InlineData(65_507, 5_000, 0.05, 0.5)]
     [InlineData(1_472, 1_000, 0.1, 0.5)]
     [InlineData(8_972, 1_000, 0.1, 0.5)]
-    public void Loss_by_chance_costs_little_throughput(int datagram, long roundTrip, double loss, double least)
+    public void Session_keeps_at_least_half_of_its_throughput_under_random_packet_loss(int datagram, long roundTrip, double loss, double minThroughputRatio)
     {
-        double Rate(double chance)
+        double MeasureThroughput(double lossProbability)
         {
-            var mesh = new FlowMesh(1, senders: 1, datagram) { RoundTrip = roundTrip, Loss = chance };
-            mesh.Run(100_000);
-            return mesh.Run(200_000);
+            var network = new BottleneckNetwork(1, senders: 1, datagram) { RoundTripUs = roundTrip, LossProbability = lossProbability };
+            network.Run(100_000);
+            return network.Run(200_000);
         }
-        var (whole, lossy) = (Rate(0), Rate(loss));
-        output.WriteLine($"Throughput in bytes per microsecond: {whole:0.0} without loss, {lossy:0.0} with loss");
-        Assert.True(lossy >= least * whole, $"Packet loss reduced the throughput from {whole:0.0} to {lossy:0.0} bytes per microsecond.");
+        var (lossless, lossy) = (MeasureThroughput(0), MeasureThroughput(loss));
+        output.WriteLine($"Throughput in bytes per microsecond: {lossless:0.0} without loss, {lossy:0.0} with loss");
+        Assert.True(lossy >= minThroughputRatio * lossless, $"Packet loss reduced the throughput from {lossless:0.0} to {lossy:0.0} bytes per microsecond.");
     }
 
     [Theory]
@@ -38,104 +38,104 @@ public class LossTests(ITestOutputHelper output)
     [InlineData(16, 256 << 10)]
     [InlineData(16, 4 << 20)]
     [InlineData(64, 4 << 20)]
-    public void A_queue_that_overflows_does_not_collapse_and_nobody_starves(int senders, long queue)
+    public void Congestion_control_avoids_collapse_and_starvation_when_a_shared_queue_overflows(int senders, long queue)
     {
-        var mesh = new FlowMesh(1, senders) { RoundTrip = 500, Queue = queue };
-        mesh.Run(200_000);
-        var before = Enumerable.Range(0, senders).Select(mesh.DeliveredBy).ToArray();
-        var sent = mesh.DatagramsSent;
-        var rate = mesh.Run(300_000);
+        var network = new BottleneckNetwork(1, senders) { RoundTripUs = 500, QueueCapacityBytes = queue };
+        network.Run(200_000);
+        var before = Enumerable.Range(0, senders).Select(network.GetDeliveredBytes).ToArray();
+        var sent = network.DatagramsSent;
+        var rate = network.Run(300_000);
         var shares = Enumerable
             .Range(0, senders)
-            .Select(i => (mesh.DeliveredBy(i) - before[i]) / (rate * 300_000 / senders))
+            .Select(i => (network.GetDeliveredBytes(i) - before[i]) / (rate * 300_000 / senders))
             .Order()
             .ToList();
         output.WriteLine(
-            $"{rate:0.0} bytes per microsecond, {mesh.DatagramsSent - sent} datagrams sent, {mesh.Overflowed} dropped by the queue, senders got {shares[0]:0.00} to {shares[^1]:0.00} of a fair share"
+            $"{rate:0.0} bytes per microsecond, {network.DatagramsSent - sent} datagrams sent, {network.OverflowDrops} dropped by the queue, senders got {shares[0]:0.00} to {shares[^1]:0.00} of a fair share"
         );
-        Assert.True(rate >= 0.9 * mesh.Rate, $"The throughput was only {rate:0.0} of {mesh.Rate} bytes per microsecond.");
-        Assert.Equal(0, mesh.Unreachables);
+        Assert.True(rate >= 0.9 * network.BytesPerMicrosecond, $"The throughput was only {rate:0.0} of {network.BytesPerMicrosecond} bytes per microsecond.");
+        Assert.Equal(0, network.UnreachableEvents);
         Assert.True(shares[0] > 0.1, $"The slowest sender got only {shares[0]:0.00} of its fair share.");
     }
 
     [Fact]
-    public void The_last_of_a_burst_goes_twice_on_a_lossy_link()
+    public void Session_duplicates_the_last_packet_of_a_burst_only_on_a_lossy_link()
     {
-        var mesh = new FlowMesh(1, senders: 1) { Loss = 0.05, Writes = false };
+        var network = new BottleneckNetwork(1, senders: 1) { LossProbability = 0.05, WritesContinuously = false };
         var late = 0;
         for (var i = 0; i < 3_000; i++)
         {
-            var before = mesh.Delivered;
-            mesh.Write();
-            mesh.Run(3_000); // The run is shorter than the min probe timeout, so no probe can repair a loss.
-            if (mesh.Delivered == before && i >= 1_000)
+            var before = network.DeliveredBytes;
+            network.Write();
+            network.Run(3_000); // The run is shorter than the min probe timeout, so no probe can repair a loss.
+            if (network.DeliveredBytes == before && i >= 1_000)
                 late++;
         }
-        output.WriteLine($"{late} of 2,000 messages were late, {mesh.Sender().Counters.Repeated} tail packets were duplicated");
+        output.WriteLine($"{late} of 2,000 messages were late, {network.GetSender().Counters.DuplicatedTailPackets} tail packets were duplicated");
         Assert.InRange(late, 0, 40); // Without duplication, 5 % loss would delay about 100 messages.
-        mesh.Loss = 0;
-        mesh.Writes = true;
-        mesh.Run(200_000);
-        mesh.Writes = false;
-        mesh.Run(200_000);
-        var repeated = mesh.Sender().Counters.Repeated;
+        network.LossProbability = 0;
+        network.WritesContinuously = true;
+        network.Run(200_000);
+        network.WritesContinuously = false;
+        network.Run(200_000);
+        var duplicated = network.GetSender().Counters.DuplicatedTailPackets;
         for (var i = 0; i < 100; i++)
         {
-            mesh.Write();
-            mesh.Run(3_000);
+            network.Write();
+            network.Run(3_000);
         }
-        Assert.Equal(repeated, mesh.Sender().Counters.Repeated);
+        Assert.Equal(duplicated, network.GetSender().Counters.DuplicatedTailPackets);
     }
 
     [Fact]
-    public void An_overflowing_queue_is_not_answered_with_repetitions()
+    public void Session_rarely_duplicates_packets_when_loss_is_caused_by_queue_overflow()
     {
         // Each of 300 senders writes a message every 2 ms, which is 150,000 datagrams of about 170 bytes per second. At 20 bytes
         // per microsecond, the queue carries only about 118,000 per second.
-        var mesh = new FlowMesh(1, senders: 300)
+        var network = new BottleneckNetwork(1, senders: 300)
         {
-            Rate = 20,
-            Queue = 200_000,
-            Writes = false,
+            BytesPerMicrosecond = 20,
+            QueueCapacityBytes = 200_000,
+            WritesContinuously = false,
         };
         for (var round = 0; round < 150; round++)
         {
             for (var i = 0; i < 300; i++)
-                mesh.Write(i);
-            mesh.Run(2_000);
+                network.Write(i);
+            network.Run(2_000);
         }
-        var (repeated, sent) = (0L, 0L);
+        var (duplicated, sent) = (0L, 0L);
         for (var i = 0; i < 300; i++)
         {
-            repeated += mesh.Sender(i).Counters.Repeated;
-            sent += mesh.Sender(i).Counters.PacketsOut;
+            duplicated += network.GetSender(i).Counters.DuplicatedTailPackets;
+            sent += network.GetSender(i).Counters.PacketsOut;
         }
-        output.WriteLine($"{repeated} of {sent} packets were duplicated, {mesh.Overflowed} were dropped by the queue");
-        Assert.True(mesh.Overflowed > 0);
-        Assert.True(repeated < sent / 20, $"{repeated} of {sent} packets were duplicated, but fewer than 5 % were expected.");
+        output.WriteLine($"{duplicated} of {sent} packets were duplicated, {network.OverflowDrops} were dropped by the queue");
+        Assert.True(network.OverflowDrops > 0);
+        Assert.True(duplicated < sent / 20, $"{duplicated} of {sent} packets were duplicated, but fewer than 5 % were expected.");
     }
 
     [Fact]
-    public void Datagrams_that_come_late_are_not_taken_for_lost_again_and_again()
+    public void LossDetection_adapts_to_reordering_so_that_spurious_losses_become_rare()
     {
-        var mesh = new FlowMesh(1, senders: 1)
+        var network = new BottleneckNetwork(1, senders: 1)
         {
-            RoundTrip = 2_000,
-            Late = 0.05,
-            LateBy = 1_500,
+            RoundTripUs = 2_000,
+            ReorderProbability = 0.05,
+            MaxReorderDelayUs = 1_500,
         };
-        mesh.Run(100_000);
-        var (early, sent) = (mesh.Sender().Counters.Lost, mesh.Sender().Counters.PacketsOut);
-        var rate = mesh.Run(300_000);
-        var (late, more) = (mesh.Sender().Counters.Lost - early, mesh.Sender().Counters.PacketsOut - sent);
-        output.WriteLine($"Packets declared lost: {early} of {sent} during warm-up, then {late} of {more}. Spurious losses: {mesh.Sender().Counters.Spurious}");
-        Assert.True(mesh.Sender().Counters.Spurious > 0);
-        Assert.True(late < more / 500, $"{late} of {more} packets were declared lost, but fewer than 0.2 % were expected.");
-        Assert.True(rate > 0.9 * mesh.Rate);
+        network.Run(100_000);
+        var (lostDuringWarmUp, sent) = (network.GetSender().Counters.Lost, network.GetSender().Counters.PacketsOut);
+        var rate = network.Run(300_000);
+        var (late, sentAfterWarmUp) = (network.GetSender().Counters.Lost - lostDuringWarmUp, network.GetSender().Counters.PacketsOut - sent);
+        output.WriteLine($"Packets declared lost: {lostDuringWarmUp} of {sent} during warm-up, then {late} of {sentAfterWarmUp}. Spurious losses: {network.GetSender().Counters.SpuriousLosses}");
+        Assert.True(network.GetSender().Counters.SpuriousLosses > 0);
+        Assert.True(late < sentAfterWarmUp / 500, $"{late} of {sentAfterWarmUp} packets were declared lost, but fewer than 0.2 % were expected.");
+        Assert.True(rate > 0.9 * network.BytesPerMicrosecond);
     }
 
     [Fact]
-    public void The_window_grows_as_in_RFC_9002_and_shrinks_by_a_share_of_losses()
+    public void CongestionWindow_grows_as_in_RFC_9002_and_shrinks_in_proportion_to_the_loss_rate()
     {
         var window = new CongestionWindow(initialBytes: 100_000, maxBytes: 256_000);
         window.OnAcked(1_000, 1, 100_000, nowUs: 5);
@@ -167,34 +167,34 @@ public class LossTests(ITestOutputHelper output)
         Assert.InRange(window.Bytes, 68_680 + 980, 68_680 + 1_000);
         for (var i = 0; i < 60; i++)
             window.OnLost(sentAtUs: 41);
-        window.OnSpurious(60);
+        window.OnSpuriousLoss(60);
         window.OnAcked(1_000, 42, 0, nowUs: 50);
         Assert.InRange(window.Bytes, 69_660, 69_680);
         window.OnPersistentCongestion();
-        Assert.Equal(CongestionWindow.LeastBytes, window.Bytes);
+        Assert.Equal(CongestionWindow.MinBytes, window.Bytes);
         for (var i = 0; i < 1_000; i++)
             window.OnAcked(100_000, 100 + i, 256_000, nowUs: 200 + i);
         Assert.Equal(256_000, window.Bytes);
     }
 
     [Fact]
-    public void Thresholds_grow_with_each_error_up_to_a_bound_and_shrink_again()
+    public void ReorderingThresholds_grow_with_each_spurious_loss_up_to_a_limit_and_later_reset()
     {
-        var reordering = new Reordering();
+        var reordering = new ReorderingThresholds();
         reordering.OnLost(10);
         Assert.Equal(0, reordering.OnAck(Frames.Ack(12, 20), 9));
-        Assert.Equal((3, 9), (reordering.Packets, reordering.Eighths));
+        Assert.Equal((3, 9), (reordering.PacketThreshold, reordering.TimeThresholdEighths));
         Assert.Equal(1, reordering.OnAck(Frames.Ack(10, 20), 0));
-        Assert.Equal((11, 11), (reordering.Packets, reordering.Eighths));
+        Assert.Equal((11, 11), (reordering.PacketThreshold, reordering.TimeThresholdEighths));
         Assert.Equal(0, reordering.OnAck(Frames.Ack(10, 20), 0)); // Each spurious loss is counted only once.
         for (var i = 0; i < 1_000; i++)
             reordering.OnLost(i);
         Assert.Equal(32, reordering.OnAck(Frames.Ack(0, 5_000), 0)); // Only the 32 most recent losses are tracked.
-        Assert.Equal((int.MaxValue, Reordering.MostEighths), (reordering.Packets, reordering.Eighths));
-        reordering.OnAck(Frames.Ack(0, 6_000), Reordering.ForgetAfter);
-        Assert.Equal(int.MaxValue, reordering.Packets);
+        Assert.Equal((int.MaxValue, ReorderingThresholds.MaxTimeThresholdEighths), (reordering.PacketThreshold, reordering.TimeThresholdEighths));
+        reordering.OnAck(Frames.Ack(0, 6_000), ReorderingThresholds.ResetAfterPackets);
+        Assert.Equal(int.MaxValue, reordering.PacketThreshold);
         reordering.OnAck(Frames.Ack(0, 6_001), 1);
-        Assert.Equal((3, 9), (reordering.Packets, reordering.Eighths));
+        Assert.Equal((3, 9), (reordering.PacketThreshold, reordering.TimeThresholdEighths));
     }
 
     private static class Frames

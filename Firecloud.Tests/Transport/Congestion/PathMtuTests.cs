@@ -16,36 +16,36 @@ public class PathMtuTests
     [InlineData(1_372)]
     [InlineData(1_210)]
     [InlineData(1_200)]
-    public void The_size_that_the_path_carries_is_found(int size)
+    public void Session_discovers_the_path_MTU_within_16_bytes(int size)
     {
-        var mesh = new FlowMesh(1, 1, datagram: 65_507) { PathMtu = size, Writes = false };
-        mesh.Run(4_000_000);
-        Assert.InRange(mesh.Sender().DatagramSize, size - 16, size);
+        var network = new BottleneckNetwork(1, 1, datagram: 65_507) { PathMtu = size, WritesContinuously = false };
+        network.Run(4_000_000);
+        Assert.InRange(network.GetSender().DatagramSize, size - 16, size);
         // Lost MTU probes are not counted as packet loss.
-        Assert.Equal((0, 0), (mesh.Sender().Counters.Lost, mesh.Unreachables));
-        var sent = mesh.DatagramsSent;
-        mesh.Run(10_000_000);
-        Assert.True(mesh.DatagramsSent - sent < 1_000, "The session kept sending MTU probes after the search should have finished.");
+        Assert.Equal((0, 0), (network.GetSender().Counters.Lost, network.UnreachableEvents));
+        var sent = network.DatagramsSent;
+        network.Run(10_000_000);
+        Assert.True(network.DatagramsSent - sent < 1_000, "The session kept sending MTU probes after the search should have finished.");
     }
 
     [Fact]
-    public void A_larger_size_than_configured_is_never_sent()
+    public void Session_never_sends_a_datagram_above_the_configured_size()
     {
-        var mesh = new FlowMesh(1, 1, datagram: 5_000) { PathMtu = 8_972 };
-        mesh.Run(300_000);
-        Assert.Equal(5_000, mesh.Sender().DatagramSize);
-        mesh.PathMtu = 5_000;
-        var before = mesh.Sender().Counters.Lost;
-        mesh.Run(300_000);
-        Assert.Equal(before, mesh.Sender().Counters.Lost);
+        var network = new BottleneckNetwork(1, 1, datagram: 5_000) { PathMtu = 8_972 };
+        network.Run(300_000);
+        Assert.Equal(5_000, network.GetSender().DatagramSize);
+        network.PathMtu = 5_000;
+        var before = network.GetSender().Counters.Lost;
+        network.Run(300_000);
+        Assert.Equal(before, network.GetSender().Counters.Lost);
     }
 
     [Fact]
-    public void The_search_does_not_shrink_the_window()
+    public void Lost_MTU_probes_do_not_shrink_the_congestion_window()
     {
-        var mesh = new FlowMesh(1, 1, datagram: 65_507) { PathMtu = 1_372 };
-        Assert.True(mesh.Run(300_000) > 0.8 * mesh.Rate);
-        Assert.Equal((1 << 20, 0), (mesh.Sender().CongestionBytes, mesh.Sender().Counters.Lost));
+        var network = new BottleneckNetwork(1, 1, datagram: 65_507) { PathMtu = 1_372 };
+        Assert.True(network.Run(300_000) > 0.8 * network.BytesPerMicrosecond);
+        Assert.Equal((1 << 20, 0), (network.GetSender().CongestionWindowBytes, network.GetSender().Counters.Lost));
     }
 
     [Theory]
@@ -53,8 +53,8 @@ public class PathMtuTests
     [InlineData(65_507, 8_972, true)]
     [InlineData(8_972, 1_200, true)]
     [InlineData(65_507, 1_472, false)]
-    public void A_path_that_carries_less_from_now_on_is_noticed_at_once(int first, int then, bool busy) =>
-        ShrinkPath(first, then, busy, searchesUnderLoad: false);
+    public void Session_recovers_within_200_ms_when_the_path_MTU_shrinks(int initialMtu, int reducedMtu, bool busy) =>
+        ShrinkPath(initialMtu, reducedMtu, busy, searchesUnderLoad: false);
 
     [Theory]
     [Trait("Category", "Soak")]
@@ -62,78 +62,78 @@ public class PathMtuTests
     [InlineData(65_507, 8_972, true)]
     [InlineData(8_972, 1_200, true)]
     [InlineData(65_507, 1_472, false)]
-    public void Session_finds_a_reduced_path_MTU_under_continuous_load(int first, int then, bool busy) =>
-        ShrinkPath(first, then, busy, searchesUnderLoad: true);
+    public void Session_finds_a_reduced_path_MTU_under_continuous_load(int initialMtu, int reducedMtu, bool busy) =>
+        ShrinkPath(initialMtu, reducedMtu, busy, searchesUnderLoad: true);
 
-    private static void ShrinkPath(int first, int then, bool busy, bool searchesUnderLoad)
+    private static void ShrinkPath(int initialMtu, int reducedMtu, bool busy, bool searchesUnderLoad)
     {
-        var mesh = new FlowMesh(1, 1, datagram: 65_507) { PathMtu = first, Writes = searchesUnderLoad };
-        mesh.Run(1_900_000);
-        mesh.Writes = true;
-        mesh.Run(100_000);
-        mesh.Writes = busy;
-        mesh.Run(100_000);
-        mesh.PathMtu = then;
-        mesh.Writes = true;
-        var before = mesh.Delivered;
-        mesh.Run(200_000);
-        Assert.True(mesh.Delivered > before + (1 << 20), $"Only {mesh.Delivered - before} bytes were delivered in 200 ms.");
-        Assert.Equal((1, 0), (mesh.BlackHoles, mesh.Unreachables));
-        mesh.Writes = searchesUnderLoad;
-        mesh.Run(3_000_000);
-        mesh.Writes = true;
-        Assert.InRange(mesh.Sender().DatagramSize, then - 16, then);
-        Assert.True(mesh.Run(100_000) > 0.8 * mesh.Rate);
+        var network = new BottleneckNetwork(1, 1, datagram: 65_507) { PathMtu = initialMtu, WritesContinuously = searchesUnderLoad };
+        network.Run(1_900_000);
+        network.WritesContinuously = true;
+        network.Run(100_000);
+        network.WritesContinuously = busy;
+        network.Run(100_000);
+        network.PathMtu = reducedMtu;
+        network.WritesContinuously = true;
+        var before = network.DeliveredBytes;
+        network.Run(200_000);
+        Assert.True(network.DeliveredBytes > before + (1 << 20), $"Only {network.DeliveredBytes - before} bytes were delivered in 200 ms.");
+        Assert.Equal((1, 0), (network.BlackHoles, network.UnreachableEvents));
+        network.WritesContinuously = searchesUnderLoad;
+        network.Run(3_000_000);
+        network.WritesContinuously = true;
+        Assert.InRange(network.GetSender().DatagramSize, reducedMtu - 16, reducedMtu);
+        Assert.True(network.Run(100_000) > 0.8 * network.BytesPerMicrosecond);
     }
 
     [Fact]
-    public void Loss_by_chance_is_no_black_hole()
+    public void Session_does_not_mistake_random_loss_for_an_MTU_black_hole()
     {
-        var mesh = new FlowMesh(1, 1, datagram: 8_972) { Loss = 0.05 };
-        mesh.Run(1_000_000);
-        Assert.True(mesh.Sender().Counters.Lost > 100);
-        Assert.Equal((8_972, 0), (mesh.Sender().DatagramSize, mesh.BlackHoles));
+        var network = new BottleneckNetwork(1, 1, datagram: 8_972) { LossProbability = 0.05 };
+        network.Run(1_000_000);
+        Assert.True(network.GetSender().Counters.Lost > 100);
+        Assert.Equal((8_972, 0), (network.GetSender().DatagramSize, network.BlackHoles));
     }
 
     [Fact]
-    public void Another_route_begins_small_and_the_same_size_is_back_within_some_round_trips()
+    public void Session_resets_the_MTU_after_a_route_change_and_quickly_rediscovers_it()
     {
-        var mesh = new FlowMesh(1, 1, datagram: 65_507) { PathMtu = 8_972, Writes = false };
-        mesh.Run(4_000_000);
-        mesh.Sender().OnPathChanged();
-        Assert.Equal(PathMtu.Base, mesh.Sender().DatagramSize);
-        mesh.Run(5_000);
-        Assert.Equal(8_972, mesh.Sender().DatagramSize);
+        var network = new BottleneckNetwork(1, 1, datagram: 65_507) { PathMtu = 8_972, WritesContinuously = false };
+        network.Run(4_000_000);
+        network.GetSender().OnPathChanged();
+        Assert.Equal(PathMtu.BaseSize, network.GetSender().DatagramSize);
+        network.Run(5_000);
+        Assert.Equal(8_972, network.GetSender().DatagramSize);
     }
 
     [Fact]
-    public void A_path_that_carries_more_is_noticed_after_ten_minutes()
+    public void Session_discovers_an_increased_path_MTU_after_ten_minutes()
     {
-        var mesh = new FlowMesh(1, 1, datagram: 8_972) { PathMtu = 1_472, Writes = false };
-        mesh.Run(4_000_000);
-        mesh.PathMtu = 8_972;
-        mesh.Run(PathMtu.RaiseAfterUs - 10_000_000);
-        Assert.InRange(mesh.Sender().DatagramSize, 1_456, 1_472);
-        mesh.Run(11_000_000);
-        Assert.Equal(8_972, mesh.Sender().DatagramSize);
+        var network = new BottleneckNetwork(1, 1, datagram: 8_972) { PathMtu = 1_472, WritesContinuously = false };
+        network.Run(4_000_000);
+        network.PathMtu = 8_972;
+        network.Run(PathMtu.RaiseAfterUs - 10_000_000);
+        Assert.InRange(network.GetSender().DatagramSize, 1_456, 1_472);
+        network.Run(11_000_000);
+        Assert.Equal(8_972, network.GetSender().DatagramSize);
     }
 
     [Fact]
-    public void A_cut_link_comes_back_with_small_datagrams()
+    public void Session_falls_back_to_the_base_MTU_after_a_link_failure()
     {
-        var mesh = new FlowMesh(1, 1, datagram: 8_972);
-        mesh.Run(100_000);
-        mesh.Loss = 1;
-        mesh.Run(1_000_000);
-        Assert.Equal(PathMtu.Base, mesh.Sender().DatagramSize);
-        (mesh.Loss, mesh.PathMtu) = (0, 1_472);
-        var before = mesh.Delivered;
-        mesh.Run(300_000);
-        Assert.True(mesh.Sender().Reachable && mesh.Delivered > before + (1 << 20), $"The session did not recover. It delivered {mesh.Delivered - before} bytes.");
+        var network = new BottleneckNetwork(1, 1, datagram: 8_972);
+        network.Run(100_000);
+        network.LossProbability = 1;
+        network.Run(1_000_000);
+        Assert.Equal(PathMtu.BaseSize, network.GetSender().DatagramSize);
+        (network.LossProbability, network.PathMtu) = (0, 1_472);
+        var before = network.DeliveredBytes;
+        network.Run(300_000);
+        Assert.True(network.GetSender().Reachable && network.DeliveredBytes > before + (1 << 20), $"The session did not recover. It delivered {network.DeliveredBytes - before} bytes.");
     }
 
     [Fact]
-    public void Old_news_of_probes_and_a_single_probe_lost_change_nothing()
+    public void PathMtu_ignores_stale_probe_acknowledgements_and_a_single_lost_probe()
     {
         var mtu = new PathMtu(9_000);
         Assert.Equal(9_000, mtu.ProbeSize);
@@ -144,7 +144,7 @@ public class PathMtuTests
         mtu.OnProbeSent(9_000);
         mtu.OnPathChanged();
         mtu.OnAcked(9_000, isProbe: true, 2);
-        Assert.Equal(PathMtu.Base, mtu.Size);
+        Assert.Equal(PathMtu.BaseSize, mtu.Size);
         for (var i = 0; i < PathMtu.MaxProbes; i++)
         {
             Assert.Equal(9_000, mtu.ProbeSize);
@@ -155,7 +155,7 @@ public class PathMtuTests
     }
 
     [Fact]
-    public void Large_datagrams_that_come_through_in_between_or_silence_make_no_black_hole()
+    public void PathMtu_detects_a_black_hole_only_when_small_datagrams_arrive_and_large_ones_do_not()
     {
         var mtu = new PathMtu(9_000);
         mtu.OnProbeSent(9_000);
@@ -166,13 +166,13 @@ public class PathMtuTests
             mtu.OnAcked(9_000, isProbe: false, 2);
             mtu.OnAcked(500, isProbe: false, 2);
         }
-        Assert.False(mtu.FellIntoBlackHole());
+        Assert.False(mtu.DetectBlackHole());
         for (var i = 0; i < PathMtu.BlackHoleLosses; i++)
             mtu.OnLost(9_000, isProbe: false, 3);
         // If no packet of any size is acknowledged, the cause is a link failure and not an MTU black hole.
-        Assert.False(mtu.FellIntoBlackHole());
+        Assert.False(mtu.DetectBlackHole());
         mtu.OnAcked(500, isProbe: false, 4);
-        Assert.True(mtu.FellIntoBlackHole());
-        Assert.Equal((PathMtu.Base, 9_000), (mtu.Size, mtu.ProbeSize));
+        Assert.True(mtu.DetectBlackHole());
+        Assert.Equal((PathMtu.BaseSize, 9_000), (mtu.Size, mtu.ProbeSize));
     }
 }

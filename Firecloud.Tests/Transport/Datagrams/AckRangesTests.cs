@@ -7,12 +7,12 @@ namespace Firecloud.Tests.Transport.Datagrams;
 public class AckRangesTests
 {
     [Fact]
-    public void A_range_set_agrees_with_a_plain_set()
+    public void RangeSet_matches_a_HashSet_under_random_operations()
     {
         for (var seed = 0; seed < 200; seed++)
         {
             var random = new Random(seed);
-            var (ranges, plain) = (new RangeSet(), new HashSet<long>());
+            var (ranges, expected) = (new RangeSet(), new HashSet<long>());
             for (var step = 0; step < 60; step++)
             {
                 var start = random.Next(0, 60);
@@ -21,14 +21,14 @@ public class AckRangesTests
                 if (random.Next(3) == 0)
                 {
                     ranges.Remove(start, end);
-                    plain.ExceptWith(numbers);
+                    expected.ExceptWith(numbers);
                 }
                 else
                 {
-                    Assert.Equal(numbers.Count(n => !plain.Contains(n)), ranges.Add(start, end));
-                    plain.UnionWith(numbers);
+                    Assert.Equal(numbers.Count(n => !expected.Contains(n)), ranges.Add(start, end));
+                    expected.UnionWith(numbers);
                 }
-                Assert.True(plain.SetEquals(Enumerable.Range(0, 80).Select(i => (long)i).Where(ranges.Contains)), $"seed {seed}");
+                Assert.True(expected.SetEquals(Enumerable.Range(0, 80).Select(i => (long)i).Where(ranges.Contains)), $"seed {seed}");
                 for (var i = 1; i < ranges.Count; i++)
                     Assert.True(ranges[i - 1].End < ranges[i].Start, $"Seed {seed}: two ranges overlap or are adjacent.");
             }
@@ -36,7 +36,7 @@ public class AckRangesTests
     }
 
     [Fact]
-    public void Acknowledgements_come_back_as_they_went()
+    public void ACK_frame_round_trips_all_received_packet_numbers()
     {
         for (var seed = 0; seed < 200; seed++)
         {
@@ -63,12 +63,12 @@ public class AckRangesTests
     }
 
     [Fact]
-    public void Acknowledgement_ranges_stay_bounded_and_forgotten_numbers_count_as_seen()
+    public void AckRanges_stays_bounded_and_treats_evicted_packet_numbers_as_duplicates()
     {
         var ranges = new AckRanges();
         for (var i = 0; i < 10_000; i += 2)
             Assert.True(ranges.Add(i));
-        Assert.Equal(AckRanges.MaxKept, ranges.Count);
+        Assert.Equal(AckRanges.MaxTrackedRanges, ranges.Count);
         Assert.False(ranges.Add(1));
         Assert.True(ranges.Add(9_997));
     }

@@ -13,7 +13,7 @@ public class DatagramLayoutTests
     [InlineData("9D7F3E7D", 494_878_333)]
     [InlineData("7BBD", 15_293)]
     [InlineData("25", 37)]
-    public void Varints_are_those_of_RFC_9000(string hex, long value)
+    public void Varint_matches_the_test_vectors_of_RFC_9000(string hex, long value)
     {
         var bytes = Convert.FromHexString(hex);
         var from = (ReadOnlySpan<byte>)bytes;
@@ -26,13 +26,13 @@ public class DatagramLayoutTests
     }
 
     [Fact]
-    public void Headers_survive_the_way_and_damage_does_not()
+    public void DatagramHeader_round_trips_and_rejects_corrupt_or_truncated_datagrams()
     {
         var datagram = new byte[100];
         var header = new DatagramHeader(DatagramKind.Data, 0, 0, 7, 9, 0x1122_3344_5566_7788, 42);
         header.Write(datagram);
         new Random(3).NextBytes(datagram.AsSpan(24, 72));
-        ChecksumSeal.Instance.Close(datagram);
+        ChecksumSeal.Instance.Seal(datagram);
         Assert.Equal(DatagramError.None, DatagramHeader.TryRead(datagram, ChecksumSeal.Instance, out var read, out var payload));
         Assert.Equal((header, 72), (read, payload.Length));
         for (var bit = 0; bit < datagram.Length * 8; bit++)
@@ -53,24 +53,24 @@ public class DatagramLayoutTests
     }
 
     [Fact]
-    public void Reading_and_writing_a_header_allocates_nothing()
+    public void DatagramHeader_reads_and_writes_without_allocating()
     {
         var datagram = new byte[1_200];
-        void Once()
+        void WriteAndRead()
         {
             DatagramHeader.Direct(DatagramKind.Data, 1, 2).Write(datagram);
-            ChecksumSeal.Instance.Close(datagram);
+            ChecksumSeal.Instance.Seal(datagram);
             DatagramHeader.TryRead(datagram, ChecksumSeal.Instance, out _, out _);
         }
-        Assert.Equal(0, Garbage.BytesOf(1_000, Once));
+        Assert.Equal(0, Allocations.MeasureBytes(1_000, WriteAndRead));
     }
 
     [Fact]
-    public void The_checksum_is_CRC32C()
+    public void Datagram_checksum_matches_a_reference_CRC32C_implementation()
     {
         // The standard CRC-32C check value for "123456789" is E3069283 (RFC 3720). The datagram checksum treats byte 2, the hops
         // field, as 0.
-        static uint Slow(ReadOnlySpan<byte> bytes)
+        static uint ReferenceCrc32C(ReadOnlySpan<byte> bytes)
         {
             var crc = uint.MaxValue;
             foreach (var b in bytes)
@@ -81,22 +81,22 @@ public class DatagramLayoutTests
             }
             return ~crc;
         }
-        Assert.Equal(0xE306_9283, Slow("123456789"u8));
+        Assert.Equal(0xE306_9283, ReferenceCrc32C("123456789"u8));
         for (var length = 28; length < 60; length++)
         {
             var datagram = new byte[length];
             new Random(length).NextBytes(datagram);
-            ChecksumSeal.Instance.Close(datagram);
+            ChecksumSeal.Instance.Seal(datagram);
             datagram[2] = 0;
-            Assert.Equal(Slow(datagram.AsSpan(0, length - 4)), BitConverter.ToUInt32(datagram.AsSpan(length - 4)));
+            Assert.Equal(ReferenceCrc32C(datagram.AsSpan(0, length - 4)), BitConverter.ToUInt32(datagram.AsSpan(length - 4)));
         }
     }
 
     [Fact]
-    public void Hello_fits_its_padding_and_garbage_is_refused()
+    public void Hello_round_trips_at_its_max_size_and_rejects_truncated_input()
     {
         var bytes = new byte[Hello.PaddedSize];
-        var hello = new Hello(1, 2, 3, 4, 5, new string('a', Hello.MaxAddress))
+        var hello = new Hello(1, 2, 3, 4, 5, new string('a', Hello.MaxAddressLength))
         {
             Session = 6,
             Key = Bytes32.From([.. Enumerable.Range(1, 32).Select(i => (byte)i)]),
@@ -107,14 +107,14 @@ public class DatagramLayoutTests
         Assert.Equal(hello, read);
         for (var truncated = 0; truncated < length; truncated++)
             Assert.False(Hello.TryRead(bytes.AsSpan(0, truncated), out _));
-        Assert.Equal(Hello.Token(1, 2, 3, 4), Hello.Token(3, 4, 1, 2));
-        Assert.NotEqual(Hello.Token(1, 2, 3, 4), Hello.Token(1, 3, 2, 4));
+        Assert.Equal(Hello.DeriveToken(1, 2, 3, 4), Hello.DeriveToken(3, 4, 1, 2));
+        Assert.NotEqual(Hello.DeriveToken(1, 2, 3, 4), Hello.DeriveToken(1, 3, 2, 4));
     }
 
     // The Hello layout is append-only. A later version may add fields at the end, but must not move the four bytes that hold the
     // version range and the length.
     [Fact]
-    public void The_layout_of_a_Hello_is_pinned_and_a_later_version_is_read_as_far_as_it_is_known()
+    public void Hello_layout_is_stable_and_forward_compatible()
     {
         var key = Enumerable.Range(0x40, 32).Select(i => (byte)i).ToArray();
         var hello = new Hello(1, 2, 3, 4, 5, "a:b")
@@ -144,17 +144,17 @@ public class DatagramLayoutTests
         (later[45], later[47]) = (5, 47);
         Assert.True(Hello.TryRead(later, out var read));
         Assert.Equal((new VersionRange(3, 5), 6UL), (read.Versions, read.Session));
-        Assert.Equal(Digest(later[..16], later[32..49], later[57..]), read.Digest);
-        Assert.Equal(Digest(bytes[..16], bytes[32..49], bytes[57..length]), hello.WithDigest().Digest);
+        Assert.Equal(ComputeDigest(later[..16], later[32..49], later[57..]), read.Digest);
+        Assert.Equal(ComputeDigest(bytes[..16], bytes[32..49], bytes[57..length]), hello.WithDigest().Digest);
         // For a Hello from an incompatible version, only the version range is parsed, because the remaining layout is unknown.
         (later[46], later[47]) = (5, 0);
         Assert.True(Hello.TryRead(later, out read));
         Assert.Equal(new VersionRange(5, 5), read.Versions);
         // These payloads are malformed: the length is too small, the length is too large, the min version exceeds the max.
-        foreach (var (at, value) in new[] { (47, 43), (47, 250), (46, 5) })
+        foreach (var (offset, value) in new[] { (47, 43), (47, 250), (46, 5) })
         {
             var bad = bytes[..length];
-            bad[at] = (byte)value;
+            bad[offset] = (byte)value;
             Assert.False(Hello.TryRead(bad, out _));
         }
     }
@@ -171,7 +171,7 @@ public class DatagramLayoutTests
         Assert.Equal(expected, b.Negotiate(a));
     }
 
-    private static Bytes32 Digest(params byte[][] parts) =>
+    private static Bytes32 ComputeDigest(params byte[][] parts) =>
         Bytes32.From(
             System.Security.Cryptography.SHA256.HashData([.. "firecloud-udp introduction"u8, .. parts.SelectMany(p => p)])
         );

@@ -24,7 +24,7 @@ public sealed class RouteFaultTests(ITestOutputHelper output) : IAsyncLifetime
             await node.DisposeAsync();
     }
 
-    public static TheoryData<string, string> Shapes =>
+    public static TheoryData<string, string> FailureTopologies =>
         new()
         {
             // Each pair of digits names a failed directed link by its source node and its destination node.
@@ -37,112 +37,112 @@ public sealed class RouteFaultTests(ITestOutputHelper output) : IAsyncLifetime
             { "unidirectional ring", "02 20 13 31 10 21 32 03" },
         };
 
-    [Theory, MemberData(nameof(Shapes))]
-    public Task Messages_between_all_pairs_go_on(string name, string cuts) => CutAndHealAsync(name, cuts, hocon: "");
+    [Theory, MemberData(nameof(FailureTopologies))]
+    public Task All_pairs_of_nodes_keep_exchanging_messages_when_links_fail(string name, string failedLinks) => FailAndRestoreLinksAsync(name, failedLinks, hocon: "");
 
     // This variant needs a machine that is not overloaded. RoutedMeshTests checks the same timing on virtual time.
-    [Theory, MemberData(nameof(Shapes))]
+    [Theory, MemberData(nameof(FailureTopologies))]
     [Trait("Category", "Soak")]
-    public Task Routes_change_before_any_peer_becomes_unreachable(string name, string cuts) =>
-        CutAndHealAsync(name, cuts, UdpSystem.FailureDetection);
+    public Task Routes_change_before_any_peer_becomes_unreachable(string name, string failedLinks) =>
+        FailAndRestoreLinksAsync(name, failedLinks, UdpSystem.FailureDetection);
 
-    private async Task CutAndHealAsync(string name, string cuts, string hocon)
+    private async Task FailAndRestoreLinksAsync(string name, string failedLinks, string hocon)
     {
         StartNodes(hocon);
         var uids = _nodes.Select(n => AddressUidExtension.Uid(n.System)).ToArray();
-        await AllPairsAsync();
+        await PingAllPairsAsync();
         var before = await Task.WhenAll(_nodes.Select(n => n.Statistics()));
         using var stop = new CancellationTokenSource();
         var responses = new int[Pairs.Count()];
-        var talk = Pairs
-            .Select((p, i) => TalkAsync(p.From, p.To, () => Interlocked.Increment(ref responses[i]), stop.Token))
+        var pingLoops = Pairs
+            .Select((p, i) => PingUntilStoppedAsync(p.From, p.To, () => Interlocked.Increment(ref responses[i]), stop.Token))
             .ToArray();
         await UntilEachPairProgressesAsync(responses);
-        foreach (var cut in cuts.Split(' '))
-            await CutAsync(cut[0] - '0', cut[1] - '0', true);
-        foreach (var cut in cuts.Split(' '))
+        foreach (var cut in failedLinks.Split(' '))
+            await SetLinkFailureAsync(cut[0] - '0', cut[1] - '0', true);
+        foreach (var cut in failedLinks.Split(' '))
             await UntilRoutedAsync(cut[0] - '0', cut[1] - '0', relayed: true);
         await UntilEachPairProgressesAsync(responses);
-        foreach (var cut in cuts.Split(' '))
-            await CutAsync(cut[0] - '0', cut[1] - '0', false);
-        foreach (var cut in cuts.Split(' '))
+        foreach (var cut in failedLinks.Split(' '))
+            await SetLinkFailureAsync(cut[0] - '0', cut[1] - '0', false);
+        foreach (var cut in failedLinks.Split(' '))
             await UntilRoutedAsync(cut[0] - '0', cut[1] - '0', relayed: false);
         await stop.CancelAsync();
-        var gaps = await Task.WhenAll(talk);
+        var results = await Task.WhenAll(pingLoops);
         var after = await Task.WhenAll(_nodes.Select(n => n.Statistics()));
         output.WriteLine(
-            $"{name}: max response time {gaps.Max(g => g.Worst):0} ms, {responses.Sum()} responses, "
-                + $"{gaps.Sum(g => g.Failed)} timed out, "
-                + $"{after.Sum(s => s.Relayed)} datagrams relayed, {after.Sum(s => s.SecondPaths)} sent over secondary paths"
+            $"{name}: max response time {results.Max(g => g.MaxLatencyMs):0} ms, {responses.Sum()} responses, "
+                + $"{results.Sum(g => g.Failed)} timed out, "
+                + $"{after.Sum(s => s.Relayed)} datagrams relayed, {after.Sum(s => s.RedundantCopies)} sent over secondary paths"
         );
-        Assert.Equal(0, gaps.Sum(g => g.Failed));
+        Assert.Equal(0, results.Sum(g => g.Failed));
         Assert.True(after.Sum(s => s.Relayed) > 0);
-        Assert.All(after, s => Assert.Equal((0, 0), (s.InternalErrors, s.RelayOverRate)));
+        Assert.All(after, s => Assert.Equal((0, 0), (s.InternalErrors, s.RelayRateLimited)));
         // The session counts are unchanged, so no node performed a new handshake.
-        Assert.Equal(before.Select(Sessions), after.Select(Sessions));
+        Assert.Equal(before.Select(FormatSessionCounts), after.Select(FormatSessionCounts));
         Assert.Equal(uids, _nodes.Select(n => AddressUidExtension.Uid(n.System)));
     }
 
     [Fact]
-    public async Task A_node_that_starts_when_its_direct_links_are_cut_connects()
+    public async Task Restarted_node_connects_through_a_relay_when_its_direct_links_are_down()
     {
         StartNodes();
-        await AllPairsAsync();
+        await PingAllPairsAsync();
         await _nodes[3].Crash();
-        foreach (var near in new[] { 0, 1 })
-            await _nodes[near].Fault(_nodes[3], LinkFault.Cut);
+        foreach (var peerIndex in new[] { 0, 1 })
+            await _nodes[peerIndex].SetFault(_nodes[3], LinkFault.Partition);
         _nodes[3] = Start(_ports[3]);
-        foreach (var near in new[] { 0, 1 })
-            await _nodes[3].Fault(_nodes[near], LinkFault.Cut);
-        var there = await _nodes[0].AskUntilAnswered(_nodes[3]);
-        var back = await _nodes[3].AskUntilAnswered(_nodes[1]);
+        foreach (var peerIndex in new[] { 0, 1 })
+            await _nodes[3].SetFault(_nodes[peerIndex], LinkFault.Partition);
+        var inboundDelay = await _nodes[0].AskUntilResponse(_nodes[3]);
+        var outboundDelay = await _nodes[3].AskUntilResponse(_nodes[1]);
         output.WriteLine(
-            $"The restarted node was reachable after {there.TotalMilliseconds:0} ms and reached another node {back.TotalMilliseconds:0} ms later"
+            $"The restarted node was reachable after {inboundDelay.TotalMilliseconds:0} ms and reached another node {outboundDelay.TotalMilliseconds:0} ms later"
         );
-        await UdpSystem.Until(() => _nodes[0].Peer(_nodes[3]).Result.Relays.SequenceEqual([Name(2)]), "a route through node 2");
+        await UdpSystem.Until(() => _nodes[0].GetPeerStatistics(_nodes[3]).Result.Relays.SequenceEqual([GetNodeAddress(2)]), "a route through node 2");
     }
 
     [Fact]
-    public async Task After_a_full_partition_everybody_talks_again_within_a_second_with_the_same_sessions()
+    public async Task Nodes_resume_their_existing_sessions_after_a_full_partition_heals()
     {
         StartNodes(UdpSystem.FailureDetection);
-        await AllPairsAsync();
+        await PingAllPairsAsync();
         var before = await Task.WhenAll(_nodes.Select(n => n.Statistics()));
-        (int A, int B)[] cuts = [(0, 2), (0, 3), (1, 2), (1, 3)];
-        foreach (var (a, b) in cuts)
-            await CutBothAsync(a, b, true);
+        (int A, int B)[] failedLinks = [(0, 2), (0, 3), (1, 2), (1, 3)];
+        foreach (var (a, b) in failedLinks)
+            await SetBidirectionalFailureAsync(a, b, true);
         await UdpSystem.Until(
             () =>
-                cuts.All(c => !_nodes[c.A].Peer(_nodes[c.B]).Result.Reachable && !_nodes[c.B].Peer(_nodes[c.A]).Result.Reachable),
+                failedLinks.All(c => !_nodes[c.A].GetPeerStatistics(_nodes[c.B]).Result.Reachable && !_nodes[c.B].GetPeerStatistics(_nodes[c.A]).Result.Reachable),
             "the peers across the partition become unreachable"
         );
         await UdpSystem.Until(
             () =>
-                cuts.All(c =>
-                    !_nodes[c.A].Peer(_nodes[c.B]).Result.RouteKnown && !_nodes[c.B].Peer(_nodes[c.A]).Result.RouteKnown
+                failedLinks.All(c =>
+                    !_nodes[c.A].GetPeerStatistics(_nodes[c.B]).Result.RouteKnown && !_nodes[c.B].GetPeerStatistics(_nodes[c.A]).Result.RouteKnown
                 ),
             "no route across the partition"
         );
-        foreach (var (a, b) in cuts)
-            await CutBothAsync(a, b, false);
+        foreach (var (a, b) in failedLinks)
+            await SetBidirectionalFailureAsync(a, b, false);
         var watch = System.Diagnostics.Stopwatch.StartNew();
         await UdpSystem.Until(
-            () => cuts.All(c => _nodes[c.A].Peer(_nodes[c.B]).Result.Reachable && _nodes[c.B].Peer(_nodes[c.A]).Result.Reachable),
+            () => failedLinks.All(c => _nodes[c.A].GetPeerStatistics(_nodes[c.B]).Result.Reachable && _nodes[c.B].GetPeerStatistics(_nodes[c.A]).Result.Reachable),
             "all peers become reachable again"
         );
         output.WriteLine($"The partition healed after {watch.ElapsedMilliseconds} ms");
-        await AllPairsAsync();
-        Assert.Equal(before.Select(Sessions), (await Task.WhenAll(_nodes.Select(n => n.Statistics()))).Select(Sessions));
+        await PingAllPairsAsync();
+        Assert.Equal(before.Select(FormatSessionCounts), (await Task.WhenAll(_nodes.Select(n => n.Statistics()))).Select(FormatSessionCounts));
     }
 
     [Fact]
-    public async Task Strangers_can_neither_use_relays_nor_pass_for_members()
+    public async Task Relay_rejects_datagrams_from_a_non_member_that_claims_a_member_ID()
     {
         StartNodes();
-        await AllPairsAsync();
-        var list = Members.Of([.. Enumerable.Range(0, 4).Select(Name)], Name(0))!;
-        using var stranger = new System.Net.Sockets.UdpClient();
-        stranger.Connect(System.Net.IPAddress.Loopback, _ports[1]);
+        await PingAllPairsAsync();
+        var list = MemberTable.TryCreate([.. Enumerable.Range(0, 4).Select(GetNodeAddress)], GetNodeAddress(0))!;
+        using var nonMember = new System.Net.Sockets.UdpClient();
+        nonMember.Connect(System.Net.IPAddress.Loopback, _ports[1]);
         var before = (await _nodes[1].Statistics()).RelayRefused;
         var datagram = new byte[DatagramHeader.Size + 100 + ChecksumSeal.Instance.Overhead];
         for (var i = 0; i < 300; i++)
@@ -154,39 +154,39 @@ public sealed class RouteFaultTests(ITestOutputHelper output) : IAsyncLifetime
                 kind,
                 (byte)(i % 3 == 0 ? 1 + (i % 5) : 0),
                 0,
-                list.IdOf(0),
-                list.IdOf(i % 3 == 0 ? 3 : 1),
+                list.ToHeaderId(0),
+                list.ToHeaderId(i % 3 == 0 ? 3 : 1),
                 7,
                 i
             ).Write(datagram);
-            ChecksumSeal.Instance.Close(datagram);
-            await stranger.SendAsync(datagram);
+            ChecksumSeal.Instance.Seal(datagram);
+            await nonMember.SendAsync(datagram);
             // Batches of 50 fit into the small receive buffer that a process without privileges gets.
             if (i % 50 == 49)
                 await UdpSystem.Until(() => _nodes[1].Statistics().Result.RelayRefused > before + i, "all forged datagrams are rejected");
         }
         Assert.Equal(0, (await _nodes[1].Statistics()).InternalErrors);
-        await AllPairsAsync();
+        await PingAllPairsAsync();
     }
 
     [Fact]
-    public async Task A_change_of_a_route_is_told_in_words()
+    public async Task Transport_publishes_a_RouteChanged_event_with_a_readable_description()
     {
         StartNodes();
-        var told = new System.Collections.Concurrent.ConcurrentQueue<RouteChanged>();
-        var listener = _nodes[3].System.ActorOf(Props.Create(() => new Listener(told)));
+        var events = new System.Collections.Concurrent.ConcurrentQueue<RouteChanged>();
+        var listener = _nodes[3].System.ActorOf(Props.Create(() => new Listener(events)));
         _nodes[3].System.EventStream.Subscribe(listener, typeof(RouteChanged));
-        await AllPairsAsync();
-        await CutBothAsync(0, 3, true);
-        await UdpSystem.Until(() => told.Any(t => t.To == Name(0) && t.Relays.Count == 1), "blocked");
-        await CutBothAsync(0, 3, false);
-        await UdpSystem.Until(() => told.Any(t => t.To == Name(0) && t.Relays.Count == 0), "the direct route is restored");
-        var texts = told.Where(t => t.To == Name(0)).Select(t => t.ToString()).ToList();
+        await PingAllPairsAsync();
+        await SetBidirectionalFailureAsync(0, 3, true);
+        await UdpSystem.Until(() => events.Any(t => t.To == GetNodeAddress(0) && t.Relays.Count == 1), "blocked");
+        await SetBidirectionalFailureAsync(0, 3, false);
+        await UdpSystem.Until(() => events.Any(t => t.To == GetNodeAddress(0) && t.Relays.Count == 0), "the direct route is restored");
+        var texts = events.Where(t => t.To == GetNodeAddress(0)).Select(t => t.ToString()).ToList();
         Assert.Contains(
-            $"The direct UDP link from {Name(3)} to {Name(0)} is down; relaying through {told.First(t => t.To == Name(0) && t.Relays.Count == 1).Relays[0]}",
+            $"The direct UDP link from {GetNodeAddress(3)} to {GetNodeAddress(0)} is down; relaying through {events.First(t => t.To == GetNodeAddress(0) && t.Relays.Count == 1).Relays[0]}",
             texts
         );
-        Assert.Contains($"The direct UDP link from {Name(3)} to {Name(0)} is restored", texts);
+        Assert.Contains($"The direct UDP link from {GetNodeAddress(3)} to {GetNodeAddress(0)} is restored", texts);
     }
 
     private static IEnumerable<(int From, int To)> Pairs =>
@@ -213,26 +213,26 @@ public sealed class RouteFaultTests(ITestOutputHelper output) : IAsyncLifetime
             _hocon + $"akka.remote.firecloud-udp.members = [{string.Join(", ", _ports.Select(p => $"\"127.0.0.1:{p}\""))}]"
         );
 
-    private string Name(int node) => $"127.0.0.1:{_ports[node]}";
+    private string GetNodeAddress(int node) => $"127.0.0.1:{_ports[node]}";
 
-    private Task<TimeSpan[]> AllPairsAsync() => Task.WhenAll(Pairs.Select(p => _nodes[p.From].AskUntilAnswered(_nodes[p.To])));
+    private Task<TimeSpan[]> PingAllPairsAsync() => Task.WhenAll(Pairs.Select(p => _nodes[p.From].AskUntilResponse(_nodes[p.To])));
 
-    private async Task CutBothAsync(int a, int b, bool cut)
+    private async Task SetBidirectionalFailureAsync(int a, int b, bool cut)
     {
-        await CutAsync(a, b, cut);
-        await CutAsync(b, a, cut);
+        await SetLinkFailureAsync(a, b, cut);
+        await SetLinkFailureAsync(b, a, cut);
     }
 
     // Fails the link in one direction. The sender still transmits, but the receiver drops every datagram.
-    private Task CutAsync(int from, int to, bool cut) =>
-        _nodes[to].Fault(_nodes[from], cut ? new LinkFault { DropIn = 1 } : null);
+    private Task SetLinkFailureAsync(int from, int to, bool cut) =>
+        _nodes[to].SetFault(_nodes[from], cut ? new LinkFault { DropIn = 1 } : null);
 
     private async Task UntilRoutedAsync(int from, int to, bool relayed)
     {
         var watch = System.Diagnostics.Stopwatch.StartNew();
         while (true)
         {
-            var peer = await _nodes[from].Peer(_nodes[to]);
+            var peer = await _nodes[from].GetPeerStatistics(_nodes[to]);
             if (peer.RouteKnown && peer.Relays.Count > 0 == relayed)
                 return;
             Assert.True(
@@ -243,16 +243,16 @@ public sealed class RouteFaultTests(ITestOutputHelper output) : IAsyncLifetime
         }
     }
 
-    private static string Sessions(TransportStatistics statistics) =>
+    private static string FormatSessionCounts(TransportStatistics statistics) =>
         string.Join(
             ", ",
             statistics.Peers.Where(p => p.Member >= 0).OrderBy(p => p.Member).Select(p => $"{p.Member}: {p.Sessions}")
         );
 
-    private async Task<(int Failed, double Worst)> TalkAsync(int from, int to, Action onResponse, CancellationToken stop)
+    private async Task<(int Failed, double MaxLatencyMs)> PingUntilStoppedAsync(int from, int to, Action onResponse, CancellationToken stop)
     {
-        var (failed, worst) = (0, 0.0);
-        var target = _nodes[from].At(_nodes[to], "echo");
+        var (failed, maxLatencyMs) = (0, 0.0);
+        var target = _nodes[from].SelectActor(_nodes[to], "echo");
         while (!stop.IsCancellationRequested)
         {
             var watch = System.Diagnostics.Stopwatch.StartNew();
@@ -265,10 +265,10 @@ public sealed class RouteFaultTests(ITestOutputHelper output) : IAsyncLifetime
             {
                 failed++;
             }
-            worst = Math.Max(worst, watch.Elapsed.TotalMilliseconds);
+            maxLatencyMs = Math.Max(maxLatencyMs, watch.Elapsed.TotalMilliseconds);
             await Task.Delay(5, CancellationToken.None);
         }
-        return (failed, worst);
+        return (failed, maxLatencyMs);
     }
 
     private sealed class Listener : UntypedActor

@@ -32,15 +32,15 @@ internal sealed class RoutedMesh
 
     public long Now { get; private set; } = 1_000_000;
     public string? Violation { get; set; }
-    public long Worst { get; private set; }
-    public string WorstPair { get; private set; } = "";
-    public long Answered { get; private set; }
+    public long MaxLatencyUs { get; private set; }
+    public string SlowestRequest { get; private set; } = "";
+    public long ResponseCount { get; private set; }
     public long Relayed { get; private set; }
     public long Refused { get; private set; }
     public int Unreachable { get; set; }
     public bool IsDone => _nodes.All(n => n.IsDone);
 
-    public void Cut(int from, int to) => _up[from, to] = false;
+    public void FailLink(int from, int to) => _up[from, to] = false;
 
     public void Restore()
     {
@@ -51,19 +51,19 @@ internal sealed class RoutedMesh
     public bool AllDirect =>
         _nodes.All(n => Enumerable.Range(0, Count).All(m => m == n.Number || n.Router.Table.Routes[m] == RoutePath.Direct));
 
-    public void ForgetWorst() => (Worst, WorstPair) = (0, "");
+    public void ResetMaxLatency() => (MaxLatencyUs, SlowestRequest) = (0, "");
 
     /// <summary>
-    /// Runs the simulation. If <paramref name="ask"/> is true, every member sends a request to every other member every 5 ms.
+    /// Runs the simulation. If <paramref name="sendRequests"/> is true, every member sends a request to every other member every 5 ms.
     /// </summary>
-    public void Run(long micros, bool ask, Func<bool>? until = null)
+    public void Run(long durationUs, bool sendRequests, Func<bool>? until = null)
     {
-        var end = Now + micros;
+        var end = Now + durationUs;
         while (Now < end && Violation is null && until?.Invoke() != true)
         {
             foreach (var node in _nodes)
-                node.Work(ask);
-            var next = Math.Min(end, _nodes.Min(n => n.Deadline(ask)));
+                node.Poll(sendRequests);
+            var next = Math.Min(end, _nodes.Min(n => n.GetDeadlineUs(sendRequests)));
             if (_network.TryPeek(out _, out var due))
                 next = Math.Min(next, due);
             Now = Math.Max(Now + 1, next);
@@ -75,39 +75,39 @@ internal sealed class RoutedMesh
         }
     }
 
-    private void Carry(int from, int to, ReadOnlySpan<byte> bytes)
+    private void Transmit(int from, int to, ReadOnlySpan<byte> bytes)
     {
         if (!_up[from, to])
             return;
         _network.Enqueue((from, to, bytes.ToArray()), Now + 100 + _random.Next(200));
     }
 
-    private void OnAnswer(int from, int to, long askedAt)
+    private void OnResponse(int from, int to, long sentAtUs)
     {
-        Answered++;
-        if (Now - askedAt <= Worst)
+        ResponseCount++;
+        if (Now - sentAtUs <= MaxLatencyUs)
             return;
-        (Worst, WorstPair) = (Now - askedAt, $"request from {from} to {to}, sent at {askedAt} us");
+        (MaxLatencyUs, SlowestRequest) = (Now - sentAtUs, $"request from {from} to {to}, sent at {sentAtUs} us");
     }
 
     private sealed class Member
     {
         private readonly RoutedMesh _mesh;
         private readonly Peer?[] _peers;
-        private readonly RelayRule _rule;
-        private long _askAt;
+        private readonly RelayPolicy _relayPolicy;
+        private long _nextRequestAtUs;
 
         public Member(RoutedMesh mesh, int number)
         {
             (_mesh, Number) = (mesh, number);
             Router = new Router(number, Count, RouterMesh.Settings, 1, new Random(number), mesh.Now);
-            _rule = new RelayRule(number, 1 << 30);
+            _relayPolicy = new RelayPolicy(number, 1 << 30);
             _peers = [.. Enumerable.Range(0, Count).Select(m => m == number ? null : new Peer(this, m))];
         }
 
         public int Number { get; }
         public Router Router { get; }
-        public bool IsDone => _peers.All(p => p is null || p.Asked == p.Answers);
+        public bool IsDone => _peers.All(p => p is null || p.RequestCount == p.ResponseCount);
 
         public void Open()
         {
@@ -115,15 +115,15 @@ internal sealed class RoutedMesh
                 peer?.Open();
         }
 
-        public long Deadline(bool ask)
+        public long GetDeadlineUs(bool sendRequests)
         {
-            var next = Math.Min(Router.DeadlineUs, ask ? _askAt : long.MaxValue);
+            var next = Math.Min(Router.DeadlineUs, sendRequests ? _nextRequestAtUs : long.MaxValue);
             foreach (var peer in _peers)
                 next = Math.Min(next, peer?.Session.NextDeadlineUs() ?? long.MaxValue);
             return next;
         }
 
-        public void Work(bool ask)
+        public void Poll(bool sendRequests)
         {
             var now = _mesh.Now;
             var buffer = new byte[2_000];
@@ -134,14 +134,14 @@ internal sealed class RoutedMesh
                 for (var to = 0; to < Count; to++)
                 {
                     if (to != Number)
-                        _mesh.Carry(Number, to, buffer.AsSpan(0, DatagramHeader.Size + length));
+                        _mesh.Transmit(Number, to, buffer.AsSpan(0, DatagramHeader.Size + length));
                 }
             }
-            var due = ask && now >= _askAt;
+            var due = sendRequests && now >= _nextRequestAtUs;
             if (due)
-                _askAt = now + 5_000;
+                _nextRequestAtUs = now + 5_000;
             foreach (var peer in _peers)
-                peer?.Work(due, buffer);
+                peer?.Poll(due, buffer);
         }
 
         public void Receive(int source, Span<byte> datagram)
@@ -158,23 +158,23 @@ internal sealed class RoutedMesh
                 _peers[origin]!.Receive(source, datagram);
                 return;
             }
-            if (_rule.Judge(kind, hops, source, origin, destination, Count, datagram.Length, _mesh.Now) != RelayVerdict.Forward)
+            if (_relayPolicy.Evaluate(kind, hops, source, origin, destination, Count, datagram.Length, _mesh.Now) != RelayDecision.Forward)
             {
                 _mesh.Violation ??= $"Member {Number} refused to relay a datagram from {origin} to {destination} that it received from {source}.";
                 return;
             }
-            datagram[DatagramHeader.HopsAt] = RelayRule.HopsAfter(hops);
+            datagram[DatagramHeader.HopsOffset] = RelayPolicy.GetNextHopsField(hops);
             _mesh.Relayed++;
-            _mesh.Carry(Number, RelayRule.Next(hops, destination), datagram);
+            _mesh.Transmit(Number, RelayPolicy.GetNextHop(hops, destination), datagram);
         }
 
-        public void Send(int to, Span<byte> datagram, SentWay way, int echo)
+        public void Send(int to, Span<byte> datagram, PathSelection selection, int replyRelay)
         {
             Span<RoutePath> paths = stackalloc RoutePath[RouteTable.MaxPaths];
-            foreach (var path in paths[..Router.Table.PathsFor(paths, to, way, datagram.Length, echo)])
+            foreach (var path in paths[..Router.Table.SelectPaths(paths, to, selection, datagram.Length, replyRelay)])
             {
-                datagram[DatagramHeader.HopsAt] = path.Hops;
-                _mesh.Carry(Number, path.FirstHop(to), datagram);
+                datagram[DatagramHeader.HopsOffset] = path.Hops;
+                _mesh.Transmit(Number, path.FirstHop(to), datagram);
             }
         }
 
@@ -185,13 +185,13 @@ internal sealed class RoutedMesh
             private readonly Member _owner;
             private readonly int _number;
             private readonly RoutedMesh _mesh;
-            private EchoWay _echo = new();
-            private Association? _way;
+            private RelayReplyPath _replyPath = new();
+            private Association? _association;
 
             public Peer(Member owner, int number)
             {
                 (_owner, _number, _mesh) = (owner, number, owner._mesh);
-                var settings = MeshTests.SessionSettings with { Kept = true };
+                var settings = SessionSimulationTests.SessionSettings with { IsPersistent = true };
                 Session = new Session(
                     settings,
                     1,
@@ -207,29 +207,29 @@ internal sealed class RoutedMesh
             }
 
             public Session Session { get; }
-            public long Asked { get; private set; }
-            public long Answers { get; private set; }
+            public long RequestCount { get; private set; }
+            public long ResponseCount { get; private set; }
 
             public void Open()
             {
                 if (_owner.Number > _number)
                     return;
-                _way = Session.Open(_mesh.Now)!;
-                _way.Sink = this;
-                _way.Opened = accepted => _mesh.Violation ??= accepted ? null : "refused";
+                _association = Session.Open(_mesh.Now)!;
+                _association.Sink = this;
+                _association.OpenCallback = accepted => _mesh.Violation ??= accepted ? null : "refused";
             }
 
-            public void Work(bool ask, byte[] buffer)
+            public void Poll(bool sendRequests, byte[] buffer)
             {
                 Session.OnTimer(_mesh.Now);
-                if (ask && _way is { State: AssociationState.Open } && Session.Reachable)
+                if (sendRequests && _association is { State: AssociationState.Open } && Session.Reachable)
                 {
-                    Asked++;
+                    RequestCount++;
                     Write('q', _mesh.Now);
                 }
                 for (int length; (length = Session.Build(buffer, _mesh.Now)) > 0; )
                 {
-                    _owner.Send(_number, buffer.AsSpan(0, length), Session.Way, _echo.For(length, _mesh.Now));
+                    _owner.Send(_number, buffer.AsSpan(0, length), Session.Paths, _replyPath.GetRelay(length, _mesh.Now));
                 }
             }
 
@@ -241,55 +241,55 @@ internal sealed class RoutedMesh
                 {
                     _mesh.Violation ??= "A relay corrupted a datagram.";
                 }
-                var copies = Session.Counters.Duplicates;
+                var duplicatesBefore = Session.Counters.Duplicates;
                 if (!Session.Receive(header.Number, payload, _mesh.Now))
                     _mesh.Violation ??= "A session rejected a packet.";
-                if (Session.Counters.Duplicates != copies)
+                if (Session.Counters.Duplicates != duplicatesBefore)
                     return;
                 if (source == _number)
-                    _owner.Router.OnHeard(_number, _mesh.Now);
+                    _owner.Router.OnReceivedFrom(_number, _mesh.Now);
                 else
-                    _echo.OnRelayed(source, _owner.Router.Table.Hears(_number), _mesh.Now);
+                    _replyPath.OnRelayed(source, _owner.Router.Table.IsDirectLinkUp(_number), _mesh.Now);
             }
 
             public IAssociationSink OnAccepted(Association association)
             {
-                _way = association;
+                _association = association;
                 return this;
             }
 
             public void OnReachability(bool reachable, TimeSpan silentFor) => _mesh.Unreachable += reachable ? 0 : 1;
 
-            public void OnNoAnswer() { }
+            public void OnProbeTimeout() { }
 
             public void OnBlackHole() { }
 
             public void OnSuspicion(bool suspected) { }
 
-            public bool MaySuspect(long sinceUs) => true;
+            public bool CanSuspect(long sinceUs) => true;
 
-            public bool MayDeclareUnreachable(long silentUs) => true;
+            public bool CanDeclareUnreachable(long silentUs) => true;
 
             public void Deliver(ReadOnlyMemory<byte> message)
             {
-                var at = BitConverter.ToInt64(message.Span[1..]);
+                var sentAtUs = BitConverter.ToInt64(message.Span[1..]);
                 if (message.Span[0] == 'q')
                 {
-                    Write('a', at);
+                    Write('a', sentAtUs);
                     return;
                 }
-                Answers++;
-                _mesh.OnAnswer(_owner.Number, _number, at);
+                ResponseCount++;
+                _mesh.OnResponse(_owner.Number, _number, sentAtUs);
             }
 
-            public void Closed() => _mesh.Violation ??= "An association was closed unexpectedly.";
+            public void OnClosed() => _mesh.Violation ??= "An association was closed unexpectedly.";
 
-            private void Write(char kind, long at)
+            private void Write(char kind, long sentAtUs)
             {
                 var message = new byte[_mesh._size];
                 message[0] = (byte)kind;
-                BitConverter.TryWriteBytes(message.AsSpan(1), at);
-                _way!.Sender.TryWrite(message);
+                BitConverter.TryWriteBytes(message.AsSpan(1), sentAtUs);
+                _association!.Sender.TryWrite(message);
             }
         }
     }

@@ -7,12 +7,12 @@ namespace Firecloud.Tests.Transport.Routing;
 
 internal sealed class RouterMesh
 {
-    public static readonly RouteSettings Settings = new(IntervalUs: 50_000, HearingWindowUs: 200_000, HoldDownUs: 1_000_000);
+    public static readonly RouteSettings Settings = new(IntervalUs: 50_000, LinkTimeoutUs: 200_000, HoldDownUs: 1_000_000);
 
     private readonly Random _random;
     private readonly PriorityQueue<(int From, int To, byte[] Bytes), long> _network = new();
     private readonly bool[,] _up;
-    private ulong _boots;
+    private ulong _lastBootId;
 
     public RouterMesh(int seed, int count = 4)
     {
@@ -35,13 +35,13 @@ internal sealed class RouterMesh
     public IReadOnlyList<(int From, int To)> Pairs { get; }
 
     public void Restart(int node) =>
-        Routers[node] = new Router(node, Count, Settings, ++_boots, new Random(_random.Next()), Now + _random.Next(20_000));
+        Routers[node] = new Router(node, Count, Settings, ++_lastBootId, new Random(_random.Next()), Now + _random.Next(20_000));
 
     public bool IsUp(int from, int to) => _up[from, to];
 
-    public void Set(int from, int to, bool up) => _up[from, to] = up;
+    public void SetLink(int from, int to, bool up) => _up[from, to] = up;
 
-    public void Cut(int a, int b) => _up[a, b] = _up[b, a] = false;
+    public void FailLink(int a, int b) => _up[a, b] = _up[b, a] = false;
 
     public void Restore()
     {
@@ -59,9 +59,9 @@ internal sealed class RouterMesh
             _up[a, b] = (bits >> i++ & 1) != 0;
     }
 
-    public void Run(long micros, Func<bool>? until = null)
+    public void Run(long durationUs, Func<bool>? until = null)
     {
-        var end = Now + micros;
+        var end = Now + durationUs;
         var payload = new byte[ProbePayload.MaxSize];
         while (Now < end && until?.Invoke() != true)
         {
@@ -99,38 +99,38 @@ internal sealed class RouterMesh
     /// Returns the nodes that a datagram visits on the current route between two nodes, or null if there is no route or one of
     /// its links is down.
     /// </summary>
-    public List<int>? Follow(int from, int to)
+    public List<int>? TraceRoute(int from, int to)
     {
         var path = Routers[from].Table.Routes[to];
         if (!path.IsKnown)
             return null;
-        var (at, next, hops, visited) = (from, path.FirstHop(to), path.Hops, new List<int> { from });
+        var (current, next, hops, visited) = (from, path.FirstHop(to), path.Hops, new List<int> { from });
         while (true)
         {
-            if (!_up[at, next])
+            if (!_up[current, next])
                 return null;
             visited.Add(next);
             Assert.True(visited.Count <= 4, "The route uses more than two relays.");
             if (hops == RoutePath.Arrived)
                 break;
-            (at, next, hops) = (next, RelayRule.Next(hops, to), RelayRule.HopsAfter(hops));
+            (current, next, hops) = (next, RelayPolicy.GetNextHop(hops, to), RelayPolicy.GetNextHopsField(hops));
         }
         Assert.True(visited.Count == visited.Distinct().Count(), "The route visits a node twice.");
-        return at == to || next == to ? visited : throw new InvalidOperationException($"The route from {from} to {to} ended at node {next}.");
+        return current == to || next == to ? visited : throw new InvalidOperationException($"The route from {from} to {to} ended at node {next}.");
     }
 
     /// <summary>Returns the number of links on the shortest working path between two nodes, or 0 if no path exists.</summary>
-    public int Distance(int from, int to)
+    public int GetDistance(int from, int to)
     {
         var distance = new int[Count];
         var queue = new Queue<int>([from]);
-        while (queue.TryDequeue(out var at))
+        while (queue.TryDequeue(out var current))
         {
             for (var next = 0; next < Count; next++)
             {
-                if (!_up[at, next] || next == from || distance[next] > 0)
+                if (!_up[current, next] || next == from || distance[next] > 0)
                     continue;
-                distance[next] = distance[at] + 1;
+                distance[next] = distance[current] + 1;
                 queue.Enqueue(next);
             }
         }
@@ -141,15 +141,15 @@ internal sealed class RouterMesh
     /// Returns a description of the first invalid route, or null if all routes are valid. Every known route must work. A pair of
     /// nodes must have a route if paths exist in both directions, because discovering a path requires the return path.
     /// </summary>
-    public string? Wrong()
+    public string? FindRouteError()
     {
         foreach (var (a, b) in Pairs)
         {
             var known = Routers[a].Table.Routes[b].IsKnown;
-            var possible = Distance(a, b) is > 0 and <= 3;
-            if (possible && Distance(b, a) > 0 && Follow(a, b) is null)
+            var possible = GetDistance(a, b) is > 0 and <= 3;
+            if (possible && GetDistance(b, a) > 0 && TraceRoute(a, b) is null)
                 return $"Nodes {a} and {b} are connected, but the route {Routers[a].Table.Routes[b]} does not work.";
-            if (known && Follow(a, b) is null)
+            if (known && TraceRoute(a, b) is null)
                 return $"Node {a} has the route {Routers[a].Table.Routes[b]} to node {b}, but that route uses a failed link.";
         }
         return null;

@@ -9,11 +9,11 @@ namespace Firecloud.Tests.Transport.Routing;
 public sealed class RouterTests(ITestOutputHelper output)
 {
     // A link times out after 200 ms, and a link report that is not refreshed expires after 400 ms.
-    private const long Converged = 600_000;
+    private const long ConvergenceTimeUs = 600_000;
     private static readonly int[] Votes = [2, 1, 1, 1];
 
     [Fact]
-    public void Every_symmetric_state_of_four_members_is_routed_and_healed()
+    public void Router_converges_and_recovers_for_every_combination_of_bidirectional_link_failures()
     {
         var (serving, allServe, slowest) = (0, 0, 0L);
         for (var state = 0; state < 64; state++)
@@ -24,14 +24,14 @@ public sealed class RouterTests(ITestOutputHelper output)
             foreach (var (a, b) in mesh.Pairs.Where(p => p.From < p.To))
             {
                 if ((state >> i++ & 1) == 0)
-                    mesh.Cut(a, b);
+                    mesh.FailLink(a, b);
             }
-            var cutAt = mesh.Now;
-            mesh.Run(Converged, until: () => mesh.Wrong() is null);
-            slowest = Math.Max(slowest, mesh.Now - cutAt);
-            mesh.Run(cutAt + Converged - mesh.Now);
-            Assert.True(mesh.Wrong() is null, $"state {state}: {mesh.Wrong()}");
-            var serve = Enumerable.Range(0, 4).Count(n => Serves(mesh, n));
+            var failedAtUs = mesh.Now;
+            mesh.Run(ConvergenceTimeUs, until: () => mesh.FindRouteError() is null);
+            slowest = Math.Max(slowest, mesh.Now - failedAtUs);
+            mesh.Run(failedAtUs + ConvergenceTimeUs - mesh.Now);
+            Assert.True(mesh.FindRouteError() is null, $"state {state}: {mesh.FindRouteError()}");
+            var serve = Enumerable.Range(0, 4).Count(n => CanServe(mesh, n));
             (serving, allServe) = (serving + serve, allServe + (serve == 4 ? 1 : 0));
             mesh.Restore();
             mesh.Run(RouterMesh.Settings.HoldDownUs + 500_000);
@@ -45,7 +45,7 @@ public sealed class RouterTests(ITestOutputHelper output)
     }
 
     [Fact]
-    public void Every_state_of_directed_links_is_routed()
+    public void Router_converges_for_every_combination_of_directed_link_failures()
     {
         var (serving, slowest) = (0, 0L);
         var mesh = new RouterMesh(1);
@@ -54,12 +54,12 @@ public sealed class RouterTests(ITestOutputHelper output)
             mesh.Restore();
             mesh.Run(250_000);
             mesh.SetDirected(state);
-            var cutAt = mesh.Now;
-            mesh.Run(Converged, until: () => mesh.Wrong() is null);
-            slowest = Math.Max(slowest, mesh.Now - cutAt);
-            mesh.Run(cutAt + Converged - mesh.Now);
-            Assert.True(mesh.Wrong() is null, $"state {state}: {mesh.Wrong()}");
-            serving += Enumerable.Range(0, 4).Count(n => Serves(mesh, n));
+            var failedAtUs = mesh.Now;
+            mesh.Run(ConvergenceTimeUs, until: () => mesh.FindRouteError() is null);
+            slowest = Math.Max(slowest, mesh.Now - failedAtUs);
+            mesh.Run(failedAtUs + ConvergenceTimeUs - mesh.Now);
+            Assert.True(mesh.FindRouteError() is null, $"state {state}: {mesh.FindRouteError()}");
+            serving += Enumerable.Range(0, 4).Count(n => CanServe(mesh, n));
         }
         output.WriteLine(
             $"Node states able to serve: {serving} of 16,384. Routes converged at most {slowest / 1_000.0:0} ms after a link failure"
@@ -68,9 +68,9 @@ public sealed class RouterTests(ITestOutputHelper output)
     }
 
     [Fact]
-    public void A_cut_is_gone_around_as_soon_as_the_silence_counts()
+    public void Router_reroutes_around_a_failed_link_as_soon_as_the_link_times_out()
     {
-        var worst = 0L;
+        var slowestUs = 0L;
         for (var seed = 0; seed < 200; seed++)
         {
             var mesh = new RouterMesh(seed);
@@ -80,38 +80,38 @@ public sealed class RouterTests(ITestOutputHelper output)
             {
                 var (a, b) = mesh.Pairs[random.Next(12)];
                 if (random.Next(2) == 0)
-                    mesh.Cut(a, b);
+                    mesh.FailLink(a, b);
                 else
-                    mesh.Set(a, b, false);
+                    mesh.SetLink(a, b, false);
             }
-            var cutAt = mesh.Now;
-            mesh.Run(Converged, until: () =>
+            var failedAtUs = mesh.Now;
+            mesh.Run(ConvergenceTimeUs, until: () =>
                 mesh.Pairs.All(p =>
-                    mesh.Distance(p.From, p.To) == 0 || mesh.Distance(p.To, p.From) == 0 || mesh.Follow(p.From, p.To) is not null
+                    mesh.GetDistance(p.From, p.To) == 0 || mesh.GetDistance(p.To, p.From) == 0 || mesh.TraceRoute(p.From, p.To) is not null
                 )
             );
-            worst = Math.Max(worst, mesh.Now - cutAt);
+            slowestUs = Math.Max(slowestUs, mesh.Now - failedAtUs);
         }
         output.WriteLine(
-            $"Traffic was rerouted within {worst / 1_000.0:0} ms in 200 random scenarios with up to three link failures"
+            $"Traffic was rerouted within {slowestUs / 1_000.0:0} ms in 200 random scenarios with up to three link failures"
         );
-        Assert.True(worst <= RouterMesh.Settings.HearingWindowUs + 20_000, $"{worst} µs");
+        Assert.True(slowestUs <= RouterMesh.Settings.LinkTimeoutUs + 20_000, $"{slowestUs} µs");
     }
 
     [Fact]
-    public void A_relay_that_loses_its_link_is_left_at_once()
+    public void Router_switches_to_another_relay_when_the_link_of_the_current_relay_times_out()
     {
         var mesh = new RouterMesh(3);
-        mesh.Cut(0, 3);
+        mesh.FailLink(0, 3);
         mesh.Run(1_000_000);
-        Assert.Equal([0, 1, 3], mesh.Follow(0, 3)!);
-        mesh.Set(1, 3, false); // The link fails in one direction only, so node 3 can still send to node 1.
-        var cutAt = mesh.Now;
-        mesh.Run(1_000_000, until: () => mesh.Follow(0, 3) is not null);
-        Assert.Equal([0, 2, 3], mesh.Follow(0, 3)!);
-        Assert.InRange(mesh.Now - cutAt, 1, RouterMesh.Settings.HearingWindowUs + 20_000);
+        Assert.Equal([0, 1, 3], mesh.TraceRoute(0, 3)!);
+        mesh.SetLink(1, 3, false); // The link fails in one direction only, so node 3 can still send to node 1.
+        var failedAtUs = mesh.Now;
+        mesh.Run(1_000_000, until: () => mesh.TraceRoute(0, 3) is not null);
+        Assert.Equal([0, 2, 3], mesh.TraceRoute(0, 3)!);
+        Assert.InRange(mesh.Now - failedAtUs, 1, RouterMesh.Settings.LinkTimeoutUs + 20_000);
         // The route in the opposite direction still works and is unchanged.
-        Assert.Equal([3, 1, 0], mesh.Follow(3, 0)!);
+        Assert.Equal([3, 1, 0], mesh.TraceRoute(3, 0)!);
     }
 
     [Theory]
@@ -119,16 +119,16 @@ public sealed class RouterTests(ITestOutputHelper output)
     [InlineData(400_000)]
     // A failure is detected 200 ms late, so the link appears up for 900 ms, which is less than the hold-down time.
     [InlineData(700_000)]
-    public void A_flapping_link_does_not_make_routes_flap(long period)
+    public void Router_keeps_routes_stable_while_a_link_flaps(long period)
     {
         var mesh = new RouterMesh(4);
         mesh.Run(500_000);
         for (var i = 0; i < 40; i++)
         {
-            mesh.Cut(0, 3);
+            mesh.FailLink(0, 3);
             mesh.Run(period);
-            mesh.Set(0, 3, true);
-            mesh.Set(3, 0, true);
+            mesh.SetLink(0, 3, true);
+            mesh.SetLink(3, 0, true);
             mesh.Run(period);
         }
         // The route switches to a relay at most once per direction. With the shortest period it never switches.
@@ -138,7 +138,7 @@ public sealed class RouterTests(ITestOutputHelper output)
     }
 
     [Fact]
-    public void Losing_a_fifth_of_all_probes_changes_no_route_often()
+    public void Router_rarely_changes_routes_at_20_percent_probe_loss()
     {
         var mesh = new RouterMesh(5) { Loss = 0.2 };
         mesh.Run(60_000_000);
@@ -146,11 +146,11 @@ public sealed class RouterTests(ITestOutputHelper output)
         // A link times out after four consecutive losses, which happens about once per 600 of the 14,400 probes. Each resulting
         // route change is later reverted.
         Assert.InRange(mesh.Changes.Count, 0, 100);
-        Assert.Null(mesh.Wrong());
+        Assert.Null(mesh.FindRouteError());
     }
 
     [Fact]
-    public void Without_work_members_probe_a_fourth_as_often_and_lose_no_route()
+    public void Idle_router_sends_a_quarter_of_the_probes_and_keeps_its_routes()
     {
         var mesh = new RouterMesh(8) { Loss = 0.05 };
         mesh.Run(10_000_000);
@@ -166,42 +166,42 @@ public sealed class RouterTests(ITestOutputHelper output)
         output.WriteLine($"Link probes in ten seconds: {busy} when busy, {idle} when idle");
         Assert.InRange(idle, busy / 5, busy * 2 / 7);
         Assert.Empty(mesh.Changes);
-        Assert.Null(mesh.Wrong());
+        Assert.Null(mesh.FindRouteError());
         // Idle members detect a link failure after the same number of probes, which takes four times as long. Busy members return
         // to the normal detection time.
         mesh.Loss = 0;
-        mesh.Cut(0, 3);
-        var cutAt = mesh.Now;
-        mesh.Run(2_000_000, until: () => mesh.Follow(0, 3) is not null && mesh.Follow(3, 0) is not null);
-        Assert.InRange(mesh.Now - cutAt, 1, (4 * RouterMesh.Settings.HearingWindowUs) + 20_000);
+        mesh.FailLink(0, 3);
+        var failedAtUs = mesh.Now;
+        mesh.Run(2_000_000, until: () => mesh.TraceRoute(0, 3) is not null && mesh.TraceRoute(3, 0) is not null);
+        Assert.InRange(mesh.Now - failedAtUs, 1, (4 * RouterMesh.Settings.LinkTimeoutUs) + 20_000);
         mesh.Restore();
         foreach (var router in mesh.Routers)
             router.IsBusy = true;
         mesh.Run(3_000_000);
-        mesh.Cut(1, 2);
-        cutAt = mesh.Now;
-        mesh.Run(2_000_000, until: () => mesh.Follow(1, 2) is not null && mesh.Follow(2, 1) is not null);
-        Assert.InRange(mesh.Now - cutAt, 1, RouterMesh.Settings.HearingWindowUs + 20_000);
+        mesh.FailLink(1, 2);
+        failedAtUs = mesh.Now;
+        mesh.Run(2_000_000, until: () => mesh.TraceRoute(1, 2) is not null && mesh.TraceRoute(2, 1) is not null);
+        Assert.InRange(mesh.Now - failedAtUs, 1, RouterMesh.Settings.LinkTimeoutUs + 20_000);
     }
 
     [Fact]
-    public void A_start_and_a_restart_change_no_route()
+    public void Router_reports_no_route_change_when_a_member_starts_or_restarts()
     {
         var mesh = new RouterMesh(6);
         mesh.Run(2_000_000);
         mesh.Restart(2);
         mesh.Run(2_000_000);
         Assert.Empty(mesh.Changes);
-        Assert.Null(mesh.Wrong());
+        Assert.Null(mesh.FindRouteError());
     }
 
     [Fact]
-    public void A_partition_leaves_no_route_and_heals_directly()
+    public void Router_has_no_route_across_a_partition_and_restores_direct_routes_when_it_heals()
     {
         var mesh = new RouterMesh(7);
         mesh.Run(500_000);
         foreach (var (a, b) in new[] { (0, 2), (0, 3), (1, 2), (1, 3) })
-            mesh.Cut(a, b);
+            mesh.FailLink(a, b);
         mesh.Run(5_000_000);
         Assert.All(new[] { 2, 3 }, m => Assert.Equal(RoutePath.None, mesh.Routers[0].Table.Routes[m]));
         mesh.Restore();
@@ -212,7 +212,7 @@ public sealed class RouterTests(ITestOutputHelper output)
     }
 
     [Fact]
-    public void Old_repeated_and_senseless_probes_change_nothing()
+    public void Router_ignores_replayed_probes_and_tolerates_malformed_probes()
     {
         var settings = RouterMesh.Settings;
         var (sender, router) = (new Router(1, 4, settings, 5, new Random(1), 0), new Router(0, 4, settings, 5, new Random(2), 0));
@@ -220,12 +220,12 @@ public sealed class RouterTests(ITestOutputHelper output)
         sender.OnTimer(0);
         probe = probe[..sender.WriteProbe(probe, 0)];
         Assert.True(router.OnProbe(1, probe, 1_000));
-        Assert.True(router.Table.Hears(1));
+        Assert.True(router.Table.IsDirectLinkUp(1));
         router.OnTimer(300_000);
-        Assert.False(router.Table.Hears(1));
+        Assert.False(router.Table.IsDirectLinkUp(1));
         // The same probe is replayed much later and must not mark the link as up.
         Assert.True(router.OnProbe(1, probe, 300_000));
-        Assert.False(router.Table.Hears(1));
+        Assert.False(router.Table.IsDirectLinkUp(1));
         // The probe was created by member 1, so it is rejected when it arrives from member 2.
         Assert.False(router.OnProbe(2, probe, 300_000));
         var random = new Random(9);
@@ -241,18 +241,18 @@ public sealed class RouterTests(ITestOutputHelper output)
     }
 
     [Fact]
-    public void An_earlier_process_of_a_member_is_not_believed_while_the_later_one_lives()
+    public void LinkStates_ignores_reports_from_an_earlier_boot_until_the_current_report_expires()
     {
         var links = new LinkStates(0, 4, RouterMesh.Settings);
-        Assert.True(links.Take(1, new LinkReport(7, 3, 0b0001, 1_000), 1_000));
-        Assert.False(links.Take(1, new LinkReport(7, 2, 0b1111, 2_000), 2_000));
-        Assert.False(links.Take(1, new LinkReport(6, 99, 0b1101, 2_000), 2_000));
-        Assert.True(links.Take(1, new LinkReport(8, 1, 0, 2_000), 2_000));
+        Assert.True(links.TryUpdate(1, new LinkReport(7, 3, 0b0001, 1_000), 1_000));
+        Assert.False(links.TryUpdate(1, new LinkReport(7, 2, 0b1111, 2_000), 2_000));
+        Assert.False(links.TryUpdate(1, new LinkReport(6, 99, 0b1101, 2_000), 2_000));
+        Assert.True(links.TryUpdate(1, new LinkReport(8, 1, 0, 2_000), 2_000));
         links.Refresh(1_000_000, false);
-        Assert.False(links.IsKnown(1));
-        Assert.False(links.Take(1, new LinkReport(8, 1, 0b0001, 1_000_000), 1_000_000));
-        Assert.False(links.Take(1, new LinkReport(7, 9, 0b0001, 2_000), 1_000_000)); // The link report has expired.
-        Assert.True(links.Take(1, new LinkReport(7, 9, 0b0001, 1_000_000), 1_000_000));
+        Assert.False(links.HasReport(1));
+        Assert.False(links.TryUpdate(1, new LinkReport(8, 1, 0b0001, 1_000_000), 1_000_000));
+        Assert.False(links.TryUpdate(1, new LinkReport(7, 9, 0b0001, 2_000), 1_000_000)); // The link report has expired.
+        Assert.True(links.TryUpdate(1, new LinkReport(7, 9, 0b0001, 1_000_000), 1_000_000));
     }
 
     [Theory]
@@ -267,48 +267,48 @@ public sealed class RouterTests(ITestOutputHelper output)
     [InlineData(1, 0, 0, 3, true)]
     [InlineData(4, 0, 0, 3, true)]
     [InlineData(1, 2, 0, 3, true)]
-    public void Only_what_goes_from_member_to_member_is_relayed(int hops, int source, int origin, int destination, bool passes)
+    public void RelayPolicy_forwards_only_datagrams_with_a_valid_route_between_members(int hops, int source, int origin, int destination, bool isRelayed)
     {
-        var rule = new RelayRule(self: 1, bytesPerSecond: 1 << 20);
-        var verdict = rule.Judge(DatagramKind.Data, (byte)hops, source, origin, destination, 4, 100, 0);
-        Assert.Equal(passes ? RelayVerdict.Forward : RelayVerdict.Refused, verdict);
-        Assert.Equal(RelayVerdict.Refused, rule.Judge(DatagramKind.Probe, (byte)hops, source, origin, destination, 4, 100, 0));
+        var policy = new RelayPolicy(self: 1, bytesPerSecond: 1 << 20);
+        var decision = policy.Evaluate(DatagramKind.Data, (byte)hops, source, origin, destination, 4, 100, 0);
+        Assert.Equal(isRelayed ? RelayDecision.Forward : RelayDecision.Rejected, decision);
+        Assert.Equal(RelayDecision.Rejected, policy.Evaluate(DatagramKind.Probe, (byte)hops, source, origin, destination, 4, 100, 0));
     }
 
     [Fact]
-    public void Relaying_is_bounded_by_a_rate()
+    public void RelayPolicy_limits_the_relayed_bytes_per_second()
     {
-        var rule = new RelayRule(self: 1, bytesPerSecond: 1_000_000);
-        int Passed(long now) =>
+        var policy = new RelayPolicy(self: 1, bytesPerSecond: 1_000_000);
+        int CountForwarded(long now) =>
             Enumerable
                 .Range(0, 1_000)
-                .Count(_ => rule.Judge(DatagramKind.Data, 1, 0, 0, 3, 4, 1_000, now) == RelayVerdict.Forward);
-        Assert.Equal(100, Passed(0)); // The allowed burst is 100 ms of the configured rate.
-        Assert.Equal(0, Passed(500));
-        Assert.InRange(Passed(50_000), 49, 50);
-        Assert.Equal(100, Passed(10_000_000));
-        Assert.Equal(RelayVerdict.OverRate, new RelayRule(1, 0).Judge(DatagramKind.Data, 1, 0, 0, 3, 4, 1_000, 0));
+                .Count(_ => policy.Evaluate(DatagramKind.Data, 1, 0, 0, 3, 4, 1_000, now) == RelayDecision.Forward);
+        Assert.Equal(100, CountForwarded(0)); // The allowed burst is 100 ms of the configured rate.
+        Assert.Equal(0, CountForwarded(500));
+        Assert.InRange(CountForwarded(50_000), 49, 50);
+        Assert.Equal(100, CountForwarded(10_000_000));
+        Assert.Equal(RelayDecision.RateLimited, new RelayPolicy(1, 0).Evaluate(DatagramKind.Data, 1, 0, 0, 3, 4, 1_000, 0));
     }
 
     [Fact]
-    public void Nodes_with_other_lists_are_strangers()
+    public void MemberTable_rejects_header_IDs_from_a_different_member_list()
     {
-        var a = Members.Of(["a:1", "b:2", "c:3"], "b:2")!;
-        var other = Members.Of(["b:2", "a:1", "c:3"], "b:2")!;
-        Assert.Equal([0, 1, 2], Enumerable.Range(0, 3).Select(i => a.ById(a.IdOf(i))));
-        Assert.All(Enumerable.Range(0, 3), i => Assert.Equal(-1, other.ById(a.IdOf(i))));
-        Assert.Equal(-1, a.ById(DatagramHeader.Unnumbered));
-        Assert.Equal(DatagramHeader.Unnumbered, a.IdOf(-1));
-        Assert.Null(Members.Of(["a:1"], "b:2"));
+        var a = MemberTable.TryCreate(["a:1", "b:2", "c:3"], "b:2")!;
+        var other = MemberTable.TryCreate(["b:2", "a:1", "c:3"], "b:2")!;
+        Assert.Equal([0, 1, 2], Enumerable.Range(0, 3).Select(i => a.FromHeaderId(a.ToHeaderId(i))));
+        Assert.All(Enumerable.Range(0, 3), i => Assert.Equal(-1, other.FromHeaderId(a.ToHeaderId(i))));
+        Assert.Equal(-1, a.FromHeaderId(DatagramHeader.NoMemberId));
+        Assert.Equal(DatagramHeader.NoMemberId, a.ToHeaderId(-1));
+        Assert.Null(MemberTable.TryCreate(["a:1"], "b:2"));
     }
 
     // A node can serve requests if the node and the members that it can exchange datagrams with in both directions hold a quorum
     // of votes.
-    private static bool Serves(RouterMesh mesh, int node) =>
+    private static bool CanServe(RouterMesh mesh, int node) =>
         Votes[node]
             + Enumerable
                 .Range(0, mesh.Count)
-                .Where(m => m != node && mesh.Follow(node, m) is not null && mesh.Follow(m, node) is not null)
+                .Where(m => m != node && mesh.TraceRoute(node, m) is not null && mesh.TraceRoute(m, node) is not null)
                 .Sum(m => Votes[m])
         >= 3;
 }

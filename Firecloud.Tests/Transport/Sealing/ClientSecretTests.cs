@@ -11,39 +11,39 @@ namespace Firecloud.Tests.Transport.Sealing;
 public class ClientSecretTests(ITestOutputHelper output)
 {
     [Fact]
-    public async Task A_client_is_known_by_the_name_of_its_secret_and_gone_when_that_is_taken_out()
+    public async Task Transport_identifies_a_client_by_its_secret_and_rejects_it_after_the_secret_is_revoked()
     {
-        await using var billing = UdpSystem.Start(hocon: Client(TestSecrets.Old));
-        await using var web = UdpSystem.Start(hocon: Client(TestSecrets.New));
-        var node = UdpSystem.Start(hocon: Node(("billing", TestSecrets.Old), ("web", TestSecrets.New)));
-        await Served(billing, node);
-        await Served(web, node);
-        Assert.Equal(("billing", "web"), ((await node.Peer(billing)).Client, (await node.Peer(web)).Client));
+        await using var billing = UdpSystem.Start(hocon: ClientHocon(TestSecrets.Old));
+        await using var web = UdpSystem.Start(hocon: ClientHocon(TestSecrets.New));
+        var node = UdpSystem.Start(hocon: NodeHocon(("billing", TestSecrets.Old), ("web", TestSecrets.New)));
+        await AssertServed(billing, node);
+        await AssertServed(web, node);
+        Assert.Equal(("billing", "web"), ((await node.GetPeerStatistics(billing)).Client, (await node.GetPeerStatistics(web)).Client));
         await node.Crash();
-        await using var again = UdpSystem.Start(node.Address.Port!.Value, Node(("web", TestSecrets.New)));
-        await Served(web, again);
-        billing.At(again, "recorder").Tell(Message);
-        await UdpSystem.Until(() => again.Statistics().Result.WrongKey + again.Statistics().Result.Forged > 3, "the revoked client is rejected");
-        Assert.DoesNotContain((await again.Statistics()).Peers, p => p.Client == "billing");
-        Assert.Empty(again.Received);
+        await using var restarted = UdpSystem.Start(node.Address.Port!.Value, NodeHocon(("web", TestSecrets.New)));
+        await AssertServed(web, restarted);
+        billing.SelectActor(restarted, "recorder").Tell(Message);
+        await UdpSystem.Until(() => restarted.Statistics().Result.WrongKey + restarted.Statistics().Result.Forged > 3, "the revoked client is rejected");
+        Assert.DoesNotContain((await restarted.Statistics()).Peers, p => p.Client == "billing");
+        Assert.Empty(restarted.Received);
     }
 
     // A key ID is a single byte, so many of the 200 clients share an ID.
     [Fact]
-    public async Task Two_hundred_clients_with_few_key_ids_are_told_apart()
+    public async Task Transport_distinguishes_clients_whose_secrets_have_the_same_key_ID()
     {
-        var clients = Enumerable.Range(0, 200).Select(i => (Name: $"client-{i}", Secret: Secrets.New())).ToArray();
+        var clients = Enumerable.Range(0, 200).Select(i => (Name: $"client-{i}", Secret: Secrets.Generate())).ToArray();
         var ring = new KeyRing([TestSecrets.Members], clients);
-        var crowded = ring.Clients.Where(c => ring.WithId(c.Keys[0].Id).Length > 1).ToArray();
-        output.WriteLine($"{crowded.Length} clients share a key ID with another client");
-        Assert.True(crowded.Length > 20);
-        await using var node = UdpSystem.Start(hocon: Node(clients));
-        var most = crowded.GroupBy(c => c.Keys[0].Id).MaxBy(g => g.Count())!;
-        foreach (var owner in most)
+        var colliding = ring.Clients.Where(c => ring.FindById(c.Keys[0].Id).Length > 1).ToArray();
+        output.WriteLine($"{colliding.Length} clients share a key ID with another client");
+        Assert.True(colliding.Length > 20);
+        await using var node = UdpSystem.Start(hocon: NodeHocon(clients));
+        var largestCollision = colliding.GroupBy(c => c.Keys[0].Id).MaxBy(g => g.Count())!;
+        foreach (var owner in largestCollision)
         {
-            await using var client = UdpSystem.Start(hocon: Client(clients.Single(c => c.Name == owner.Name).Secret));
-            await Served(client, node);
-            Assert.Equal(owner.Name, (await node.Peer(client)).Client);
+            await using var client = UdpSystem.Start(hocon: ClientHocon(clients.Single(c => c.Name == owner.Name).Secret));
+            await AssertServed(client, node);
+            Assert.Equal(owner.Name, (await node.GetPeerStatistics(client)).Client);
         }
         Assert.Equal(0, (await node.Statistics()).InternalErrors);
     }
@@ -51,15 +51,15 @@ public class ClientSecretTests(ITestOutputHelper output)
     // The attacker uses its own valid secret and the address of the victim. It first forges packets for the victim's session and
     // then attempts a handshake to replace that session.
     [Fact]
-    public async Task One_client_forges_nothing_of_another_and_does_not_take_its_place()
+    public async Task Client_cannot_forge_packets_for_or_replace_the_session_of_another_client()
     {
-        var log = new LogOf();
+        var log = new CapturedLog();
         await using var node = UdpSystem.Start(
-            hocon: log.Config + Node(("victim", TestSecrets.Old), ("attacker", TestSecrets.New))
+            hocon: log.Config + NodeHocon(("victim", TestSecrets.Old), ("attacker", TestSecrets.New))
         );
         byte[]? sent = null;
-        await using var victim = UdpSystem.Start(hocon: Client(TestSecrets.Old));
-        await victim.Fault(
+        await using var victim = UdpSystem.Start(hocon: ClientHocon(TestSecrets.Old));
+        await victim.SetFault(
             node,
             new LinkFault
             {
@@ -71,17 +71,17 @@ public class ClientSecretTests(ITestOutputHelper output)
                 },
             }
         );
-        await Served(victim, node);
+        await AssertServed(victim, node);
         await UdpSystem.Until(() => sent is not null, "a data packet from the victim");
         Assert.True(DatagramHeader.TryParse(sent, out var header));
-        var ring = SealTests.Ring(TestSecrets.New);
-        using (var seal = SealTests.Session(ring, SealTests.NewAgreement()))
+        var ring = SealTests.CreateKeyRing(TestSecrets.New);
+        using (var seal = SealTests.CreateSessionSeal(ring, SealTests.NewAgreement()))
         {
             for (var i = 1; i <= 50; i++)
             {
                 var forged = new byte[100];
                 DatagramHeader.Direct(DatagramKind.Data, header.Token, header.Number + 1_000 + i).Write(forged);
-                seal.Close(forged);
+                seal.Seal(forged);
                 await victim.Manage(new Inject(node.Address, forged));
             }
         }
@@ -89,7 +89,7 @@ public class ClientSecretTests(ITestOutputHelper output)
 
         var handshake = new HandshakeSeal(ring);
         ulong cookie = 0;
-        await node.Fault(
+        await node.SetFault(
             victim,
             new LinkFault
             {
@@ -108,17 +108,17 @@ public class ClientSecretTests(ITestOutputHelper output)
         );
         using var pair = new KeyPair();
         var hello = new Hello(77, 78, 0, 0, 65_536, $"{victim.Address}") { Key = pair.Public }.WithDigest();
-        await victim.Manage(new Inject(node.Address, SecrecyTests.Datagram(handshake, DatagramKind.Hello, hello)));
+        await victim.Manage(new Inject(node.Address, SecrecyTests.CreateHandshakeDatagram(handshake, DatagramKind.Hello, hello)));
         await UdpSystem.Until(() => cookie != 0, "a Retry with a cookie");
         await victim.Manage(
-            new Inject(node.Address, SecrecyTests.Datagram(handshake, DatagramKind.Hello, hello with { Cookie = cookie }))
+            new Inject(node.Address, SecrecyTests.CreateHandshakeDatagram(handshake, DatagramKind.Hello, hello with { Cookie = cookie }))
         );
         await UdpSystem.Until(
             () => log.Lines.Any(l => l.Contains("(authenticated as: attacker)", StringComparison.Ordinal)),
             "the node logs that it rejected the attacker's handshake"
         );
-        await Served(victim, node);
-        Assert.Equal((1, "victim"), ((await node.Peer(victim)).Sessions, (await node.Peer(victim)).Client));
+        await AssertServed(victim, node);
+        Assert.Equal((1, "victim"), ((await node.GetPeerStatistics(victim)).Sessions, (await node.GetPeerStatistics(victim)).Client));
     }
 
     // The peer claims an Akka address that differs from its UDP source address. If the claim were accepted, Akka would treat the
@@ -126,14 +126,14 @@ public class ClientSecretTests(ITestOutputHelper output)
     [Theory]
     [InlineData(TestSecrets.Members)]
     [InlineData(TestSecrets.Old)]
-    public async Task Nobody_calls_itself_by_an_address_that_it_does_not_receive_at(string secret)
+    public async Task Handshake_rejects_a_peer_that_claims_an_address_other_than_its_source_address(string secret)
     {
-        var log = new LogOf();
-        await using var node = UdpSystem.Start(hocon: log.Config + Node(("billing", TestSecrets.Old)));
-        await using var other = UdpSystem.Start(hocon: Client(TestSecrets.Old));
-        await Served(other, node);
-        var handshake = new HandshakeSeal(SealTests.Ring(secret));
-        using var liar = new System.Net.Sockets.UdpClient(new System.Net.IPEndPoint(System.Net.IPAddress.Loopback, 0));
+        var log = new CapturedLog();
+        await using var node = UdpSystem.Start(hocon: log.Config + NodeHocon(("billing", TestSecrets.Old)));
+        await using var other = UdpSystem.Start(hocon: ClientHocon(TestSecrets.Old));
+        await AssertServed(other, node);
+        var handshake = new HandshakeSeal(SealTests.CreateKeyRing(secret));
+        using var impostor = new System.Net.Sockets.UdpClient(new System.Net.IPEndPoint(System.Net.IPAddress.Loopback, 0));
         using var pair = new KeyPair();
         foreach (
             var name in (string[])[$"{other.Address}", "akka.udp://test@10.1.2.3:5", "akka.udp://test@127.0.0.1", "nonsense"]
@@ -142,15 +142,15 @@ public class ClientSecretTests(ITestOutputHelper output)
             var hello = new Hello(77, 78, 0, 0, 65_536, name) { Key = pair.Public }.WithDigest();
             for (var i = 0; i < 2; i++)
             {
-                await liar.SendAsync(
-                    SecrecyTests.Datagram(handshake, DatagramKind.Hello, hello),
+                await impostor.SendAsync(
+                    SecrecyTests.CreateHandshakeDatagram(handshake, DatagramKind.Hello, hello),
                     "127.0.0.1",
                     node.Address.Port!.Value
                 );
                 if (i == 1)
                     break;
-                var answer = (await liar.ReceiveAsync().WaitAsync(UdpSystem.Timeout)).Buffer;
-                Assert.Equal(DatagramError.None, DatagramHeader.TryRead(answer, handshake, out var header, out var payload));
+                var response = (await impostor.ReceiveAsync().WaitAsync(UdpSystem.Timeout)).Buffer;
+                Assert.Equal(DatagramError.None, DatagramHeader.TryRead(response, handshake, out var header, out var payload));
                 // A HelloAck here would mean that the previous false address was accepted.
                 Assert.Equal(DatagramKind.Retry, header.Kind);
                 Assert.True(Hello.TryRead(payload, out var retry));
@@ -158,23 +158,23 @@ public class ClientSecretTests(ITestOutputHelper output)
             }
         }
         await UdpSystem.Until(() => node.Statistics().Result.MessagesRefused >= 4, "all false addresses are rejected");
-        Assert.Equal(1, (await node.Peer(other)).Sessions);
+        Assert.Equal(1, (await node.GetPeerStatistics(other)).Sessions);
         Assert.Single((await node.Statistics()).Peers, p => p.Connected);
     }
 
     internal static Frame Message => new((byte[])[7]);
 
-    internal static Task Served(UdpSystem client, UdpSystem node) => UdpSystem.AskUntilAnswered(Echo(client, node), Message);
+    internal static Task AssertServed(UdpSystem client, UdpSystem node) => UdpSystem.AskUntilResponse(ResolveEcho(client, node), Message);
 
-    internal static IActorRef Echo(UdpSystem client, UdpSystem node) =>
+    internal static IActorRef ResolveEcho(UdpSystem client, UdpSystem node) =>
         ((ExtendedActorSystem)client.System).Provider.ResolveActorRef($"{node.Address}/user/echo");
 
-    internal static string Client(string secret, string host = "127.0.0.1") =>
-        Frames + SealedSystemTests.Members(secret) + $"akka.remote.firecloud-udp.hostname = \"{host}\"\n";
+    internal static string ClientHocon(string secret, string host = "127.0.0.1") =>
+        FrameSerializerHocon + SealedSystemTests.SecretsHocon(secret) + $"akka.remote.firecloud-udp.hostname = \"{host}\"\n";
 
-    internal static string Node(params (string Name, string Secret)[] clients) =>
-        Frames
-        + SealedSystemTests.Members(TestSecrets.Members)
+    internal static string NodeHocon(params (string Name, string Secret)[] clients) =>
+        FrameSerializerHocon
+        + SealedSystemTests.SecretsHocon(TestSecrets.Members)
         + $$"""
             akka.remote.firecloud-udp {
               client-secrets = [{{string.Join(", ", clients.Select(c => $"{{ name = \"{c.Name}\", secret = \"{c.Secret}\" }}"))}}]
@@ -184,7 +184,7 @@ public class ClientSecretTests(ITestOutputHelper output)
 
             """;
 
-    private const string Frames = """
+    private const string FrameSerializerHocon = """
         akka.actor.serializers.firecloud = "Firecloud.Transport.FrameSerializer, Firecloud.Transport"
         akka.actor.serialization-bindings { "Firecloud.Transport.Frame, Firecloud.Transport" = firecloud }
 

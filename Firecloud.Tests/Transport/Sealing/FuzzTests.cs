@@ -10,7 +10,7 @@ namespace Firecloud.Tests.Transport.Sealing;
 public class FuzzTests(ITestOutputHelper output)
 {
     [Fact]
-    public void Random_and_altered_datagrams_do_not_pass_and_do_not_throw() => Fuzz(datagrams: 50_000);
+    public void Parsers_reject_random_and_altered_datagrams_without_throwing() => Fuzz(datagrams: 50_000);
 
     [Fact]
     [Trait("Category", "Soak")]
@@ -21,36 +21,36 @@ public class FuzzTests(ITestOutputHelper output)
         var seed = Environment.TickCount;
         output.WriteLine($"seed {seed}");
         var random = new Random(seed);
-        var ring = SealTests.Ring(TestSecrets.Members);
+        var ring = SealTests.CreateKeyRing(TestSecrets.Members);
         var handshake = new HandshakeSeal(ring);
-        using var sender = SealTests.Session(ring, SealTests.NewAgreement());
-        using var receiver = SealTests.Session(ring, SealTests.NewAgreement().Turned());
-        var guard = new MessageGuard(new MessageRights(["/user/a"], [739], []), new Akka.Actor.Address("akka.udp", "s", "h", 1));
-        var real = Enumerable.Range(0, 8).Select(i => Real(i % 2 == 0 ? handshake : sender, i)).ToArray();
-        var (buffer, passed) = (new byte[600], 0);
+        using var sender = SealTests.CreateSessionSeal(ring, SealTests.NewAgreement());
+        using var receiver = SealTests.CreateSessionSeal(ring, SealTests.NewAgreement().Reverse());
+        var guard = new MessageGuard(new MessagePermissions(["/user/a"], [739], []), new Akka.Actor.Address("akka.udp", "s", "h", 1));
+        var valid = Enumerable.Range(0, 8).Select(i => CreateValidDatagram(i % 2 == 0 ? handshake : sender, i)).ToArray();
+        var (buffer, accepted) = (new byte[600], 0);
         for (var i = 0; i < datagrams; i++)
         {
-            var datagram = i % 2 == 0 ? Noise(random, buffer) : Altered(random, real[random.Next(real.Length)], buffer);
+            var datagram = i % 2 == 0 ? CreateRandomDatagram(random, buffer) : CreateAlteredDatagram(random, valid[random.Next(valid.Length)], buffer);
             Hello.TryRead(datagram, out _);
             guard.Check(datagram);
             if (!DatagramHeader.TryParse(datagram, out var header))
                 continue;
             ISeal seal = header.Kind == DatagramKind.Data ? receiver : handshake;
             if (DatagramHeader.TryRead(datagram, seal, out _, out _) == DatagramError.None)
-                passed++;
+                accepted++;
         }
-        Assert.Equal(0, passed);
+        Assert.Equal(0, accepted);
     }
 
-    private static byte[] Real(ISeal seal, int number)
+    private static byte[] CreateValidDatagram(ISeal seal, int number)
     {
         var datagram = new byte[300];
         DatagramHeader.Direct(seal is HandshakeSeal ? DatagramKind.Hello : DatagramKind.Data, 5, number).Write(datagram);
-        seal.Close(datagram);
+        seal.Seal(datagram);
         return datagram;
     }
 
-    private static Span<byte> Noise(Random random, byte[] buffer)
+    private static Span<byte> CreateRandomDatagram(Random random, byte[] buffer)
     {
         var datagram = buffer.AsSpan(0, random.Next(buffer.Length));
         random.NextBytes(datagram);
@@ -59,13 +59,13 @@ public class FuzzTests(ITestOutputHelper output)
         return datagram;
     }
 
-    private static Span<byte> Altered(Random random, byte[] real, byte[] buffer)
+    private static Span<byte> CreateAlteredDatagram(Random random, byte[] valid, byte[] buffer)
     {
-        real.CopyTo(buffer, 0);
-        var length = random.Next(8) == 0 ? random.Next(real.Length) : real.Length;
+        valid.CopyTo(buffer, 0);
+        var length = random.Next(8) == 0 ? random.Next(valid.Length) : valid.Length;
         // The mutation skips the first three bytes, because byte 2, the hops field, is not authenticated.
-        var at = random.Next(3, real.Length);
-        buffer[at] ^= (byte)random.Next(1, 256);
+        var offset = random.Next(3, valid.Length);
+        buffer[offset] ^= (byte)random.Next(1, 256);
         return buffer.AsSpan(0, length);
     }
 }

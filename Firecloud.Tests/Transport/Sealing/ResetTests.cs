@@ -13,25 +13,25 @@ namespace Firecloud.Tests.Transport.Sealing;
 
 public class ResetTests(ITestOutputHelper output)
 {
-    private static readonly TimeSpan Patience = UdpSystem.Timeout;
-    private static readonly string Sealed = SealedSystemTests.Members(TestSecrets.Members);
+    private static readonly TimeSpan Timeout = UdpSystem.Timeout;
+    private static readonly string SecretHocon = SealedSystemTests.SecretsHocon(TestSecrets.Members);
 
     // The attacker copies the packets from A to B and sends them to C. C responds with an authentic Reset that refers to the
     // session between A and B.
     [Theory]
     [InlineData(true)]
     [InlineData(false)]
-    public async Task A_reset_that_another_node_was_made_to_send_ends_no_session(bool isSealed)
+    public async Task Session_survives_a_Reset_that_a_third_node_was_tricked_into_sending(bool isSealed)
     {
-        var hocon = isSealed ? Sealed : "";
+        var hocon = isSealed ? SecretHocon : "";
         await using var a = UdpSystem.Start(hocon: hocon);
         await using var b = UdpSystem.Start(hocon: hocon);
         await using var c = UdpSystem.Start(hocon: hocon);
-        await a.TalkWith(b);
-        await a.TalkWith(c);
-        var (resets, ended) = (new ConcurrentQueue<byte[]>(), await UnreachableTo(a));
+        await a.PingBothDirections(b);
+        await a.PingBothDirections(c);
+        var (resets, unreachableEvents) = (new ConcurrentQueue<byte[]>(), await SubscribeToUnreachable(a));
         // The attacker delivers the Reset from C to A with the source address of B.
-        await c.Fault(
+        await c.SetFault(
             a,
             new LinkFault
             {
@@ -46,8 +46,8 @@ public class ResetTests(ITestOutputHelper output)
             }
         );
         // Delay the acknowledgements from B, so that the packets from A are still in flight when the Reset arrives.
-        await b.Fault(a, new LinkFault { Delay = TimeSpan.FromMilliseconds(20) });
-        await a.Fault(
+        await b.SetFault(a, new LinkFault { Delay = TimeSpan.FromMilliseconds(20) });
+        await a.SetFault(
             b,
             new LinkFault
             {
@@ -61,15 +61,15 @@ public class ResetTests(ITestOutputHelper output)
         );
         for (var i = 0; i < 2_000; i++)
         {
-            a.At(b, "recorder").Tell(i);
+            a.SelectActor(b, "recorder").Tell(i);
             if (i % 20 == 0)
                 await UdpSystem.Until(() => b.Received.Count > i, "the previous messages");
         }
         await UdpSystem.Until(() => b.Received.Count == 2_000, "2,000 messages");
         await UdpSystem.Until(() => resets.Count > 20, "resets from C");
         Assert.Equal(Enumerable.Range(0, 2_000).Cast<object>(), b.Received);
-        Assert.Empty(ended);
-        Assert.Equal((1, 1), ((await a.Peer(b)).Sessions, (await b.Peer(a)).Sessions));
+        Assert.Empty(unreachableEvents);
+        Assert.Equal((1, 1), ((await a.GetPeerStatistics(b)).Sessions, (await b.GetPeerStatistics(a)).Sessions));
         output.WriteLine($"C sent {resets.Count} authentic Resets");
     }
 
@@ -78,35 +78,35 @@ public class ResetTests(ITestOutputHelper output)
     [Theory]
     [InlineData(true)]
     [InlineData(false)]
-    public async Task A_peer_that_started_again_is_noticed_by_its_own_answer(bool isSealed)
+    public async Task Transport_detects_a_restarted_peer_from_its_response_and_opens_a_new_session(bool isSealed)
     {
-        var hocon = isSealed ? Sealed : "";
+        var hocon = isSealed ? SecretHocon : "";
         // Only A sends requests, so A can detect the restart only from the responses to its own packets.
         await using var a = UdpSystem.Start(hocon: hocon);
         var b = UdpSystem.Start(hocon: hocon);
-        await a.TalkWith(b);
+        await a.PingBothDirections(b);
         await b.Crash();
-        await using var again = UdpSystem.Start(b.Address.Port!.Value, hocon);
-        var took = await a.AskUntilAnswered(again, Patience);
-        Assert.Equal(2, (await a.Peer(again)).Sessions);
-        output.WriteLine($"The restarted peer responded after {took.TotalMilliseconds:0} ms");
+        await using var restarted = UdpSystem.Start(b.Address.Port!.Value, hocon);
+        var elapsed = await a.AskUntilResponse(restarted, Timeout);
+        Assert.Equal(2, (await a.GetPeerStatistics(restarted)).Sessions);
+        output.WriteLine($"The restarted peer responded after {elapsed.TotalMilliseconds:0} ms");
     }
 
     // The peer keeps its boot ID, but has closed the session, and its Bye frame was lost.
     [Fact]
-    public async Task A_session_that_the_peer_ended_without_being_heard_ends_here_too()
+    public async Task Transport_replaces_a_session_that_the_peer_closed_when_the_Bye_frame_was_lost()
     {
-        await using var a = UdpSystem.Start(hocon: Sealed);
-        await using var b = UdpSystem.Start(hocon: Sealed);
-        await a.TalkWith(b);
-        await a.Fault(b, new LinkFault { DropIn = 1 });
-        await b.Fault(a, new LinkFault { DropIn = 1 });
+        await using var a = UdpSystem.Start(hocon: SecretHocon);
+        await using var b = UdpSystem.Start(hocon: SecretHocon);
+        await a.PingBothDirections(b);
+        await a.SetFault(b, new LinkFault { DropIn = 1 });
+        await b.SetFault(a, new LinkFault { DropIn = 1 });
         await b.Manage(new RenewSession(a.Address));
-        await a.Fault(b, null);
+        await a.SetFault(b, null);
         // Drop the Hellos from B, so that A can detect the closed session only from the responses to its own packets.
-        await b.Fault(a, new LinkFault { Tap = d => d[1] != (byte)DatagramKind.Hello });
-        await a.AskUntilAnswered(b, Patience);
-        Assert.True((await a.Peer(b)).Sessions >= 2);
+        await b.SetFault(a, new LinkFault { Tap = d => d[1] != (byte)DatagramKind.Hello });
+        await a.AskUntilResponse(b, Timeout);
+        Assert.True((await a.GetPeerStatistics(b)).Sessions >= 2);
     }
 
     // B is down. The attacker forwards the Hellos from A to C and returns the responses with the source address of B. A must
@@ -114,17 +114,17 @@ public class ResetTests(ITestOutputHelper output)
     [Theory]
     [InlineData("127.0.0.1")]
     [InlineData("localhost")]
-    public async Task Another_node_that_answers_in_a_peers_place_gets_no_session(string name)
+    public async Task Handshake_fails_when_a_node_other_than_the_intended_peer_responds(string name)
     {
-        await using var a = UdpSystem.Start(hocon: Sealed);
-        await using var c = UdpSystem.Start(hocon: Sealed + $"akka.remote.firecloud-udp.hostname = {name}\n");
-        await a.TalkWith(c);
+        await using var a = UdpSystem.Start(hocon: SecretHocon);
+        await using var c = UdpSystem.Start(hocon: SecretHocon + $"akka.remote.firecloud-udp.hostname = {name}\n");
+        await a.PingBothDirections(c);
         var port = c.Address.Port!.Value;
-        using var middle = new UdpClient(new IPEndPoint(IPAddress.Parse("127.0.0.2"), port));
-        var answers = new ConcurrentQueue<byte[]>();
-        var ended = await UnreachableTo(a, c);
+        using var attacker = new UdpClient(new IPEndPoint(IPAddress.Parse("127.0.0.2"), port));
+        var responses = new ConcurrentQueue<byte[]>();
+        var unreachableEvents = await SubscribeToUnreachable(a, c);
         // The attacker intercepts the handshake responses from C and resends them to A from its own address.
-        await c.Fault(
+        await c.SetFault(
             a,
             new LinkFault
             {
@@ -132,8 +132,8 @@ public class ResetTests(ITestOutputHelper output)
                 {
                     if (d[1] is not ((byte)DatagramKind.Retry or (byte)DatagramKind.HelloAck))
                         return true;
-                    answers.Enqueue(d);
-                    middle.Send(d, d.Length, "127.0.0.1", a.Address.Port!.Value);
+                    responses.Enqueue(d);
+                    attacker.Send(d, d.Length, "127.0.0.1", a.Address.Port!.Value);
                     return false;
                 },
             }
@@ -144,7 +144,7 @@ public class ResetTests(ITestOutputHelper output)
             try
             {
                 while (true)
-                    await a.Manage(new Inject(c.Address, (await middle.ReceiveAsync(stop.Token)).Buffer));
+                    await a.Manage(new Inject(c.Address, (await attacker.ReceiveAsync(stop.Token)).Buffer));
             }
             catch (OperationCanceledException)
             {
@@ -153,16 +153,16 @@ public class ResetTests(ITestOutputHelper output)
         });
         var target = new Address("akka.udp", "test", "127.0.0.2", port);
         a.System.ActorSelection($"{target}/user/echo").Tell("hi");
-        await UdpSystem.Until(() => answers.Any(d => d[1] == (byte)DatagramKind.HelloAck), "C responds to the redirected Hello");
-        await a.TalkWith(c);
-        Assert.Empty(ended);
-        Assert.Equal((1, 1), ((await a.Peer(c)).Sessions, (await c.Peer(a)).Sessions));
+        await UdpSystem.Until(() => responses.Any(d => d[1] == (byte)DatagramKind.HelloAck), "C responds to the redirected Hello");
+        await a.PingBothDirections(c);
+        Assert.Empty(unreachableEvents);
+        Assert.Equal((1, 1), ((await a.GetPeerStatistics(c)).Sessions, (await c.GetPeerStatistics(a)).Sessions));
         Assert.All((await a.Statistics()).Peers.Where(p => p.EndPoint == $"127.0.0.2:{port}"), p => Assert.False(p.Connected));
         await stop.CancelAsync();
         await relay;
     }
 
-    private static Task<ConcurrentQueue<object>> UnreachableTo(params UdpSystem[] systems)
+    private static Task<ConcurrentQueue<object>> SubscribeToUnreachable(params UdpSystem[] systems)
     {
         var seen = new ConcurrentQueue<object>();
         foreach (var system in systems)

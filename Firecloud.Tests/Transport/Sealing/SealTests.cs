@@ -9,24 +9,24 @@ namespace Firecloud.Tests.Transport.Sealing;
 
 public class SealTests
 {
-    private const string Old = TestSecrets.Old;
-    private const string New = TestSecrets.New;
+    private const string OldSecret = TestSecrets.Old;
+    private const string NewSecret = TestSecrets.New;
 
     // Validates the reference implementations against test case 1 of RFC 5869 (appendix A) and test case 16 of the GCM
     // specification (McGrew and Viega).
     [Fact]
-    public void The_slow_versions_give_the_published_results()
+    public void ReferenceCrypto_matches_the_published_HKDF_and_GCM_test_vectors()
     {
-        var root = SlowCrypto.Extract(
+        var root = ReferenceCrypto.Extract(
             Convert.FromHexString("000102030405060708090a0b0c"),
             [.. Enumerable.Repeat((byte)0x0b, 22)]
         );
         Assert.Equal("077709362C2E32DF0DDC3F0DC47BBA6390B6C73BB50F9C3122EC844AD7C2B3E5", Convert.ToHexString(root));
         Assert.Equal(
             "3CB25F25FAACD57A90434F64D0362F2A2D2D0A90CF1A5A4C5DB02D56ECC4C5BF34007208D5B887185865",
-            Convert.ToHexString(SlowCrypto.Expand(root, Convert.FromHexString("f0f1f2f3f4f5f6f7f8f9"), 42))
+            Convert.ToHexString(ReferenceCrypto.Expand(root, Convert.FromHexString("f0f1f2f3f4f5f6f7f8f9"), 42))
         );
-        var (text, tag) = SlowCrypto.Gcm(
+        var (text, tag) = ReferenceCrypto.Gcm(
             Convert.FromHexString("feffe9928665731c6d6a8f9467308308feffe9928665731c6d6a8f9467308308"),
             Convert.FromHexString("cafebabefacedbaddecaf888"),
             Convert.FromHexString("feedfacedeadbeeffeedfacedeadbeefabaddad2"),
@@ -44,14 +44,14 @@ public class SealTests
     [InlineData(SessionSeal.PacketsPerKey - 1)]
     [InlineData(SessionSeal.PacketsPerKey)]
     [InlineData(3 * SessionSeal.PacketsPerKey)]
-    public void An_agreed_sessions_packets_are_AES_GCM_under_HKDF_of_secret_agreement_and_digests(long number)
+    public void SessionSeal_uses_AES_GCM_with_a_key_derived_from_the_secret_the_key_exchange_and_both_digests(long number)
     {
         byte[] Bytes(int from) => [.. Enumerable.Range(from, 32).Select(i => (byte)i)];
-        var agreement = new Agreement(Bytes(1), Bytes32.From(Bytes(50)), Bytes32.From(Bytes(100)));
-        var ring = Ring(Old);
+        var agreement = new KeyAgreement(Bytes(1), Bytes32.From(Bytes(50)), Bytes32.From(Bytes(100)));
+        var ring = CreateKeyRing(OldSecret);
         using var seal = new SessionSeal(ring.Members[0], agreement);
-        using var receiver = new SessionSeal(ring.Members[0], agreement.Turned());
-        var root = SlowCrypto.Extract("firecloud-udp 1"u8.ToArray(), Encoding.UTF8.GetBytes(Old));
+        using var receiver = new SessionSeal(ring.Members[0], agreement.Reverse());
+        var root = ReferenceCrypto.Extract("firecloud-udp 1"u8.ToArray(), Encoding.UTF8.GetBytes(OldSecret));
         byte[] info =
         [
             .. "firecloud-udp session 1"u8,
@@ -59,48 +59,48 @@ public class SealTests
             .. Bytes(100),
             .. BitConverter.GetBytes(number / SessionSeal.PacketsPerKey),
         ];
-        var key = SlowCrypto.Expand(SlowCrypto.Extract(root, Bytes(1)), info, 32);
-        var datagram = Datagram(50, number);
-        var sent = Sealed(seal, datagram);
-        Assert.Equal(SlowCrypto.Expand(root, "firecloud-udp key id"u8.ToArray(), 1)[0], sent[3]);
+        var key = ReferenceCrypto.Expand(ReferenceCrypto.Extract(root, Bytes(1)), info, 32);
+        var datagram = CreateDatagram(50, number);
+        var sent = SealCopy(seal, datagram);
+        Assert.Equal(ReferenceCrypto.Expand(root, "firecloud-udp key id"u8.ToArray(), 1)[0], sent[3]);
         var header = sent[..24];
         header[2] = 0; // The hop count is not authenticated, because relays decrement it.
-        var (text, tag) = SlowCrypto.Gcm(key, [0, 0, 0, 0, .. BitConverter.GetBytes(number)], header, datagram[24..^16]);
+        var (text, tag) = ReferenceCrypto.Gcm(key, [0, 0, 0, 0, .. BitConverter.GetBytes(number)], header, datagram[24..^16]);
         Assert.Equal([.. sent[..24], .. text, .. tag], sent);
         Assert.Equal(DatagramError.None, receiver.Open(sent.ToArray()));
         // A peer that saw a different handshake digest or shared secret derives a different key.
         foreach (
-            var other in (Agreement[])
+            var other in (KeyAgreement[])
                 [
-                    new(Bytes(1), agreement.Theirs, Bytes32.From(Bytes(51))),
-                    new(Bytes(1), Bytes32.From(Bytes(99)), agreement.Mine),
-                    new(Bytes(2), agreement.Theirs, agreement.Mine),
+                    new(Bytes(1), agreement.PeerDigest, Bytes32.From(Bytes(51))),
+                    new(Bytes(1), Bytes32.From(Bytes(99)), agreement.LocalDigest),
+                    new(Bytes(2), agreement.PeerDigest, agreement.LocalDigest),
                 ]
         )
         {
-            using var stranger = new SessionSeal(ring.Members[0], other);
-            Assert.Equal(DatagramError.Forged, stranger.Open(sent.ToArray()));
+            using var mismatchedSeal = new SessionSeal(ring.Members[0], other);
+            Assert.Equal(DatagramError.Forged, mismatchedSeal.Open(sent.ToArray()));
         }
     }
 
     [Fact]
-    public void A_handshake_is_AES_GCM_under_HKDF_of_the_secret_and_no_nonce_comes_twice()
+    public void HandshakeSeal_uses_AES_GCM_with_a_key_derived_from_the_secret_and_unique_nonces()
     {
-        var seal = new HandshakeSeal(Ring(Old));
-        var key = SlowCrypto.Expand(
-            SlowCrypto.Extract("firecloud-udp 1"u8.ToArray(), Encoding.UTF8.GetBytes(Old)),
+        var seal = new HandshakeSeal(CreateKeyRing(OldSecret));
+        var key = ReferenceCrypto.Expand(
+            ReferenceCrypto.Extract("firecloud-udp 1"u8.ToArray(), Encoding.UTF8.GetBytes(OldSecret)),
             "firecloud-udp handshake"u8.ToArray(),
             32
         );
         var nonces = new HashSet<string>();
         for (var i = 0; i < 1_000; i++)
         {
-            var datagram = Datagram(40, 0, DatagramKind.Hello);
-            var sent = Sealed(i % 2 == 0 ? seal : new HandshakeSeal(Ring(Old)), datagram);
+            var datagram = CreateDatagram(40, 0, DatagramKind.Hello);
+            var sent = SealCopy(i % 2 == 0 ? seal : new HandshakeSeal(CreateKeyRing(OldSecret)), datagram);
             Assert.True(nonces.Add(Convert.ToHexString(sent[^28..^16])));
             if (i > 3)
                 continue;
-            var (text, tag) = SlowCrypto.Gcm(key, sent[^28..^16], sent[..24], datagram[24..^28]);
+            var (text, tag) = ReferenceCrypto.Gcm(key, sent[^28..^16], sent[..24], datagram[24..^28]);
             Assert.Equal([.. text, .. sent[^28..^16], .. tag], sent[24..]);
         }
     }
@@ -108,13 +108,13 @@ public class SealTests
     [Theory]
     [InlineData(true)]
     [InlineData(false)]
-    public void Any_bit_that_is_altered_is_noticed_but_for_the_hops(bool handshake)
+    public void Seal_detects_any_flipped_bit_outside_the_hops_field(bool handshake)
     {
-        var ring = Ring(New, Old);
-        ISeal sender = handshake ? new HandshakeSeal(ring) : Session(ring, NewAgreement());
-        ISeal receiver = handshake ? sender : Session(ring, NewAgreement().Turned());
-        var plain = Datagram(80, 5, handshake ? DatagramKind.Hello : DatagramKind.Data);
-        var sent = Sealed(sender, plain);
+        var ring = CreateKeyRing(NewSecret, OldSecret);
+        ISeal sender = handshake ? new HandshakeSeal(ring) : CreateSessionSeal(ring, NewAgreement());
+        ISeal receiver = handshake ? sender : CreateSessionSeal(ring, NewAgreement().Reverse());
+        var plain = CreateDatagram(80, 5, handshake ? DatagramKind.Hello : DatagramKind.Data);
+        var sent = SealCopy(sender, plain);
         for (var bit = 0; bit < sent.Length * 8; bit++)
         {
             if (bit / 8 == 2)
@@ -134,13 +134,13 @@ public class SealTests
     }
 
     [Fact]
-    public void Packets_open_once_in_any_order_across_a_change_of_keys()
+    public void SessionSeal_opens_each_packet_once_in_any_order_across_a_key_update()
     {
-        var ring = Ring(Old);
-        using var sender = Session(ring, NewAgreement());
-        using var receiver = Session(ring, NewAgreement().Turned());
+        var ring = CreateKeyRing(OldSecret);
+        using var sender = CreateSessionSeal(ring, NewAgreement());
+        using var receiver = CreateSessionSeal(ring, NewAgreement().Reverse());
         var first = SessionSeal.PacketsPerKey - 2_000;
-        var sent = Enumerable.Range(0, 4_000).Select(i => Sealed(sender, Datagram(20, first + i))).ToList();
+        var sent = Enumerable.Range(0, 4_000).Select(i => SealCopy(sender, CreateDatagram(20, first + i))).ToList();
         var order = Enumerable.Range(0, sent.Count).ToArray();
         new Random(4).Shuffle(order);
         foreach (var i in order)
@@ -149,121 +149,121 @@ public class SealTests
             Assert.Equal(DatagramError.Replayed, receiver.Open(sent[i].ToArray()));
         // A packet number far ahead, as after a very long partition, is accepted. An older packet number then falls outside the
         // replay window and is rejected.
-        Assert.Equal(DatagramError.None, receiver.Open(Sealed(sender, Datagram(20, 900 * SessionSeal.PacketsPerKey))));
-        Assert.Equal(DatagramError.Replayed, receiver.Open(Sealed(sender, Datagram(20, first - 1))));
+        Assert.Equal(DatagramError.None, receiver.Open(SealCopy(sender, CreateDatagram(20, 900 * SessionSeal.PacketsPerKey))));
+        Assert.Equal(DatagramError.Replayed, receiver.Open(SealCopy(sender, CreateDatagram(20, first - 1))));
     }
 
     [Fact]
-    public void Forgeries_take_no_number_and_do_not_stop_what_is_real()
+    public void SessionSeal_accepts_a_genuine_packet_after_a_forgery_with_the_same_packet_number()
     {
-        var ring = Ring(Old);
-        using var sender = Session(ring, NewAgreement());
-        using var receiver = Session(ring, NewAgreement().Turned());
+        var ring = CreateKeyRing(OldSecret);
+        using var sender = CreateSessionSeal(ring, NewAgreement());
+        using var receiver = CreateSessionSeal(ring, NewAgreement().Reverse());
         for (var number = 0; number < 3_000; number++)
         {
-            var real = Sealed(sender, Datagram(30, number));
+            var genuine = SealCopy(sender, CreateDatagram(30, number));
             if (number % 7 == 0)
             {
-                var forged = real.ToArray();
+                var forged = genuine.ToArray();
                 forged[30] ^= 1;
                 Assert.Equal(DatagramError.Forged, receiver.Open(forged));
             }
-            Assert.Equal(DatagramError.None, receiver.Open(real));
-            Assert.Equal(Datagram(30, number)[24..^16], real[24..^16]);
+            Assert.Equal(DatagramError.None, receiver.Open(genuine));
+            Assert.Equal(CreateDatagram(30, number)[24..^16], genuine[24..^16]);
         }
     }
 
     [Fact]
-    public void Directions_sessions_and_secrets_do_not_open_each_others_packets()
+    public void SessionSeal_rejects_packets_of_another_direction_session_or_secret()
     {
-        var ring = Ring(Old);
-        using var sender = Session(ring, NewAgreement());
-        Agreement[] others =
+        var ring = CreateKeyRing(OldSecret);
+        using var sender = CreateSessionSeal(ring, NewAgreement());
+        KeyAgreement[] others =
         [
             NewAgreement(),
-            NewAgreement(boot: 9).Turned(),
-            NewAgreement(number: 9).Turned(),
-            NewAgreement(peerBoot: 9).Turned(),
-            NewAgreement(peerNumber: 9).Turned(),
+            NewAgreement(boot: 9).Reverse(),
+            NewAgreement(number: 9).Reverse(),
+            NewAgreement(peerBoot: 9).Reverse(),
+            NewAgreement(peerNumber: 9).Reverse(),
         ];
         foreach (var other in others)
         {
-            using var receiver = Session(ring, other);
-            Assert.Equal(DatagramError.Forged, receiver.Open(Sealed(sender, Datagram(20, 1))));
+            using var receiver = CreateSessionSeal(ring, other);
+            Assert.Equal(DatagramError.Forged, receiver.Open(SealCopy(sender, CreateDatagram(20, 1))));
         }
-        using var stranger = Session(Ring(New), NewAgreement().Turned());
-        Assert.Equal(DatagramError.WrongKey, stranger.Open(Sealed(sender, Datagram(20, 1))));
-        var plain = Datagram(20, 1);
-        ChecksumSeal.Instance.Close(plain);
-        Assert.Equal(DatagramError.Unsealed, stranger.Open(plain));
-        Assert.Equal(DatagramError.WrongKey, ChecksumSeal.Instance.Open(Sealed(sender, Datagram(20, 1))));
+        using var mismatchedSeal = CreateSessionSeal(CreateKeyRing(NewSecret), NewAgreement().Reverse());
+        Assert.Equal(DatagramError.WrongKey, mismatchedSeal.Open(SealCopy(sender, CreateDatagram(20, 1))));
+        var plain = CreateDatagram(20, 1);
+        ChecksumSeal.Instance.Seal(plain);
+        Assert.Equal(DatagramError.Unsealed, mismatchedSeal.Open(plain));
+        Assert.Equal(DatagramError.WrongKey, ChecksumSeal.Instance.Open(SealCopy(sender, CreateDatagram(20, 1))));
     }
 
     [Fact]
-    public void Each_side_may_seal_with_another_secret_of_the_same_class_only()
+    public void SessionSeal_of_a_member_accepts_any_member_secret_but_no_client_secret()
     {
-        var (one, two) = (Ring(Old, New), Ring(New, Old));
+        var (one, two) = (CreateKeyRing(OldSecret, NewSecret), CreateKeyRing(NewSecret, OldSecret));
         using var a = new SessionSeal(one.Members[0], NewAgreement());
-        using var b = new SessionSeal(two.Members[0], NewAgreement().Turned());
-        using var client = new SessionSeal(two.Clients[0].Keys[0], NewAgreement().Turned());
-        Assert.Equal(DatagramError.None, b.Open(Sealed(a, Datagram(20, 1))));
-        Assert.Equal(DatagramError.None, a.Open(Sealed(b, Datagram(20, 1))));
-        Assert.Equal(DatagramError.WrongKey, a.Open(Sealed(client, Datagram(20, 2))));
-        Assert.Equal(DatagramError.WrongKey, client.Open(Sealed(a, Datagram(20, 2))));
+        using var b = new SessionSeal(two.Members[0], NewAgreement().Reverse());
+        using var client = new SessionSeal(two.Clients[0].Keys[0], NewAgreement().Reverse());
+        Assert.Equal(DatagramError.None, b.Open(SealCopy(a, CreateDatagram(20, 1))));
+        Assert.Equal(DatagramError.None, a.Open(SealCopy(b, CreateDatagram(20, 1))));
+        Assert.Equal(DatagramError.WrongKey, a.Open(SealCopy(client, CreateDatagram(20, 2))));
+        Assert.Equal(DatagramError.WrongKey, client.Open(SealCopy(a, CreateDatagram(20, 2))));
     }
 
     [Fact]
-    public void Ids_do_not_depend_on_the_order_and_clients_have_keys_of_their_own()
+    public void KeyRing_derives_order_independent_key_IDs_and_separate_client_keys()
     {
-        var (one, two) = (Ring(Old, New), Ring(New, Old));
+        var (one, two) = (CreateKeyRing(OldSecret, NewSecret), CreateKeyRing(NewSecret, OldSecret));
         Assert.Equal(one.Members[0].Id, two.Members[1].Id);
         Assert.Equal(4, one.Keys.Count);
         var clients = Assert.Single(one.Clients).Keys;
-        Assert.All(clients, key => Assert.Contains(key, one.WithId(key.Id).ToArray()));
-        Assert.Equal(clients[0].Id, Ring(KeyRing.ClientSecret(Old)).Members[0].Id);
-        Assert.True(one.WithId(0).IsEmpty);
+        Assert.All(clients, key => Assert.Contains(key, one.FindById(key.Id).ToArray()));
+        Assert.Equal(clients[0].Id, CreateKeyRing(KeyRing.DeriveClientSecret(OldSecret)).Members[0].Id);
+        Assert.True(one.FindById(0).IsEmpty);
         Assert.DoesNotContain("Root", $"{one.Members[0]}", StringComparison.Ordinal);
     }
 
     [Fact]
-    public void Two_secrets_with_one_id_are_refused_at_start()
+    public void KeyRing_rejects_duplicate_secrets_and_member_secrets_with_the_same_key_ID()
     {
-        var first = Ring(Old).Members[0].Id;
-        var same = Enumerable.Range(0, 10_000).Select(i => $"another secret {i:D5}").First(s => IdOf(s) == first);
+        var first = CreateKeyRing(OldSecret).Members[0].Id;
+        var collidingSecret = Enumerable.Range(0, 10_000).Select(i => $"another secret {i:D5}").First(s => ComputeKeyId(s) == first);
         Assert.Contains(
             "have the same key ID (a 1 in 255 chance)",
-            Assert.Throws<ConfigurationException>(() => Ring(Old, same)).Message,
+            Assert.Throws<ConfigurationException>(() => CreateKeyRing(OldSecret, collidingSecret)).Message,
             StringComparison.Ordinal
         );
         Assert.Contains(
             "are the same secret",
-            Assert.Throws<ConfigurationException>(() => Ring(Old, Old)).Message,
+            Assert.Throws<ConfigurationException>(() => CreateKeyRing(OldSecret, OldSecret)).Message,
             StringComparison.Ordinal
         );
         Assert.Contains(
             "are the same secret",
-            Assert.Throws<ConfigurationException>(() => new KeyRing([Old], [(KeyRing.Unnamed, Old)])).Message,
+            Assert.Throws<ConfigurationException>(() => new KeyRing([OldSecret], [(KeyRing.DefaultClientName, OldSecret)])).Message,
             StringComparison.Ordinal
         );
     }
 
     [Fact]
-    public void The_replay_window_takes_each_of_at_least_4096_numbers_once()
+    public void ReplayWindow_accepts_each_packet_number_once_within_a_window_of_at_least_4096()
     {
         Assert.True(ReplayWindow.Size >= 4_096);
         for (var seed = 0; seed < 20; seed++)
         {
-            var (random, window, taken, highest) = (new Random(seed), new ReplayWindow(), new HashSet<long>(), -1L);
+            var (random, window, received, highest) = (new Random(seed), new ReplayWindow(), new HashSet<long>(), -1L);
             for (var i = 0; i < 20_000; i++)
             {
                 var jump = random.Next(200) == 0 ? random.Next(3 * ReplayWindow.Size) : random.Next(8);
                 var number = Math.Max(0, highest + jump - (random.Next(2) * random.Next(ReplayWindow.Size + 100)));
-                var expected = number > highest - ReplayWindow.Size && !taken.Contains(number);
+                var expected = number > highest - ReplayWindow.Size && !received.Contains(number);
                 Assert.True(window.IsNew(number) == expected, $"seed {seed}, step {i}: {number} after {highest}");
                 if (!expected)
                     continue;
-                window.Take(number);
-                taken.Add(number);
+                window.MarkReceived(number);
+                received.Add(number);
                 highest = Math.Max(highest, number);
                 Assert.Equal(highest, window.Highest);
             }
@@ -271,29 +271,29 @@ public class SealTests
     }
 
     [Fact]
-    public void Sealing_and_opening_allocate_nothing()
+    public void SessionSeal_seals_and_opens_without_allocating()
     {
-        var ring = Ring(Old);
-        using var sender = Session(ring, NewAgreement());
-        using var receiver = Session(ring, NewAgreement().Turned());
+        var ring = CreateKeyRing(OldSecret);
+        using var sender = CreateSessionSeal(ring, NewAgreement());
+        using var receiver = CreateSessionSeal(ring, NewAgreement().Reverse());
         var (datagram, number) = (new byte[1_200], 0);
-        void Once()
+        void ProcessDatagram()
         {
             DatagramHeader.Direct(DatagramKind.Data, 1, number++).Write(datagram);
-            sender.Close(datagram);
+            sender.Seal(datagram);
             if (receiver.Open(datagram) != DatagramError.None)
                 throw new InvalidOperationException("The receiver failed to open a valid datagram.");
         }
-        Assert.Equal(0, Garbage.BytesOf(1_000, Once));
+        Assert.Equal(0, Allocations.MeasureBytes(1_000, ProcessDatagram));
     }
 
     [Fact]
-    public void Refusing_a_flood_of_forgeries_allocates_nothing_in_proportion()
+    public void Seals_reject_forged_datagrams_without_allocating_per_datagram()
     {
-        var ring = Ring(Old);
+        var ring = CreateKeyRing(OldSecret);
         var handshake = new HandshakeSeal(ring);
-        using var session = Session(ring, NewAgreement());
-        void Once(int i)
+        using var session = CreateSessionSeal(ring, NewAgreement());
+        void ProcessDatagram(int i)
         {
             Span<byte> datagram = stackalloc byte[200];
             DatagramHeader.Direct(i % 2 == 0 ? DatagramKind.Hello : DatagramKind.Data, 1, i).Write(datagram);
@@ -301,35 +301,35 @@ public class SealTests
             Assert.True((i % 2 == 0 ? handshake : (ISeal)session).Open(datagram) == DatagramError.Forged);
         }
         for (var i = 0; i < 100; i++)
-            Once(i);
+            ProcessDatagram(i);
         var before = GC.GetAllocatedBytesForCurrentThread();
         for (var i = 0; i < 2_000; i++)
-            Once(i);
+            ProcessDatagram(i);
         // The tolerance covers one-time allocations by the runtime when it recompiles a hot loop.
         Assert.InRange(GC.GetAllocatedBytesForCurrentThread() - before, 0, 10_000);
     }
 
-    private static byte IdOf(string secret) =>
-        SlowCrypto.Expand(
-            SlowCrypto.Extract("firecloud-udp 1"u8.ToArray(), Encoding.UTF8.GetBytes(secret)),
+    private static byte ComputeKeyId(string secret) =>
+        ReferenceCrypto.Expand(
+            ReferenceCrypto.Extract("firecloud-udp 1"u8.ToArray(), Encoding.UTF8.GetBytes(secret)),
             "firecloud-udp key id"u8.ToArray(),
             1
         )[0];
 
-    internal static KeyRing Ring(params string[] members) =>
-        new(members, [.. members.Select(secret => (KeyRing.Unnamed, KeyRing.ClientSecret(secret)))]);
+    internal static KeyRing CreateKeyRing(params string[] members) =>
+        new(members, [.. members.Select(secret => (KeyRing.DefaultClientName, KeyRing.DeriveClientSecret(secret)))]);
 
-    internal static SessionSeal Session(KeyRing ring, Agreement agreement) => new(ring.Members[0], agreement);
+    internal static SessionSeal CreateSessionSeal(KeyRing ring, KeyAgreement agreement) => new(ring.Members[0], agreement);
 
     // Each seal needs its own instance, because disposing a seal clears the shared value.
-    internal static Agreement NewAgreement(ulong boot = 1, ulong number = 2, ulong peerBoot = 3, ulong peerNumber = 4) =>
+    internal static KeyAgreement NewAgreement(ulong boot = 1, ulong number = 2, ulong peerBoot = 3, ulong peerNumber = 4) =>
         new(
             [.. Enumerable.Repeat((byte)7, Bytes32.Size)],
             new Hello(boot, number, 0, 0, 1, "local").WithDigest().Digest,
             new Hello(peerBoot, peerNumber, 0, 0, 1, "peer").WithDigest().Digest
         );
 
-    private static byte[] Datagram(int payload, long number, DatagramKind kind = DatagramKind.Data)
+    private static byte[] CreateDatagram(int payload, long number, DatagramKind kind = DatagramKind.Data)
     {
         var datagram = new byte[24 + payload + (kind == DatagramKind.Data ? 16 : 28)];
         DatagramHeader.Direct(kind, 77, number).Write(datagram);
@@ -337,10 +337,10 @@ public class SealTests
         return datagram;
     }
 
-    private static byte[] Sealed(ISeal seal, byte[] datagram)
+    private static byte[] SealCopy(ISeal seal, byte[] datagram)
     {
         var copy = datagram.ToArray();
-        seal.Close(copy);
+        seal.Seal(copy);
         return copy;
     }
 }

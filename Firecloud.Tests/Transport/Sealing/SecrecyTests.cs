@@ -14,48 +14,48 @@ namespace Firecloud.Tests.Transport.Sealing;
 public class SecrecyTests
 {
     private const int HelloSize = DatagramHeader.Size + Hello.PaddedSize + Gcm.NonceSize + Gcm.TagSize;
-    private static readonly TimeSpan Patience = UdpSystem.Timeout;
-    private static readonly string Sealed = SealedSystemTests.Members(TestSecrets.Members);
+    private static readonly TimeSpan Timeout = UdpSystem.Timeout;
+    private static readonly string SecretHocon = SealedSystemTests.SecretsHocon(TestSecrets.Members);
 
     // The test vectors come from RFC 7748, section 6.1.
     [Fact]
-    public void A_pair_is_the_one_of_the_standard()
+    public void KeyPair_matches_the_X25519_test_vectors_of_RFC_7748()
     {
         using var alice = new KeyPair(Convert.FromHexString("77076d0a7318a57d3c16c17251b26645df4c2f87ebc0992ab177fba51db92c2a"));
         var bob = Convert.FromHexString("de9edb7d7b7dc1b4d35b61c2ece435373f8343c85b78674dadfc7e146f882b4f");
-        Assert.Equal("8520f0098930a754748b7ddcb43ef75a0dbf3a0d26381af4eba4a98eaa9b4e6a", Hex(alice.Public));
+        Assert.Equal("8520f0098930a754748b7ddcb43ef75a0dbf3a0d26381af4eba4a98eaa9b4e6a", ToHex(alice.Public));
         Assert.Equal(
             "4a5d9d5ba4ce2de1728e3bf480350f25e07e21c947d19e3376f09b3c1e161742",
-            Convert.ToHexStringLower(alice.Agree(Bytes32.From(bob))!)
+            Convert.ToHexStringLower(alice.DeriveSharedSecret(Bytes32.From(bob))!)
         );
     }
 
     [Fact]
-    public void Pairs_agree_as_another_library_has_it() =>
+    public void KeyPair_derives_the_same_shared_secret_as_an_independent_X25519_library() =>
         Gen.Select(Gen.Byte.Array[Bytes32.Size], Gen.Byte.Array[Bytes32.Size])
             .Sample(
                 (secret, theirs) =>
                 {
                     var expected = new byte[Bytes32.Size];
-                    var isFit = Rfc7748.X25519.CalculateAgreement(secret, 0, theirs, 0, expected, 0);
+                    var isValid = Rfc7748.X25519.CalculateAgreement(secret, 0, theirs, 0, expected, 0);
                     using var pair = new KeyPair([.. secret]);
-                    Assert.Equal(isFit ? expected : null, pair.Agree(Bytes32.From(theirs)));
+                    Assert.Equal(isValid ? expected : null, pair.DeriveSharedSecret(Bytes32.From(theirs)));
                 },
                 iter: 2_000
             );
 
     // RFC 7748, section 6.1, describes the check for an all-zero shared secret, which a low-order public key produces.
     [Fact]
-    public void Key_pairs_agree_and_a_key_that_gives_the_same_to_everybody_is_refused()
+    public void KeyPair_derives_a_symmetric_shared_secret_and_rejects_low_order_public_keys()
     {
         using var a = new KeyPair();
         using var b = new KeyPair();
-        Assert.Equal(a.Agree(b.Public), b.Agree(a.Public));
-        Assert.NotNull(a.Agree(b.Public));
-        Assert.Null(a.Agree(default));
-        Assert.Null(a.Agree(Bytes32.From([1, .. new byte[31]])));
+        Assert.Equal(a.DeriveSharedSecret(b.Public), b.DeriveSharedSecret(a.Public));
+        Assert.NotNull(a.DeriveSharedSecret(b.Public));
+        Assert.Null(a.DeriveSharedSecret(default));
+        Assert.Null(a.DeriveSharedSecret(Bytes32.From([1, .. new byte[31]])));
         using var third = new KeyPair();
-        Assert.NotEqual(a.Agree(b.Public)!, a.Agree(third.Public)!);
+        Assert.NotEqual(a.DeriveSharedSecret(b.Public)!, a.DeriveSharedSecret(third.Public)!);
     }
 
     // The attacker has the secret and a recording of the whole session, including the handshake, but neither ephemeral key.
@@ -63,22 +63,22 @@ public class SecrecyTests
     public async Task Recorded_session_cannot_be_decrypted_with_the_secret_alone()
     {
         var recorded = new ConcurrentQueue<byte[]>();
-        await using var a = UdpSystem.Start(hocon: Sealed);
-        await using var b = UdpSystem.Start(hocon: Sealed);
-        await a.Fault(b, Record(recorded));
-        await b.Fault(a, Record(recorded));
-        await a.AskUntilAnswered(b, Patience);
-        var thief = SealTests.Ring(TestSecrets.Members);
-        var hellos = Opened(thief, recorded).ToArray();
+        await using var a = UdpSystem.Start(hocon: SecretHocon);
+        await using var b = UdpSystem.Start(hocon: SecretHocon);
+        await a.SetFault(b, CreateRecordingTap(recorded));
+        await b.SetFault(a, CreateRecordingTap(recorded));
+        await a.AskUntilResponse(b, Timeout);
+        var stolenKeys = SealTests.CreateKeyRing(TestSecrets.Members);
+        var hellos = DecryptHellos(stolenKeys, recorded).ToArray();
         var data = recorded.Where(d => d[1] == (byte)DatagramKind.Data).ToArray();
         Assert.True(data.Length > 3 && hellos.Length >= 2);
-        foreach (var (mine, theirs) in from x in hellos from y in hellos where x.Boot != y.Boot select (x, y))
+        foreach (var (mine, theirs) in from x in hellos from y in hellos where x.BootId != y.BootId select (x, y))
         {
-            using var ownPair = new KeyPair();
-            byte[][] guesses = [new byte[Bytes32.Size], ownPair.Agree(theirs.Key)!];
+            using var attackerPair = new KeyPair();
+            byte[][] guesses = [new byte[Bytes32.Size], attackerPair.DeriveSharedSecret(theirs.Key)!];
             foreach (var guess in guesses)
             {
-                using var seal = SealTests.Session(thief, new Agreement(guess, mine.Digest, theirs.Digest));
+                using var seal = SealTests.CreateSessionSeal(stolenKeys, new KeyAgreement(guess, mine.Digest, theirs.Digest));
                 Assert.All(data, d => Assert.Equal(DatagramError.Forged, seal.Open(d.ToArray())));
             }
         }
@@ -89,49 +89,49 @@ public class SecrecyTests
     public async Task Handshake_rejects_an_altered_version_range_or_ephemeral_key()
     {
         var hellos = new ConcurrentQueue<byte[]>();
-        await using var a = UdpSystem.Start(hocon: Sealed);
-        await using var b = UdpSystem.Start(hocon: Sealed);
-        await a.Fault(b, Record(hellos));
-        await a.AskUntilAnswered(b, Patience);
+        await using var a = UdpSystem.Start(hocon: SecretHocon);
+        await using var b = UdpSystem.Start(hocon: SecretHocon);
+        await a.SetFault(b, CreateRecordingTap(hellos));
+        await a.AskUntilResponse(b, Timeout);
         var hello = hellos.First(d => d[1] == (byte)DatagramKind.Hello);
         Assert.Equal(HelloSize, hello.Length);
         var before = await b.Statistics();
         var end = DatagramHeader.Size + 42 + a.Address.ToString().Length;
-        for (var at = end; at < hello.Length; at++)
+        for (var offset = end; offset < hello.Length; offset++)
         {
             var altered = hello.ToArray();
-            altered[at] ^= 1;
+            altered[offset] ^= 1;
             await a.Manage(new Inject(b.Address, altered));
         }
         await a.Manage(new Inject(b.Address, hello.AsMemory(0, hello.Length - 44)));
         await UdpSystem.Until(() => b.Statistics().Result.Forged == before.Forged + hello.Length - end + 1, "all altered Hellos are rejected");
-        Assert.Equal(VersionRange.Supported.Max, UdpTransport.PeerOf(b.System, a.Address)!.Version);
+        Assert.Equal(VersionRange.Supported.Max, UdpTransport.FindPeer(b.System, a.Address)!.Version);
     }
 
     // The peer supports only a later protocol version. The test covers a handshake that the peer initiates and one that the local
     // node initiates.
     [Fact]
-    public async Task A_later_version_is_refused_in_words_on_both_sides()
+    public async Task Handshake_with_an_incompatible_version_fails_with_a_clear_message_in_both_directions()
     {
-        var log = new LogOf();
-        var seal = new HandshakeSeal(SealTests.Ring(TestSecrets.Members));
-        using var later = new UdpClient(new IPEndPoint(IPAddress.Loopback, 0));
-        var port = ((IPEndPoint)later.Client.LocalEndPoint!).Port;
-        await using var a = UdpSystem.Start(hocon: log.Config + Sealed);
+        var log = new CapturedLog();
+        var seal = new HandshakeSeal(SealTests.CreateKeyRing(TestSecrets.Members));
+        using var newerPeer = new UdpClient(new IPEndPoint(IPAddress.Loopback, 0));
+        var port = ((IPEndPoint)newerPeer.Client.LocalEndPoint!).Port;
+        await using var a = UdpSystem.Start(hocon: log.Config + SecretHocon);
         var hello = new Hello(7, 8, 0, 0, 65_536, $"akka.udp://test@127.0.0.1:{port}") { Versions = new VersionRange(9, 9) };
-        await later.SendAsync(Datagram(seal, DatagramKind.Hello, hello), "127.0.0.1", a.Address.Port!.Value);
-        var answer = (await later.ReceiveAsync().WaitAsync(Patience)).Buffer;
-        Assert.Equal(DatagramError.None, DatagramHeader.TryRead(answer, seal, out var header, out var payload));
+        await newerPeer.SendAsync(CreateHandshakeDatagram(seal, DatagramKind.Hello, hello), "127.0.0.1", a.Address.Port!.Value);
+        var response = (await newerPeer.ReceiveAsync().WaitAsync(Timeout)).Buffer;
+        Assert.Equal(DatagramError.None, DatagramHeader.TryRead(response, seal, out var header, out var payload));
         Assert.Equal(DatagramKind.Retry, header.Kind);
-        Assert.True(answer.Length <= HelloSize);
+        Assert.True(response.Length <= HelloSize);
         Assert.True(Hello.TryRead(payload, out var ours));
         Assert.Equal(VersionRange.Supported, ours.Versions);
-        var words =
+        var expectedMessage =
             $"the peer supports protocol version 9, but this process supports {VersionRange.Supported}. Upgrade this process";
         await UdpSystem.Until(
             () =>
                 log.Lines.Any(l =>
-                    l.Contains(words, StringComparison.Ordinal) && l.Contains($":{port}", StringComparison.Ordinal)
+                    l.Contains(expectedMessage, StringComparison.Ordinal) && l.Contains($":{port}", StringComparison.Ordinal)
                 ),
             "the version mismatch is logged"
         );
@@ -140,41 +140,41 @@ public class SecrecyTests
 
         // Now the local node initiates the handshake, and the peer responds with its unsupported version.
         a.System.ActorSelection($"akka.udp://test@127.0.0.1:{port}/user/echo").Tell("hi");
-        var asked = await later.ReceiveAsync().WaitAsync(Patience);
-        while (asked.Buffer[1] != (byte)DatagramKind.Hello)
-            asked = await later.ReceiveAsync().WaitAsync(Patience);
-        Assert.Equal(DatagramError.None, DatagramHeader.TryRead(asked.Buffer, seal, out _, out var question));
-        Assert.True(Hello.TryRead(question, out var theirs));
-        await later.SendAsync(
-            Datagram(seal, DatagramKind.Retry, hello with { Echo = theirs.Number, Cookie = 5 }),
+        var received = await newerPeer.ReceiveAsync().WaitAsync(Timeout);
+        while (received.Buffer[1] != (byte)DatagramKind.Hello)
+            received = await newerPeer.ReceiveAsync().WaitAsync(Timeout);
+        Assert.Equal(DatagramError.None, DatagramHeader.TryRead(received.Buffer, seal, out _, out var request));
+        Assert.True(Hello.TryRead(request, out var theirs));
+        await newerPeer.SendAsync(
+            CreateHandshakeDatagram(seal, DatagramKind.Retry, hello with { Echo = theirs.Nonce, Cookie = 5 }),
             "127.0.0.1",
             a.Address.Port!.Value
         );
         await UdpSystem.Until(
             () =>
                 log.Lines.Any(l =>
-                    l.Contains("Failed to associate with", StringComparison.Ordinal) && l.Contains(words, StringComparison.Ordinal)
+                    l.Contains("Failed to associate with", StringComparison.Ordinal) && l.Contains(expectedMessage, StringComparison.Ordinal)
                 ),
             "the association error reports the version mismatch"
         );
     }
 
     [Fact]
-    public async Task No_answer_to_a_handshake_is_longer_than_what_was_asked()
+    public async Task Handshake_response_is_never_larger_than_the_request()
     {
-        var seal = new HandshakeSeal(SealTests.Ring(TestSecrets.Members));
-        using var asker = new UdpClient(new IPEndPoint(IPAddress.Loopback, 0));
-        var port = ((IPEndPoint)asker.Client.LocalEndPoint!).Port;
-        await using var a = UdpSystem.Start(hocon: Sealed, name: new string('n', 250));
+        var seal = new HandshakeSeal(SealTests.CreateKeyRing(TestSecrets.Members));
+        using var requester = new UdpClient(new IPEndPoint(IPAddress.Loopback, 0));
+        var port = ((IPEndPoint)requester.Client.LocalEndPoint!).Port;
+        await using var a = UdpSystem.Start(hocon: SecretHocon, name: new string('n', 250));
         using var pair = new KeyPair();
         var hello = new Hello(7, 8, 0, 0, 65_536, $"akka.udp://test@127.0.0.1:{port}") { Key = pair.Public };
         for (var i = 0; i < 2; i++)
         {
-            var question = Datagram(seal, DatagramKind.Hello, hello);
-            await asker.SendAsync(question, "127.0.0.1", a.Address.Port!.Value);
-            var answer = (await asker.ReceiveAsync().WaitAsync(Patience)).Buffer;
-            Assert.InRange(answer.Length, 1, question.Length);
-            Assert.Equal(DatagramError.None, DatagramHeader.TryRead(answer, seal, out var header, out var payload));
+            var request = CreateHandshakeDatagram(seal, DatagramKind.Hello, hello);
+            await requester.SendAsync(request, "127.0.0.1", a.Address.Port!.Value);
+            var response = (await requester.ReceiveAsync().WaitAsync(Timeout)).Buffer;
+            Assert.InRange(response.Length, 1, request.Length);
+            Assert.Equal(DatagramError.None, DatagramHeader.TryRead(response, seal, out var header, out var payload));
             Assert.Equal(i == 0 ? DatagramKind.Retry : DatagramKind.HelloAck, header.Kind);
             Assert.True(Hello.TryRead(payload, out var read));
             Assert.Equal(VersionRange.Supported, read.Versions);
@@ -182,7 +182,7 @@ public class SecrecyTests
         }
     }
 
-    internal static byte[] Datagram(HandshakeSeal seal, DatagramKind kind, Hello hello)
+    internal static byte[] CreateHandshakeDatagram(HandshakeSeal seal, DatagramKind kind, Hello hello)
     {
         var payload = new byte[Hello.PaddedSize];
         var length = hello.Write(payload);
@@ -191,11 +191,11 @@ public class SecrecyTests
         var datagram = new byte[DatagramHeader.Size + length + seal.Overhead];
         DatagramHeader.Direct(kind, 0, 0).Write(datagram);
         payload.AsSpan(0, length).CopyTo(datagram.AsSpan(DatagramHeader.Size));
-        seal.Close(datagram);
+        seal.Seal(datagram);
         return datagram;
     }
 
-    private static IEnumerable<Hello> Opened(KeyRing ring, IEnumerable<byte[]> recorded)
+    private static IEnumerable<Hello> DecryptHellos(KeyRing ring, IEnumerable<byte[]> recorded)
     {
         var seal = new HandshakeSeal(ring);
         foreach (
@@ -212,7 +212,7 @@ public class SecrecyTests
         }
     }
 
-    private static LinkFault Record(ConcurrentQueue<byte[]> queue) =>
+    private static LinkFault CreateRecordingTap(ConcurrentQueue<byte[]> queue) =>
         new()
         {
             Tap = datagram =>
@@ -222,7 +222,7 @@ public class SecrecyTests
             },
         };
 
-    private static string Hex(in Bytes32 bytes)
+    private static string ToHex(in Bytes32 bytes)
     {
         Span<byte> copy = stackalloc byte[Bytes32.Size];
         bytes.CopyTo(copy);

@@ -8,7 +8,7 @@ namespace Firecloud.Tests.Transport.Sessions;
 public class StreamTests
 {
     [Fact]
-    public void A_stream_survives_any_cutting_order_and_repetition()
+    public void Stream_reassembles_messages_despite_random_segmentation_reordering_and_duplication()
     {
         for (var seed = 0; seed < 300; seed++)
         {
@@ -31,41 +31,41 @@ public class StreamTests
                 message.CopyTo(pooled, 0);
                 Assert.True(sender.TryWrite(pooled.AsMemory(0, message.Length), isPooled: true));
             }
-            var pieces = new List<(long Offset, byte[] Data)>();
+            var segments = new List<(long Offset, byte[] Data)>();
             var completed = new List<ReadOnlyMemory<byte>>();
             var buffer = new byte[3_000];
             while (sender.HasData)
             {
-                var count = sender.Take(buffer.AsSpan(0, random.Next(1, buffer.Length)), out var offset);
+                var count = sender.TakeSegment(buffer.AsSpan(0, random.Next(1, buffer.Length)), out var offset);
                 if (random.Next(4) == 0)
                     sender.OnLost(offset, count);
                 else
-                    pieces.AddRange(Enumerable.Repeat((offset, buffer[..count]), random.Next(1, 3)));
-                while (pieces.Count > 0 && random.Next(3) == 0)
+                    segments.AddRange(Enumerable.Repeat((offset, buffer[..count]), random.Next(1, 3)));
+                while (segments.Count > 0 && random.Next(3) == 0)
                     Deliver();
             }
-            while (pieces.Count > 0)
+            while (segments.Count > 0)
                 Deliver();
             Assert.Equal(messages.Select(Convert.ToHexString), completed.Select(m => Convert.ToHexString(m.Span)));
             Assert.True(sender.IsFlushed && sender.QueuedBytes == 0, $"Seed {seed}: the sender is not flushed and has {sender.QueuedBytes} bytes queued.");
 
             void Deliver()
             {
-                var at = random.Next(pieces.Count);
-                var (offset, data) = pieces[at];
-                pieces.RemoveAt(at);
+                var index = random.Next(segments.Count);
+                var (offset, data) = segments[index];
+                segments.RemoveAt(index);
                 Assert.True(receiver.TryReceive(offset, data, completed));
                 sender.OnAcked(offset, data.Length);
                 // Overwrite a pooled array, so that the test fails if the sender returned a buffer to the pool too early.
-                var given = ArrayPool<byte>.Shared.Rent(messages[random.Next(messages.Count)].Length);
-                given.AsSpan().Fill(0xEE);
-                ArrayPool<byte>.Shared.Return(given);
+                var rented = ArrayPool<byte>.Shared.Rent(messages[random.Next(messages.Count)].Length);
+                rented.AsSpan().Fill(0xEE);
+                ArrayPool<byte>.Shared.Return(rented);
             }
         }
     }
 
     [Fact]
-    public void Streams_hold_their_limits()
+    public void Stream_enforces_its_window_message_size_and_queue_limits()
     {
         var receiver = new StreamReceiver(1_000, 500, new ReceiveSlab());
         Assert.True(receiver.TryReceive(900, new byte[100], []));
@@ -73,31 +73,31 @@ public class StreamTests
         // The length prefix announces 501 bytes, which exceeds the max message size.
         Assert.False(new StreamReceiver(1_000, 500, new ReceiveSlab()).TryReceive(0, [0x41, 0xF5], []));
 
-        var sender = new StreamSender(capBytes: 1_000, windowBytes: 100);
+        var sender = new StreamSender(capacityBytes: 1_000, windowBytes: 100);
         Assert.True(sender.TryWrite(new byte[800]));
         // The second message would exceed the capacity of the send queue.
         Assert.False(sender.TryWrite(new byte[800]));
-        Assert.Equal(100, sender.Take(new byte[500], out _)); // The segment is limited by the peer's receive window.
+        Assert.Equal(100, sender.TakeSegment(new byte[500], out _)); // The segment is limited by the peer's receive window.
         Assert.False(sender.HasData);
         sender.OnAcked(0, 60);
-        Assert.Equal(60, sender.Take(new byte[500], out var offset));
+        Assert.Equal(60, sender.TakeSegment(new byte[500], out var offset));
         Assert.Equal(100, offset);
     }
 
     [Fact]
-    public void A_dead_link_drops_whole_messages_but_never_the_first_or_a_begun_one()
+    public void DropUnsent_keeps_the_first_message_and_any_partially_sent_message()
     {
-        var sender = new StreamSender(capBytes: 1 << 20, windowBytes: 1 << 20);
+        var sender = new StreamSender(capacityBytes: 1 << 20, windowBytes: 1 << 20);
         foreach (var size in new[] { 10, 20, 3_000, 40, 50 })
             sender.TryWrite(new byte[size]);
         // The segment contains the first two messages (11 and 21 bytes with their length prefixes) and part of the third.
-        Assert.Equal(100, sender.Take(new byte[100], out _));
-        Assert.Equal(2, sender.DropWaiting());
+        Assert.Equal(100, sender.TakeSegment(new byte[100], out _));
+        Assert.Equal(2, sender.DropUnsent());
         Assert.Equal(11 + 21 + 3_002, sender.End);
-        var fresh = new StreamSender(capBytes: 1 << 20, windowBytes: 1 << 20);
+        var fresh = new StreamSender(capacityBytes: 1 << 20, windowBytes: 1 << 20);
         fresh.TryWrite(new byte[5]);
         fresh.TryWrite(new byte[5]);
-        Assert.Equal(1, fresh.DropWaiting());
+        Assert.Equal(1, fresh.DropUnsent());
         Assert.Equal(6, fresh.End);
     }
 }

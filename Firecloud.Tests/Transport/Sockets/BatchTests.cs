@@ -9,16 +9,16 @@ namespace Firecloud.Tests.Transport.Sockets;
 
 public sealed class BatchTests : IDisposable
 {
-    private const int Kernel = 4 << 20;
+    private const int KernelBufferBytes = 4 << 20;
 
-    private readonly UdpSocket _sender = new(new IPEndPoint(IPAddress.Loopback, 0), Kernel, Kernel);
-    private readonly UdpSocket _receiver = new(new IPEndPoint(IPAddress.Loopback, 0), Kernel, Kernel);
+    private readonly UdpSocket _sender = new(new IPEndPoint(IPAddress.Loopback, 0), KernelBufferBytes, KernelBufferBytes);
+    private readonly UdpSocket _receiver = new(new IPEndPoint(IPAddress.Loopback, 0), KernelBufferBytes, KernelBufferBytes);
     private readonly SocketAddress _from = new(AddressFamily.InterNetwork);
 
     private SocketAddress Target => _receiver.Local.Serialize();
 
     // Batched system calls are available only on 64-bit Linux. On other platforms, the transport uses one call per datagram.
-    private static bool IsHere => OperatingSystem.IsLinux() && Environment.Is64BitProcess;
+    private static bool IsBatchingSupported => OperatingSystem.IsLinux() && Environment.Is64BitProcess;
 
     public void Dispose()
     {
@@ -27,12 +27,12 @@ public sealed class BatchTests : IDisposable
     }
 
     [Fact]
-    public void It_is_there_on_64_bit_Linux_only() => Assert.Equal(IsHere, _sender.TakesMany);
+    public void UdpSocket_supports_batching_only_on_64_bit_Linux() => Assert.Equal(IsBatchingSupported, _sender.SupportsBatching);
 
     [Fact]
-    public void Many_datagrams_leave_in_one_call_and_come_in_few()
+    public void UdpSocket_sends_and_receives_many_datagrams_per_system_call()
     {
-        if (!IsHere)
+        if (!IsBatchingSupported)
             return;
         byte[][] datagrams = [.. Enumerable.Range(0, 20).Select(i => Enumerable.Repeat((byte)i, i * 400).ToArray())];
         var batch = new SendBatch();
@@ -42,94 +42,94 @@ public sealed class BatchTests : IDisposable
         Assert.Equal((1, 0, 0), (_sender.SendCalls, _sender.SendErrors, batch.Count));
         var received = new ReceiveBatch(16);
         Assert.Equal(16, _receiver.Receive(received));
-        var came = Enumerable.Range(0, 16).Select(i => Take(received, i)).ToList();
+        var actual = Enumerable.Range(0, 16).Select(i => ReadDatagram(received, i)).ToList();
         Assert.Equal(4, _receiver.Receive(received));
-        came.AddRange(Enumerable.Range(0, 4).Select(i => Take(received, i)));
+        actual.AddRange(Enumerable.Range(0, 4).Select(i => ReadDatagram(received, i)));
         Assert.Equal(2, _receiver.ReceiveCalls);
-        Assert.Equal(datagrams, came);
+        Assert.Equal(datagrams, actual);
     }
 
     [Fact]
-    public void One_that_can_not_be_sent_is_counted_and_the_others_go()
+    public void UdpSocket_counts_a_failed_datagram_and_sends_the_rest_of_the_batch()
     {
-        if (!IsHere)
+        if (!IsBatchingSupported)
             return;
         var batch = new SendBatch();
         // The oversized datagram fails with EMSGSIZE.
-        Assert.True(batch.TryAdd(new byte[DatagramHeader.MaxDatagram + 1], Target));
+        Assert.True(batch.TryAdd(new byte[DatagramHeader.MaxDatagramSize + 1], Target));
         Assert.True(batch.TryAdd("1"u8, Target));
-        Assert.True(batch.TryAdd(new byte[DatagramHeader.MaxDatagram + 1], Target));
+        Assert.True(batch.TryAdd(new byte[DatagramHeader.MaxDatagramSize + 1], Target));
         Assert.True(batch.TryAdd("2"u8, Target));
         _sender.Send(batch);
         Assert.Equal(2, _sender.SendErrors);
         var received = new ReceiveBatch(8);
         Assert.Equal(2, _receiver.Receive(received));
-        Assert.Equal(("1", "2"), (Text(received, 0), Text(received, 1)));
+        Assert.Equal(("1", "2"), (ReadText(received, 0), ReadText(received, 1)));
     }
 
     [Fact]
-    public void A_batch_is_full_by_number_or_by_bytes()
+    public void SendBatch_is_limited_by_datagram_count_and_by_total_bytes()
     {
         var (small, large) = (new SendBatch(), new SendBatch());
-        for (var i = 0; i < SendBatch.Most; i++)
+        for (var i = 0; i < SendBatch.MaxDatagrams; i++)
             Assert.True(small.TryAdd("x"u8, Target));
         Assert.False(small.TryAdd("x"u8, Target));
         var count = 0;
-        while (large.TryAdd(new byte[DatagramHeader.MaxDatagram], Target))
+        while (large.TryAdd(new byte[DatagramHeader.MaxDatagramSize], Target))
             count++;
         Assert.InRange(count, 2, 8);
         large.Clear();
-        Assert.True(large.TryAdd(new byte[DatagramHeader.MaxDatagram], Target));
+        Assert.True(large.TryAdd(new byte[DatagramHeader.MaxDatagramSize], Target));
     }
 
     [Fact]
-    public void It_allocates_nothing()
+    public void UdpSocket_sends_and_receives_batches_without_allocating()
     {
-        if (!IsHere)
+        if (!IsBatchingSupported)
             return;
         var (batch, received, datagram, target) = (new SendBatch(), new ReceiveBatch(16), new byte[1_200], Target);
-        Assert.Equal(0, Garbage.BytesOf(100, Round));
+        Assert.Equal(0, Allocations.MeasureBytes(100, SendAndReceive));
 
-        void Round()
+        void SendAndReceive()
         {
             for (var i = 0; i < 16; i++)
                 batch.TryAdd(datagram, target);
             _sender.Send(batch);
-            for (var left = 16; left > 0; )
+            for (var remaining = 16; remaining > 0; )
             {
                 var count = _receiver.Receive(received);
                 for (var i = 0; i < count; i++)
-                    received.Take(i, _from);
-                left -= count;
+                    received.GetDatagram(i, _from);
+                remaining -= count;
             }
         }
     }
 
     [Fact]
-    public void Closing_wakes_who_waits()
+    public void Closing_a_UdpSocket_unblocks_a_pending_batch_receive()
     {
-        if (!IsHere)
+        if (!IsBatchingSupported)
             return;
-        using var waits = new ManualResetEventSlim();
+        using var started = new ManualResetEventSlim();
         var thread = new Thread(() =>
         {
             var received = new ReceiveBatch(2);
-            waits.Set();
+            started.Set();
             while (!_receiver.IsClosed)
                 _receiver.Receive(received);
         });
         thread.Start();
-        waits.Wait();
+        started.Wait();
         _receiver.Dispose();
         Assert.True(thread.Join(TimeSpan.FromSeconds(20)), "The receive call is still blocked after the socket was closed.");
     }
 
-    private byte[] Take(ReceiveBatch batch, int index)
+    private byte[] ReadDatagram(ReceiveBatch batch, int index)
     {
-        var datagram = batch.Take(index, _from).ToArray();
+        var datagram = batch.GetDatagram(index, _from).ToArray();
         Assert.Equal(_sender.Local, new IPEndPoint(IPAddress.Any, 0).Create(_from));
         return datagram;
     }
 
-    private string Text(ReceiveBatch batch, int index) => System.Text.Encoding.ASCII.GetString(Take(batch, index));
+    private string ReadText(ReceiveBatch batch, int index) => System.Text.Encoding.ASCII.GetString(ReadDatagram(batch, index));
 }

@@ -9,14 +9,14 @@ namespace Firecloud.Tests.Transport.Sockets;
 public class ClosedPortTests
 {
     [Fact]
-    public async Task Only_a_closed_port_is_refused()
+    public async Task Port_check_reports_a_closed_port_but_not_an_open_port_that_does_not_respond()
     {
         using var socket = new Socket(AddressFamily.InterNetwork, SocketType.Dgram, ProtocolType.Udp);
         socket.Bind(new IPEndPoint(IPAddress.Loopback, 0));
         var address = socket.LocalEndPoint!.Serialize();
-        Assert.False(await ClosedPort.IsRefusedAsync(address));
+        Assert.False(await ClosedPortDetector.IsPortClosedAsync(address));
         Assert.Equal(0, socket.Receive(new byte[10])); // The port check sends an empty datagram.
         socket.Close();
-        Assert.True(await ClosedPort.IsRefusedAsync(address));
+        Assert.True(await ClosedPortDetector.IsPortClosedAsync(address));
     }
 }

@@ -26,37 +26,37 @@ public sealed class KernelDropsTests : IDisposable
     [InlineData("0.0.0.0", 40_001, 14)]
     [InlineData("127.0.0.1", 40_001, -1)] // The socket is not in the table.
     [InlineData("127.0.0.1", 40_002, -1)] // The line of the socket is truncated.
-    public void The_line_of_the_own_socket_is_found(string address, int port, long drops)
+    public void KernelDrops_reads_the_counter_of_the_socket_with_the_matching_address_and_port(string address, int port, long drops)
     {
         File.WriteAllText(_file, Table);
         Assert.Equal(drops, new KernelDrops(new IPEndPoint(IPAddress.Parse(address), port), _file).Read());
     }
 
     [Fact]
-    public void New_drops_are_told_once_and_not_too_often()
+    public void KernelDrops_reports_new_drops_once_and_at_most_once_per_interval()
     {
         var drops = new KernelDrops(new IPEndPoint(IPAddress.Loopback, 40_000), _file);
-        Assert.Equal(0, drops.NewSince(1)); // The table is still empty, so no drops are reported.
+        Assert.Equal(0, drops.PollNewDrops(1)); // The table is still empty, so no drops are reported.
         File.WriteAllText(_file, Table);
-        Assert.Equal(0, drops.NewSince(KernelDrops.LookEachUs));
-        Assert.Equal(12, drops.NewSince(KernelDrops.LookEachUs + 1));
+        Assert.Equal(0, drops.PollNewDrops(KernelDrops.PollIntervalUs));
+        Assert.Equal(12, drops.PollNewDrops(KernelDrops.PollIntervalUs + 1));
         File.WriteAllText(_file, Table.Replace("aa9a6b48 12", "aa9a6b48 20", StringComparison.Ordinal));
-        Assert.Equal(0, drops.NewSince(KernelDrops.LookEachUs + 2));
-        Assert.Equal(8, drops.NewSince((2 * KernelDrops.LookEachUs) + 1));
-        Assert.Equal(0, drops.NewSince((3 * KernelDrops.LookEachUs) + 1));
+        Assert.Equal(0, drops.PollNewDrops(KernelDrops.PollIntervalUs + 2));
+        Assert.Equal(8, drops.PollNewDrops((2 * KernelDrops.PollIntervalUs) + 1));
+        Assert.Equal(0, drops.PollNewDrops((3 * KernelDrops.PollIntervalUs) + 1));
         Assert.Equal(-1, new KernelDrops(new IPEndPoint(IPAddress.Loopback, 40_000), _file + ".none").Read());
     }
 
     [Fact]
-    public void The_buffer_that_was_granted_is_what_was_asked_for_when_that_is_little()
+    public void UdpSocket_reports_the_requested_buffer_sizes_when_they_are_below_the_kernel_limit()
     {
         using var socket = new UdpSocket(new IPEndPoint(IPAddress.Loopback, 0), 100 * 1024, 80 * 1024);
         Assert.Equal((100 * 1024, 80 * 1024), (socket.ReceiveBufferBytes, socket.SendBufferBytes));
-        Assert.Contains("8388608", UdpSocket.TooSmall(208 << 10, 8 << 20), StringComparison.Ordinal);
+        Assert.Contains("8388608", UdpSocket.FormatSmallBufferWarning(208 << 10, 8 << 20), StringComparison.Ordinal);
     }
 
     [Fact]
-    public void A_socket_that_nobody_reads_shows_what_did_not_fit()
+    public void KernelDrops_counts_datagrams_that_overflow_the_receive_buffer()
     {
         using var receiver = new UdpSocket(new IPEndPoint(IPAddress.Loopback, 0), 64 * 1024, 64 * 1024);
         var drops = new KernelDrops(receiver.Local);

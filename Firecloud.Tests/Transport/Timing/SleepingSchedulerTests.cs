@@ -9,7 +9,7 @@ namespace Firecloud.Tests.Transport.Timing;
 
 public sealed class SleepingSchedulerTests : IDisposable
 {
-    private static readonly TimeSpan Enough = TimeSpan.FromSeconds(20);
+    private static readonly TimeSpan WaitTimeout = TimeSpan.FromSeconds(20);
 
     private readonly SleepingScheduler _scheduler = new(Config.Empty, NoLogger.Instance);
 
@@ -18,18 +18,18 @@ public sealed class SleepingSchedulerTests : IDisposable
     public void Dispose() => _scheduler.Dispose();
 
     [Fact]
-    public async Task What_is_due_once_runs_once_and_not_before()
+    public async Task Scheduler_does_not_run_a_one_time_job_before_its_delay()
     {
         var begin = _scheduler.MonotonicClock;
         var ran = new TaskCompletionSource<TimeSpan>();
         Jobs.ScheduleOnce(TimeSpan.FromMilliseconds(30), () => ran.SetResult(_scheduler.MonotonicClock));
-        Assert.InRange((await ran.Task.WaitAsync(Enough) - begin).TotalMilliseconds, 29, Enough.TotalMilliseconds);
+        Assert.InRange((await ran.Task.WaitAsync(WaitTimeout) - begin).TotalMilliseconds, 29, WaitTimeout.TotalMilliseconds);
     }
 
     [Fact]
-    public async Task What_repeats_ends_when_it_is_cancelled_even_by_itself()
+    public async Task Scheduler_stops_a_repeating_job_that_cancels_itself()
     {
-        var (runs, ended) = (0, new TaskCompletionSource());
+        var (runs, completed) = (0, new TaskCompletionSource());
         var cancelable = new Cancelable((IScheduler)_scheduler);
         Jobs.ScheduleRepeatedly(
             TimeSpan.Zero,
@@ -39,34 +39,34 @@ public sealed class SleepingSchedulerTests : IDisposable
                 if (++runs < 5)
                     return;
                 cancelable.Cancel();
-                ended.TrySetResult();
+                completed.TrySetResult();
             },
             cancelable
         );
-        await ended.Task.WaitAsync(Enough);
+        await completed.Task.WaitAsync(WaitTimeout);
         // Dispose runs any job that is still scheduled, so a missed cancellation would increase the count.
         _scheduler.Dispose();
         Assert.Equal(5, runs);
     }
 
     [Fact]
-    public async Task A_job_that_throws_is_not_repeated_and_harms_no_other()
+    public async Task Scheduler_stops_a_repeating_job_that_throws_and_keeps_running_other_jobs()
     {
-        var (runs, others, enough) = (0, 0, new TaskCompletionSource());
+        var (runs, others, completed) = (0, 0, new TaskCompletionSource());
         Jobs.ScheduleRepeatedly(TimeSpan.Zero, TimeSpan.FromMilliseconds(1), () =>
             throw new InvalidOperationException($"Injected failure {++runs}.")
         );
         Jobs.ScheduleRepeatedly(TimeSpan.FromMilliseconds(20), TimeSpan.FromMilliseconds(1), () =>
         {
             if (++others == 20)
-                enough.TrySetResult();
+                completed.TrySetResult();
         });
-        await enough.Task.WaitAsync(Enough);
+        await completed.Task.WaitAsync(WaitTimeout);
         Assert.Equal(1, runs);
     }
 
     [Fact]
-    public void The_end_runs_what_was_to_come_however_far_away_and_takes_nothing_more()
+    public void Scheduler_runs_all_pending_jobs_on_Dispose_and_rejects_new_jobs()
     {
         var (runs, cancelled) = (0, new Cancelable((IScheduler)_scheduler));
         Jobs.ScheduleOnce(TimeSpan.FromDays(3650), () => runs++);
@@ -81,7 +81,7 @@ public sealed class SleepingSchedulerTests : IDisposable
     }
 
     [Fact]
-    public async Task Cancelling_while_jobs_run_ends_no_process()
+    public async Task Scheduler_does_not_crash_when_jobs_are_cancelled_while_running()
     {
         // Changing a disposed timer throws an exception on a thread pool thread, which would crash the process.
         var random = new Random(7);

@@ -6,10 +6,10 @@ namespace Firecloud.Bench.Cluster;
 
 /// <summary>The throughput and latency that a closed-loop run measured.</summary>
 /// <param name="PerSecond">The number of successful puts per second.</param>
-/// <param name="NotDone">The number of puts that were refused or whose outcome is unknown.</param>
+/// <param name="FailedCount">The number of puts that were refused or whose outcome is unknown.</param>
 /// <param name="MedianMs">The median put latency, in milliseconds.</param>
-/// <param name="Tail">The 99th percentile of the put latency, in milliseconds.</param>
-internal readonly record struct LoadResult(double PerSecond, int NotDone, double MedianMs, double Tail);
+/// <param name="P99Ms">The 99th percentile of the put latency, in milliseconds.</param>
+internal readonly record struct LoadResult(double PerSecond, int FailedCount, double MedianMs, double P99Ms);
 
 /// <summary>Generates a closed-loop load in which each caller sends its next put when the previous put completes.</summary>
 internal static class ClosedLoop
@@ -31,55 +31,55 @@ internal static class ClosedLoop
     )
     {
         using var stop = new CancellationTokenSource();
-        var counting = new Counting();
+        var measuring = new MeasurementFlag();
         var tasks = Enumerable
             .Range(0, callers)
-            .Select(i => Task.Run(() => CallAsync(clients[i % clients.Count], i, keys, size, counting, stop.Token)))
+            .Select(i => Task.Run(() => RunCallerAsync(clients[i % clients.Count], i, keys, size, measuring, stop.Token)))
             .ToArray();
         await Task.Delay(time / 5);
-        counting.On = true;
+        measuring.IsSet = true;
         var clock = Stopwatch.StartNew();
         await Task.Delay(time);
-        counting.On = false;
+        measuring.IsSet = false;
         var seconds = clock.Elapsed.TotalSeconds;
         await stop.CancelAsync();
         var results = await Task.WhenAll(tasks);
         var times = results.SelectMany(r => r.Times).Order().ToArray();
-        double At(double share) => times.Length == 0 ? 0 : times[(int)(share * (times.Length - 1))];
-        return new LoadResult(times.Length / seconds, results.Sum(r => r.NotDone), At(0.5), At(0.99));
+        double Percentile(double share) => times.Length == 0 ? 0 : times[(int)(share * (times.Length - 1))];
+        return new LoadResult(times.Length / seconds, results.Sum(r => r.FailedCount), Percentile(0.5), Percentile(0.99));
     }
 
-    private static async Task<(List<double> Times, int NotDone)> CallAsync(
+    private static async Task<(List<double> Times, int FailedCount)> RunCallerAsync(
         FirecloudClient client,
         int caller,
         int keys,
         int size,
-        Counting counting,
+        MeasurementFlag measuring,
         CancellationToken stop
     )
     {
-        var (random, times, notDone, value) = (new Random(caller), new List<double>(), 0, new byte[size]);
+        var (random, times, failedCount, value) = (new Random(caller), new List<double>(), 0, new byte[size]);
         random.NextBytes(value);
         while (!stop.IsCancellationRequested)
         {
             var clock = Stopwatch.StartNew();
-            var answer = await client.PutAsync(
+            var result = await client.PutAsync(
                 string.Create(CultureInfo.InvariantCulture, $"k{random.Next(keys)}"),
                 value,
                 cancellationToken: CancellationToken.None
             );
-            if (!counting.On)
+            if (!measuring.IsSet)
                 continue;
-            if (answer.IsDone)
+            if (result.IsDone)
                 times.Add(clock.Elapsed.TotalMilliseconds);
             else
-                notDone++;
+                failedCount++;
         }
-        return (times, notDone);
+        return (times, failedCount);
     }
 
-    private sealed class Counting
+    private sealed class MeasurementFlag
     {
-        public volatile bool On;
+        public volatile bool IsSet;
     }
 }

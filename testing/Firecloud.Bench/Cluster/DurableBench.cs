@@ -22,7 +22,7 @@ internal static class DurableBench
             Description = "Duration of each run in seconds (1 to 600).",
             DefaultValueFactory = _ => 3,
         };
-        seconds.Within(1, 600);
+        seconds.RequireRange(1, 600);
         var command = new Command("durable", "Compare put latency on four in-memory nodes and four durable nodes with the latency of one disk sync.")
         {
             seconds,
@@ -38,16 +38,16 @@ internal static class DurableBench
             Callers.ToDictionary(c => c, _ => new List<double>()),
             Callers.ToDictionary(c => c, _ => new List<double>())
         );
-        var (one, four) = (new List<double>(), new List<double>());
+        var (singleStoreSyncMs, concurrentSyncMs) = (new List<double>(), new List<double>());
         try
         {
             for (var round = 0; round < Rounds; round++)
             {
                 await MeasureAsync("memory", null, time, memory);
                 await MeasureAsync("disk", Path.Combine(root, $"{round}"), time, disk);
-                var stores = Enumerable.Range(0, Stores).Select(i => Open(Path.Combine(root, $"{round}-{i}"))).ToArray();
-                one.Add(await SyncAsync(stores[..1], time));
-                four.Add(await SyncAsync(stores, time));
+                var stores = Enumerable.Range(0, Stores).Select(i => OpenStore(Path.Combine(root, $"{round}-{i}"))).ToArray();
+                singleStoreSyncMs.Add(await MeasureSyncAsync(stores[..1], time));
+                concurrentSyncMs.Add(await MeasureSyncAsync(stores, time));
                 foreach (var store in stores)
                     store.Dispose();
             }
@@ -56,40 +56,40 @@ internal static class DurableBench
         {
             Directory.Delete(root, recursive: true);
         }
-        Say($"Sync latency: {Median(one):f2} ms for one store, {Median(four):f2} ms for four concurrent stores");
+        PrintLine($"Sync latency: {Median(singleStoreSyncMs):f2} ms for one store, {Median(concurrentSyncMs):f2} ms for four concurrent stores");
         foreach (var callers in Callers)
         {
-            var sum = Median(four) + Median(memory[callers]);
-            Say(
+            var sum = Median(concurrentSyncMs) + Median(memory[callers]);
+            PrintLine(
                 $"{callers, 3} callers: put latency {Median(memory[callers]):f2} ms in memory, {Median(disk[callers]):f2} ms on disk; ratio {Median(disk[callers]) / sum:f2} to one concurrent sync plus one in-memory put ({sum:f2} ms)"
             );
         }
         return 0;
     }
 
-    private static async Task MeasureAsync(string what, string? folder, TimeSpan time, Dictionary<int, List<double>> medians)
+    private static async Task MeasureAsync(string label, string? directory, TimeSpan time, Dictionary<int, List<double>> medians)
     {
-        await using var cluster = await InProcessServers.StartAsync(clients: 4, folder);
+        await using var cluster = await InProcessServers.StartAsync(clients: 4, directory);
         await ClosedLoop.RunAsync(cluster.Clients, 16, 10_000, 100, time); // Warm up the cluster before measuring.
         foreach (var callers in Callers)
         {
             var result = await ClosedLoop.RunAsync(cluster.Clients, callers, 10_000, 100, time);
             medians[callers].Add(result.MedianMs);
-            Say(
-                $"{callers, 3} callers, {what, 6}: {result.PerSecond, 8:n0} puts/s, median {result.MedianMs:f2} ms, p99 {result.Tail:f2} ms, {result.NotDone} failed"
+            PrintLine(
+                $"{callers, 3} callers, {label, 6}: {result.PerSecond, 8:n0} puts/s, median {result.MedianMs:f2} ms, p99 {result.P99Ms:f2} ms, {result.FailedCount} failed"
             );
         }
     }
 
     // Returns the median time in milliseconds to sync one record while all stores sync concurrently, as nodes on one machine do.
-    private static async Task<double> SyncAsync(RocksRecordStore[] stores, TimeSpan time)
+    private static async Task<double> MeasureSyncAsync(RocksRecordStore[] stores, TimeSpan time)
     {
         var end = Stopwatch.GetTimestamp() + (long)(time.TotalSeconds * Stopwatch.Frequency);
         var times = await Task.WhenAll(
             stores.Select(store =>
                 Task.Run(async () =>
                 {
-                    var took = new List<double>();
+                    var durationsMs = new List<double>();
                     for (ulong i = 1; Stopwatch.GetTimestamp() < end; i++)
                     {
                         var key = new Key(string.Create(CultureInfo.InvariantCulture, $"k{i % 10_000}"));
@@ -105,22 +105,22 @@ internal static class DurableBench
                             Modified = version,
                             Value = new byte[100],
                         };
-                        store.Replace(key.Shard(256), key, store.GetFacts(key.Shard(256), key), new StoredRecord(record, false));
+                        store.Replace(key.Shard(256), key, store.GetMetadata(key.Shard(256), key), new StoredRecord(record, false));
                         await store.SyncAsync();
-                        took.Add(clock.Elapsed.TotalMilliseconds);
+                        durationsMs.Add(clock.Elapsed.TotalMilliseconds);
                     }
-                    return took;
+                    return durationsMs;
                 })
             )
         );
         return Median([.. times.SelectMany(t => t)]);
     }
 
-    private static RocksRecordStore Open(string folder) =>
+    private static RocksRecordStore OpenStore(string directory) =>
         new(
             new RocksStoreOptions
             {
-                Folder = folder,
+                DataDirectory = directory,
                 Member = 0,
                 Votes = [2, 1, 1, 1],
                 Shards = 256,
@@ -130,5 +130,5 @@ internal static class DurableBench
 
     private static double Median(List<double> values) => values.Order().ElementAt(values.Count / 2);
 
-    private static void Say(FormattableString line) => Console.WriteLine(line.ToString(CultureInfo.InvariantCulture));
+    private static void PrintLine(FormattableString line) => Console.WriteLine(line.ToString(CultureInfo.InvariantCulture));
 }

@@ -11,25 +11,25 @@ internal sealed class InProcessServers : IAsyncDisposable
 {
     private readonly InProcessCluster _cluster;
     private readonly List<FirecloudClient> _clients = [];
-    private readonly UnreachableCount _unreachable = new();
+    private readonly UnreachableCounter _unreachable = new();
 
     private InProcessServers(InProcessCluster cluster)
     {
         _cluster = cluster;
         var count = _unreachable;
-        foreach (var node in cluster.Up)
-            cluster.System(node).ActorOf(Props.Create(() => new UnreachableWatch(count)));
+        foreach (var node in cluster.RunningNodes)
+            cluster.System(node).ActorOf(Props.Create(() => new UnreachableEventListener(count)));
     }
 
     public IReadOnlyList<FirecloudClient> Clients => _clients;
 
     /// <summary>The number of times that a node reported another node as unreachable.</summary>
-    public int Unreachable => _unreachable.Count;
+    public int UnreachableEvents => _unreachable.Count;
 
     /// <summary>Starts the nodes and the clients, and waits until every client has completed a put.</summary>
     /// <param name="clients">The number of clients, each with its own socket.</param>
-    /// <param name="folder">The parent of the data directories. Null keeps the records in memory.</param>
-    public static async Task<InProcessServers> StartAsync(int clients, string? folder = null)
+    /// <param name="directory">The parent of the data directories. Null keeps the records in memory.</param>
+    public static async Task<InProcessServers> StartAsync(int clients, string? directory = null)
     {
         // The harness shrinks these two buffers for tests, but the benchmark measures the product's defaults.
         var defaults = NodeSettings.Reference.GetConfig("firecloud.storage");
@@ -39,7 +39,7 @@ internal sealed class InProcessServers : IAsyncDisposable
             akka.loglevel = OFF
             akka.stdout-loglevel = OFF
             """;
-        var servers = new InProcessServers(await InProcessCluster.StartAsync(settings: settings, folder: folder));
+        var servers = new InProcessServers(await InProcessCluster.StartAsync(settings: settings, directory: directory));
         try
         {
             for (var i = 0; i < clients; i++)
@@ -54,12 +54,12 @@ internal sealed class InProcessServers : IAsyncDisposable
     }
 
     /// <summary>Drops the given share of the datagrams between any two nodes, in each direction.</summary>
-    public async Task LoseAsync(double share)
+    public async Task SetPacketLossAsync(double share)
     {
-        foreach (var node in _cluster.Up)
+        foreach (var node in _cluster.RunningNodes)
         {
-            foreach (var peer in _cluster.Up.Where(peer => peer != node))
-                await _cluster.FaultAsync(node, peer, share == 0 ? null : new LinkFault { DropIn = share });
+            foreach (var peer in _cluster.RunningNodes.Where(peer => peer != node))
+                await _cluster.SetLinkFaultAsync(node, peer, share == 0 ? null : new LinkFault { DropIn = share });
         }
     }
 
@@ -74,13 +74,13 @@ internal sealed class InProcessServers : IAsyncDisposable
     {
         var timeout = TimeSpan.FromSeconds(30);
         var options = new FirecloudClientOptions { ConnectTimeout = timeout, OperationTimeout = timeout };
-        var client = await FirecloudClient.ConnectAsync([.. _cluster.Up.Select(_cluster.NameOf)], options);
+        var client = await FirecloudClient.ConnectAsync([.. _cluster.RunningNodes.Select(_cluster.GetEndpoint)], options);
         _clients.Add(client);
         while (!(await client.PutAsync("start", "v")).IsDone)
             await Task.Delay(50);
     }
 
-    private sealed class UnreachableCount
+    private sealed class UnreachableCounter
     {
         private int _count;
 
@@ -89,7 +89,7 @@ internal sealed class InProcessServers : IAsyncDisposable
         public void Add() => Interlocked.Increment(ref _count);
     }
 
-    private sealed class UnreachableWatch(UnreachableCount count) : UntypedActor
+    private sealed class UnreachableEventListener(UnreachableCounter count) : UntypedActor
     {
         protected override void PreStart() => Context.System.EventStream.Subscribe(Self, typeof(PeerUnreachable));
 

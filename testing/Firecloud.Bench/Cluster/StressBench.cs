@@ -8,13 +8,13 @@ namespace Firecloud.Bench.Cluster;
 internal static class StressBench
 {
     // The key count is small so that memory usage reflects queued requests rather than stored data.
-    private const int BigKeys = 500;
+    private const int LargeValueKeyCount = 500;
 
     private static readonly int[] Callers = [8, 16, 32, 64];
 
     public static Command LossCommand()
     {
-        var seconds = Seconds();
+        var seconds = CreateSecondsOption();
         var command = new Command("loss", "Compare put throughput with and without 5% packet loss in each direction.")
         {
             seconds,
@@ -25,20 +25,20 @@ internal static class StressBench
 
     public static Command OverloadCommand()
     {
-        var seconds = Seconds();
+        var seconds = CreateSecondsOption();
         var command = new Command("overload", "Find the peak throughput of 64 KiB puts, then overload the cluster with 256 concurrent callers.") { seconds };
         command.SetAction((parsed, _) => OverloadAsync(TimeSpan.FromSeconds(parsed.GetValue(seconds))));
         return command;
     }
 
-    private static Option<double> Seconds()
+    private static Option<double> CreateSecondsOption()
     {
         var seconds = new Option<double>("--seconds")
         {
             Description = "Duration of each run in seconds (1 to 600).",
             DefaultValueFactory = _ => 4,
         };
-        seconds.Within(1, 600);
+        seconds.RequireRange(1, 600);
         return seconds;
     }
 
@@ -54,16 +54,16 @@ internal static class StressBench
             {
                 foreach (var share in new[] { 0, 0.05 })
                 {
-                    await cluster.LoseAsync(share);
+                    await cluster.SetPacketLossAsync(share);
                     var result = await ClosedLoop.RunAsync(cluster.Clients, callers, 10_000, 100, time);
                     (share == 0 ? clean : lossy).Add(result.PerSecond);
-                    Say(
-                        $"{callers, 3} callers, {share * 100, 2:0}% loss: {result.PerSecond, 8:n0} puts/s, median {result.MedianMs:f1} ms, p99 {result.Tail:f1} ms, {result.NotDone} failed"
+                    PrintLine(
+                        $"{callers, 3} callers, {share * 100, 2:0}% loss: {result.PerSecond, 8:n0} puts/s, median {result.MedianMs:f1} ms, p99 {result.P99Ms:f1} ms, {result.FailedCount} failed"
                     );
                 }
             }
-            Say(
-                $"{callers, 3} callers: throughput with loss is {lossy.Order().ElementAt(1) / clean.Order().ElementAt(1):f2} of the lossless throughput; nodes were reported unreachable {cluster.Unreachable} times"
+            PrintLine(
+                $"{callers, 3} callers: throughput with loss is {lossy.Order().ElementAt(1) / clean.Order().ElementAt(1):f2} of the lossless throughput; nodes were reported unreachable {cluster.UnreachableEvents} times"
             );
         }
         return 0;
@@ -75,27 +75,27 @@ internal static class StressBench
         var peak = 0.0;
         foreach (var callers in Callers)
         {
-            var result = await ClosedLoop.RunAsync(cluster.Clients, callers, BigKeys, 64 << 10, time);
-            Show(callers, result);
+            var result = await ClosedLoop.RunAsync(cluster.Clients, callers, LargeValueKeyCount, 64 << 10, time);
+            PrintResult(callers, result);
             peak = Math.Max(peak, result.PerSecond);
         }
-        var overloaded = await ClosedLoop.RunAsync(cluster.Clients, 256, BigKeys, 64 << 10, time * 2);
-        Show(256, overloaded);
-        var after = await ClosedLoop.RunAsync(cluster.Clients, 16, BigKeys, 64 << 10, time);
-        Show(16, after);
-        Say(
-            $"256 callers reached {overloaded.PerSecond / peak:f2} of the peak throughput; nodes were reported unreachable {cluster.Unreachable} times; 16 callers then reached {after.PerSecond / peak:f2} of the peak"
+        var overloaded = await ClosedLoop.RunAsync(cluster.Clients, 256, LargeValueKeyCount, 64 << 10, time * 2);
+        PrintResult(256, overloaded);
+        var after = await ClosedLoop.RunAsync(cluster.Clients, 16, LargeValueKeyCount, 64 << 10, time);
+        PrintResult(16, after);
+        PrintLine(
+            $"256 callers reached {overloaded.PerSecond / peak:f2} of the peak throughput; nodes were reported unreachable {cluster.UnreachableEvents} times; 16 callers then reached {after.PerSecond / peak:f2} of the peak"
         );
         return 0;
     }
 
-    private static void Show(int callers, LoadResult result)
+    private static void PrintResult(int callers, LoadResult result)
     {
         using var process = Process.GetCurrentProcess();
-        Say(
-            $"{callers, 3} callers: {result.PerSecond, 7:n0} puts/s, median {result.MedianMs:f1} ms, p99 {result.Tail:f1} ms, {result.NotDone} failed, {process.WorkingSet64 >> 20} MiB"
+        PrintLine(
+            $"{callers, 3} callers: {result.PerSecond, 7:n0} puts/s, median {result.MedianMs:f1} ms, p99 {result.P99Ms:f1} ms, {result.FailedCount} failed, {process.WorkingSet64 >> 20} MiB"
         );
     }
 
-    private static void Say(FormattableString line) => Console.WriteLine(line.ToString(CultureInfo.InvariantCulture));
+    private static void PrintLine(FormattableString line) => Console.WriteLine(line.ToString(CultureInfo.InvariantCulture));
 }

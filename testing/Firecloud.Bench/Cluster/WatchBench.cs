@@ -29,28 +29,28 @@ internal static class WatchBench
         var command = new Command("watch", "Measure CPU usage, memory usage and event latency for watchers of one prefix under write load.");
         foreach (var option in (Option<int>[])[watchers, clients, rate, keys, seconds])
         {
-            option.Within(1, option == clients ? 200 : 1_000_000);
+            option.RequireRange(1, option == clients ? 200 : 1_000_000);
             command.Options.Add(option);
         }
         command.SetAction(parsed =>
             RunAsync(
                 parsed.GetValue(watchers),
                 parsed.GetValue(clients),
-                new Writes(parsed.GetValue(rate), parsed.GetValue(keys), TimeSpan.FromSeconds(parsed.GetValue(seconds)))
+                new WriteLoad(parsed.GetValue(rate), parsed.GetValue(keys), TimeSpan.FromSeconds(parsed.GetValue(seconds)))
             )
         );
         return command;
     }
 
-    private static async Task<int> RunAsync(int watchers, int clients, Writes writes)
+    private static async Task<int> RunAsync(int watchers, int clients, WriteLoad writes)
     {
-        await UnderLoadAsync(watchers, clients, writes);
-        await IdleAsync(watchers, clients);
+        await MeasureUnderLoadAsync(watchers, clients, writes);
+        await MeasureIdleAsync(watchers, clients);
         return 0;
     }
 
     // The four in-memory nodes, the writer and all watchers run in this process.
-    private static async Task UnderLoadAsync(int watchers, int clients, Writes writes)
+    private static async Task MeasureUnderLoadAsync(int watchers, int clients, WriteLoad writes)
     {
         await using var cluster = await InProcessServers.StartAsync(clients + 1);
         using var stop = new CancellationTokenSource();
@@ -64,7 +64,7 @@ internal static class WatchBench
         );
         await MeasureAsync(cluster.Clients[0], [], writes); // Warm up the cluster before measuring.
         table.Add(await MeasureAsync(cluster.Clients[0], [], writes));
-        var all = await BeginAsync([.. cluster.Clients.Skip(1)], watchers, stop.Token);
+        var all = await StartWatchersAsync([.. cluster.Clients.Skip(1)], watchers, stop.Token);
         table.Add(await MeasureAsync(cluster.Clients[0], all, writes));
         await stop.CancelAsync();
         Console.WriteLine(table.ToMarkdown());
@@ -72,31 +72,31 @@ internal static class WatchBench
 
     // Runs a watched and an unwatched cluster concurrently, with the same number of clients. The control cluster is needed
     // because idle CPU usage varies from minute to minute by more than the watchers add.
-    private static async Task IdleAsync(int watchers, int clients)
+    private static async Task MeasureIdleAsync(int watchers, int clients)
     {
-        using var folder = new WorkFolder();
+        using var directory = new WorkDirectory();
         using var stop = new CancellationTokenSource();
-        await using var watched = await FirecloudServers.StartAsync(folder.Sub("watched"), onDisk: false);
-        await using var other = await FirecloudServers.StartAsync(folder.Sub("other"), onDisk: false);
+        await using var watched = await FirecloudServers.StartAsync(directory.CreateSubdirectory("watched"), onDisk: false);
+        await using var other = await FirecloudServers.StartAsync(directory.CreateSubdirectory("other"), onDisk: false);
         // The timeout is long because eight nodes are JIT-compiling concurrently.
-        var patient = new FirecloudClientOptions { ConnectTimeout = TimeSpan.FromSeconds(30) };
+        var clientOptions = new FirecloudClientOptions { ConnectTimeout = TimeSpan.FromSeconds(30) };
         var all = new FirecloudClient[2 * clients];
         for (var i = 0; i < all.Length; i++)
-            all[i] = await FirecloudClient.ConnectAsync((i < clients ? watched : other).Addresses, patient);
+            all[i] = await FirecloudClient.ConnectAsync((i < clients ? watched : other).Addresses, clientOptions);
         var table = new Table("idle watchers", "watched cluster, % of one core", "control cluster", "difference");
         foreach (var count in (int[])[0, watchers])
         {
-            await BeginAsync(all[..clients], count, stop.Token);
+            await StartWatchersAsync(all[..clients], count, stop.Token);
             await Task.Delay(IdleTime / 4); // Wait for the CPU usage caused by the setup to subside.
-            var used = await Task.WhenAll(UsedAsync(watched), UsedAsync(other));
-            table.Add(Spread.Text(count), Spread.Text(used[0]), Spread.Text(used[1]), Spread.Text(used[0] - used[1]));
+            var used = await Task.WhenAll(MeasureCpuPercentAsync(watched), MeasureCpuPercentAsync(other));
+            table.Add(Spread.Format(count), Spread.Format(used[0]), Spread.Format(used[1]), Spread.Format(used[0] - used[1]));
         }
         await stop.CancelAsync();
         foreach (var client in all)
             await client.DisposeAsync();
         Console.WriteLine(table.ToMarkdown());
 
-        static async Task<double> UsedAsync(FirecloudServers nodes)
+        static async Task<double> MeasureCpuPercentAsync(FirecloudServers nodes)
         {
             var before = nodes.Servers.Sum(s => s.CpuSeconds);
             await Task.Delay(IdleTime);
@@ -104,20 +104,20 @@ internal static class WatchBench
         }
     }
 
-    private static async Task<Watcher[]> BeginAsync(FirecloudClient[] clients, int watchers, CancellationToken stop)
+    private static async Task<Watcher[]> StartWatchersAsync(FirecloudClient[] clients, int watchers, CancellationToken stop)
     {
         Watcher[] all = [.. Enumerable.Range(0, watchers).Select(i => new Watcher(clients[i % clients.Length], stop))];
-        await Task.WhenAll(all.Select(w => w.Began));
+        await Task.WhenAll(all.Select(w => w.Started));
         return all;
     }
 
-    private static async Task<string[]> MeasureAsync(FirecloudClient writer, Watcher[] watchers, Writes writes)
+    private static async Task<string[]> MeasureAsync(FirecloudClient writer, Watcher[] watchers, WriteLoad writes)
     {
-        var delays = new LongHistogram(Watcher.MostMicros, 2);
+        var delays = new LongHistogram(Watcher.MaxMicros, 2);
         var (clock, used, puts) = (
             Stopwatch.StartNew(),
             Environment.CpuUsage.TotalTime,
-            new List<Task<Answer<Protocol.EntryVersion>>>()
+            new List<Task<FirecloudResult<Protocol.EntryVersion>>>()
         );
         while (clock.Elapsed < writes.Time)
         {
@@ -131,31 +131,31 @@ internal static class WatchBench
         var (seconds, cpu) = (clock.Elapsed.TotalSeconds, 100 * (Environment.CpuUsage.TotalTime - used) / clock.Elapsed);
         foreach (var watcher in watchers)
             watcher.AddDelaysTo(delays);
-        var isTold = delays.TotalCount > 0;
+        var hasEvents = delays.TotalCount > 0;
         return
         [
-            Spread.Text(watchers.Length),
-            Spread.Text(done / seconds),
-            isTold ? Spread.Text(delays.TotalCount / seconds / watchers.Length) : "",
-            isTold ? $"{delays.GetValueAtPercentile(50) / 1000}, {delays.GetValueAtPercentile(99) / 1000}" : "",
-            Spread.Text(cpu),
-            Spread.Text(Environment.WorkingSet >> 20),
+            Spread.Format(watchers.Length),
+            Spread.Format(done / seconds),
+            hasEvents ? Spread.Format(delays.TotalCount / seconds / watchers.Length) : "",
+            hasEvents ? $"{delays.GetValueAtPercentile(50) / 1000}, {delays.GetValueAtPercentile(99) / 1000}" : "",
+            Spread.Format(cpu),
+            Spread.Format(Environment.WorkingSet >> 20),
         ];
     }
 
-    private sealed record Writes(int PerSecond, int Keys, TimeSpan Time);
+    private sealed record WriteLoad(int PerSecond, int Keys, TimeSpan Time);
 
     private sealed class Watcher
     {
-        public const long MostMicros = 60_000_000;
+        public const long MaxMicros = 60_000_000;
 
-        private readonly TaskCompletionSource _began = new(TaskCreationOptions.RunContinuationsAsynchronously);
+        private readonly TaskCompletionSource _started = new(TaskCreationOptions.RunContinuationsAsynchronously);
         // The time from the start of a put to its watch event, in microseconds.
-        private readonly LongHistogram _delays = new(MostMicros, 2);
+        private readonly LongHistogram _delays = new(MaxMicros, 2);
 
         public Watcher(FirecloudClient client, CancellationToken stop) => _ = WatchAsync(client, stop);
 
-        public Task Began => _began.Task;
+        public Task Started => _started.Task;
 
         public void AddDelaysTo(LongHistogram all)
         {
@@ -166,16 +166,16 @@ internal static class WatchBench
         // Records the latency of each watch event until the token is cancelled.
         private async Task WatchAsync(FirecloudClient client, CancellationToken stop)
         {
-            await foreach (var told in client.WatchAsync("w/", new WatchOptions { OnlyChanges = true }, stop))
+            await foreach (var watchEvent in client.WatchAsync("w/", new WatchOptions { OnlyChanges = true }, stop))
             {
-                if (told.Entry is not { } entry)
+                if (watchEvent.Entry is not { } entry)
                 {
-                    _began.TrySetResult();
+                    _started.TrySetResult();
                     continue;
                 }
                 var delay = Stopwatch.GetElapsedTime(BitConverter.ToInt64(entry.Value.Span));
                 lock (_delays)
-                    _delays.RecordValue(Math.Min((long)delay.TotalMicroseconds, MostMicros));
+                    _delays.RecordValue(Math.Min((long)delay.TotalMicroseconds, MaxMicros));
             }
         }
     }

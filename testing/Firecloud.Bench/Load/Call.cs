@@ -19,10 +19,10 @@ internal interface ICaller
     /// Called once for each started call, on any thread. The implementation may reuse the call object for another operation.
     /// </summary>
     /// <param name="call">The call that completed.</param>
-    /// <param name="done">
+    /// <param name="succeeded">
     /// True if the call succeeded. False if the call was refused, had an unknown outcome or returned a wrong result.
     /// </param>
-    void Ended(Call call, bool done);
+    void OnCompleted(Call call, bool succeeded);
 }
 
 /// <summary>An in-flight benchmark operation. The object is reused for the next operation.</summary>
@@ -36,17 +36,17 @@ internal sealed class Call(ICaller caller)
     /// <summary>
     /// Gets or sets the Stopwatch timestamp at which the call started or, in a fixed-rate load, was scheduled to start.
     /// </summary>
-    public long Due { get; set; }
+    public long StartTimestamp { get; set; }
 
     /// <summary>Gets or sets a human-readable description of the failure, or null if none is available.</summary>
-    public string? Why { get; set; }
+    public string? FailureReason { get; set; }
 
-    public void End(bool done) => caller.Ended(this, done);
+    public void Complete(bool succeeded) => caller.OnCompleted(this, succeeded);
 }
 
 /// <summary>A client connection to a store under test. Implementations must be thread-safe.</summary>
 internal interface IConnection : IAsyncDisposable
 {
     /// <summary>Starts a call without waiting for it. The completion is reported to the call's <see cref="ICaller"/>.</summary>
-    void Begin(Call call);
+    void Send(Call call);
 }

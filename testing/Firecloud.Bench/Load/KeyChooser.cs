@@ -56,7 +56,7 @@ internal sealed class KeyChooser
     }
 
     /// <summary>Returns true with the given probability.</summary>
-    public bool Chance(double share) => share >= 1 || (share > 0 && _random.NextDouble() < share);
+    public bool NextBool(double probability) => probability >= 1 || (probability > 0 && _random.NextDouble() < probability);
 
     // The mapping is a bijection only if the factor and the key count are coprime. Otherwise several ranks map to the same key.
     private int Scatter(int rank) => (int)(rank * 2_654_435_761L % _keys);

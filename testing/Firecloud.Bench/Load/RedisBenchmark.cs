@@ -36,7 +36,7 @@ internal sealed class RedisBenchmark(string command, int clients)
         {
             try
             {
-                await OneAsync(port, "set", connections: 10, Sets, depth: 100);
+                await RunProcessAsync(port, "set", connections: 10, Sets, depth: 100);
                 return;
             }
             catch (SetupException) when (triesLeft > 0)
@@ -51,31 +51,31 @@ internal sealed class RedisBenchmark(string command, int clients)
     /// <exception cref="SetupException">A command returned an error.</exception>
     public async Task<double> RunAsync(int[] ports, int requests)
     {
-        var each = ports.Select(p =>
-            OneAsync(p, command, Math.Max(1, clients / ports.Length), requests / ports.Length, depth: 1)
+        var runs = ports.Select(p =>
+            RunProcessAsync(p, command, Math.Max(1, clients / ports.Length), requests / ports.Length, depth: 1)
         );
-        return (await Task.WhenAll(each)).Sum();
+        return (await Task.WhenAll(runs)).Sum();
     }
 
     /// <summary>Parses the commands per second from --csv output such as "SET","5722.46","10.546".</summary>
     /// <exception cref="SetupException">The output contains no result line or contains an error.</exception>
-    public static double Read(string output)
+    public static double ParseThroughput(string output)
     {
         var lines = output.Split('\n');
         var result = lines.LastOrDefault(l => l.StartsWith('"') && !l.StartsWith("\"test\"", StringComparison.Ordinal));
-        var wrong = lines.FirstOrDefault(l => l.Contains("rror", StringComparison.Ordinal));
-        if (result is null || wrong is not null)
-            throw new SetupException($"redis-benchmark: {wrong ?? output}");
+        var errorLine = lines.FirstOrDefault(l => l.Contains("rror", StringComparison.Ordinal));
+        if (result is null || errorLine is not null)
+            throw new SetupException($"redis-benchmark: {errorLine ?? output}");
         return double.Parse(result.Split(',')[1].Trim('"'), CultureInfo.InvariantCulture);
     }
 
-    private static async Task<double> OneAsync(int port, string command, int connections, int requests, int depth)
+    private static async Task<double> RunProcessAsync(int port, string command, int connections, int requests, int depth)
     {
         var options = string.Create(
             CultureInfo.InvariantCulture,
             $"-p {port} -t {command} -c {connections} -n {requests} -P {depth} -r {Keys} -d {Bytes} --csv"
         );
         var finished = await Command.RunAsync(Command.Program("redis-benchmark", options.Split(' ')));
-        return Read(finished.Output + finished.Errors);
+        return ParseThroughput(finished.Output + finished.Errors);
     }
 }

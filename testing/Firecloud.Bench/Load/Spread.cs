@@ -9,21 +9,21 @@ namespace Firecloud.Bench.Load;
 internal readonly record struct Spread(double Median, double Low, double High)
 {
     /// <exception cref="ArgumentException">The sequence is empty.</exception>
-    public static Spread Of(IEnumerable<double> figures)
+    public static Spread FromValues(IEnumerable<double> values)
     {
-        double[] sorted = [.. figures.Order()];
+        double[] sorted = [.. values.Order()];
         if (sorted.Length == 0)
-            throw new ArgumentException("Cannot compute the median of an empty sequence.", nameof(figures));
+            throw new ArgumentException("Cannot compute the median of an empty sequence.", nameof(values));
         var middle = sorted.Length / 2;
         var median = sorted.Length % 2 == 1 ? sorted[middle] : (sorted[middle - 1] + sorted[middle]) / 2;
         return new Spread(median, sorted[0], sorted[^1]);
     }
 
     /// <summary>Gets the median followed by the range if the values differ, for example "2.72 (2.41–3.02)".</summary>
-    public string Shown =>
-        Low == High ? Text(Median) : string.Create(CultureInfo.InvariantCulture, $"{Text(Median)} ({Text(Low)}–{Text(High)})");
+    public string DisplayText =>
+        Low == High ? Format(Median) : string.Create(CultureInfo.InvariantCulture, $"{Format(Median)} ({Format(Low)}–{Format(High)})");
 
     /// <summary>Formats a number with up to two decimals below 100 and with no decimals otherwise.</summary>
-    public static string Text(double figure) =>
-        figure.ToString(Math.Abs(figure) < 100 ? "0.##" : "n0", CultureInfo.InvariantCulture);
+    public static string Format(double value) =>
+        value.ToString(Math.Abs(value) < 100 ? "0.##" : "n0", CultureInfo.InvariantCulture);
 }

@@ -9,10 +9,10 @@ namespace Firecloud.Bench.Load;
 internal sealed record Workload
 {
     /// <summary>Gets the fraction of operations that are gets, from 0 to 1. The remaining operations are writes.</summary>
-    public double Gets { get; init; }
+    public double ReadFraction { get; init; }
 
     /// <summary>Gets a value indicating whether writes use compare-and-set instead of put.</summary>
-    public bool Swaps { get; init; }
+    public bool UseCompareAndSet { get; init; }
 
     /// <summary>Gets the number of distinct keys.</summary>
     public int Keys { get; init; } = 10_000;
@@ -39,11 +39,11 @@ internal sealed record Workload
 
     /// <summary>Gets the label of the operation mix: put, get, 95/5, 50/50 or cas.</summary>
     public string Mix =>
-        Gets switch
+        ReadFraction switch
         {
-            0 => Swaps ? "cas" : "put",
+            0 => UseCompareAndSet ? "cas" : "put",
             1 => "get",
-            _ => FormattableString.Invariant($"{100 * Gets:f0}/{100 * (1 - Gets):f0}"),
+            _ => FormattableString.Invariant($"{100 * ReadFraction:f0}/{100 * (1 - ReadFraction):f0}"),
         };
 }
 
@@ -55,17 +55,17 @@ internal sealed class Dataset
 {
     public const int KeyLength = 16;
 
-    private const int MostVariants = 251;
-    private const int MostBytes = 16 << 20;
+    private const int MaxVariants = 251;
+    private const int MaxBytes = 16 << 20;
 
-    private readonly byte[] _head;
+    private readonly byte[] _keyPrefix;
     private readonly byte[][] _values;
 
     public Dataset(int bytes)
     {
-        _head = Encoding.ASCII.GetBytes(bytes.ToString("x6", CultureInfo.InvariantCulture));
+        _keyPrefix = Encoding.ASCII.GetBytes(bytes.ToString("x6", CultureInfo.InvariantCulture));
         var random = new Random(1);
-        _values = [.. Enumerable.Range(0, Math.Clamp(MostBytes / bytes, 1, MostVariants)).Select(_ => new byte[bytes])];
+        _values = [.. Enumerable.Range(0, Math.Clamp(MaxBytes / bytes, 1, MaxVariants)).Select(_ => new byte[bytes])];
         foreach (var value in _values)
             random.NextBytes(value);
         Bytes = bytes;
@@ -91,9 +91,9 @@ internal sealed class Dataset
     /// <summary>
     /// Writes a key, which consists of the value size as six hexadecimal digits and the key index as ten decimal digits.
     /// </summary>
-    public void WriteKey(int key, Span<byte> into)
+    public void WriteKey(int key, Span<byte> destination)
     {
-        _head.CopyTo(into);
-        Utf8Formatter.TryFormat(key, into[_head.Length..], out _, new StandardFormat('D', 10));
+        _keyPrefix.CopyTo(destination);
+        Utf8Formatter.TryFormat(key, destination[_keyPrefix.Length..], out _, new StandardFormat('D', 10));
     }
 }

@@ -31,50 +31,50 @@ internal static class ClientsBench
             Description = "Number of rounds (1 to 100). The report shows the median.",
             DefaultValueFactory = _ => 3,
         };
-        callers.Within(1, 10_000);
-        rounds.Within(1, 100);
+        callers.RequireRange(1, 10_000);
+        rounds.RequireRange(1, 100);
         var command = new Command("clients", "Compare the Firecloud client library with StackExchange.Redis on the same cluster.")
         {
             callers,
             rounds,
         };
-        command.SetAction((parsed, _) => Guard.RunAsync(() => RunAsync(parsed.GetValue(callers), parsed.GetValue(rounds))));
+        command.SetAction((parsed, _) => SetupErrorHandler.RunAsync(() => RunAsync(parsed.GetValue(callers), parsed.GetValue(rounds))));
         return command;
     }
 
     private static async Task<int> RunAsync(int callers, int rounds)
     {
-        using var folder = new WorkFolder();
-        await using var servers = await FirecloudServers.StartAsync(folder.Path, onDisk: false);
-        await using var own = await FirecloudClient.ConnectAsync(servers.Addresses[0]);
+        using var directory = new WorkDirectory();
+        await using var servers = await FirecloudServers.StartAsync(directory.Path, onDisk: false);
+        await using var firecloud = await FirecloudClient.ConnectAsync(servers.Addresses[0]);
         await using var redis = await ConnectionMultiplexer.ConnectAsync(
             string.Create(CultureInfo.InvariantCulture, $"127.0.0.1:{servers.RespPorts[0]}")
         );
         var (database, value) = (redis.GetDatabase(), new byte[ValueBytes]);
         var keys = Enumerable.Range(0, Keys).Select(i => string.Create(CultureInfo.InvariantCulture, $"key {i}")).ToArray();
-        (string Name, Func<string, Task> Call)[] works =
+        (string Name, Func<string, Task> Call)[] workloads =
         [
-            ("put, Firecloud.Client", async key => Check((await own.PutAsync(key, value)).IsDone)),
-            ("SET, StackExchange.Redis", async key => Check(await database.StringSetAsync(key, value))),
-            ("get, Firecloud.Client", async key => Check((await own.GetAsync(key)).IsDone)),
-            ("GET, StackExchange.Redis", async key => Check((await database.StringGetAsync(key)).HasValue)),
+            ("put, Firecloud.Client", async key => EnsureSucceeded((await firecloud.PutAsync(key, value)).IsDone)),
+            ("SET, StackExchange.Redis", async key => EnsureSucceeded(await database.StringSetAsync(key, value))),
+            ("get, Firecloud.Client", async key => EnsureSucceeded((await firecloud.GetAsync(key)).IsDone)),
+            ("GET, StackExchange.Redis", async key => EnsureSucceeded((await database.StringGetAsync(key)).HasValue)),
         ];
         foreach (var key in keys)
-            await own.PutAsync(key, value);
-        foreach (var (_, call) in works)
+            await firecloud.PutAsync(key, value);
+        foreach (var (_, call) in workloads)
             await MeasureAsync(call, keys, callers, WarmUp);
-        var results = works.Select(_ => new List<(double PerSecond, double Bytes)>()).ToArray();
+        var results = workloads.Select(_ => new List<(double PerSecond, double Bytes)>()).ToArray();
         for (var round = 0; round < rounds; round++)
         {
-            for (var i = 0; i < works.Length; i++)
-                results[i].Add(await MeasureAsync(works[i].Call, keys, callers, Time));
+            for (var i = 0; i < workloads.Length; i++)
+                results[i].Add(await MeasureAsync(workloads[i].Call, keys, callers, Time));
         }
-        Console.WriteLine($"{callers} callers, {ValueBytes} B values, four in-memory nodes; {ReportFolder.Machine}\n");
+        Console.WriteLine($"{callers} callers, {ValueBytes} B values, four in-memory nodes; {ReportDirectory.Machine}\n");
         Console.WriteLine("| workload | ops/s | bytes allocated per operation |\n| --- | --- | --- |");
-        for (var i = 0; i < works.Length; i++)
+        for (var i = 0; i < workloads.Length; i++)
         {
             var (perSecond, bytes) = (Median(results[i].Select(r => r.PerSecond)), Median(results[i].Select(r => r.Bytes)));
-            Console.WriteLine(string.Create(CultureInfo.InvariantCulture, $"| {works[i].Name} | {perSecond:n0} | {bytes:n0} |"));
+            Console.WriteLine(string.Create(CultureInfo.InvariantCulture, $"| {workloads[i].Name} | {perSecond:n0} | {bytes:n0} |"));
         }
         return 0;
     }
@@ -93,10 +93,10 @@ internal static class ClientsBench
                 .Select(i =>
                     Task.Run(async () =>
                     {
-                        var own = 0L;
-                        for (var k = i * 997; clock.Elapsed < time; k++, own++)
+                        var callCount = 0L;
+                        for (var k = i * 997; clock.Elapsed < time; k++, callCount++)
                             await call(keys[k % keys.Length]);
-                        Interlocked.Add(ref calls, own);
+                        Interlocked.Add(ref calls, callCount);
                     })
                 )
         );
@@ -105,7 +105,7 @@ internal static class ClientsBench
 
     private static double Median(IEnumerable<double> numbers) => numbers.Order().ElementAt(numbers.Count() / 2);
 
-    private static void Check(bool isDone)
+    private static void EnsureSucceeded(bool isDone)
     {
         if (!isDone)
             throw new SetupException("A benchmark operation failed.");

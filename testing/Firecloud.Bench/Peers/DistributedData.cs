@@ -12,21 +12,21 @@ namespace Firecloud.Bench.Peers;
 /// with majority reads and writes. Callers use their local replicator, so this store avoids the client-to-server hop that all
 /// other stores have.
 /// </summary>
-internal sealed class DistributedDataPeer : IPeer
+internal sealed class DistributedDataStore : IBenchmarkStore
 {
     private const int Nodes = 4;
 
     private readonly List<ActorSystem> _systems = [];
 
-    private DistributedDataPeer() { }
+    private DistributedDataStore() { }
 
     public IReadOnlyList<ServerProcess> Servers => [];
 
-    public int FillDepth => 64;
+    public int PreloadConcurrency => 64;
 
-    public static async Task<DistributedDataPeer> StartAsync()
+    public static async Task<DistributedDataStore> StartAsync()
     {
-        var peer = new DistributedDataPeer();
+        var peer = new DistributedDataStore();
         var ports = FreePorts.Tcp(Nodes);
         foreach (var port in ports)
         {
@@ -50,7 +50,7 @@ internal sealed class DistributedDataPeer : IPeer
             peer._systems.Add(system);
             _ = DistributedData.Get(system).Replicator;
         }
-        await Patience.UntilAsync("Akka.DistributedData", [], async () =>
+        await Readiness.WaitAsync("Akka.DistributedData", [], async () =>
         {
             foreach (var system in peer._systems)
             {
@@ -78,14 +78,14 @@ internal sealed class DistributedDataPeer : IPeer
 
     private sealed class Connection(ActorSystem system, Dataset data) : IConnection
     {
-        private static readonly TimeSpan Time = TimeSpan.FromSeconds(20);
-        private static readonly WriteMajority Write = new(Time);
-        private static readonly ReadMajority Read = new(Time);
+        private static readonly TimeSpan OperationTimeout = TimeSpan.FromSeconds(20);
+        private static readonly WriteMajority Write = new(OperationTimeout);
+        private static readonly ReadMajority Read = new(OperationTimeout);
 
         private readonly IActorRef _replicator = DistributedData.Get(system).Replicator;
         private readonly UniqueAddress _self = Akka.Cluster.Cluster.Get(system).SelfUniqueAddress;
 
-        public void Begin(Call call) => _ = RunAsync(call);
+        public void Send(Call call) => _ = RunAsync(call);
 
         public ValueTask DisposeAsync() => ValueTask.CompletedTask;
 
@@ -98,18 +98,18 @@ internal sealed class DistributedDataPeer : IPeer
                 var value = data.Value(call.Key);
                 done =
                     call.Kind == Kind.Get
-                        ? await _replicator.Ask(Dsl.Get(key, Read), Time) is GetSuccess found
+                        ? await _replicator.Ask(Dsl.Get(key, Read), OperationTimeout) is GetSuccess found
                             && found.Get(key).Value.Length == data.Bytes
                         : await _replicator.Ask(
                             Dsl.Update(key, new LWWRegister<byte[]>(_self, value), Write, r => r.WithValue(_self, value)),
-                            Time
+                            OperationTimeout
                         ) is UpdateSuccess;
             }
             catch (AskTimeoutException)
             {
                 done = false; // The caller counts the failure, and the load continues.
             }
-            call.End(done);
+            call.Complete(done);
         }
     }
 }

@@ -16,22 +16,22 @@ internal sealed class FirecloudServers : IAsyncDisposable
     public const string HostVariable = "FIRECLOUD_DLL";
 
     /// <summary>The environment variable that holds the path of a baseline Firecloud.Host build to compare against.</summary>
-    public const string HostBeforeVariable = "FIRECLOUD_DLL_BEFORE";
+    public const string BaselineHostVariable = "FIRECLOUD_DLL_BEFORE";
 
     private const int Nodes = 4;
 
     private readonly List<ServerProcess> _servers = [];
     private readonly ProcessCluster _cluster;
-    private readonly Watchers? _watchers;
+    private readonly MonitoringClients? _monitoring;
 
-    private FirecloudServers(string host, string folder, bool onDisk, bool watched)
+    private FirecloudServers(string host, string directory, bool onDisk, bool monitored)
     {
-        _watchers = watched ? new Watchers(Nodes) : null;
+        _monitoring = monitored ? new MonitoringClients(Nodes) : null;
         _cluster = ProcessCluster.Create(
             new ProcessClusterOptions
             {
                 HostDll = host,
-                Folder = folder,
+                RootDirectory = directory,
                 OnDisk = onDisk,
                 RespPorts = RespPorts,
             }
@@ -47,24 +47,24 @@ internal sealed class FirecloudServers : IAsyncDisposable
     public int[] RespPorts { get; } = FreePorts.Tcp(Nodes);
 
     /// <summary>Starts the nodes and waits until every node is serving.</summary>
-    /// <param name="folder">The directory for the configuration files and data of the nodes.</param>
+    /// <param name="directory">The directory for the configuration files and data of the nodes.</param>
     /// <param name="onDisk">True to store data on disk, or false to keep data in memory.</param>
-    /// <param name="before">True to run the baseline build.</param>
-    /// <param name="watched">True to enable all monitoring features.</param>
-    public static async Task<FirecloudServers> StartAsync(string folder, bool onDisk, bool before = false, bool watched = false)
+    /// <param name="baseline">True to run the baseline build.</param>
+    /// <param name="monitored">True to enable all monitoring features.</param>
+    public static async Task<FirecloudServers> StartAsync(string directory, bool onDisk, bool baseline = false, bool monitored = false)
     {
-        var variable = before ? HostBeforeVariable : HostVariable;
+        var variable = baseline ? BaselineHostVariable : HostVariable;
         var host = Environment.GetEnvironmentVariable(variable);
         if (!File.Exists(host))
             throw new SetupException($"{variable} is set to '{host}', but that file does not exist. Run the benchmarks with scripts/bench.sh.");
-        var servers = new FirecloudServers(host, folder, onDisk, watched);
+        var servers = new FirecloudServers(host, directory, onDisk, monitored);
         try
         {
             for (var i = 0; i < Nodes; i++)
-                servers._servers.Add(servers._cluster.Start(i, environment: servers._watchers?.EnvironmentOf(i)));
-            await UntilServingAsync("Firecloud", servers._servers, servers.RespPorts);
-            if (servers._watchers is not null)
-                await servers._watchers.BeginAsync();
+                servers._servers.Add(servers._cluster.Start(i, environment: servers._monitoring?.GetEnvironment(i)));
+            await WaitUntilServingAsync("Firecloud", servers._servers, servers.RespPorts);
+            if (servers._monitoring is not null)
+                await servers._monitoring.StartAsync();
             return servers;
         }
         catch
@@ -75,12 +75,12 @@ internal sealed class FirecloudServers : IAsyncDisposable
     }
 
     /// <summary>Waits until a SET has succeeded on each RESP port.</summary>
-    public static async Task UntilServingAsync(string name, IReadOnlyList<ServerProcess> servers, int[] respPorts)
+    public static async Task WaitUntilServingAsync(string name, IReadOnlyList<ServerProcess> servers, int[] respPorts)
     {
         foreach (var port in respPorts)
         {
-            await Patience.UntilAsync(name, servers, async () =>
-                (await RespClient.AskOnceAsync(port, "SET", "ready", "yes")).Text == "OK"
+            await Readiness.WaitAsync(name, servers, async () =>
+                (await RespClient.ExecuteOnceAsync(port, "SET", "ready", "yes")).Text == "OK"
             );
         }
     }
@@ -93,19 +93,19 @@ internal sealed class FirecloudServers : IAsyncDisposable
     }
 
     /// <summary>Starts a spare node that waits until a reconfiguration assigns it a member slot.</summary>
-    /// <param name="place">The index of the member that the spare node replaces.</param>
+    /// <param name="slot">The index of the member that the spare node replaces.</param>
     /// <param name="address">The address of the spare node.</param>
     /// <param name="respPort">The Redis protocol port of the spare node.</param>
-    public ServerProcess StartSpare(int place, string address, int respPort)
+    public ServerProcess StartSpare(int slot, string address, int respPort)
     {
-        _servers.Add(_cluster.StartSpare(place, address, respPort));
+        _servers.Add(_cluster.StartSpare(slot, address, respPort));
         return _servers[^1];
     }
 
     public async ValueTask DisposeAsync()
     {
-        if (_watchers is not null)
-            await _watchers.DisposeAsync();
+        if (_monitoring is not null)
+            await _monitoring.DisposeAsync();
         await _cluster.DisposeAsync();
     }
 }
@@ -113,9 +113,9 @@ internal sealed class FirecloudServers : IAsyncDisposable
 /// <summary>
 /// Accesses Firecloud through the .NET client library. All callers share at most four clients, each with its own socket.
 /// </summary>
-internal sealed class FirecloudLibrary(FirecloudServers nodes) : IPeer
+internal sealed class FirecloudLibrary(FirecloudServers nodes) : IBenchmarkStore
 {
-    private const int MostClients = 4;
+    private const int MaxClients = 4;
 
     private readonly List<FirecloudClient> _clients = [];
 
@@ -123,7 +123,7 @@ internal sealed class FirecloudLibrary(FirecloudServers nodes) : IPeer
 
     public async Task<IReadOnlyList<IConnection>> ConnectAsync(int connections, Dataset data)
     {
-        while (_clients.Count < Math.Min(connections, MostClients))
+        while (_clients.Count < Math.Min(connections, MaxClients))
         {
             var options = new FirecloudClientOptions
             {
@@ -143,7 +143,7 @@ internal sealed class FirecloudLibrary(FirecloudServers nodes) : IPeer
 
     private sealed class Connection(FirecloudClient client, Dataset data) : IConnection
     {
-        public void Begin(Call call) => _ = RunAsync(call);
+        public void Send(Call call) => _ = RunAsync(call);
 
         public ValueTask DisposeAsync() => ValueTask.CompletedTask;
 
@@ -162,20 +162,20 @@ internal sealed class FirecloudLibrary(FirecloudServers nodes) : IPeer
                         (StoreValue)data.Value(call.Key),
                         data.Value(call.Key)
                     )
-                        is Done<Swap> { Value.Swapped: true },
+                        is Done<CompareAndSetResult> { Value.Swapped: true },
                 };
             }
             catch (Exception)
             {
                 done = false; // The caller counts the failure, and the load continues.
             }
-            call.End(done);
+            call.Complete(done);
         }
     }
 }
 
 /// <summary>Accesses Firecloud over the Redis protocol, with connections distributed over the given ports.</summary>
-internal sealed class FirecloudResp(FirecloudServers nodes, int[] ports) : IRespPeer
+internal sealed class FirecloudResp(FirecloudServers nodes, int[] ports) : IRespStore
 {
     private readonly RespLoop _loop = new();
 
@@ -184,7 +184,7 @@ internal sealed class FirecloudResp(FirecloudServers nodes, int[] ports) : IResp
     public int[] Ports => ports;
 
     public Task<IReadOnlyList<IConnection>> ConnectAsync(int connections, Dataset data) =>
-        Task.FromResult(_loop.Connect(connections, ports, new RespDialect(RespSwap.IfEqual, 0), data));
+        Task.FromResult(_loop.Connect(connections, ports, new RespDialect(RespCompareAndSetMode.IfEqual, 0), data));
 
     public ValueTask DisposeAsync()
     {

@@ -9,7 +9,7 @@ namespace Firecloud.Bench.Peers;
 /// Runs one in-memory Garnet node with default settings. Without replication or disk writes, it shows what a .NET Redis protocol
 /// server can achieve on this machine.
 /// </summary>
-internal sealed class GarnetServer : IRespPeer
+internal sealed class GarnetServer : IRespStore
 {
     private readonly RespLoop _loop = new();
     private readonly ServerProcess _server;
@@ -28,8 +28,8 @@ internal sealed class GarnetServer : IRespPeer
         var garnet = new GarnetServer(server, port);
         try
         {
-            await Patience.UntilAsync("Garnet", garnet.Servers, async () =>
-                (await RespClient.AskOnceAsync(port, "SET", "ready", "yes")).Text == "OK"
+            await Readiness.WaitAsync("Garnet", garnet.Servers, async () =>
+                (await RespClient.ExecuteOnceAsync(port, "SET", "ready", "yes")).Text == "OK"
             );
             return garnet;
         }
@@ -41,7 +41,7 @@ internal sealed class GarnetServer : IRespPeer
     }
 
     public Task<IReadOnlyList<IConnection>> ConnectAsync(int connections, Dataset data) =>
-        Task.FromResult(_loop.Connect(connections, Ports, new RespDialect(RespSwap.Script, 0), data));
+        Task.FromResult(_loop.Connect(connections, Ports, new RespDialect(RespCompareAndSetMode.Script, 0), data));
 
     public async ValueTask DisposeAsync()
     {

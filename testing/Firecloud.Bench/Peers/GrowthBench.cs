@@ -20,7 +20,7 @@ internal static class GrowthBench
     private const string OverKeys = "keys";
     private const string OverClients = "clients";
     private const string OverBytes = "bytes";
-    private static readonly string[] Overs = [OverKeys, OverClients, OverBytes];
+    private static readonly string[] Dimensions = [OverKeys, OverClients, OverBytes];
 
     private static readonly int[] KeyCounts = [1_000, 10_000, 100_000, 1_000_000, 10_000_000];
     private static readonly int[] ClientCounts = [1, 2, 8, 32, 128, 512];
@@ -34,18 +34,18 @@ internal static class GrowthBench
         Contender.RedisAsync,
     ];
 
-    private static readonly TimeSpan Run = TimeSpan.FromSeconds(1);
+    private static readonly TimeSpan RunDuration = TimeSpan.FromSeconds(1);
 
     /// <summary>
     /// The duration of a run in the key-count series. These runs are longer because a one-second run could fall entirely within a
     /// background compaction.
     /// </summary>
-    private static readonly TimeSpan KeysRun = TimeSpan.FromSeconds(10);
+    private static readonly TimeSpan KeyCountRunDuration = TimeSpan.FromSeconds(10);
 
     /// <summary>
     /// The minimum free memory. Preloading stops below this limit, so that the operating system does not kill processes.
     /// </summary>
-    private const long LeastFreeBytes = 4L << 30;
+    private const long MinFreeBytes = 4L << 30;
 
     public static Command Command()
     {
@@ -61,26 +61,26 @@ internal static class GrowthBench
         var over = new Option<string[]>("--over")
         {
             Description = "Dimension to vary (can be repeated). Other dimensions keep the results of the previous run.",
-            DefaultValueFactory = _ => Overs,
+            DefaultValueFactory = _ => Dimensions,
         };
-        over.AcceptOnlyFromAmong(Overs);
-        var folder = ReportFolder.Option();
-        minutes.Within(0.1, 60);
+        over.AcceptOnlyFromAmong(Dimensions);
+        var directory = ReportDirectory.CreateOption();
+        minutes.RequireRange(0.1, 60);
         var command = new Command("growth", "Plot throughput and memory usage against key count, client count and value size.")
         {
             minutes,
             only,
             over,
-            folder,
+            directory,
         };
         command.SetAction(
             (parsed, stop) =>
-                Guard.RunAsync(() =>
+                SetupErrorHandler.RunAsync(() =>
                     RunAsync(
                         TimeSpan.FromMinutes(parsed.GetValue(minutes)),
                         parsed.GetValue(only),
                         parsed.GetValue(over)!,
-                        parsed.GetValue(folder),
+                        parsed.GetValue(directory),
                         stop
                     )
                 )
@@ -88,10 +88,10 @@ internal static class GrowthBench
         return command;
     }
 
-    private static async Task<int> RunAsync(TimeSpan fill, string? only, string[] over, string? folder, CancellationToken stop)
+    private static async Task<int> RunAsync(TimeSpan preloadTimeLimit, string? only, string[] over, string? directory, CancellationToken stop)
     {
-        var contenders = Installed.Choose(Contender.Chosen(only, Contenders), c => [c.Needs]);
-        var report = new ReportFolder(folder);
+        var contenders = ExternalProgram.FilterRunnable(Contender.Select(only, Contenders), c => [c.RequiredProgram]);
+        var report = new ReportDirectory(directory);
         var points = GrowthPoints.Read(report.Read(Table));
         foreach (var contender in contenders)
         {
@@ -99,59 +99,59 @@ internal static class GrowthBench
                 break;
             if (over.Contains(OverKeys))
             {
-                await using var arena = new Arena();
-                await KeysAsync(await arena.TurnToAsync(contender), contender, fill, points);
+                await using var arena = new StoreManager();
+                await MeasureKeyCountsAsync(await arena.ActivateAsync(contender), contender, preloadTimeLimit, points);
             }
             if (over.Contains(OverClients) || over.Contains(OverBytes))
             {
-                await using var arena = new Arena();
-                await ClientsAndSizesAsync(await arena.TurnToAsync(contender), contender, over, points);
+                await using var arena = new StoreManager();
+                await MeasureClientsAndSizesAsync(await arena.ActivateAsync(contender), contender, over, points);
             }
             Write(points, report); // Save after each store, so that a later failure does not lose these results.
         }
         return 0;
     }
 
-    private static async Task KeysAsync(IPeer peer, Contender contender, TimeSpan fill, GrowthPoints points)
+    private static async Task MeasureKeyCountsAsync(IBenchmarkStore peer, Contender contender, TimeSpan preloadTimeLimit, GrowthPoints points)
     {
-        await WarmAsync(peer);
+        await WarmUpAsync(peer);
         var clock = new Stopwatch();
         var filled = 0;
         foreach (var keys in KeyCounts)
         {
             const int step = 20_000;
             clock.Start();
-            var why = "time limit reached";
-            while (filled < keys && clock.Elapsed < fill)
+            var reason = "time limit reached";
+            while (filled < keys && clock.Elapsed < preloadTimeLimit)
             {
                 var count = Math.Min(step, keys - filled);
-                if (FreeBytes < LeastFreeBytes)
-                    why = "not enough free memory";
-                else if (await TryFillAsync(peer, filled, count, new Workload().Bytes) is { } refused)
-                    why = refused;
+                if (FreeBytes < MinFreeBytes)
+                    reason = "not enough free memory";
+                else if (await TryFillAsync(peer, filled, count, new Workload().Bytes) is { } error)
+                    reason = error;
                 else
                     filled += count;
-                if (filled < keys && why != "time limit reached")
+                if (filled < keys && reason != "time limit reached")
                     break;
             }
             clock.Stop();
             if (filled < keys)
             {
-                Say(
-                    $"{contender.Title}: loaded {filled:n0} keys in {clock.Elapsed.TotalMinutes:f1} minutes ({why}); skipping the run with {keys:n0} keys"
+                PrintLine(
+                    $"{contender.Title}: loaded {filled:n0} keys in {clock.Elapsed.TotalMinutes:f1} minutes ({reason}); skipping the run with {keys:n0} keys"
                 );
                 return;
             }
-            points.Add(Of("memory over keys", contender, keys, peer.Servers.Sum(s => s.ResidentBytes) / 1048576.0));
+            points.Add(CreatePoint("memory over keys", contender, keys, peer.Servers.Sum(s => s.ResidentBytes) / 1048576.0));
             await MeasureAsync(peer, contender, OverKeys, keys, new Workload { Keys = keys, Clients = 64 }, points);
         }
     }
 
-    private static async Task ClientsAndSizesAsync(IPeer peer, Contender contender, string[] over, GrowthPoints points)
+    private static async Task MeasureClientsAndSizesAsync(IBenchmarkStore peer, Contender contender, string[] over, GrowthPoints points)
     {
-        await WarmAsync(peer);
-        await Filler.FillAsync(peer, 0, new Workload().Keys, new Workload().Bytes);
-        await UntilIdleAsync(peer);
+        await WarmUpAsync(peer);
+        await Preloader.FillAsync(peer, 0, new Workload().Keys, new Workload().Bytes);
+        await WaitUntilIdleAsync(peer);
         foreach (var clients in over.Contains(OverClients) ? ClientCounts : [])
         {
             await MeasureAsync(peer, contender, OverClients, clients, new Workload { Clients = clients }, points);
@@ -159,9 +159,9 @@ internal static class GrowthBench
         foreach (var bytes in over.Contains(OverBytes) ? Sizes : [])
         {
             var keys = Math.Clamp((100 << 20) / bytes, 64, 10_000);
-            if (await TryFillAsync(peer, 0, keys, bytes) is { } refused)
+            if (await TryFillAsync(peer, 0, keys, bytes) is { } error)
             {
-                Say($"{contender.Title}: skipping the run with {bytes:n0}-byte values. {refused}");
+                PrintLine($"{contender.Title}: skipping the run with {bytes:n0}-byte values. {error}");
                 continue;
             }
             await MeasureAsync(
@@ -190,11 +190,11 @@ internal static class GrowthBench
         );
 
     // Returns null on success, or the error message if the store rejects further writes.
-    private static async Task<string?> TryFillAsync(IPeer peer, int first, int count, int bytes)
+    private static async Task<string?> TryFillAsync(IBenchmarkStore peer, int first, int count, int bytes)
     {
         try
         {
-            await Filler.FillAsync(peer, first, count, bytes);
+            await Preloader.FillAsync(peer, first, count, bytes);
             return null;
         }
         catch (SetupException e)
@@ -203,39 +203,39 @@ internal static class GrowthBench
         }
     }
 
-    private static async Task WarmAsync(IPeer peer)
+    private static async Task WarmUpAsync(IBenchmarkStore peer)
     {
         var warm = new Workload
         {
             Keys = KeyCounts[0],
             Clients = 64,
-            Gets = 0.5,
+            ReadFraction = 0.5,
         };
-        await Filler.FillAsync(peer, 0, warm.Keys, warm.Bytes);
+        await Preloader.FillAsync(peer, 0, warm.Keys, warm.Bytes);
         for (var round = 0; round < 3; round++)
         {
-            await LoadRun.RunAsync(peer, warm, TimeSpan.Zero, 6 * Run, seed: 1);
-            await LoadRun.RunAsync(peer, warm with { Clients = 1 }, TimeSpan.Zero, 2 * Run, seed: 1);
-            await UntilIdleAsync(peer);
+            await LoadRun.RunAsync(peer, warm, TimeSpan.Zero, 6 * RunDuration, seed: 1);
+            await LoadRun.RunAsync(peer, warm with { Clients = 1 }, TimeSpan.Zero, 2 * RunDuration, seed: 1);
+            await WaitUntilIdleAsync(peer);
         }
     }
 
     // Waits until the servers are idle. Tiered JIT compilation continues in the background long after a load ends, and would
     // dominate a single-client measurement.
-    private static async Task UntilIdleAsync(IPeer peer)
+    private static async Task WaitUntilIdleAsync(IBenchmarkStore peer)
     {
         var clock = Stopwatch.StartNew();
         var isIdle = false;
-        while (!isIdle && clock.Elapsed < 20 * Run)
+        while (!isIdle && clock.Elapsed < 20 * RunDuration)
         {
             var before = peer.Servers.Sum(s => s.CpuSeconds);
-            await Task.Delay(Run);
-            isIdle = peer.Servers.Sum(s => s.CpuSeconds) - before < 0.2 * Run.TotalSeconds;
+            await Task.Delay(RunDuration);
+            isIdle = peer.Servers.Sum(s => s.CpuSeconds) - before < 0.2 * RunDuration.TotalSeconds;
         }
     }
 
     private static async Task MeasureAsync(
-        IPeer peer,
+        IBenchmarkStore peer,
         Contender contender,
         string over,
         int x,
@@ -249,26 +249,26 @@ internal static class GrowthBench
                 peer,
                 workload with
                 {
-                    Gets = gets,
+                    ReadFraction = gets,
                 },
-                Run / 4,
-                over == OverKeys ? KeysRun : Run,
+                RunDuration / 4,
+                over == OverKeys ? KeyCountRunDuration : RunDuration,
                 seed: x
             );
-            var what = gets == 0 ? PutsPerSecond : GetsPerSecond;
-            Say(
-                $"{contender.Title, -28} {x, 10:n0} {over, -7} {measured.PerSecond, 9:n0} {what}{(measured.NotDone > 0 ? $", {measured.NotDone} FAILED" : "")}"
+            var metric = gets == 0 ? PutsPerSecond : GetsPerSecond;
+            PrintLine(
+                $"{contender.Title, -28} {x, 10:n0} {over, -7} {measured.PerSecond, 9:n0} {metric}{(measured.FailedCount > 0 ? $", {measured.FailedCount} FAILED" : "")}"
             );
-            points.Add(Of($"{what} over {over}", contender, x, measured.PerSecond));
+            points.Add(CreatePoint($"{metric} over {over}", contender, x, measured.PerSecond));
         }
     }
 
-    private static GrowthPoint Of(string series, Contender contender, double x, double y) =>
-        new(series, contender.Id, x, y, ReportFolder.Commit);
+    private static GrowthPoint CreatePoint(string series, Contender contender, double x, double y) =>
+        new(series, contender.Id, x, y, ReportDirectory.Commit);
 
-    private static void Write(GrowthPoints points, ReportFolder folder)
+    private static void Write(GrowthPoints points, ReportDirectory directory)
     {
-        folder.Write(Table, points.ToTable(ReportFolder.Machine));
+        directory.Write(Table, points.ToTable(ReportDirectory.Machine));
         var text = new StringBuilder();
         foreach (var series in points.All.Where(p => p.Y > 0).GroupBy(p => p.Series))
         {
@@ -282,7 +282,7 @@ internal static class GrowthBench
             var over = series.Key.Split(" over ");
             var file = $"growth-{series.Key.Replace(' ', '-')}.svg";
             var title = string.Concat(char.ToUpperInvariant(series.Key[0]), series.Key[1..]);
-            folder.Write(
+            directory.Write(
                 file,
                 new Plot(
                     title,
@@ -291,15 +291,15 @@ internal static class GrowthBench
                     [.. lines]
                 ).ToSvg()
             );
-            text.Append(CultureInfo.InvariantCulture, $"![{title}]({folder.Link(file)})\n");
+            text.Append(CultureInfo.InvariantCulture, $"![{title}]({directory.GetRelativeLink(file)})\n");
         }
         var commits = points.All.Select(p => p.Commit).Distinct();
         text.Append(
             CultureInfo.InvariantCulture,
-            $"\nLast run: {ReportFolder.Machine}. Measured commits: {string.Join(", ", commits)}. Raw data: [growth.tsv]({folder.Link(Table)}).\n"
+            $"\nLast run: {ReportDirectory.Machine}. Measured commits: {string.Join(", ", commits)}. Raw data: [growth.tsv]({directory.GetRelativeLink(Table)}).\n"
         );
-        folder.Show("growth", text.ToString());
+        directory.UpdatePageSection("growth", text.ToString());
     }
 
-    private static void Say(FormattableString line) => Console.WriteLine(line.ToString(CultureInfo.InvariantCulture));
+    private static void PrintLine(FormattableString line) => Console.WriteLine(line.ToString(CultureInfo.InvariantCulture));
 }

@@ -16,12 +16,12 @@ internal sealed record GrowthPoint(string Series, string Contender, double X, do
 /// <summary>The data points of all growth plots, from this run and from earlier runs.</summary>
 internal sealed class GrowthPoints
 {
-    private const string Titles = "series\tstore\tx\ty\tcommit";
+    private const string Header = "series\tstore\tx\ty\tcommit";
 
-    private readonly List<GrowthPoint> _kept;
+    private readonly List<GrowthPoint> _previous;
     private readonly List<GrowthPoint> _new = [];
 
-    private GrowthPoints(List<GrowthPoint> kept) => _kept = kept;
+    private GrowthPoints(List<GrowthPoint> previous) => _previous = previous;
 
     /// <summary>Parses the results of earlier runs.</summary>
     /// <param name="table">
@@ -30,36 +30,36 @@ internal sealed class GrowthPoints
     public static GrowthPoints Read(string? table)
     {
         var lines = (table ?? "").Split('\n').SkipWhile(l => l.StartsWith('#')).ToList();
-        if (lines.Count == 0 || lines[0] != Titles)
+        if (lines.Count == 0 || lines[0] != Header)
             return new([]);
         return new([
             .. lines
                 .Skip(1)
                 .Select(l => l.Split('\t'))
                 .Where(c => c.Length == 5)
-                .Select(c => new GrowthPoint(c[0], c[1], Number(c[2]), Number(c[3]), c[4])),
+                .Select(c => new GrowthPoint(c[0], c[1], ParseNumber(c[2]), ParseNumber(c[3]), c[4])),
         ]);
     }
 
     /// <summary>Adds a point from this run and discards the points that earlier runs recorded for the same curve.</summary>
     public void Add(GrowthPoint point)
     {
-        _kept.RemoveAll(p => p.Series == point.Series && p.Contender == point.Contender);
+        _previous.RemoveAll(p => p.Series == point.Series && p.Contender == point.Contender);
         _new.Add(point);
     }
 
     /// <summary>Gets the retained points of earlier runs, followed by the points of this run.</summary>
-    public IEnumerable<GrowthPoint> All => _kept.Concat(_new);
+    public IEnumerable<GrowthPoint> All => _previous.Concat(_new);
 
     /// <summary>Formats all points as tab-separated values.</summary>
     /// <param name="machine">The description of the benchmark machine.</param>
     public string ToTable(string machine)
     {
-        var text = new StringBuilder("# ").Append(machine).Append('\n').Append(Titles).Append('\n');
+        var text = new StringBuilder("# ").Append(machine).Append('\n').Append(Header).Append('\n');
         foreach (var p in All)
             text.Append(CultureInfo.InvariantCulture, $"{p.Series}\t{p.Contender}\t{p.X:f0}\t{p.Y:f1}\t{p.Commit}\n");
         return text.ToString();
     }
 
-    private static double Number(string text) => double.Parse(text, CultureInfo.InvariantCulture);
+    private static double ParseNumber(string text) => double.Parse(text, CultureInfo.InvariantCulture);
 }

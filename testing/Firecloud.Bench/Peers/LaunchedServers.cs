@@ -6,7 +6,7 @@ using Firecloud.Testing;
 namespace Firecloud.Bench.Peers;
 
 /// <summary>A four-node cluster started by scripts/launch.sh, used for cold-start measurements.</summary>
-internal sealed class LaunchedServers(ProcessCluster cluster, int[] respPorts, int nodesAsked, Stopwatch sinceLaunch) : IRespPeer
+internal sealed class LaunchedServers(ProcessCluster cluster, int[] respPorts, int targetNodeCount, Stopwatch sinceLaunch) : IRespStore
 {
     private const int Nodes = 4;
 
@@ -15,30 +15,30 @@ internal sealed class LaunchedServers(ProcessCluster cluster, int[] respPorts, i
     /// <summary>Gets an empty list, because the script's nodes are not children of this process.</summary>
     public IReadOnlyList<ServerProcess> Servers => [];
 
-    public int[] Ports => respPorts[..nodesAsked];
+    public int[] Ports => respPorts[..targetNodeCount];
 
     /// <summary>Gets the UDP address of each node.</summary>
     public IEnumerable<string> Addresses => cluster.Addresses;
 
     /// <summary>Starts the cluster by running scripts/launch.sh.</summary>
-    /// <param name="nodesAsked">The number of nodes over which the clients are spread.</param>
+    /// <param name="targetNodeCount">The number of nodes over which the clients are spread.</param>
     /// <exception cref="SetupException">The script failed.</exception>
-    public static async Task<LaunchedServers> StartAsync(int nodesAsked)
+    public static async Task<LaunchedServers> StartAsync(int targetNodeCount)
     {
         var respPorts = FreePorts.Tcp(Nodes);
         var clock = Stopwatch.StartNew();
-        return new LaunchedServers(await ProcessCluster.LaunchAsync(respPorts), respPorts, nodesAsked, clock);
+        return new LaunchedServers(await ProcessCluster.LaunchAsync(respPorts), respPorts, targetNodeCount, clock);
     }
 
     /// <summary>Waits until every node has completed a put, and returns the seconds since the script was started.</summary>
     public async Task<double> SecondsToServeAsync()
     {
-        await FirecloudServers.UntilServingAsync("scripts/launch.sh", Servers, respPorts);
+        await FirecloudServers.WaitUntilServingAsync("scripts/launch.sh", Servers, respPorts);
         return sinceLaunch.Elapsed.TotalSeconds;
     }
 
     public Task<IReadOnlyList<IConnection>> ConnectAsync(int connections, Dataset data) =>
-        Task.FromResult(_loop.Connect(connections, Ports, new RespDialect(RespSwap.IfEqual, 0), data));
+        Task.FromResult(_loop.Connect(connections, Ports, new RespDialect(RespCompareAndSetMode.IfEqual, 0), data));
 
     public async ValueTask DisposeAsync()
     {

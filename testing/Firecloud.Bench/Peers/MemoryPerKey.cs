@@ -11,23 +11,23 @@ internal static class MemoryPerKey
     /// The store to measure. The store must be warmed up, so that its fixed memory overhead is already allocated.
     /// </param>
     /// <param name="first">The index of the first new key, which must be above all keys in use.</param>
-    /// <param name="most">The maximum number of keys to write.</param>
+    /// <param name="maxKeys">The maximum number of keys to write.</param>
     /// <param name="time">The time limit.</param>
     /// <returns>The number of keys written, and the total resident memory growth of all servers in bytes per key.</returns>
-    public static async Task<(int Keys, double Bytes)> MeasureAsync(IPeer peer, int first, int most, TimeSpan time)
+    public static async Task<(int Keys, double Bytes)> MeasureAsync(IBenchmarkStore peer, int first, int maxKeys, TimeSpan time)
     {
-        var before = Resident(peer);
+        var before = GetResidentBytes(peer);
         var clock = Stopwatch.StartNew();
         const int step = 20_000;
         var keys = 0;
-        while (keys < most && clock.Elapsed < time)
+        while (keys < maxKeys && clock.Elapsed < time)
         {
-            var count = Math.Min(step, most - keys);
-            await Filler.FillAsync(peer, first + keys, count, new Workload().Bytes);
+            var count = Math.Min(step, maxKeys - keys);
+            await Preloader.FillAsync(peer, first + keys, count, new Workload().Bytes);
             keys += count;
         }
-        return (keys, (double)(Resident(peer) - before) / keys);
+        return (keys, (double)(GetResidentBytes(peer) - before) / keys);
     }
 
-    private static long Resident(IPeer peer) => peer.Servers.Sum(s => s.ResidentBytes);
+    private static long GetResidentBytes(IBenchmarkStore peer) => peer.Servers.Sum(s => s.ResidentBytes);
 }

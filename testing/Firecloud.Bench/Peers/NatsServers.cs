@@ -11,10 +11,10 @@ namespace Firecloud.Bench.Peers;
 /// Runs three NATS servers with a file-backed bucket that has three replicas. A put is acknowledged when two replicas have
 /// received it, before they sync to disk. Any replica can serve a get, so reads may be stale.
 /// </summary>
-internal sealed class NatsServers : IPeer
+internal sealed class NatsServers : IBenchmarkStore
 {
     private const int Members = 3;
-    private const int MostClients = 6;
+    private const int MaxClients = 6;
 
     private readonly List<ServerProcess> _servers = [];
     private readonly List<(NatsConnection Connection, INatsKVStore Store)> _clients = [];
@@ -24,7 +24,7 @@ internal sealed class NatsServers : IPeer
 
     public IReadOnlyList<ServerProcess> Servers => _servers;
 
-    public static async Task<NatsServers> StartAsync(string folder)
+    public static async Task<NatsServers> StartAsync(string directory)
     {
         var nats = new NatsServers { _ports = FreePorts.Tcp(Members) };
         var routes = FreePorts.Tcp(Members);
@@ -42,7 +42,7 @@ internal sealed class NatsServers : IPeer
                     Text(nats._ports[i]),
                     "--jetstream",
                     "--store_dir",
-                    Path.Combine(folder, Text(i)),
+                    Path.Combine(directory, Text(i)),
                     "--cluster_name",
                     "bench",
                     "--cluster",
@@ -52,7 +52,7 @@ internal sealed class NatsServers : IPeer
                 ];
                 nats._servers.Add(ServerProcess.Start(Command.Program(Command.Find("nats-server")!, arguments)));
             }
-            await Patience.UntilAsync("NATS", nats._servers, nats.IsReadyAsync);
+            await Readiness.WaitAsync("NATS", nats._servers, nats.IsReadyAsync);
             return nats;
         }
         catch
@@ -68,8 +68,8 @@ internal sealed class NatsServers : IPeer
     /// </summary>
     public async Task<IReadOnlyList<IConnection>> ConnectAsync(int connections, Dataset data)
     {
-        while (_clients.Count < Math.Min(connections, MostClients))
-            _clients.Add(await ClientAsync(_ports[_clients.Count % Members]));
+        while (_clients.Count < Math.Min(connections, MaxClients))
+            _clients.Add(await CreateClientAsync(_ports[_clients.Count % Members]));
         return [.. Enumerable.Range(0, connections).Select(i => new Connection(_clients[i % _clients.Count].Store, data))];
     }
 
@@ -83,11 +83,11 @@ internal sealed class NatsServers : IPeer
 
     private async Task<bool> IsReadyAsync()
     {
-        _clients.Add(await ClientAsync(_ports[0]));
+        _clients.Add(await CreateClientAsync(_ports[0]));
         return true;
     }
 
-    private static async Task<(NatsConnection, INatsKVStore)> ClientAsync(int port)
+    private static async Task<(NatsConnection, INatsKVStore)> CreateClientAsync(int port)
     {
         var connection = new NatsConnection(new NatsOpts { Url = $"nats://127.0.0.1:{Text(port)}" });
         try
@@ -106,7 +106,7 @@ internal sealed class NatsServers : IPeer
 
     private sealed class Connection(INatsKVStore store, Dataset data) : IConnection
     {
-        public void Begin(Call call) => _ = RunAsync(call);
+        public void Send(Call call) => _ = RunAsync(call);
 
         public ValueTask DisposeAsync() => ValueTask.CompletedTask;
 
@@ -129,9 +129,9 @@ internal sealed class NatsServers : IPeer
             }
             catch (NatsException e)
             {
-                (done, call.Why) = (false, e.Message); // The caller counts the failure, and the load continues.
+                (done, call.FailureReason) = (false, e.Message); // The caller counts the failure, and the load continues.
             }
-            call.End(done);
+            call.Complete(done);
         }
     }
 }

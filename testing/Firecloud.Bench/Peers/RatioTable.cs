@@ -23,7 +23,7 @@ internal static class RatioTable
     /// <summary>
     /// Builds a table with the ratio of Firecloud's metric to the other store's metric, for each workload that both stores ran.
     /// </summary>
-    public static Table Of(IReadOnlyList<Result> results, Func<Measured, double> figure)
+    public static Table Relative(IReadOnlyList<Result> results, Func<Measurement, double> metric)
     {
         Pairing[] shown =
         [
@@ -31,24 +31,24 @@ internal static class RatioTable
         ];
         var table = new Table(["", .. shown.Select(p => p.Title)]);
         foreach (var workload in Workloads(results))
-            table.Add([Name(workload), .. shown.Select(p => Cell(results, workload, p, figure))]);
+            table.Add([Describe(workload), .. shown.Select(p => Cell(results, workload, p, metric))]);
         return table;
     }
 
     /// <summary>Builds a table with the absolute value of a metric for each contender and workload.</summary>
-    public static Table Absolute(IReadOnlyList<Result> results, Func<Result, string> shown)
+    public static Table Absolute(IReadOnlyList<Result> results, Func<Result, string> format)
     {
         Contender[] contenders = [.. Contender.All.Where(c => results.Any(r => r.Contender == c))];
         var table = new Table(["", .. contenders.Select(c => c.Title)]);
         foreach (var workload in Workloads(results))
         {
-            table.Add([Name(workload), .. contenders.Select(c => Find(results, workload, c) is { } result ? shown(result) : "")]);
+            table.Add([Describe(workload), .. contenders.Select(c => Find(results, workload, c) is { } result ? format(result) : "")]);
         }
         return table;
     }
 
     /// <summary>Returns a human-readable description of a workload.</summary>
-    public static string Name(Workload w)
+    public static string Describe(Workload w)
     {
         var name = string.Create(CultureInfo.InvariantCulture, $"{w.Mix}, {w.Clients} client{(w.Clients > 1 ? "s" : "")}");
         if (w.Depth > 1)
@@ -64,12 +64,12 @@ internal static class RatioTable
 
     private static IEnumerable<Workload> Workloads(IEnumerable<Result> results) => results.Select(r => r.Workload).Distinct();
 
-    private static string Cell(IReadOnlyList<Result> results, Workload workload, Pairing pairing, Func<Measured, double> figure)
+    private static string Cell(IReadOnlyList<Result> results, Workload workload, Pairing pairing, Func<Measurement, double> metric)
     {
         if (Find(results, workload, pairing.Ours) is not { } ours || Find(results, workload, pairing.Theirs) is not { } theirs)
             return "";
-        var (above, below) = (figure(ours.Measured), figure(theirs.Measured));
-        return below > 0 ? (above / below).ToString("f2", CultureInfo.InvariantCulture) : "";
+        var (numerator, denominator) = (metric(ours.Median), metric(theirs.Median));
+        return denominator > 0 ? (numerator / denominator).ToString("f2", CultureInfo.InvariantCulture) : "";
     }
 
     private static Result? Find(IEnumerable<Result> results, Workload workload, Contender contender) =>

@@ -6,7 +6,7 @@ using Firecloud.Testing;
 namespace Firecloud.Bench.Peers;
 
 /// <summary>The durability and replication mode of Redis. No mode makes Redis linearizable.</summary>
-internal enum RedisSafety
+internal enum RedisDurability
 {
     /// <summary>
     /// All three servers use "appendfsync always", and the client sends WAIT 2 after each write so that the write reaches both
@@ -19,22 +19,22 @@ internal enum RedisSafety
 }
 
 /// <summary>Runs a Redis master with two replicas.</summary>
-internal sealed class RedisServers : IRespPeer
+internal sealed class RedisServers : IRespStore
 {
     private const int Replicas = 2;
 
     private readonly List<ServerProcess> _servers = [];
     private readonly RespLoop _loop = new();
-    private readonly RedisSafety _safety;
+    private readonly RedisDurability _safety;
     private int _master;
 
-    private RedisServers(RedisSafety safety) => _safety = safety;
+    private RedisServers(RedisDurability safety) => _safety = safety;
 
     public IReadOnlyList<ServerProcess> Servers => _servers;
 
     public int[] Ports => [_master];
 
-    public static async Task<RedisServers> StartAsync(string folder, RedisSafety safety)
+    public static async Task<RedisServers> StartAsync(string directory, RedisDurability safety)
     {
         var redis = new RedisServers(safety);
         var ports = FreePorts.Tcp(1 + Replicas);
@@ -43,7 +43,7 @@ internal sealed class RedisServers : IRespPeer
         {
             foreach (var port in ports)
             {
-                var data = Directory.CreateDirectory(Path.Combine(folder, Text(port))).FullName;
+                var data = Directory.CreateDirectory(Path.Combine(directory, Text(port))).FullName;
                 List<string> arguments =
                 [
                     "--port",
@@ -61,7 +61,7 @@ internal sealed class RedisServers : IRespPeer
                     "3600",
                 ];
                 arguments.AddRange(
-                    safety == RedisSafety.SyncedAndWaited
+                    safety == RedisDurability.SyncedAndWaited
                         ? ["--appendonly", "yes", "--appendfsync", "always"]
                         : ["--appendonly", "no"]
                 );
@@ -69,7 +69,7 @@ internal sealed class RedisServers : IRespPeer
                     arguments.AddRange(["--replicaof", $"127.0.0.1 {Text(ports[0])}"]);
                 redis._servers.Add(ServerProcess.Start(Command.Program("redis-server", [.. arguments])));
             }
-            await Patience.UntilAsync("Redis", redis._servers, redis.IsReadyAsync);
+            await Readiness.WaitAsync("Redis", redis._servers, redis.IsReadyAsync);
             return redis;
         }
         catch
@@ -81,7 +81,7 @@ internal sealed class RedisServers : IRespPeer
 
     public Task<IReadOnlyList<IConnection>> ConnectAsync(int connections, Dataset data)
     {
-        var dialect = new RespDialect(RespSwap.Script, _safety == RedisSafety.SyncedAndWaited ? Replicas : 0);
+        var dialect = new RespDialect(RespCompareAndSetMode.Script, _safety == RedisDurability.SyncedAndWaited ? Replicas : 0);
         return Task.FromResult(_loop.Connect(connections, Ports, dialect, data));
     }
 
@@ -94,7 +94,7 @@ internal sealed class RedisServers : IRespPeer
 
     private async Task<bool> IsReadyAsync()
     {
-        var info = (await RespClient.AskOnceAsync(_master, "INFO", "replication")).Text;
+        var info = (await RespClient.ExecuteOnceAsync(_master, "INFO", "replication")).Text;
         return info.Split('\n')
                 .Count(l =>
                     l.StartsWith("slave", StringComparison.Ordinal) && l.Contains("state=online", StringComparison.Ordinal)

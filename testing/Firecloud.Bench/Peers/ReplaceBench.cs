@@ -13,10 +13,10 @@ namespace Firecloud.Bench.Peers;
 
 internal static class ReplaceBench
 {
-    private const int Place = 3;
+    private const int ReplacedSlot = 3;
 
-    private static readonly TimeSpan Before = TimeSpan.FromSeconds(10);
-    private static readonly TimeSpan Step = TimeSpan.FromSeconds(5);
+    private static readonly TimeSpan BaselineDuration = TimeSpan.FromSeconds(10);
+    private static readonly TimeSpan SampleDuration = TimeSpan.FromSeconds(5);
 
     public static Command Command()
     {
@@ -31,8 +31,8 @@ internal static class ReplaceBench
             DefaultValueFactory = _ => 16,
         };
         var memory = new Option<bool>("--memory") { Description = "Use in-memory storage instead of disk storage." };
-        keys.Within(1000, 100_000_000);
-        clients.Within(1, 1000);
+        keys.RequireRange(1000, 100_000_000);
+        clients.RequireRange(1, 1000);
         var command = new Command("replace", "Measure the replacement of a failed node under write load.")
         {
             keys,
@@ -41,85 +41,85 @@ internal static class ReplaceBench
         };
         command.SetAction(
             (parsed, stop) =>
-                Guard.RunAsync(() => RunAsync(parsed.GetValue(keys), parsed.GetValue(clients), !parsed.GetValue(memory), stop))
+                SetupErrorHandler.RunAsync(() => RunAsync(parsed.GetValue(keys), parsed.GetValue(clients), !parsed.GetValue(memory), stop))
         );
         return command;
     }
 
     private static async Task<int> RunAsync(int keys, int clients, bool onDisk, CancellationToken stop)
     {
-        using var folder = new WorkFolder();
-        await using var servers = await FirecloudServers.StartAsync(folder.Path, onDisk);
-        await using var peer = new FirecloudResp(servers, servers.RespPorts[..Place]);
+        using var directory = new WorkDirectory();
+        await using var servers = await FirecloudServers.StartAsync(directory.Path, onDisk);
+        await using var peer = new FirecloudResp(servers, servers.RespPorts[..ReplacedSlot]);
         var load = new Workload { Keys = keys, Clients = clients };
-        Say($"Preloading {keys:n0} keys with {load.Bytes} B values…");
-        await Filler.FillAsync(peer, 0, keys, load.Bytes);
+        PrintLine($"Preloading {keys:n0} keys with {load.Bytes} B values…");
+        await Preloader.FillAsync(peer, 0, keys, load.Bytes);
 
         await servers.KillLastAsync();
-        var before = await LoadRun.RunAsync(peer, load, Step, Before, seed: 1);
-        Say($"before: {Shown(before)}, with node {Place} down");
+        var before = await LoadRun.RunAsync(peer, load, SampleDuration, BaselineDuration, seed: 1);
+        PrintLine($"before: {Format(before)}, with node {ReplacedSlot} down");
 
         var (address, respPort) = (
             string.Create(CultureInfo.InvariantCulture, $"127.0.0.1:{FreePorts.Udp(1)[0]}"),
             FreePorts.Tcp(1)[0]
         );
-        var spare = servers.StartSpare(Place, address, respPort);
-        await Patience.UntilAsync("The new node", [spare], async () => await StatusAsync(respPort) is { State: "waiting" });
+        var spare = servers.StartSpare(ReplacedSlot, address, respPort);
+        await Readiness.WaitAsync("The new node", [spare], async () => await GetStatusAsync(respPort) is { State: "waiting" });
         // Let the spare node finish starting. In production it runs on another machine, so its startup does not use the CPU of
         // the other nodes.
-        await Task.Delay(Before, stop);
+        await Task.Delay(BaselineDuration, stop);
         var clock = Stopwatch.StartNew();
-        var answer = await RespClient.AskOnceAsync(
+        var response = await RespClient.ExecuteOnceAsync(
             servers.RespPorts[0],
             "FIRECLOUD.MEMBER",
             "REPLACE",
-            servers.Addresses[Place],
+            servers.Addresses[ReplacedSlot],
             address
         );
-        if (answer.IsError)
-            throw new SetupException($"FIRECLOUD.MEMBER REPLACE: {answer.Text}");
+        if (response.IsError)
+            throw new SetupException($"FIRECLOUD.MEMBER REPLACE: {response.Text}");
 
-        var (steps, seconds, mostBytes) = (new List<Measured>(), 0.0, 0L);
-        var watching = WatchAsync();
+        var (samples, seconds, peakBytes) = (new List<Measurement>(), 0.0, 0L);
+        var polling = PollProgressAsync();
         while (seconds == 0 && !stop.IsCancellationRequested)
         {
-            steps.Add(await LoadRun.RunAsync(peer, load, TimeSpan.Zero, Step, seed: 2 + steps.Count));
-            Say($"{clock.Elapsed.TotalSeconds, 4:f0} s: {Shown(steps[^1])}");
+            samples.Add(await LoadRun.RunAsync(peer, load, TimeSpan.Zero, SampleDuration, seed: 2 + samples.Count));
+            PrintLine($"{clock.Elapsed.TotalSeconds, 4:f0} s: {Format(samples[^1])}");
         }
-        await watching;
-        var taken = (await StatusAsync(respPort)).Members.Sum(m => m.Link?.BytesIn ?? 0);
-        var during = Measured.Median(steps);
-        var after = await LoadRun.RunAsync(peer, load, Step, Before, seed: 1000);
-        Say($"after:  {Shown(after)}");
-        Say(
-            $"Transferred {keys:n0} keys in {seconds:f1} s. The new node received {taken / 1e6:n0} MB, and its peak memory usage was {mostBytes / 1e6:n0} MB."
+        await polling;
+        var receivedBytes = (await GetStatusAsync(respPort)).Members.Sum(m => m.Link?.BytesIn ?? 0);
+        var during = Measurement.Median(samples);
+        var after = await LoadRun.RunAsync(peer, load, SampleDuration, BaselineDuration, seed: 1000);
+        PrintLine($"after:  {Format(after)}");
+        PrintLine(
+            $"Transferred {keys:n0} keys in {seconds:f1} s. The new node received {receivedBytes / 1e6:n0} MB, and its peak memory usage was {peakBytes / 1e6:n0} MB."
         );
-        Say(
-            $"Put throughput during the transfer was {during.PerSecond / before.PerSecond:f2} of the baseline (target: at least 0.75); {ReportFolder.Machine}"
+        PrintLine(
+            $"Put throughput during the transfer was {during.PerSecond / before.PerSecond:f2} of the baseline (target: at least 0.75); {ReportDirectory.Machine}"
         );
         return 0;
 
-        async Task WatchAsync()
+        async Task PollProgressAsync()
         {
             while (seconds == 0 && !stop.IsCancellationRequested)
             {
                 await Task.Delay(TimeSpan.FromMilliseconds(200), CancellationToken.None);
-                mostBytes = Math.Max(mostBytes, spare.ResidentBytes);
-                if (await StatusAsync(respPort) is { State: "voting" })
+                peakBytes = Math.Max(peakBytes, spare.ResidentBytes);
+                if (await GetStatusAsync(respPort) is { State: "voting" })
                     seconds = clock.Elapsed.TotalSeconds;
             }
         }
     }
 
-    private static async Task<NodeStatus> StatusAsync(int port) =>
-        NodeStatus.FromJson((await RespClient.AskOnceAsync(port, "FIRECLOUD.STATUS")).Bytes)
+    private static async Task<NodeStatus> GetStatusAsync(int port) =>
+        NodeStatus.FromJson((await RespClient.ExecuteOnceAsync(port, "FIRECLOUD.STATUS")).Bytes)
         ?? throw new SetupException("FIRECLOUD.STATUS returned an empty response.");
 
-    private static string Shown(in Measured measured) =>
+    private static string Format(in Measurement measured) =>
         string.Create(
             CultureInfo.InvariantCulture,
-            $"{measured.PerSecond, 6:n0} puts/s, median {measured.P50 / 1000:f1} ms, p99 {measured.P99 / 1000:f1} ms, {measured.NotDone} failed"
+            $"{measured.PerSecond, 6:n0} puts/s, median {measured.P50 / 1000:f1} ms, p99 {measured.P99 / 1000:f1} ms, {measured.FailedCount} failed"
         );
 
-    private static void Say(FormattableString line) => Console.WriteLine(line.ToString(CultureInfo.InvariantCulture));
+    private static void PrintLine(FormattableString line) => Console.WriteLine(line.ToString(CultureInfo.InvariantCulture));
 }

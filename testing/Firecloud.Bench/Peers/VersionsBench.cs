@@ -17,8 +17,8 @@ internal static class VersionsBench
         Command(
             "versions",
             "Compare the current build with a baseline build from another commit.",
-            ("before", Contender.MemoryLibrary, Contender.MemoryBefore),
-            ("before", Contender.DiskLibrary, Contender.DiskBefore),
+            ("before", Contender.MemoryLibrary, Contender.MemoryBaseline),
+            ("before", Contender.DiskLibrary, Contender.DiskBaseline),
             [1, 64, 256],
             new Plan(5, TimeSpan.FromSeconds(1))
         );
@@ -29,23 +29,23 @@ internal static class VersionsBench
         Command(
             "telemetry",
             "Compare nodes that serve metrics, traces and the status page with nodes that have monitoring disabled.",
-            ("unmonitored", Contender.MemoryWatched, Contender.MemoryLibrary),
-            ("unmonitored", Contender.DiskWatched, Contender.DiskLibrary),
+            ("unmonitored", Contender.MemoryMonitored, Contender.MemoryLibrary),
+            ("unmonitored", Contender.DiskMonitored, Contender.DiskLibrary),
             [64],
-            new Plan(5, TimeSpan.FromSeconds(6), Warm: TimeSpan.FromSeconds(30))
+            new Plan(5, TimeSpan.FromSeconds(6), WarmUp: TimeSpan.FromSeconds(30))
         );
 
-    private static Command Command(string name, string description, Pair inMemory, Pair onDisk, int[] clients, Plan usual)
+    private static Command Command(string name, string description, Pair inMemory, Pair onDisk, int[] clients, Plan defaults)
     {
         var seconds = new Option<double>("--seconds")
         {
             Description = "Duration of each run in seconds (0.2 to 60).",
-            DefaultValueFactory = _ => usual.Time.TotalSeconds,
+            DefaultValueFactory = _ => defaults.Time.TotalSeconds,
         };
         var warm = new Option<double>("--warm")
         {
             Description = "Duration of the unmeasured warm-up after each start, in seconds (0 to 600).",
-            DefaultValueFactory = _ => usual.Warm.TotalSeconds,
+            DefaultValueFactory = _ => defaults.WarmUp.TotalSeconds,
         };
         var starts = new Option<int>("--starts")
         {
@@ -55,24 +55,24 @@ internal static class VersionsBench
         var rounds = new Option<int>("--rounds")
         {
             Description = "Number of rounds after each start (1 to 99).",
-            DefaultValueFactory = _ => usual.Rounds,
+            DefaultValueFactory = _ => defaults.Rounds,
         };
         var disk = new Option<bool>("--disk") { Description = "Use disk storage instead of in-memory storage." };
-        seconds.Within(0.2, 60);
-        warm.Within(0, 600);
-        starts.Within(1, 99);
-        rounds.Within(1, 99);
+        seconds.RequireRange(0.2, 60);
+        warm.RequireRange(0, 600);
+        starts.RequireRange(1, 99);
+        rounds.RequireRange(1, 99);
         var command = new Command(name, description) { seconds, warm, starts, rounds, disk };
         command.SetAction(
             (parsed, stop) =>
-                Guard.RunAsync(() =>
+                SetupErrorHandler.RunAsync(() =>
                 {
                     var pair = parsed.GetValue(disk) ? onDisk : inMemory;
-                    Event[] events =
+                    BenchmarkCase[] events =
                     [
                         .. from gets in (double[])[0, 1]
                         from count in clients
-                        select new Event(new Workload { Gets = gets, Clients = count }, [pair.Now, pair.Before]),
+                        select new BenchmarkCase(new Workload { ReadFraction = gets, Clients = count }, [pair.Now, pair.Before]),
                     ];
                     var plan = new Plan(
                         parsed.GetValue(rounds),
@@ -85,49 +85,49 @@ internal static class VersionsBench
         return command;
     }
 
-    private static async Task<int> RunAsync(Plan plan, int starts, Event[] events, Pair pair, CancellationToken stop)
+    private static async Task<int> RunAsync(Plan plan, int starts, BenchmarkCase[] events, Pair pair, CancellationToken stop)
     {
         var (other, now, before) = pair;
         var all = new List<Result>();
         for (var start = 0; start < starts && !stop.IsCancellationRequested; start++)
         {
-            await using var arena = new Arena();
-            all.AddRange(await Contest.RunAsync(arena, events, plan, stop));
+            await using var arena = new StoreManager();
+            all.AddRange(await ComparisonRunner.RunAsync(arena, events, plan, stop));
         }
         var table = new Table("", "ops/s", other, $"ratio to {other}", "range over starts", "server CPU, µs", other, $"ratio to {other}");
         foreach (var workload in events.Select(e => e.Workload))
         {
-            Measured[] Of(Contender contender) =>
-                [.. all.Where(r => r.Workload == workload && r.Contender == contender).Select(r => r.Measured)];
-            IEnumerable<Measured> RunsOf(Contender contender) =>
+            Measurement[] MediansOf(Contender contender) =>
+                [.. all.Where(r => r.Workload == workload && r.Contender == contender).Select(r => r.Median)];
+            IEnumerable<Measurement> RunsOf(Contender contender) =>
                 all.Where(r => r.Workload == workload && r.Contender == contender).SelectMany(r => r.Runs);
-            var (ours, theirs) = (Of(now), Of(before));
-            var (a, b) = (Measured.Median(ours), Measured.Median(theirs));
+            var (ours, theirs) = (MediansOf(now), MediansOf(before));
+            var (a, b) = (Measurement.Median(ours), Measurement.Median(theirs));
             double[] ratios = [.. ours.Zip(theirs, (x, y) => x.PerSecond / y.PerSecond).Order()];
             // Compute ratios of adjacent runs before taking the median, because the speed of the machine varies from minute to
             // minute.
-            double Ratio(Func<Measured, double> figure) =>
-                Spread.Of(RunsOf(now).Zip(RunsOf(before), (x, y) => figure(x) / figure(y))).Median;
+            double Ratio(Func<Measurement, double> figure) =>
+                Spread.FromValues(RunsOf(now).Zip(RunsOf(before), (x, y) => figure(x) / figure(y))).Median;
             table.Add(
-                RatioTable.Name(workload),
-                Shown(a.PerSecond, "n0"),
-                Shown(b.PerSecond, "n0"),
-                Shown(Ratio(r => r.PerSecond), "f2"),
-                $"{Shown(ratios[0], "f2")} to {Shown(ratios[^1], "f2")}",
-                Shown(a.Cpu, "f1"),
-                Shown(b.Cpu, "f1"),
-                Shown(Ratio(r => r.Cpu), "f2")
+                RatioTable.Describe(workload),
+                Format(a.PerSecond, "n0"),
+                Format(b.PerSecond, "n0"),
+                Format(Ratio(r => r.PerSecond), "f2"),
+                $"{Format(ratios[0], "f2")} to {Format(ratios[^1], "f2")}",
+                Format(a.Cpu, "f1"),
+                Format(b.Cpu, "f1"),
+                Format(Ratio(r => r.Cpu), "f2")
             );
         }
         Console.WriteLine(table.ToText());
         Console.WriteLine(
             string.Create(
                 CultureInfo.InvariantCulture,
-                $"medians of {starts} starts with {plan.Rounds} runs of {plan.Time.TotalSeconds:0.#} s each; {ReportFolder.Machine}"
+                $"medians of {starts} starts with {plan.Rounds} runs of {plan.Time.TotalSeconds:0.#} s each; {ReportDirectory.Machine}"
             )
         );
         return 0;
     }
 
-    private static string Shown(double figure, string format) => figure.ToString(format, CultureInfo.InvariantCulture);
+    private static string Format(double value, string format) => value.ToString(format, CultureInfo.InvariantCulture);
 }

@@ -69,12 +69,12 @@ internal sealed record Plot(string Title, string XName, string YName, IReadOnlyL
         for (var power = Math.Floor(axis.Min); power <= axis.Max; power++)
         {
             foreach (var factor in factors)
-                ticks.AddMajor(power + Math.Log10(factor), Short(factor * Math.Pow(10, power)));
+                ticks.AddMajor(power + Math.Log10(factor), FormatTick(factor * Math.Pow(10, power)));
         }
         axis.TickGenerator = ticks;
     }
 
-    private static string Short(double number) =>
+    private static string FormatTick(double number) =>
         number switch
         {
             >= 1e6 => string.Create(CultureInfo.InvariantCulture, $"{number / 1e6:0.##} M"),

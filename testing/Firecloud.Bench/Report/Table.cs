@@ -3,15 +3,15 @@ using System.Text;
 namespace Firecloud.Bench.Report;
 
 /// <summary>A table of text cells with a header row.</summary>
-internal sealed class Table(params string[] head)
+internal sealed class Table(params string[] header)
 {
     private readonly List<string[]> _rows = [];
 
     /// <exception cref="ArgumentException">The number of cells differs from the number of columns.</exception>
     public void Add(params string[] cells)
     {
-        if (cells.Length != head.Length)
-            throw new ArgumentException($"The row has {cells.Length} cells, but the table has {head.Length} columns.", nameof(cells));
+        if (cells.Length != header.Length)
+            throw new ArgumentException($"The row has {cells.Length} cells, but the table has {header.Length} columns.", nameof(cells));
         _rows.Add(cells);
     }
 
@@ -19,7 +19,7 @@ internal sealed class Table(params string[] head)
     public string ToMarkdown()
     {
         var text = new StringBuilder();
-        foreach (var row in (string[][])[head, [.. head.Select(_ => "---")], .. _rows])
+        foreach (var row in (string[][])[header, [.. header.Select(_ => "---")], .. _rows])
             text.Append("| ").AppendJoin(" | ", row).Append(" |\n");
         return text.ToString();
     }
@@ -30,8 +30,8 @@ internal sealed class Table(params string[] head)
     public string ToText()
     {
         var text = new StringBuilder();
-        int[] widths = [.. head.Select((h, i) => _rows.Select(r => r[i].Length).Append(h.Length).Max())];
-        foreach (var row in (string[][])[head, .. _rows])
+        int[] widths = [.. header.Select((h, i) => _rows.Select(r => r[i].Length).Append(h.Length).Max())];
+        foreach (var row in (string[][])[header, .. _rows])
         {
             text.Append(row[0].PadRight(widths[0]));
             for (var i = 1; i < row.Length; i++)

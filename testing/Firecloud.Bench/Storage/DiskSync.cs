@@ -15,12 +15,12 @@ namespace Firecloud.Bench.Storage;
 internal readonly record struct DiskSync(double MedianMs, double P99Ms)
 {
     private const int Bytes = 128;
-    private const int Times = 300;
+    private const int Iterations = 300;
 
     /// <summary>
     /// Measures the sync latency again and formats the result together with the latency from before the benchmark.
     /// </summary>
-    public static string Since(DiskSync before) => $"fdatasync latency was {before} before the benchmark and {Measure()} after it";
+    public static string DescribeBeforeAndAfter(DiskSync before) => $"fdatasync latency was {before} before the benchmark and {Measure()} after it";
 
     public override string ToString() => string.Create(CultureInfo.InvariantCulture, $"{MedianMs:f2} ms (p99 {P99Ms:f1} ms)");
 
@@ -30,16 +30,16 @@ internal readonly record struct DiskSync(double MedianMs, double P99Ms)
     /// </summary>
     public static DiskSync Measure()
     {
-        using var folder = new WorkFolder();
-        using var file = File.Create(Path.Combine(folder.Path, "sync"), bufferSize: 0);
-        var times = Window.NewHistogram();
-        for (var i = 0; i < Times; i++)
+        using var directory = new WorkDirectory();
+        using var file = File.Create(Path.Combine(directory.Path, "sync"), bufferSize: 0);
+        var times = MeasurementWindow.NewHistogram();
+        for (var i = 0; i < Iterations; i++)
         {
             file.Write(new byte[Bytes]);
-            var begin = Stopwatch.GetTimestamp();
+            var start = Stopwatch.GetTimestamp();
             if (Sync((int)file.SafeFileHandle.DangerousGetHandle()) < 0)
                 throw new Win32Exception();
-            times.RecordValue(Math.Max(1, (long)Stopwatch.GetElapsedTime(begin).TotalMicroseconds));
+            times.RecordValue(Math.Max(1, (long)Stopwatch.GetElapsedTime(start).TotalMicroseconds));
         }
         return new DiskSync(times.GetValueAtPercentile(50) / 1000.0, times.GetValueAtPercentile(99) / 1000.0);
     }

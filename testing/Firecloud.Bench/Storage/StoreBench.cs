@@ -13,8 +13,8 @@ namespace Firecloud.Bench.Storage;
 internal static class StoreBench
 {
     private const int Shards = 256;
-    private const int Batch = 2000;
-    private const int Syncs = 500;
+    private const int PutsPerSync = 2000;
+    private const int SyncSamples = 500;
 
     public static Command Command()
     {
@@ -24,127 +24,127 @@ internal static class StoreBench
             Description = "Value size in bytes (1 to 65536).",
             DefaultValueFactory = _ => 100,
         };
-        var folder = new Option<string?>("--folder")
+        var directory = new Option<string?>("--folder")
         {
             Description = "Data directory for the store. The directory must not exist, and it is deleted afterwards.",
         };
         var fill = new Option<bool>("--fill") { Description = "Only fill the store, without measuring it.", Hidden = true };
-        keys.Within(1000, 100_000_000);
-        bytes.Within(1, 65_536);
+        keys.RequireRange(1000, 100_000_000);
+        bytes.RequireRange(1, 65_536);
         var command = new Command("store", "Measure the disk usage, memory usage, open time and sync latency of a store with many keys.")
         {
             keys,
             bytes,
-            folder,
+            directory,
             fill,
         };
         command.SetAction(
-            (parsed, _) => RunAsync(parsed.GetValue(keys), parsed.GetValue(bytes), parsed.GetValue(folder), parsed.GetValue(fill))
+            (parsed, _) => RunAsync(parsed.GetValue(keys), parsed.GetValue(bytes), parsed.GetValue(directory), parsed.GetValue(fill))
         );
         return command;
     }
 
-    private static async Task<int> RunAsync(int keys, int bytes, string? folder, bool fill)
+    private static async Task<int> RunAsync(int keys, int bytes, string? directory, bool fill)
     {
-        folder ??= Path.Combine(Path.GetTempPath(), $"firecloud-bench-{Environment.ProcessId}");
+        directory ??= Path.Combine(Path.GetTempPath(), $"firecloud-bench-{Environment.ProcessId}");
         if (fill)
         {
-            await FillAsync(folder, keys, bytes);
+            await FillAsync(directory, keys, bytes);
             return 0;
         }
-        if (Path.Exists(folder))
+        if (Path.Exists(directory))
         {
-            await Console.Error.WriteLineAsync($"--folder {folder} already exists. Specify a directory that does not exist.");
+            await Console.Error.WriteLineAsync($"--folder {directory} already exists. Specify a directory that does not exist.");
             return 2;
         }
         try
         {
             var child = await Cli.Wrap(Environment.ProcessPath!)
-                .WithArguments(Arguments(folder, keys, bytes))
+                .WithArguments(Arguments(directory, keys, bytes))
                 .WithStandardOutputPipe(PipeTarget.ToStream(Console.OpenStandardOutput()))
                 .WithStandardErrorPipe(PipeTarget.ToStream(Console.OpenStandardError()))
                 .WithValidation(CommandResultValidation.None)
                 .ExecuteAsync();
             if (child.ExitCode != 0)
                 return child.ExitCode;
-            Say($"on disk: {Mebibytes(SizeOf(folder))} MiB, {SizeOf(folder) / keys} bytes per key");
-            await OpenAsync(folder, keys);
+            PrintLine($"on disk: {Mebibytes(SizeOf(directory))} MiB, {SizeOf(directory) / keys} bytes per key");
+            await MeasureOpenAndReadAsync(directory, keys);
             return 0;
         }
         finally
         {
-            if (Directory.Exists(folder))
-                Directory.Delete(folder, recursive: true);
+            if (Directory.Exists(directory))
+                Directory.Delete(directory, recursive: true);
         }
     }
 
-    private static List<string> Arguments(string folder, int keys, int bytes)
+    private static List<string> Arguments(string directory, int keys, int bytes)
     {
-        List<string> arguments = ["store", "--fill", "--folder", folder, "--keys", Text(keys), "--bytes", Text(bytes)];
+        List<string> arguments = ["store", "--fill", "--folder", directory, "--keys", Text(keys), "--bytes", Text(bytes)];
         var program = Environment.GetCommandLineArgs()[0];
         if (Path.GetFileNameWithoutExtension(Environment.ProcessPath) == "dotnet")
             arguments.Insert(0, program);
         return arguments;
     }
 
-    private static async Task FillAsync(string folder, int keys, int bytes)
+    private static async Task FillAsync(string directory, int keys, int bytes)
     {
-        using var store = Open(folder);
+        using var store = Open(directory);
         var random = new Random(1);
         var before = WrittenBytes();
-        var watch = Stopwatch.StartNew();
+        var stopwatch = Stopwatch.StartNew();
         for (var i = 0; i < keys; i++)
         {
             Put(store, i, bytes, random, (ulong)i + 1);
-            if (i % Batch == Batch - 1)
+            if (i % PutsPerSync == PutsPerSync - 1)
                 await store.SyncAsync();
         }
         await store.SyncAsync();
         var written = WrittenBytes() - before;
-        Say(
-            $"{keys} keys with values of {bytes} B, {Batch} per sync: {watch.Elapsed.TotalSeconds:f0} s, {keys / watch.Elapsed.TotalSeconds:f0}/s"
+        PrintLine(
+            $"{keys} keys with values of {bytes} B, {PutsPerSync} per sync: {stopwatch.Elapsed.TotalSeconds:f0} s, {keys / stopwatch.Elapsed.TotalSeconds:f0}/s"
         );
-        Say($"written to disk: {Mebibytes(written)} MiB, write amplification {(double)written / keys / bytes:f1}");
+        PrintLine($"written to disk: {Mebibytes(written)} MiB, write amplification {(double)written / keys / bytes:f1}");
     }
 
-    private static async Task OpenAsync(string folder, int keys)
+    private static async Task MeasureOpenAndReadAsync(string directory, int keys)
     {
-        var (before, watch) = (Memory(), Stopwatch.StartNew());
-        using var store = Open(folder);
-        Say(
-            $"opened a store with {store.Count} keys in {watch.Elapsed.TotalMilliseconds:f0} ms; memory {Memory()} MiB ({before} MiB before opening)"
+        var (before, stopwatch) = (WorkingSetMiB(), Stopwatch.StartNew());
+        using var store = Open(directory);
+        PrintLine(
+            $"opened a store with {store.Count} keys in {stopwatch.Elapsed.TotalMilliseconds:f0} ms; memory {WorkingSetMiB()} MiB ({before} MiB before opening)"
         );
         var random = new Random(2);
-        watch.Restart();
+        stopwatch.Restart();
         const int reads = 50_000;
         for (var i = 0; i < reads; i++)
         {
             var key = KeyOf(random.Next(keys));
-            if (!store.Get(key.Shard(Shards), key).Record.Held)
+            if (!store.Get(key.Shard(Shards), key).Record.Exists)
                 throw new InvalidOperationException($"{key} is missing.");
         }
-        Say($"random reads: {reads / watch.Elapsed.TotalSeconds:f0}/s; memory {Memory()} MiB");
+        PrintLine($"random reads: {reads / stopwatch.Elapsed.TotalSeconds:f0}/s; memory {WorkingSetMiB()} MiB");
         var times = new List<double>();
-        for (var i = 0; i < Syncs; i++)
+        for (var i = 0; i < SyncSamples; i++)
         {
-            watch.Restart();
+            stopwatch.Restart();
             Put(store, random.Next(keys), 100, random, (ulong)(keys + i) + 1);
             await store.SyncAsync();
-            times.Add(watch.Elapsed.TotalMilliseconds);
+            times.Add(stopwatch.Elapsed.TotalMilliseconds);
         }
         times.Sort();
-        Say($"sync latency for one record: median {times[Syncs / 2]:f2} ms, p99 {times[Syncs * 99 / 100]:f2} ms");
-        watch.Restart();
+        PrintLine($"sync latency for one record: median {times[SyncSamples / 2]:f2} ms, p99 {times[SyncSamples * 99 / 100]:f2} ms");
+        stopwatch.Restart();
         for (var i = 0; i < 1000; i++)
             store.Poll();
-        Say($"free disk space check: {watch.Elapsed.TotalMicroseconds / 1000:f1} us");
+        PrintLine($"free disk space check: {stopwatch.Elapsed.TotalMicroseconds / 1000:f1} us");
     }
 
-    private static RocksRecordStore Open(string folder) =>
+    private static RocksRecordStore Open(string directory) =>
         new(
             new RocksStoreOptions
             {
-                Folder = folder,
+                DataDirectory = directory,
                 Member = 0,
                 Votes = [2, 1, 1, 1],
                 Shards = Shards,
@@ -162,16 +162,16 @@ internal static class StoreBench
             new Firecloud.Protocol.EntryVersion(new Ballot(1, 1, 0, 7), sequence)
         );
         random.NextBytes(value); // Random values are incompressible.
-        var writer = new Writer(new RequestId(9, sequence), version, Outcome.Applied, 0);
+        var dedupEntry = new DedupEntry(new RequestId(9, sequence), version, Outcome.Applied, 0);
         ((IRecordStore)store).RaisePromised(key.Shard(Shards), version.Ballot);
         var record = new Record
         {
             Version = version,
             Modified = version,
             Value = value,
-            Writers = [writer],
+            RecentRequests = [dedupEntry],
         };
-        store.Replace(key.Shard(Shards), key, store.GetFacts(key.Shard(Shards), key), new StoredRecord(record, false));
+        store.Replace(key.Shard(Shards), key, store.GetMetadata(key.Shard(Shards), key), new StoredRecord(record, false));
     }
 
     // Returns the number of bytes that this process has written to disk, or 0 if the operating system does not report it.
@@ -183,10 +183,10 @@ internal static class StoreBench
             )
             : 0;
 
-    private static long SizeOf(string folder) =>
-        Directory.GetFiles(folder).Where(f => Path.GetFileName(f) != "reserve").Sum(f => new FileInfo(f).Length);
+    private static long SizeOf(string directory) =>
+        Directory.GetFiles(directory).Where(f => Path.GetFileName(f) != "reserve").Sum(f => new FileInfo(f).Length);
 
-    private static long Memory()
+    private static long WorkingSetMiB()
     {
         using var self = Process.GetCurrentProcess();
         return Mebibytes(self.WorkingSet64);
@@ -196,5 +196,5 @@ internal static class StoreBench
 
     private static string Text(int number) => number.ToString(CultureInfo.InvariantCulture);
 
-    private static void Say(string line) => Console.WriteLine(line);
+    private static void PrintLine(string line) => Console.WriteLine(line);
 }

@@ -13,7 +13,7 @@ namespace Firecloud.Bench.Targets;
 
 internal static class TargetsBench
 {
-    private static IEnumerable<string> Ids => Rows.All.Select(r => r.Id).Distinct();
+    private static IEnumerable<string> Ids => PerformanceTargets.All.Select(r => r.Id).Distinct();
 
     public static Command Command()
     {
@@ -27,8 +27,8 @@ internal static class TargetsBench
         {
             Description = $"Comma-separated targets to measure: {string.Join(", ", Ids)}. The benchmarks page is not updated.",
         };
-        seconds.Within(0.2, 60);
-        rounds.Within(1, 99);
+        seconds.RequireRange(0.2, 60);
+        rounds.RequireRange(1, 99);
         var command = new Command("targets", "Measure the performance targets and report which are met.")
         {
             seconds,
@@ -37,7 +37,7 @@ internal static class TargetsBench
         };
         command.SetAction(
             (parsed, stop) =>
-                Guard.RunAsync(() =>
+                SetupErrorHandler.RunAsync(() =>
                     RunAsync(TimeSpan.FromSeconds(parsed.GetValue(seconds)), parsed.GetValue(rounds), parsed.GetValue(only), stop)
                 )
         );
@@ -47,48 +47,48 @@ internal static class TargetsBench
     private static async Task<int> RunAsync(TimeSpan time, int rounds, string? only, CancellationToken stop)
     {
         var clock = Stopwatch.StartNew();
-        var rows = Chosen(only);
+        var rows = SelectTargets(only);
         var before = DiskSync.Measure();
-        await using var arena = new Arena();
-        var measured = await new Rounds(arena).RunAsync(rows.SelectMany(r => r.Figures), rounds, time, stop);
+        await using var arena = new StoreManager();
+        var measured = await new MetricRunner(arena).RunAsync(rows.SelectMany(r => r.Metrics), rounds, time, stop);
 
-        var (targets, figures) = (TargetsTable(rows, measured), Rounds.Table(measured));
+        var (targets, metrics) = (TargetsTable(rows, measured), MetricRunner.ToTable(measured));
         var conditions = string.Create(
             CultureInfo.InvariantCulture,
-            $"Medians of {rounds} rounds of {time.TotalSeconds:0.#} s (min–max in parentheses); {DiskSync.Since(before)}; {ReportFolder.Machine}; {clock.Elapsed.TotalMinutes:f1} minutes."
+            $"Medians of {rounds} rounds of {time.TotalSeconds:0.#} s (min–max in parentheses); {DiskSync.DescribeBeforeAndAfter(before)}; {ReportDirectory.Machine}; {clock.Elapsed.TotalMinutes:f1} minutes."
         );
         if (only is null)
         {
-            foreach (var row in Rows.MeasuredElsewhere)
-                targets.Add(row.What, "", row.Wanted, $"`{row.Command}`", "");
+            foreach (var row in PerformanceTargets.MeasuredElsewhere)
+                targets.Add(row.Description, "", row.Threshold, $"`{row.Command}`", "");
         }
-        Console.WriteLine($"{targets.ToText()}\n{figures.ToText()}\n{conditions}");
+        Console.WriteLine($"{targets.ToText()}\n{metrics.ToText()}\n{conditions}");
         if (only is null)
-            new ReportFolder(null).Show("targets", $"{targets.ToMarkdown()}\n{figures.ToMarkdown()}\n{conditions}\n");
+            new ReportDirectory(null).UpdatePageSection("targets", $"{targets.ToMarkdown()}\n{metrics.ToMarkdown()}\n{conditions}\n");
         return 0;
     }
 
-    private static Row[] Chosen(string? only)
+    private static PerformanceTarget[] SelectTargets(string? only)
     {
         if (only is null)
-            return Rows.All;
+            return PerformanceTargets.All;
         var ids = only.Split(',', StringSplitOptions.TrimEntries);
-        if (ids.FirstOrDefault(id => !Ids.Contains(id)) is { } wrong)
-            throw new SetupException($"--only: unknown ID '{wrong}'. Valid IDs: {string.Join(", ", Ids)}.");
-        return [.. Rows.All.Where(r => ids.Contains(r.Id))];
+        if (ids.FirstOrDefault(id => !Ids.Contains(id)) is { } unknownId)
+            throw new SetupException($"--only: unknown ID '{unknownId}'. Valid IDs: {string.Join(", ", Ids)}.");
+        return [.. PerformanceTargets.All.Where(r => ids.Contains(r.Id))];
     }
 
     /// <summary>Builds a table with the threshold and the measured value of each target.</summary>
-    public static Table TargetsTable(IEnumerable<Row> rows, IReadOnlyDictionary<Figure, List<double>> measured)
+    public static Table TargetsTable(IEnumerable<PerformanceTarget> rows, IReadOnlyDictionary<Metric, List<double>> measured)
     {
         var table = new Table("target", "--only", "wanted", "measured", "");
         foreach (var row in rows)
         {
-            var wanted = $"{(row.AtMost ? "at most" : "at least")} {Spread.Text(row.Wanted)}";
-            if (row.Of(measured) is not { } figure)
-                table.Add(row.What, row.Id, wanted, "", "not measured");
+            var threshold = $"{(row.IsUpperBound ? "at most" : "at least")} {Spread.Format(row.Threshold)}";
+            if (row.Evaluate(measured) is not { } value)
+                table.Add(row.Description, row.Id, threshold, "", "not measured");
             else
-                table.Add(row.What, row.Id, wanted, figure.Shown, row.IsMet(figure.Median) ? "met" : "MISSED");
+                table.Add(row.Description, row.Id, threshold, value.DisplayText, row.IsMet(value.Median) ? "met" : "MISSED");
         }
         return table;
     }

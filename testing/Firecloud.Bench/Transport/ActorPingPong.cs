@@ -8,7 +8,7 @@ namespace Firecloud.Bench.Transport;
 internal sealed class ActorPingPong : IPingPong
 {
     public const string Udp = "UDP";
-    public const string UdpSingly = "UDP 1/call";
+    public const string UdpUnbatched = "UDP 1/call";
     public const string DotNetty = "DotNetty";
 
     private readonly ActorSystem _left;
@@ -23,18 +23,18 @@ internal sealed class ActorPingPong : IPingPong
 
     /// <summary>Starts both actor systems and the message exchange of every pair.</summary>
     /// <param name="transport">
-    /// The transport to use: <see cref="Udp"/>, <see cref="UdpSingly"/> (one system call per datagram) or <see cref="DotNetty"/>.
+    /// The transport to use: <see cref="Udp"/>, <see cref="UdpUnbatched"/> (one system call per datagram) or <see cref="DotNetty"/>.
     /// </param>
     /// <param name="size">The message size, in bytes.</param>
     /// <param name="load">The number of pairs, the messages in flight per pair and the maximum datagram size.</param>
     public static async Task<IPingPong> StartAsync(string transport, int size, Load load)
     {
         var pingPong = new ActorPingPong(transport, Create("left", transport, load), Create("right", transport, load));
-        var there = ((ExtendedActorSystem)pingPong._right).Provider.DefaultAddress;
+        var remoteAddress = ((ExtendedActorSystem)pingPong._right).Provider.DefaultAddress;
         for (var i = 0; i < load.Pairs; i++)
         {
             pingPong._right.ActorOf(Props.Create(() => new Echo()), $"echo{i}");
-            var echo = await pingPong._left.ActorSelection($"{there}/user/echo{i}").ResolveOne(TimeSpan.FromSeconds(20));
+            var echo = await pingPong._left.ActorSelection($"{remoteAddress}/user/echo{i}").ResolveOne(TimeSpan.FromSeconds(20));
             var counter = new Counter();
             pingPong._counters.Add(counter);
             pingPong._left.ActorOf(Props.Create(() => new Pinger(echo, size, load.Depth, counter)));
@@ -63,8 +63,8 @@ internal sealed class ActorPingPong : IPingPong
               coordinated-shutdown.run-by-clr-shutdown-hook = off
               remote {
                 enabled-transports = ["{{enabled}}"]
-                firecloud-udp.max-datagram-loopback = {{load.Datagram}}
-                {{(transport == UdpSingly ? "firecloud-udp.datagrams-per-call = 1" : "")}}
+                firecloud-udp.max-datagram-loopback = {{load.MaxDatagramBytes}}
+                {{(transport == UdpUnbatched ? "firecloud-udp.datagrams-per-call = 1" : "")}}
                 dot-netty.tcp {
                   hostname = "127.0.0.1"
                   port = 0

@@ -9,22 +9,22 @@ namespace Firecloud.Bench.Transport;
 /// </summary>
 internal sealed class RawPingPong : IPingPong
 {
-    private const int Buffer = 8 << 20;
+    private const int SocketBufferBytes = 8 << 20;
 
-    private readonly Socket _left = Open();
-    private readonly Socket _right = Open();
+    private readonly Socket _left = OpenSocket();
+    private readonly Socket _right = OpenSocket();
     private readonly Thread[] _threads;
     private readonly int _size;
-    private readonly int _underWay;
+    private readonly int _inFlight;
     private long _messages;
     private volatile bool _stopped;
 
     public RawPingPong(int size, Load load)
     {
-        (_size, _underWay) = (size, Math.Min(load.Pairs * load.Depth, Buffer / 4 / (size + 1024)));
+        (_size, _inFlight) = (size, Math.Min(load.Pairs * load.Depth, SocketBufferBytes / 4 / (size + 1024)));
         _left.Connect(_right.LocalEndPoint!);
         _right.Connect(_left.LocalEndPoint!);
-        _threads = [new Thread(() => Bounce(_left, begins: true)), new Thread(() => Bounce(_right, begins: false))];
+        _threads = [new Thread(() => Bounce(_left, isInitiator: true)), new Thread(() => Bounce(_right, isInitiator: false))];
         foreach (var thread in _threads)
             thread.Start();
     }
@@ -43,22 +43,22 @@ internal sealed class RawPingPong : IPingPong
         return ValueTask.CompletedTask;
     }
 
-    private static Socket Open()
+    private static Socket OpenSocket()
     {
         var socket = new Socket(AddressFamily.InterNetwork, SocketType.Dgram, ProtocolType.Udp)
         {
             ReceiveTimeout = 100,
-            ReceiveBufferSize = Buffer,
-            SendBufferSize = Buffer,
+            ReceiveBufferSize = SocketBufferBytes,
+            SendBufferSize = SocketBufferBytes,
         };
         socket.Bind(new IPEndPoint(IPAddress.Loopback, 0));
         return socket;
     }
 
-    private void Bounce(Socket socket, bool begins)
+    private void Bounce(Socket socket, bool isInitiator)
     {
         var buffer = new byte[_size];
-        for (var i = 0; begins && i < _underWay; i++)
+        for (var i = 0; isInitiator && i < _inFlight; i++)
             socket.Send(buffer);
         while (!_stopped)
         {
@@ -70,7 +70,7 @@ internal sealed class RawPingPong : IPingPong
             }
             catch (SocketException)
             {
-                if (begins && !_stopped)
+                if (isInitiator && !_stopped)
                     socket.Send(buffer);
             }
         }

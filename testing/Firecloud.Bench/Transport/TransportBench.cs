@@ -22,18 +22,18 @@ internal interface IPingPong : IAsyncDisposable
 /// <summary>The load parameters that all transports share.</summary>
 /// <param name="Pairs">The number of actor pairs.</param>
 /// <param name="Depth">The number of messages in flight per pair.</param>
-/// <param name="Datagram">The maximum datagram size of the UDP transport, in bytes.</param>
-internal readonly record struct Load(int Pairs, int Depth, int Datagram);
+/// <param name="MaxDatagramBytes">The maximum datagram size of the UDP transport, in bytes.</param>
+internal readonly record struct Load(int Pairs, int Depth, int MaxDatagramBytes);
 
 /// <summary>The measurements of one transport run.</summary>
 /// <param name="PerSecond">The number of messages per second, in both directions.</param>
 /// <param name="CpuMicros">The CPU time of the process per message, in microseconds.</param>
-internal readonly record struct Measured(double PerSecond, double CpuMicros);
+internal readonly record struct TransportMeasurement(double PerSecond, double CpuMicros);
 
 internal static class TransportBench
 {
     private static readonly int[] Sizes = [64, 1024, 16 * 1024];
-    private static readonly string[] Order = [ActorPingPong.Udp, ActorPingPong.UdpSingly, ActorPingPong.DotNetty];
+    private static readonly string[] DisplayOrder = [ActorPingPong.Udp, ActorPingPong.UdpUnbatched, ActorPingPong.DotNetty];
 
     public static Command Command()
     {
@@ -54,11 +54,11 @@ internal static class TransportBench
             Description = "Maximum datagram size of the UDP transport in bytes (1200 to 65507). Use 1472 for Ethernet.",
             DefaultValueFactory = _ => 16 * 1024,
         };
-        seconds.Within(0.2, 60);
-        rounds.Within(1, 99);
-        pairs.Within(1, 1000);
-        depth.Within(1, 10_000);
-        datagram.Within(1_200, 65_507);
+        seconds.RequireRange(0.2, 60);
+        rounds.RequireRange(1, 99);
+        pairs.RequireRange(1, 1000);
+        depth.RequireRange(1, 10_000);
+        datagram.RequireRange(1_200, 65_507);
         var command = new Command("transport", "Compare the ping-pong throughput of the UDP transport, DotNetty TCP and raw UDP.")
         {
             seconds,
@@ -80,17 +80,17 @@ internal static class TransportBench
 
     private static async Task<int> RunAsync(double seconds, int rounds, Load load)
     {
-        Say(
+        PrintLine(
             $"{Environment.ProcessorCount} cores, {load.Pairs} pairs with {load.Depth} messages in flight each; medians of {rounds} runs of {seconds} s"
         );
-        Say($"{"bytes", 6} {"", -10} {"messages/s", 11} {"CPU us/msg", 11} {"x DotNetty", 11} {"CPU", 6}");
+        PrintLine($"{"bytes", 6} {"", -10} {"messages/s", 11} {"CPU us/msg", 11} {"x DotNetty", 11} {"CPU", 6}");
         foreach (var size in Sizes)
         {
-            var results = new Dictionary<string, List<Measured>>();
+            var results = new Dictionary<string, List<TransportMeasurement>>();
             Func<Task<IPingPong>>[] starts =
             [
                 () => ActorPingPong.StartAsync(ActorPingPong.Udp, size, load),
-                () => ActorPingPong.StartAsync(ActorPingPong.UdpSingly, size, load),
+                () => ActorPingPong.StartAsync(ActorPingPong.UdpUnbatched, size, load),
                 () => ActorPingPong.StartAsync(ActorPingPong.DotNetty, size, load),
                 () => Task.FromResult<IPingPong>(new RawPingPong(size, load)),
             ];
@@ -112,7 +112,7 @@ internal static class TransportBench
         return 0;
     }
 
-    private static async Task<Measured> MeasureAsync(IPingPong pingPong, TimeSpan time)
+    private static async Task<TransportMeasurement> MeasureAsync(IPingPong pingPong, TimeSpan time)
     {
         await Task.Delay(time); // Warm up before measuring.
         var process = Process.GetCurrentProcess();
@@ -120,29 +120,29 @@ internal static class TransportBench
         await Task.Delay(time);
         var count = pingPong.Messages - messages;
         process.Refresh();
-        return new Measured(
+        return new TransportMeasurement(
             count / clock.Elapsed.TotalSeconds,
             (process.TotalProcessorTime - cpu).TotalMicroseconds / Math.Max(1, count)
         );
     }
 
-    private static void Print(int size, Dictionary<string, List<Measured>> results)
+    private static void Print(int size, Dictionary<string, List<TransportMeasurement>> results)
     {
         var tcp = Median(results[ActorPingPong.DotNetty]);
-        foreach (var (name, list) in results.OrderBy(r => Array.IndexOf(Order, r.Key)))
+        foreach (var (name, list) in results.OrderBy(r => Array.IndexOf(DisplayOrder, r.Key)))
         {
             var median = Median(list);
-            Say(
+            PrintLine(
                 $"{size, 6} {name, -10} {median.PerSecond, 11:n0} {median.CpuMicros, 11:f2} {median.PerSecond / tcp.PerSecond, 11:f2} {median.CpuMicros / tcp.CpuMicros, 6:f2}"
             );
         }
     }
 
-    private static Measured Median(List<Measured> list) =>
+    private static TransportMeasurement Median(List<TransportMeasurement> list) =>
         new(
             list.Select(m => m.PerSecond).Order().ElementAt(list.Count / 2),
             list.Select(m => m.CpuMicros).Order().ElementAt(list.Count / 2)
         );
 
-    private static void Say(FormattableString line) => Console.WriteLine(line.ToString(CultureInfo.InvariantCulture));
+    private static void PrintLine(FormattableString line) => Console.WriteLine(line.ToString(CultureInfo.InvariantCulture));
 }

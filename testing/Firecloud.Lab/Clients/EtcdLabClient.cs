@@ -15,17 +15,17 @@ internal sealed class EtcdLabClient(IReadOnlyList<string> urls) : ILabClient
     private readonly EtcdEndpoint[] _endpoints = [.. urls.Select(url => new EtcdEndpoint(url))];
     private int _current;
 
-    public async Task<LabAnswer> RunAsync(Operation operation, TimeSpan patience)
+    public async Task<LabResult> RunAsync(Operation operation, TimeSpan timeout)
     {
-        using var timeout = new CancellationTokenSource(patience);
+        using var deadline = new CancellationTokenSource(timeout);
         try
         {
-            return LabAnswer.Done(await SendAsync(_endpoints[_current].Client, operation, timeout.Token));
+            return LabResult.Done(await SendAsync(_endpoints[_current].Client, operation, deadline.Token));
         }
         catch (RpcException e)
         {
             _current = (_current + 1) % _endpoints.Length;
-            return Classify(e.Status, timeout.IsCancellationRequested);
+            return Classify(e.Status, deadline.IsCancellationRequested);
         }
     }
 
@@ -38,34 +38,34 @@ internal sealed class EtcdLabClient(IReadOnlyList<string> urls) : ILabClient
 
     // Only a refused connection proves that the request was not sent. A write may have been applied after any other error,
     // including one that etcd returned.
-    private static LabAnswer Classify(Status status, bool timedOut) =>
+    private static LabResult Classify(Status status, bool timedOut) =>
         status.DebugException switch
         {
             HttpRequestException
             {
                 HttpRequestError: HttpRequestError.ConnectionError,
                 InnerException: SocketException { SocketErrorCode: SocketError.ConnectionRefused },
-            } => LabAnswer.Refused("no connection"),
-            var cause when timedOut || cause is OperationCanceledException => LabAnswer.Unknown("timeout"),
-            null => LabAnswer.Unknown(status.Detail),
-            _ => LabAnswer.Unknown("connection lost"),
+            } => LabResult.Refused("no connection"),
+            var cause when timedOut || cause is OperationCanceledException => LabResult.Unknown("timeout"),
+            null => LabResult.Unknown(status.Detail),
+            _ => LabResult.Unknown("connection lost"),
         };
 
-    private static async Task<Answer> SendAsync(EtcdClient client, Operation operation, CancellationToken cancel)
+    private static async Task<Response> SendAsync(EtcdClient client, Operation operation, CancellationToken cancel)
     {
         switch (operation.Kind)
         {
             case OperationKind.Get:
                 var range = await client.GetAsync(operation.Key, cancellationToken: cancel);
                 return range.Kvs is [var found]
-                    ? Answer.Got(found.Value.ToStringUtf8(), VersionOf(found.ModRevision))
-                    : Answer.Got(null);
+                    ? Response.Read(found.Value.ToStringUtf8(), VersionOf(found.ModRevision))
+                    : Response.Read(null);
             case OperationKind.Put:
                 var put = await client.PutAsync(Put(operation), cancellationToken: cancel);
-                return Answer.Written(VersionOf(put.Header.Revision));
+                return Response.Written(VersionOf(put.Header.Revision));
             case OperationKind.CompareAndSetByVersion:
                 var txn = await client.TransactionAsync(CompareAndSet(operation), cancellationToken: cancel);
-                return txn.Succeeded ? Answer.Swapped(VersionOf(txn.Header.Revision)) : Answer.NotSwapped();
+                return txn.Succeeded ? Response.Swapped(VersionOf(txn.Header.Revision)) : Response.NotSwapped();
             default:
                 throw new ArgumentException($"The lab's etcd client does not support {operation.Kind}.", nameof(operation));
         }

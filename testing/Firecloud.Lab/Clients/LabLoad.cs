@@ -9,14 +9,14 @@ namespace Firecloud.Lab;
 
 /// <summary>Generates and records the client load of a scenario.</summary>
 /// <param name="clients">The clients, ordered by client index.</param>
-/// <param name="counts">True if the store supports increments.</param>
+/// <param name="supportsIncrement">True if the store supports increments.</param>
 /// <param name="seed">The random seed for choosing operations and keys.</param>
-/// <param name="patience">The timeout of each operation.</param>
-internal sealed class LabLoad(IReadOnlyList<ILabClient> clients, bool counts, int seed, TimeSpan patience) : IAsyncDisposable
+/// <param name="timeout">The timeout of each operation.</param>
+internal sealed class LabLoad(IReadOnlyList<ILabClient> clients, bool supportsIncrement, int seed, TimeSpan timeout) : IAsyncDisposable
 {
     private const int Keys = 12;
     private const int Counters = 3;
-    private static readonly TimeSpan Pace = TimeSpan.FromMilliseconds(5);
+    private static readonly TimeSpan OperationInterval = TimeSpan.FromMilliseconds(5);
 
     private readonly HistoryRecorder _recorder = new();
     private readonly ConcurrentQueue<Sample> _samples = new();
@@ -24,13 +24,13 @@ internal sealed class LabLoad(IReadOnlyList<ILabClient> clients, bool counts, in
     private readonly long _start = Stopwatch.GetTimestamp();
 
     // The start time of each client's most recent successful operation.
-    private readonly long[] _servedUs = [.. Enumerable.Repeat(long.MinValue, clients.Count)];
-    private long _beganUs;
+    private readonly long[] _lastSuccessStartUs = [.. Enumerable.Repeat(long.MinValue, clients.Count)];
+    private long _scenarioStartUs;
     private long _stallUs;
     private Task? _running;
 
     /// <summary>Gets the time since the start of the scenario, in microseconds.</summary>
-    public long NowUs => RawUs - Volatile.Read(ref _beganUs);
+    public long NowUs => RawUs - Volatile.Read(ref _scenarioStartUs);
 
     /// <summary>
     /// Gets the longest timer delay in this process since the scenario started, in milliseconds. The value shows stalls of the
@@ -45,7 +45,7 @@ internal sealed class LabLoad(IReadOnlyList<ILabClient> clients, bool counts, in
         [
             .. _samples
                 .OrderBy(s => s.ReturnUs)
-                .Select(s => s with { CallUs = s.CallUs - _beganUs, ReturnUs = s.ReturnUs - _beganUs }),
+                .Select(s => s with { CallUs = s.CallUs - _scenarioStartUs, ReturnUs = s.ReturnUs - _scenarioStartUs }),
         ];
 
     private long RawUs => (long)((Stopwatch.GetTimestamp() - _start) * 1e6 / Stopwatch.Frequency);
@@ -53,21 +53,21 @@ internal sealed class LabLoad(IReadOnlyList<ILabClient> clients, bool counts, in
     public void Start() =>
         _running = Task.WhenAll([
             .. clients.Select((c, i) => Task.Run(() => RunAsync(i, c, new Random(seed + i)))),
-            Task.Run(WatchAsync),
+            Task.Run(MeasureStallsAsync),
         ]);
 
     /// <summary>Sets time 0 of the scenario to the current time. Earlier operations get negative timestamps.</summary>
-    public void Begin()
+    public void MarkScenarioStart()
     {
         Interlocked.Exchange(ref _stallUs, 0);
-        Volatile.Write(ref _beganUs, RawUs);
+        Volatile.Write(ref _scenarioStartUs, RawUs);
     }
 
     /// <summary>
     /// Returns true if the client completed an operation that started at or after the given scenario time, in microseconds.
     /// </summary>
-    public bool HasServed(int client, long sinceUs) =>
-        Volatile.Read(ref _servedUs[client]) >= sinceUs + Volatile.Read(ref _beganUs);
+    public bool HasSucceededSince(int client, long sinceUs) =>
+        Volatile.Read(ref _lastSuccessStartUs[client]) >= sinceUs + Volatile.Read(ref _scenarioStartUs);
 
     /// <summary>Stops the load and waits for the in-flight operations to complete.</summary>
     public async Task StopAsync()
@@ -85,74 +85,74 @@ internal sealed class LabLoad(IReadOnlyList<ILabClient> clients, bool counts, in
         _stop.Dispose();
     }
 
-    private async Task RunAsync(int number, ILabClient client, Random random)
+    private async Task RunAsync(int clientIndex, ILabClient client, Random random)
     {
-        var seen = new Dictionary<string, HistoryVersion?>();
+        var knownVersions = new Dictionary<string, HistoryVersion?>();
         for (var i = 0; !_stop.IsCancellationRequested; i++)
         {
-            var operation = Next(number, i, random, seen);
+            var operation = NextOperation(clientIndex, i, random, knownVersions);
             var call = _recorder.Call(operation);
             var callUs = RawUs;
-            var answer = await client.RunAsync(operation, patience);
+            var result = await client.RunAsync(operation, timeout);
             var returnUs = RawUs;
-            _recorder.Return(call, answer.Answer);
+            _recorder.Return(call, result.Response);
             _samples.Enqueue(
                 new Sample(
-                    number,
+                    clientIndex,
                     callUs,
                     returnUs,
-                    answer.Error,
-                    answer.Answer.Outcome == Outcome.Unknown,
-                    $"{HistoryText.Request(operation)}: {answer.Text}"
+                    result.Error,
+                    result.Response.Outcome == Outcome.Unknown,
+                    $"{HistoryText.FormatRequest(operation)}: {result.Text}"
                 )
             );
-            if (answer.Error is null)
-                Volatile.Write(ref _servedUs[number], callUs);
-            if (answer.Error is null && operation.Kind != OperationKind.Increment)
-                Note(seen, operation, answer.Answer);
-            var rest = Pace - TimeSpan.FromMicroseconds(RawUs - callUs);
-            if (rest > TimeSpan.Zero)
-                await Task.Delay(rest);
+            if (result.Error is null)
+                Volatile.Write(ref _lastSuccessStartUs[clientIndex], callUs);
+            if (result.Error is null && operation.Kind != OperationKind.Increment)
+                RememberVersion(knownVersions, operation, result.Response);
+            var remaining = OperationInterval - TimeSpan.FromMicroseconds(RawUs - callUs);
+            if (remaining > TimeSpan.Zero)
+                await Task.Delay(remaining);
         }
     }
 
-    private Operation Next(int number, int i, Random random, Dictionary<string, HistoryVersion?> seen)
+    private Operation NextOperation(int clientIndex, int i, Random random, Dictionary<string, HistoryVersion?> knownVersions)
     {
         var key = string.Create(CultureInfo.InvariantCulture, $"k{random.Next(Keys)}");
-        var value = string.Create(CultureInfo.InvariantCulture, $"{number}.{i}");
+        var value = string.Create(CultureInfo.InvariantCulture, $"{clientIndex}.{i}");
         return random.Next(10) switch
         {
-            < 4 => Operation.Get(number, key),
-            < 7 => Operation.Put(number, key, value),
-            7 when counts => Operation.Increment(
-                number,
+            < 4 => Operation.Get(clientIndex, key),
+            < 7 => Operation.Put(clientIndex, key, value),
+            7 when supportsIncrement => Operation.Increment(
+                clientIndex,
                 string.Create(CultureInfo.InvariantCulture, $"n{random.Next(Counters)}"),
                 1
             ),
-            _ when seen.TryGetValue(key, out var version) => Operation.CompareAndSetByVersion(number, key, version, value),
-            _ => Operation.Get(number, key),
+            _ when knownVersions.TryGetValue(key, out var version) => Operation.CompareAndSetByVersion(clientIndex, key, version, value),
+            _ => Operation.Get(clientIndex, key),
         };
     }
 
     // Remembers the version that the next compare-and-set on the key will expect. A put that returns no version leaves a stale
     // entry, which exercises failed conditions too.
-    private static void Note(Dictionary<string, HistoryVersion?> seen, Operation operation, Answer answer)
+    private static void RememberVersion(Dictionary<string, HistoryVersion?> knownVersions, Operation operation, Response result)
     {
-        if (answer.Version is not null || operation.Kind == OperationKind.Get)
-            seen[operation.Key] = answer.Version;
+        if (result.Version is not null || operation.Kind == OperationKind.Get)
+            knownVersions[operation.Key] = result.Version;
         else if (operation.Kind == OperationKind.CompareAndSetByVersion)
-            seen.Remove(operation.Key);
+            knownVersions.Remove(operation.Key);
     }
 
-    private async Task WatchAsync()
+    private async Task MeasureStallsAsync()
     {
         while (!_stop.IsCancellationRequested)
         {
             var before = RawUs;
-            await Task.Delay(Pace);
-            var late = RawUs - before - (long)Pace.TotalMicroseconds;
-            if (late > Interlocked.Read(ref _stallUs))
-                Interlocked.Exchange(ref _stallUs, late);
+            await Task.Delay(OperationInterval);
+            var delayUs = RawUs - before - (long)OperationInterval.TotalMicroseconds;
+            if (delayUs > Interlocked.Read(ref _stallUs))
+                Interlocked.Exchange(ref _stallUs, delayUs);
         }
     }
 }

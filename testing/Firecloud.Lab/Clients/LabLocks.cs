@@ -10,7 +10,7 @@ namespace Firecloud.Lab;
 internal sealed class LabLocks : IAsyncDisposable
 {
     // The timeout is long because all processes start concurrently.
-    private static readonly TimeSpan Patience = TimeSpan.FromMinutes(2);
+    private static readonly TimeSpan StartupTimeout = TimeSpan.FromMinutes(2);
     private readonly List<ServerProcess> _holders;
 
     private LabLocks(List<ServerProcess> holders) => _holders = holders;
@@ -20,12 +20,12 @@ internal sealed class LabLocks : IAsyncDisposable
     {
         var locks = new LabLocks([.. holders.Select(ServerProcess.Start)]);
         var clock = Stopwatch.StartNew();
-        while (locks._holders.Find(h => !h.Log.Contains(LockHolder.Ready, StringComparison.Ordinal)) is { } late)
+        while (locks._holders.Find(h => !h.Log.Contains(LockHolder.ReadyMessage, StringComparison.Ordinal)) is { } pending)
         {
-            if (!late.IsRunning || clock.Elapsed > Patience)
+            if (!pending.IsRunning || clock.Elapsed > StartupTimeout)
             {
                 await locks.DisposeAsync();
-                throw new SetupException($"A lock client process did not start: {late.LastWords}");
+                throw new SetupException($"A lock client process did not start: {pending.LogTail}");
             }
             await Task.Delay(50);
         }
@@ -34,26 +34,26 @@ internal sealed class LabLocks : IAsyncDisposable
 
     /// <summary>Stops the processes and checks the intervals in which they held the lock.</summary>
     /// <returns>The number of lock acquisitions, and a description of each violation.</returns>
-    public async Task<(int Holds, IReadOnlyList<string> Troubles)> StopAsync()
+    public async Task<(int Acquisitions, IReadOnlyList<string> Violations)> StopAsync()
     {
-        var troubles = _holders.Where(h => !h.IsRunning).Select(h => $"a lock client process exited unexpectedly: {h.LastWords}").ToList();
-        var ends = await Task.WhenAll(_holders.Where(h => h.IsRunning).Select(h => h.TerminateAsync()));
-        if (ends.Any(e => e.ExitCode != 0))
-            troubles.Add("a lock client process exited with a non-zero exit code");
-        var holds = _holders.SelectMany(h => h.Log.Split('\n')).Select(Hold.Of).OfType<Hold>().OrderBy(h => h.From).ToList();
+        var violations = _holders.Where(h => !h.IsRunning).Select(h => $"a lock client process exited unexpectedly: {h.LogTail}").ToList();
+        var exits = await Task.WhenAll(_holders.Where(h => h.IsRunning).Select(h => h.TerminateAsync()));
+        if (exits.Any(e => e.ExitCode != 0))
+            violations.Add("a lock client process exited with a non-zero exit code");
+        var holds = _holders.SelectMany(h => h.Log.Split('\n')).Select(HoldInterval.ParseOrNull).OfType<HoldInterval>().OrderBy(h => h.From).ToList();
         foreach (var (before, after) in holds.Zip(holds.Skip(1)))
         {
             if (after.From < before.To)
             {
                 var time = Stopwatch.GetElapsedTime(after.From, before.To);
-                troubles.Add($"two processes held the lock concurrently for {time.TotalMilliseconds:0.0} ms (fencing tokens {before.Token} and {after.Token})");
+                violations.Add($"two processes held the lock concurrently for {time.TotalMilliseconds:0.0} ms (fencing tokens {before.Token} and {after.Token})");
             }
             if (string.CompareOrdinal(before.Token, after.Token) >= 0)
-                troubles.Add($"fencing tokens did not increase: {before.Token} was followed by {after.Token}");
+                violations.Add($"fencing tokens did not increase: {before.Token} was followed by {after.Token}");
         }
         if (holds.Count == 0)
-            troubles.Add("no process acquired the lock");
-        return (holds.Count, troubles);
+            violations.Add("no process acquired the lock");
+        return (holds.Count, violations);
     }
 
     public async ValueTask DisposeAsync()
@@ -62,11 +62,11 @@ internal sealed class LabLocks : IAsyncDisposable
             await holder.DisposeAsync();
     }
 
-    private sealed record Hold(long From, long To, string Token)
+    private sealed record HoldInterval(long From, long To, string Token)
     {
-        public static Hold? Of(string line) =>
-            line.Split(' ') is [LockHolder.Held, var from, var to, var token]
-                ? new Hold(long.Parse(from, CultureInfo.InvariantCulture), long.Parse(to, CultureInfo.InvariantCulture), token)
+        public static HoldInterval? ParseOrNull(string line) =>
+            line.Split(' ') is [LockHolder.HeldPrefix, var from, var to, var token]
+                ? new HoldInterval(long.Parse(from, CultureInfo.InvariantCulture), long.Parse(to, CultureInfo.InvariantCulture), token)
                 : null;
     }
 }

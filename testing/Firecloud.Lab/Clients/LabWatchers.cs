@@ -12,22 +12,22 @@ internal sealed class LabWatchers : IAsyncDisposable
 {
     private const string Prefix = "watched/";
     private const int Writers = 3;
-    private static readonly TimeSpan Pace = TimeSpan.FromMilliseconds(10);
-    private static readonly TimeSpan Patience = TimeSpan.FromSeconds(30);
+    private static readonly TimeSpan WriteInterval = TimeSpan.FromMilliseconds(10);
+    private static readonly TimeSpan CatchUpTimeout = TimeSpan.FromSeconds(30);
 
     private readonly HistoryRecorder _recorder = new();
     private readonly CancellationTokenSource _stopWriting = new();
     private readonly CancellationTokenSource _stopWatching = new();
     private readonly FirecloudClient[] _clients;
     private readonly LibraryLabClient _writer;
-    private readonly ConcurrentQueue<Told>[] _told;
+    private readonly ConcurrentQueue<WatchObservation>[] _events;
     private readonly Task _writing;
     private readonly Task[] _watching;
 
     private LabWatchers(FirecloudClient[] clients, int seed)
     {
         (_clients, _writer) = (clients, new LibraryLabClient(clients[0]));
-        _told = [.. clients.Select(_ => new ConcurrentQueue<Told>())];
+        _events = [.. clients.Select(_ => new ConcurrentQueue<WatchObservation>())];
         _watching = [.. clients.Select((_, i) => Task.Run(() => WatchAsync(i)))];
         _writing = Task.WhenAll(Enumerable.Range(0, Writers).Select(i => Task.Run(() => WriteAsync(i, new Random(seed + i)))));
     }
@@ -37,7 +37,7 @@ internal sealed class LabWatchers : IAsyncDisposable
 
     /// <summary>Stops the writers, waits for the watchers to catch up, and checks the received events.</summary>
     /// <returns>The number of change events and gap events received, and a description of each violation.</returns>
-    public async Task<(int Changes, int Gaps, IReadOnlyList<string> Troubles)> StopAsync()
+    public async Task<(int Changes, int Gaps, IReadOnlyList<string> Violations)> StopAsync()
     {
         await _stopWriting.CancelAsync();
         await _writing;
@@ -46,21 +46,21 @@ internal sealed class LabWatchers : IAsyncDisposable
         for (var clock = Stopwatch.StartNew(); ; await Task.Delay(500))
         {
             var read = await Task.WhenAll(keys.Select(key => RunAsync(Operation.Get(Writers, key))));
-            var there = keys.Zip(read).Where(r => r.Second.Value is not null).ToDictionary(r => r.First, r => r.Second.Value!);
-            var told = _told.Select(t => t.ToArray()).ToArray();
-            var unread = read.Count(r => r.Outcome != Outcome.Done);
-            if ((unread > 0 || told.Any(t => WatchChecker.Missed(t, there).Any())) && clock.Elapsed < Patience)
+            var existing = keys.Zip(read).Where(r => r.Second.Value is not null).ToDictionary(r => r.First, r => r.Second.Value!);
+            var events = _events.Select(t => t.ToArray()).ToArray();
+            var failedReads = read.Count(r => r.Outcome != Outcome.Done);
+            if ((failedReads > 0 || events.Any(t => WatchChecker.FindMissedChanges(t, existing).Any())) && clock.Elapsed < CatchUpTimeout)
                 continue;
             var history = _recorder.ToHistory();
-            var troubles = told.SelectMany(
-                    (t, i) => WatchChecker.Check(history, t, there).Take(3).Select(w => $"watcher {i}, {w}")
+            var violations = events.SelectMany(
+                    (t, i) => WatchChecker.Check(history, t, existing).Take(3).Select(w => $"watcher {i}, {w}")
                 )
                 .Concat(_watching.Where(w => w.IsCompleted).Select(w => $"a watch ended unexpectedly: {w.Exception}"))
                 .ToList();
-            if (unread > 0 || there.Count == 0)
-                troubles.Add($"final read of the watched keys: {there.Count} keys exist, and {unread} keys could not be read");
-            var gaps = told.Sum(t => t.Count(e => e.Key is null));
-            return (told.Sum(t => t.Length) - gaps, gaps, troubles);
+            if (failedReads > 0 || existing.Count == 0)
+                violations.Add($"final read of the watched keys: {existing.Count} keys exist, and {failedReads} keys could not be read");
+            var gaps = events.Sum(t => t.Count(e => e.Key is null));
+            return (events.Sum(t => t.Length) - gaps, gaps, violations);
         }
     }
 
@@ -85,31 +85,31 @@ internal sealed class LabWatchers : IAsyncDisposable
                 await RunAsync(
                     write > 0 && random.Next(3) == 0 ? Operation.Delete(number, key) : Operation.Put(number, key, $"{write}")
                 );
-                await Task.Delay(Pace * 2 * random.NextDouble());
+                await Task.Delay(WriteInterval * 2 * random.NextDouble());
             }
         }
     }
 
-    private async Task<Answer> RunAsync(Operation operation)
+    private async Task<Response> RunAsync(Operation operation)
     {
         var call = _recorder.Call(operation);
-        var answer = (await _writer.RunAsync(operation, TimeSpan.FromSeconds(5))).Answer;
-        _recorder.Return(call, answer);
-        return answer;
+        var result = (await _writer.RunAsync(operation, TimeSpan.FromSeconds(5))).Response;
+        _recorder.Return(call, result);
+        return result;
     }
 
     private async Task WatchAsync(int number)
     {
         var client = _clients[number];
         var nodes = client.Nodes.Contacts.Order(StringComparer.Ordinal).ToArray();
-        client.Nodes.Preferred = nodes[number % nodes.Length];
-        await foreach (var told in client.WatchAsync(Prefix, cancellationToken: _stopWatching.Token))
+        client.Nodes.PreferredNode = nodes[number % nodes.Length];
+        await foreach (var watchEvent in client.WatchAsync(Prefix, cancellationToken: _stopWatching.Token))
         {
-            if (told.Kind == WatchEventKind.Current)
+            if (watchEvent.Kind == WatchEventKind.CaughtUp)
                 continue;
-            var key = told.Kind == WatchEventKind.Gap ? null : told.Key.Text;
-            var version = LibraryLabClient.VersionOf(told.Entry?.Version ?? default) ?? default;
-            _told[number].Enqueue(new Told(_recorder.Now(), key, told.Entry?.Text, version));
+            var key = watchEvent.Kind == WatchEventKind.Gap ? null : watchEvent.Key.Text;
+            var version = LibraryLabClient.VersionOf(watchEvent.Entry?.Version ?? default) ?? default;
+            _events[number].Enqueue(new WatchObservation(_recorder.Now(), key, watchEvent.Entry?.Text, version));
         }
     }
 }

@@ -7,39 +7,39 @@ namespace Firecloud.Lab;
 /// <summary>A test client that uses the Firecloud client library and can reach every node.</summary>
 internal sealed class LibraryLabClient(FirecloudClient client) : ILabClient
 {
-    public async Task<LabAnswer> RunAsync(Operation operation, TimeSpan patience) =>
+    public async Task<LabResult> RunAsync(Operation operation, TimeSpan timeout) =>
         operation.Kind switch
         {
-            OperationKind.Get => AnswerOf(await client.GetAsync(operation.Key, patience), e =>
-                Answer.Got(e?.Text, e is null ? null : VersionOf(e.Version))
+            OperationKind.Get => ToLabResult(await client.GetAsync(operation.Key, timeout), e =>
+                Response.Read(e?.Text, e is null ? null : VersionOf(e.Version))
             ),
-            OperationKind.Put => AnswerOf(await client.PutAsync(operation.Key, operation.Value!, timeout: patience), v =>
-                Answer.Written(VersionOf(v))
+            OperationKind.Put => ToLabResult(await client.PutAsync(operation.Key, operation.Value!, timeout: timeout), v =>
+                Response.Written(VersionOf(v))
             ),
-            OperationKind.CompareAndSetByVersion => AnswerOf(
+            OperationKind.CompareAndSetByVersion => ToLabResult(
                 await client.CompareAndSetAsync(
                     operation.Key,
                     VersionOf(operation.ExpectedVersion),
                     StoreValue.FromString(operation.Value!),
-                    timeout: patience
+                    timeout: timeout
                 ),
-                s => s.Swapped ? Answer.Swapped(VersionOf(s.Version)) : Answer.NotSwapped()
+                s => s.Swapped ? Response.Swapped(VersionOf(s.Version)) : Response.NotSwapped()
             ),
-            OperationKind.Delete => AnswerOf(await client.DeleteAsync(operation.Key, timeout: patience), _ => Answer.Written()),
-            OperationKind.Increment => AnswerOf(await client.IncrementAsync(operation.Key, operation.Delta, patience), n =>
-                Answer.Counted(n)
+            OperationKind.Delete => ToLabResult(await client.DeleteAsync(operation.Key, timeout: timeout), _ => Response.Written()),
+            OperationKind.Increment => ToLabResult(await client.IncrementAsync(operation.Key, operation.Delta, timeout), n =>
+                Response.Incremented(n)
             ),
             _ => throw new ArgumentException($"The test client does not support {operation.Kind}.", nameof(operation)),
         };
 
     public ValueTask DisposeAsync() => client.DisposeAsync();
 
-    private static LabAnswer AnswerOf<T>(Answer<T> answer, Func<T, Answer> done) =>
-        answer switch
+    private static LabResult ToLabResult<T>(FirecloudResult<T> outcome, Func<T, Response> convert) =>
+        outcome switch
         {
-            Done<T> result => LabAnswer.Done(done(result.Value)),
-            Refused<T> refused => LabAnswer.Refused(refused.Reason.ToString(), refused.Message),
-            Unknown<T> unknown => LabAnswer.Unknown("Unknown", unknown.Message),
+            Done<T> result => LabResult.Done(convert(result.Value)),
+            Refused<T> refused => LabResult.Refused(refused.Reason.ToString(), refused.Message),
+            Unknown<T> unknown => LabResult.Unknown("Unknown", unknown.Message),
             _ => throw new InvalidOperationException("Unexpected result type. A result must be Done, Refused or Unknown."),
         };
 

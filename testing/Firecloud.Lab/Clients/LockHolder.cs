@@ -15,14 +15,14 @@ internal static class LockHolder
     /// The prefix of an output line that reports a lock interval. The start and end timestamps (monotonic clock) and the fencing
     /// token follow.
     /// </summary>
-    public const string Held = "held";
+    public const string HeldPrefix = "held";
 
-    public const string Ready = "ready";
+    public const string ReadyMessage = "ready";
     private const string SecretVariable = "FIRECLOUD_SECRET";
     private static readonly LockOptions Options = new() { Lease = TimeSpan.FromSeconds(3), Wait = TimeSpan.FromSeconds(2) };
 
     /// <summary>Returns the start information for a lock client process.</summary>
-    public static ProcessStartInfo Start(int seed, IEnumerable<string> nodes, string secret)
+    public static ProcessStartInfo CreateStartInfo(int seed, IEnumerable<string> nodes, string secret)
     {
         string[] arguments = ["hold-lock", seed.ToString(CultureInfo.InvariantCulture), .. nodes];
         var info = Command.Program("dotnet", [typeof(LockHolder).Assembly.Location, .. arguments]);
@@ -46,7 +46,7 @@ internal static class LockHolder
             ConnectTimeout = TimeSpan.FromMinutes(1),
         };
         await using var client = await FirecloudClient.ConnectAsync(arguments[1..], options, stop.Token);
-        Console.WriteLine(Ready);
+        Console.WriteLine(ReadyMessage);
         var random = new Random(int.Parse(arguments[0], CultureInfo.InvariantCulture));
         while (!stop.IsCancellationRequested)
             await HoldAsync(client, random, stop.Token);
@@ -57,19 +57,19 @@ internal static class LockHolder
     // ends when the Lost token is cancelled or the lock is released.
     private static async Task HoldAsync(FirecloudClient client, Random random, CancellationToken stop)
     {
-        var answer = await client.TryLockAsync("contended-lock", Options, stop);
+        var result = await client.TryLockAsync("contended-lock", Options, stop);
         var from = Stopwatch.GetTimestamp();
-        if (answer is not Done<FirecloudLock?>({ } held))
+        if (result is not Done<FirecloudLock?>({ } held))
         {
             await Task.Delay(random.Next(50), CancellationToken.None);
             return;
         }
         var lost = long.MaxValue;
         await using var registration = held.Lost.Register(() => lost = Stopwatch.GetTimestamp());
-        var time = random.Next(4) == 0 ? random.Next(2000) : random.Next(20);
-        await Task.Delay(time, held.Lost).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        var holdMs = random.Next(4) == 0 ? random.Next(2000) : random.Next(20);
+        await Task.Delay(holdMs, held.Lost).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
         var to = Math.Min(Stopwatch.GetTimestamp(), Volatile.Read(ref lost));
-        Console.WriteLine(string.Create(CultureInfo.InvariantCulture, $"{Held} {from} {to} {held.Token}"));
+        Console.WriteLine(string.Create(CultureInfo.InvariantCulture, $"{HeldPrefix} {from} {to} {held.FencingToken}"));
         await held.DisposeAsync();
     }
 }

@@ -13,25 +13,25 @@ internal sealed class RespLabClient(string host, int port) : ILabClient
 {
     private RespClient? _client;
 
-    public async Task<LabAnswer> RunAsync(Operation operation, TimeSpan patience)
+    public async Task<LabResult> RunAsync(Operation operation, TimeSpan timeout)
     {
-        using var late = new CancellationTokenSource(patience);
+        using var deadline = new CancellationTokenSource(timeout);
         try
         {
-            _client ??= await RespClient.ConnectAsync(host, port, cancellationToken: late.Token);
+            _client ??= await RespClient.ConnectAsync(host, port, cancellationToken: deadline.Token);
         }
         catch (Exception e) when (e is SocketException or OperationCanceledException)
         {
-            return LabAnswer.Refused("no connection");
+            return LabResult.Refused("no connection");
         }
         try
         {
-            return AnswerOf(operation, await _client.AskAsync(Words(operation), late.Token));
+            return ToLabResult(operation, await _client.ExecuteAsync(ToCommand(operation), deadline.Token));
         }
         catch (Exception e) when (e is SocketException or IOException or OperationCanceledException)
         {
             await DisposeAsync();
-            return LabAnswer.Unknown(e is OperationCanceledException ? "timeout" : "connection lost");
+            return LabResult.Unknown(e is OperationCanceledException ? "timeout" : "connection lost");
         }
     }
 
@@ -42,7 +42,7 @@ internal sealed class RespLabClient(string host, int port) : ILabClient
         _client = null;
     }
 
-    private static string[] Words(Operation operation) =>
+    private static string[] ToCommand(Operation operation) =>
         operation.Kind switch
         {
             OperationKind.Get => ["FIRECLOUD.GET", operation.Key],
@@ -51,38 +51,38 @@ internal sealed class RespLabClient(string host, int port) : ILabClient
             [
                 "FIRECLOUD.CAS",
                 operation.Key,
-                TextOf(operation.ExpectedVersion),
+                FormatVersion(operation.ExpectedVersion),
                 operation.Value!,
             ],
             OperationKind.Increment => ["INCRBY", operation.Key, operation.Delta.ToString(CultureInfo.InvariantCulture)],
             _ => throw new ArgumentException($"The test client does not support {operation.Kind}.", nameof(operation)),
         };
 
-    private static LabAnswer AnswerOf(Operation operation, RespReply reply)
+    private static LabResult ToLabResult(Operation operation, RespReply reply)
     {
         if (reply.IsError)
         {
-            var word = reply.Text.Split(' ')[0];
-            return word == "UNKNOWN" ? LabAnswer.Unknown(word, reply.Text) : LabAnswer.Refused(word, reply.Text);
+            var errorCode = reply.Text.Split(' ')[0];
+            return errorCode == "UNKNOWN" ? LabResult.Unknown(errorCode, reply.Text) : LabResult.Refused(errorCode, reply.Text);
         }
-        return LabAnswer.Done(
+        return LabResult.Done(
             operation.Kind switch
             {
-                OperationKind.Get when reply.Items is [var value, var version] => Answer.Got(
-                    value.IsNothing ? null : value.Text,
-                    VersionOf(version.Text)
+                OperationKind.Get when reply.Items is [var value, var version] => Response.Read(
+                    value.IsNull ? null : value.Text,
+                    ParseVersion(version.Text)
                 ),
-                OperationKind.Put => Answer.Written(),
-                OperationKind.CompareAndSetByVersion => reply.IsNothing
-                    ? Answer.NotSwapped()
-                    : Answer.Swapped(VersionOf(reply.Text)),
-                OperationKind.Increment => Answer.Counted(reply.Number),
+                OperationKind.Put => Response.Written(),
+                OperationKind.CompareAndSetByVersion => reply.IsNull
+                    ? Response.NotSwapped()
+                    : Response.Swapped(ParseVersion(reply.Text)),
+                OperationKind.Increment => Response.Incremented(reply.Number),
                 _ => throw new InvalidDataException($"Unexpected reply to {operation.Kind}: {reply}"),
             }
         );
     }
 
-    private static HistoryVersion? VersionOf(string text) =>
+    private static HistoryVersion? ParseVersion(string text) =>
         EntryVersion.TryParse(text, out var version) && !version.IsNone
             ? new HistoryVersion(
                 version.Ballot.Epoch,
@@ -93,5 +93,5 @@ internal sealed class RespLabClient(string host, int port) : ILabClient
             )
             : null;
 
-    private static string TextOf(HistoryVersion? version) => version is { } v ? v.ToString() : "none";
+    private static string FormatVersion(HistoryVersion? version) => version is { } v ? v.ToString() : "none";
 }

@@ -24,7 +24,7 @@ internal sealed class LabNetwork : IAsyncDisposable
     public LabSlot Slot { get; }
 
     /// <summary>Gets the reason why this machine cannot run the fault-injection tests, or null if it can.</summary>
-    public static string? WhyNot => Reason.Value;
+    public static string? UnsupportedReason => Reason.Value;
 
     /// <summary>Creates the bridge and one network namespace per member.</summary>
     /// <exception cref="InvalidOperationException">
@@ -32,7 +32,7 @@ internal sealed class LabNetwork : IAsyncDisposable
     /// </exception>
     public static async Task<LabNetwork> CreateAsync(int members)
     {
-        var network = new LabNetwork(await LabSlot.TakeAsync(), members);
+        var network = new LabNetwork(await LabSlot.AcquireAsync(), members);
         try
         {
             await network.BuildAsync();
@@ -48,31 +48,31 @@ internal sealed class LabNetwork : IAsyncDisposable
     public string Address(int member) => Slot.Address(member);
 
     /// <summary>Returns the start information for running a program in a node's network namespace.</summary>
-    public ProcessStartInfo Inside(int member, string program, params string[] arguments) =>
+    public ProcessStartInfo InNamespace(int member, string program, params string[] arguments) =>
         Command.Program("ip", ["netns", "exec", Slot.Namespace(member), program, .. arguments]);
 
     /// <summary>Applies the link failures and packet loss of a fault state.</summary>
-    /// <param name="situation">The fault state, indexed by scenario node.</param>
-    /// <param name="places">The member index of each scenario node.</param>
-    public Task SetAsync(Situation situation, IReadOnlyList<int> places) =>
+    /// <param name="state">The fault state, indexed by scenario node.</param>
+    /// <param name="memberOfNode">The member index of each scenario node.</param>
+    public Task ApplyAsync(FaultState state, IReadOnlyList<int> memberOfNode) =>
         Task.WhenAll(
             Enumerable
                 .Range(0, _members)
                 .Select(async to =>
                 {
-                    var rules = Rules(situation, places, to);
-                    var member = places[to];
+                    var rules = BuildRules(state, memberOfNode, to);
+                    var member = memberOfNode[to];
                     if (rules == _rules[member])
                         return;
                     // iptables-restore replaces all rules of a node atomically.
-                    Check(await Command.RunAsync(Inside(member, "iptables-restore", "-w", "5"), rules));
+                    EnsureSuccess(await Command.RunAsync(InNamespace(member, "iptables-restore", "-w", "5"), rules));
                     _rules[member] = rules;
                 })
         );
 
     public ValueTask DisposeAsync() => Slot.DisposeAsync();
 
-    private static void Check(Finished finished)
+    private static void EnsureSuccess(ProcessResult finished)
     {
         if (finished.ExitCode != 0)
             throw new InvalidOperationException($"Failed to configure the test network: {finished.Errors.Trim()}");
@@ -92,8 +92,8 @@ internal sealed class LabNetwork : IAsyncDisposable
         try
         {
             await using var probe = await CreateAsync(2);
-            await probe.SetAsync(
-                Situation.Healthy(2).With(new Fault(FaultKind.Loss, "probe") { Arcs = [(0, 1)], Amount = 0.5 }),
+            await probe.ApplyAsync(
+                FaultState.Healthy(2).With(new Fault(FaultKind.Loss, "probe") { Arcs = [(0, 1)], Amount = 0.5 }),
                 [0, 1]
             );
             return null;
@@ -104,15 +104,15 @@ internal sealed class LabNetwork : IAsyncDisposable
         }
     }
 
-    private string Rules(Situation situation, IReadOnlyList<int> places, int to)
+    private string BuildRules(FaultState state, IReadOnlyList<int> memberOfNode, int to)
     {
         var text = new StringBuilder("*filter\n:INPUT ACCEPT [0:0]\n:FORWARD ACCEPT [0:0]\n:OUTPUT ACCEPT [0:0]\n");
         for (var from = 0; from < _members; from++)
         {
-            var source = $"-A INPUT -s {Address(places[from])}";
-            if (situation.IsCut(from, to))
+            var source = $"-A INPUT -s {Address(memberOfNode[from])}";
+            if (state.IsCut(from, to))
                 text.Append(CultureInfo.InvariantCulture, $"{source} -j DROP\n");
-            else if (situation.LossOf(from, to) is > 0 and var loss)
+            else if (state.LossOf(from, to) is > 0 and var loss)
                 text.Append(
                     CultureInfo.InvariantCulture,
                     $"{source} -m statistic --mode random --probability {loss:0.####} -j DROP\n"
@@ -124,22 +124,22 @@ internal sealed class LabNetwork : IAsyncDisposable
     private async Task BuildAsync()
     {
         var lines = new StringBuilder(
-            $"link add {Slot.Bridge} type bridge\naddr add {Slot.OwnAddress}/24 dev {Slot.Bridge}\nlink set {Slot.Bridge} up\n"
+            $"link add {Slot.Bridge} type bridge\naddr add {Slot.HostAddress}/24 dev {Slot.Bridge}\nlink set {Slot.Bridge} up\n"
         );
         for (var i = 0; i < _members; i++)
         {
-            Check(await Command.RunAsync(Command.Program("ip", "netns", "add", Slot.Namespace(i))));
+            EnsureSuccess(await Command.RunAsync(Command.Program("ip", "netns", "add", Slot.Namespace(i))));
             lines.Append(
                 CultureInfo.InvariantCulture,
                 $"link add {Slot.Link(i)} type veth peer name eth0 netns {Slot.Namespace(i)}\nlink set {Slot.Link(i)} master {Slot.Bridge} up\n"
             );
         }
-        Check(await Command.RunAsync(Command.Program("ip", "-batch", "-"), lines.ToString()));
+        EnsureSuccess(await Command.RunAsync(Command.Program("ip", "-batch", "-"), lines.ToString()));
         for (var i = 0; i < _members; i++)
         {
             var inner = $"addr add {Address(i)}/24 dev eth0\nlink set eth0 up\nlink set lo up\n";
-            Check(await Command.RunAsync(Command.Program("ip", "-n", Slot.Namespace(i), "-batch", "-"), inner));
+            EnsureSuccess(await Command.RunAsync(Command.Program("ip", "-n", Slot.Namespace(i), "-batch", "-"), inner));
         }
-        Directory.CreateDirectory(Slot.Folder);
+        Directory.CreateDirectory(Slot.WorkDirectory);
     }
 }

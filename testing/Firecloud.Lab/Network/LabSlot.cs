@@ -13,21 +13,21 @@ internal sealed class LabSlot : IAsyncDisposable
 
     private readonly FileStream _lock;
 
-    private LabSlot(int number, FileStream held)
+    private LabSlot(int number, FileStream lockFile)
     {
-        (Number, _lock) = (number, held);
-        Folder = Path.Combine(Root, Text(number));
+        (Number, _lock) = (number, lockFile);
+        WorkDirectory = Path.Combine(Root, Text(number));
     }
 
     public int Number { get; }
 
     /// <summary>Gets the directory for the temporary files of the run.</summary>
-    public string Folder { get; }
+    public string WorkDirectory { get; }
 
     public string Bridge => $"fclab{Number}";
 
     /// <summary>Gets the address of this process on the bridge.</summary>
-    public string OwnAddress => Address(253);
+    public string HostAddress => Address(253);
 
     private static string Root => Path.Combine(Path.GetTempPath(), "firecloud-lab");
 
@@ -40,29 +40,29 @@ internal sealed class LabSlot : IAsyncDisposable
 
     /// <summary>Acquires the first free slot, and removes the leftovers of earlier runs from all free slots.</summary>
     /// <exception cref="InvalidOperationException">All slots are in use.</exception>
-    public static async Task<LabSlot> TakeAsync()
+    public static async Task<LabSlot> AcquireAsync()
     {
         Directory.CreateDirectory(Root);
-        LabSlot? taken = null;
+        LabSlot? acquired = null;
         for (var number = 0; number < Slots; number++)
         {
             var path = Path.Combine(Root, $"{Text(number)}.lock");
-            if (taken is not null && !File.Exists(path))
+            if (acquired is not null && !File.Exists(path))
                 continue;
-            if (TryOpen(path) is not { } held)
+            if (TryOpen(path) is not { } lockFile)
                 continue;
-            var slot = new LabSlot(number, held);
+            var slot = new LabSlot(number, lockFile);
             await slot.CleanAsync();
-            if (taken is null)
-                taken = slot;
+            if (acquired is null)
+                acquired = slot;
             else
                 slot.Release();
         }
-        return taken ?? throw new InvalidOperationException($"All {Slots} test slots in {Root} are in use.");
+        return acquired ?? throw new InvalidOperationException($"All {Slots} test slots in {Root} are in use.");
     }
 
     /// <summary>Removes the resources left behind by runs that crashed or were killed.</summary>
-    public static async Task CleanAllAsync() => await (await TakeAsync()).DisposeAsync();
+    public static async Task CleanAllAsync() => await (await AcquireAsync()).DisposeAsync();
 
     public async ValueTask DisposeAsync()
     {
@@ -92,7 +92,7 @@ internal sealed class LabSlot : IAsyncDisposable
 
     private async Task CleanAsync()
     {
-        foreach (var name in await NamespacesAsync())
+        foreach (var name in await ListNamespacesAsync())
         {
             var pids = (await Command.RunAsync(Command.Program("ip", "netns", "pids", name))).Output.Split(
                 '\n',
@@ -111,17 +111,17 @@ internal sealed class LabSlot : IAsyncDisposable
         foreach (
             var mount in File.ReadLines("/proc/mounts")
                 .Select(l => l.Split(' ')[1])
-                .Where(m => m.StartsWith(Folder + "/", StringComparison.Ordinal))
+                .Where(m => m.StartsWith(WorkDirectory + "/", StringComparison.Ordinal))
                 .ToList()
         )
         {
             await Command.RunAsync(Command.Program("umount", "-l", mount));
         }
-        if (Directory.Exists(Folder))
-            Directory.Delete(Folder, recursive: true);
+        if (Directory.Exists(WorkDirectory))
+            Directory.Delete(WorkDirectory, recursive: true);
     }
 
-    private async Task<List<string>> NamespacesAsync()
+    private async Task<List<string>> ListNamespacesAsync()
     {
         var names = (await Command.RunAsync(Command.Program("ip", "netns", "list"))).Output.Split(
             '\n',

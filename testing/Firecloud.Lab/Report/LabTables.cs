@@ -7,7 +7,7 @@ namespace Firecloud.Lab;
 internal static class LabTables
 {
     /// <summary>Formats the results of one run, with one row per scenario.</summary>
-    public static string Of(IReadOnlyList<ScenarioResult> results)
+    public static string FormatRun(IReadOnlyList<ScenarioResult> results)
     {
         var lines = new List<string[]>
         {
@@ -30,37 +30,37 @@ internal static class LabTables
         };
         foreach (var r in results)
         {
-            var unexpected = r.Sum(c => c.Unexpected);
-            var other = r.Sum(c => c.Errors)
+            var unexpected = r.SumErrors(c => c.Unexpected);
+            var other = r.SumErrors(c => c.Errors)
                 .ToDictionary(e => e.Key, e => e.Value - unexpected.GetValueOrDefault(e.Key))
                 .Where(e => e.Value > 0)
                 .ToDictionary();
             lines.Add([
                 r.Scenario,
                 r.AlwaysServed.Length > 0 ? r.AlwaysServed : "none",
-                Text(r.Worst(c => c.FaultMs)),
-                Text(r.Worst(c => c.HealedMs)),
-                Text(r.Worst(c => c.BackMs)),
-                r.StartMs is { } start ? Ms(start) : "–",
-                Text(r.Worst(c => c.SlowestNoMs)),
-                unexpected.Count == 0 ? "none" : ClientResult.Line(unexpected),
-                ClientResult.Line(other),
+                FormatWorst(r.Worst(c => c.FaultGapMs)),
+                FormatWorst(r.Worst(c => c.HealedGapMs)),
+                FormatWorst(r.Worst(c => c.RecoveryMs)),
+                r.StartupMs is { } start ? Ms(start) : "–",
+                FormatWorst(r.Worst(c => c.SlowestRejectionMs)),
+                unexpected.Count == 0 ? "none" : ClientResult.FormatErrors(unexpected),
+                ClientResult.FormatErrors(other),
                 r.Clients.Sum(c => c.Done).ToString(CultureInfo.InvariantCulture),
-                r.Checked == "Ok" ? "yes"
-                : r.Checked == "Violation" ? "NO"
+                r.CheckerVerdict == "Ok" ? "yes"
+                : r.CheckerVerdict == "Violation" ? "NO"
                 : "undecided",
                 Ms(r.StallMs),
                 r.SlowestSyncMs is { } sync ? Ms(sync) : "–",
             ]);
         }
-        return Table(lines);
+        return FormatTable(lines);
     }
 
     /// <summary>
     /// Formats several runs side by side. For each run, the columns show the longest gap during the fault, the longest gap after
     /// healing, and the longest overall gap of each client.
     /// </summary>
-    public static string SideBySide(IReadOnlyList<IReadOnlyList<ScenarioResult>> runs)
+    public static string FormatComparison(IReadOnlyList<IReadOnlyList<ScenarioResult>> runs)
     {
         var names = runs.SelectMany(r => r.Select(s => s.Scenario)).Distinct().Order(StringComparer.Ordinal);
         var lines = new List<string[]>
@@ -77,24 +77,24 @@ internal static class LabTables
                             ? (string[])["", "", ""]
                             :
                             [
-                                Text(r.Worst(c => c.FaultMs)),
-                                Text(r.Worst(c => c.HealedMs)),
-                                string.Join(" / ", r.Clients.Select(c => Ms(c.LongestMs))),
+                                FormatWorst(r.Worst(c => c.FaultGapMs)),
+                                FormatWorst(r.Worst(c => c.HealedGapMs)),
+                                string.Join(" / ", r.Clients.Select(c => Ms(c.LongestGapMs))),
                             ]
                     ),
             ]);
         }
-        return Table(lines);
+        return FormatTable(lines);
     }
 
-    private static string Text((double Ms, string Client)? worst) => worst is { } w ? $"{Ms(w.Ms)} ({w.Client})" : "–";
+    private static string FormatWorst((double Ms, string Client)? worst) => worst is { } w ? $"{Ms(w.Ms)} ({w.Client})" : "–";
 
     private static string Ms(double ms) =>
         ms < 1000
             ? ms.ToString("0 ms", CultureInfo.InvariantCulture)
             : (ms / 1000).ToString("0.0 s", CultureInfo.InvariantCulture);
 
-    private static string Table(List<string[]> lines)
+    private static string FormatTable(List<string[]> lines)
     {
         var widths = Enumerable.Range(0, lines[0].Length).Select(i => lines.Max(l => l[i].Length)).ToArray();
         var text = new StringBuilder();

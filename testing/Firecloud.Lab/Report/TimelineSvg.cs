@@ -27,10 +27,10 @@ internal static class TimelineSvg
         var timeline = result.Timeline!;
         var clients = result.Clients.Count;
         using var plot = SvgRenderer.CreatePlot();
-        plot.Title($"{result.Scenario} ({result.Name}): {result.About}", size: 14);
+        plot.Title($"{result.Scenario} ({result.Name}): {result.Description}", size: 14);
         plot.XLabel($"seconds; green: operations per 0.1 s, red: refused or unknown, black: gap over {MinGapUs / 1000} ms", 12);
         plot.HideGrid();
-        foreach (var span in timeline.Expectations.Sick)
+        foreach (var span in timeline.Expectations.UnhealthyIntervals)
             AddBox(plot, span, -clients, 0, UnhealthyColor);
         var labels = new NumericManual();
         for (var client = 0; client < clients; client++)
@@ -49,7 +49,7 @@ internal static class TimelineSvg
     private static long AddClient(Plot plot, Timeline timeline, int client)
     {
         var baseline = -client - 0.75;
-        foreach (var span in Complement(timeline.Expectations.Of(client), timeline.EndUs))
+        foreach (var span in Complement(timeline.Expectations.RequiredIntervals(client), timeline.EndUs))
             AddBox(plot, span, -client - 1, -client, NotRequiredColor);
         var samples = timeline.Samples.Where(s => s.Client == client && s.ReturnUs >= 0).ToList();
         var done = CountPerBucket(samples.Where(s => s.IsDone), timeline.EndUs);
@@ -57,7 +57,7 @@ internal static class TimelineSvg
         var peak = Math.Max(1, done.Max());
         for (var i = 0; i < done.Length; i++)
         {
-            var bucket = new Span(i * BucketUs, (i + 1) * BucketUs);
+            var bucket = new Interval(i * BucketUs, (i + 1) * BucketUs);
             if (done[i] > 0)
                 AddBox(plot, bucket, baseline, baseline + 0.65 * done[i] / peak, DoneColor);
             if (errors[i] > 0)
@@ -67,7 +67,7 @@ internal static class TimelineSvg
         foreach (var returnUs in samples.Where(s => s.IsDone).Select(s => s.ReturnUs).Append(timeline.EndUs))
         {
             if (returnUs - previousUs >= MinGapUs)
-                AddBox(plot, new Span(previousUs, returnUs), baseline - 0.08, baseline - 0.04, Colors.Black);
+                AddBox(plot, new Interval(previousUs, returnUs), baseline - 0.08, baseline - 0.04, Colors.Black);
             previousUs = returnUs;
         }
         plot.Add.HorizontalLine(baseline, 1, Colors.Gray);
@@ -91,7 +91,7 @@ internal static class TimelineSvg
         }
     }
 
-    private static void AddBox(Plot plot, Span span, double bottom, double top, Color color)
+    private static void AddBox(Plot plot, Interval span, double bottom, double top, Color color)
     {
         var box = plot.Add.Rectangle(Seconds(span.FromUs), Seconds(span.ToUs), bottom, top);
         box.FillColor = color;
@@ -99,17 +99,17 @@ internal static class TimelineSvg
     }
 
     // Returns the intervals between 0 and endUs that the sorted spans do not cover.
-    private static IEnumerable<Span> Complement(IReadOnlyList<Span> spans, long endUs)
+    private static IEnumerable<Interval> Complement(IReadOnlyList<Interval> spans, long endUs)
     {
         var previousUs = 0L;
         foreach (var span in spans.Where(s => s.ToUs > 0))
         {
             if (span.FromUs > previousUs)
-                yield return new Span(previousUs, span.FromUs);
+                yield return new Interval(previousUs, span.FromUs);
             previousUs = span.ToUs;
         }
         if (previousUs < endUs)
-            yield return new Span(previousUs, endUs);
+            yield return new Interval(previousUs, endUs);
     }
 
     private static int[] CountPerBucket(IEnumerable<Sample> samples, long endUs)

@@ -21,17 +21,17 @@ internal sealed record Sample(int Client, long CallUs, long ReturnUs, string? Er
 /// <param name="BeginUs">The time before the first command of the fault, in microseconds.</param>
 /// <param name="EndUs">The time after the last command of the fault, in microseconds.</param>
 /// <param name="Fault">The fault that was applied.</param>
-internal sealed record Change(long BeginUs, long EndUs, Fault Fault);
+internal sealed record AppliedFault(long BeginUs, long EndUs, Fault Fault);
 
 /// <summary>A time interval, in microseconds.</summary>
-internal readonly record struct Span(long FromUs, long ToUs)
+internal readonly record struct Interval(long FromUs, long ToUs)
 {
     public long Length => ToUs - FromUs;
 
     /// <summary>
     /// Returns the intersection with another interval. The length is 0 or negative if the intervals do not overlap.
     /// </summary>
-    public Span Within(Span other) => new(Math.Max(FromUs, other.FromUs), Math.Min(ToUs, other.ToUs));
+    public Interval Intersect(Interval other) => new(Math.Max(FromUs, other.FromUs), Math.Min(ToUs, other.ToUs));
 
-    public bool Contains(Span other) => other.FromUs >= FromUs && other.ToUs <= ToUs;
+    public bool Contains(Interval other) => other.FromUs >= FromUs && other.ToUs <= ToUs;
 }

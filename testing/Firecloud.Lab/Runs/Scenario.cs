@@ -37,7 +37,7 @@ internal enum FaultKind
     Wipe,
 
     /// <summary>A new node with a different address replaces a stopped node.</summary>
-    Renew,
+    Replace,
 
     /// <summary>An admin command makes the node the master.</summary>
     Promote,
@@ -54,10 +54,10 @@ internal enum FaultKind
     Remove,
 
     /// <summary>The node's disk is filled until no free space remains.</summary>
-    Fill,
+    FillDisk,
 
     /// <summary>The space on the node's disk is freed again.</summary>
-    Free,
+    FreeDisk,
 
     /// <summary>The node's wall clock is offset by <see cref="Fault.Amount"/> seconds.</summary>
     Clock,
@@ -85,16 +85,16 @@ internal sealed record Step(long AtMs, Fault Fault);
 
 /// <summary>A timed sequence of faults and its availability targets.</summary>
 /// <param name="Name">The name of the scenario file, without its extension.</param>
-/// <param name="About">A one-sentence description of the scenario.</param>
+/// <param name="Description">A one-sentence description of the scenario.</param>
 /// <param name="TargetMs">
 /// The target for the longest time without a successful operation while a client's node can reach a quorum, in milliseconds.
 /// </param>
-/// <param name="BackMs">
+/// <param name="RecoveryTargetMs">
 /// The target for the time to the first successful operation after a client's node regains a quorum, in milliseconds.
 /// </param>
 /// <param name="EndMs">The duration of the scenario, in milliseconds.</param>
 /// <param name="Steps">The faults, in chronological order.</param>
-internal sealed record Scenario(string Name, string About, int TargetMs, int BackMs, long EndMs, IReadOnlyList<Step> Steps)
+internal sealed record Scenario(string Name, string Description, int TargetMs, int RecoveryTargetMs, long EndMs, IReadOnlyList<Step> Steps)
 {
     public const string NodeNames = "Mabc";
 
@@ -105,10 +105,10 @@ internal sealed record Scenario(string Name, string About, int TargetMs, int Bac
     public int Watchers { get; init; }
 
     /// <summary>Returns true if the scenario contains a fault of the given kind.</summary>
-    public bool Has(FaultKind kind) => Steps.Any(s => s.Fault.Kind == kind);
+    public bool HasFault(FaultKind kind) => Steps.Any(s => s.Fault.Kind == kind);
 
     /// <summary>Returns a copy of the scenario with all times scaled to the given total duration.</summary>
-    public Scenario Lasting(long milliseconds) =>
+    public Scenario WithDuration(long milliseconds) =>
         this with
         {
             EndMs = milliseconds,
@@ -119,7 +119,7 @@ internal sealed record Scenario(string Name, string About, int TargetMs, int Bac
     /// Returns a copy of the scenario without the nodes that a smaller cluster lacks, or null if no faults remain.
     /// </summary>
     /// <param name="members">The cluster size, 3 or 4.</param>
-    public Scenario? For(int members)
+    public Scenario? ForClusterSize(int members)
     {
         var steps = Steps
             .Select(s =>

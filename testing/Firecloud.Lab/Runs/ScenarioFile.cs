@@ -9,17 +9,17 @@ namespace Firecloud.Lab;
 internal static class ScenarioFile
 {
     private const int Nodes = 4;
-    private const double MostSeconds = 600;
+    private const double MaxSeconds = 600;
 
     /// <summary>Gets the scenario directory, which is next to the executable.</summary>
-    public static string Folder => Path.Combine(AppContext.BaseDirectory, "scenarios");
+    public static string ScenarioDirectory => Path.Combine(AppContext.BaseDirectory, "scenarios");
 
     /// <summary>Loads all scenarios, ordered by name.</summary>
     /// <exception cref="ScenarioException">A scenario file is invalid.</exception>
-    public static IReadOnlyList<Scenario> All() =>
+    public static IReadOnlyList<Scenario> LoadAll() =>
         [
             .. Directory
-                .GetFiles(Folder, "*.txt")
+                .GetFiles(ScenarioDirectory, "*.txt")
                 .Order(StringComparer.Ordinal)
                 .Select(f => Parse(Path.GetFileNameWithoutExtension(f), File.ReadAllText(f))),
         ];
@@ -30,9 +30,9 @@ internal static class ScenarioFile
     /// <exception cref="ScenarioException">The scenario is invalid.</exception>
     public static Scenario Parse(string name, string text)
     {
-        var (about, target, back, end, locks, watchers) = ("", 250, 1000, 0L, 0, 0);
+        var (about, target, recoveryTarget, end, locks, watchers) = ("", 250, 1000, 0L, 0, 0);
         var steps = new List<Step>();
-        var situation = Situation.Healthy(Nodes);
+        var state = FaultState.Healthy(Nodes);
         var lines = text.Split('\n');
         for (var i = 0; i < lines.Length; i++)
         {
@@ -47,27 +47,27 @@ internal static class ScenarioFile
                         about = string.Join(' ', words[1..]);
                         break;
                     case ["target", var number, "ms"]:
-                        target = (int)Number(number, 1, 60_000);
+                        target = (int)ParseNumber(number, 1, 60_000);
                         break;
                     case ["back", var number, "ms"]:
-                        back = (int)Number(number, 1, 60_000);
+                        recoveryTarget = (int)ParseNumber(number, 1, 60_000);
                         break;
                     case ["locks", var number]:
-                        locks = (int)Number(number, 1, 100);
+                        locks = (int)ParseNumber(number, 1, 100);
                         break;
                     case ["watchers", var number]:
-                        watchers = (int)Number(number, 1, 100);
+                        watchers = (int)ParseNumber(number, 1, 100);
                         break;
                     case ["end", var number]:
-                        end = (long)(Number(number, 0.1, MostSeconds) * 1000);
+                        end = (long)(ParseNumber(number, 0.1, MaxSeconds) * 1000);
                         break;
                     case ["at", var number, .. var fault] when fault.Length > 0:
-                        var at = (long)(Number(number, 0, MostSeconds) * 1000);
+                        var at = (long)(ParseNumber(number, 0, MaxSeconds) * 1000);
                         if (steps.Count > 0 && at < steps[^1].AtMs)
                             throw new ScenarioException($"The time {number} s is earlier than the time of the previous fault.");
-                        foreach (var each in Faults(fault))
+                        foreach (var each in ParseFaults(fault))
                         {
-                            situation = situation.With(each);
+                            state = state.With(each);
                             steps.Add(new Step(at, each));
                         }
                         break;
@@ -88,12 +88,12 @@ internal static class ScenarioFile
             throw new ScenarioException($"{name}: the required line 'end SECONDS' is missing.");
         if (steps.Count > 0 && steps[^1].AtMs > end)
             throw new ScenarioException($"{name}: the scenario ends at {end} ms, before its last fault.");
-        if (!situation.IsHealed)
+        if (!state.IsHealed)
             throw new ScenarioException($"{name}: the scenario must end with all faults healed and every node running.");
-        return new Scenario(name, about, target, back, end, steps) { Locks = locks, Watchers = watchers };
+        return new Scenario(name, about, target, recoveryTarget, end, steps) { Locks = locks, Watchers = watchers };
     }
 
-    private static IEnumerable<Fault> Faults(string[] words)
+    private static IEnumerable<Fault> ParseFaults(string[] words)
     {
         var text = string.Join(' ', words);
         var rest = words[1..];
@@ -106,46 +106,46 @@ internal static class ScenarioFile
             "pause" => FaultKind.Pause,
             "resume" => FaultKind.Resume,
             "wipe" => FaultKind.Wipe,
-            "renew" => FaultKind.Renew,
+            "renew" => FaultKind.Replace,
             "promote" => FaultKind.Promote,
             "grow" => FaultKind.Grow,
             "shrink" => FaultKind.Shrink,
             "remove" => FaultKind.Remove,
-            "fill" => FaultKind.Fill,
-            "free" => FaultKind.Free,
+            "fill" => FaultKind.FillDisk,
+            "free" => FaultKind.FreeDisk,
             _ => (FaultKind?)null,
         };
         if (kind is { } known)
-            return [new Fault(known, text) { Nodes = NodesOf(rest) }];
+            return [new Fault(known, text) { Nodes = ParseNodes(rest) }];
         switch (words[0])
         {
             case "cut":
-                return [new Fault(FaultKind.Cut, text) { Arcs = Arcs(rest) }];
+                return [new Fault(FaultKind.Cut, text) { Arcs = ParseArcs(rest) }];
             case "heal":
-                return [new Fault(FaultKind.Heal, text) { Arcs = rest.Length == 0 ? AllArcs() : Arcs(rest) }];
+                return [new Fault(FaultKind.Heal, text) { Arcs = rest.Length == 0 ? AllArcs() : ParseArcs(rest) }];
             case "loss" when rest.Length > 0:
-                var percent = Number(rest[0].TrimEnd('%'), 0, 100);
+                var percent = ParseNumber(rest[0].TrimEnd('%'), 0, 100);
                 return
                 [
                     new Fault(FaultKind.Loss, text)
                     {
-                        Arcs = rest.Length == 1 ? AllArcs() : Arcs(rest[1..]),
+                        Arcs = rest.Length == 1 ? AllArcs() : ParseArcs(rest[1..]),
                         Amount = percent / 100,
                     },
                 ];
             case "clock" when rest.Length == 2:
-                return [new Fault(FaultKind.Clock, text) { Nodes = NodesOf(rest[..1]), Amount = Number(rest[1], -1e6, 1e6) }];
+                return [new Fault(FaultKind.Clock, text) { Nodes = ParseNodes(rest[..1]), Amount = ParseNumber(rest[1], -1e6, 1e6) }];
             case "links":
-                var left = Arcs(rest);
+                var remaining = ParseArcs(rest);
                 return
                 [
-                    new Fault(FaultKind.Heal, text) { Arcs = left },
-                    new Fault(FaultKind.Cut, text) { Arcs = [.. AllArcs().Except(left)] },
+                    new Fault(FaultKind.Heal, text) { Arcs = remaining },
+                    new Fault(FaultKind.Cut, text) { Arcs = [.. AllArcs().Except(remaining)] },
                 ];
             case "split" when rest.Length == 1:
-                var groups = rest[0].Split('|').Select(g => g.Select(NodeOf).ToArray()).ToArray();
-                var apart = AllArcs().Where(a => !groups.Any(g => g.Contains(a.From) && g.Contains(a.To)));
-                return [new Fault(FaultKind.Cut, text) { Arcs = [.. apart] }];
+                var groups = rest[0].Split('|').Select(g => g.Select(ParseNode).ToArray()).ToArray();
+                var crossingArcs = AllArcs().Where(a => !groups.Any(g => g.Contains(a.From) && g.Contains(a.To)));
+                return [new Fault(FaultKind.Cut, text) { Arcs = [.. crossingArcs] }];
             default:
                 throw new ScenarioException(
                     $"Invalid fault '{text}'. Valid faults: cut, heal, links, split, loss, kill, term, start, restart, pause, resume, wipe, renew, promote, grow, shrink, remove, fill, free, clock."
@@ -154,16 +154,16 @@ internal static class ScenarioFile
     }
 
     // Parses links. X-Y means both directions, X>Y means one direction, and * stands for every other node.
-    private static List<(int From, int To)> Arcs(string[] words)
+    private static List<(int From, int To)> ParseArcs(string[] words)
     {
         var arcs = new List<(int, int)>();
         foreach (var word in words)
         {
             if (word.Length != 3 || word[1] is not ('-' or '>'))
                 throw new ScenarioException($"Invalid link '{word}'. Use M-a (both directions), M>a (one direction) or M-* (all links of M).");
-            foreach (var from in Ends(word[0]))
+            foreach (var from in ParseEndpoints(word[0]))
             {
-                foreach (var to in Ends(word[2]).Where(t => t != from))
+                foreach (var to in ParseEndpoints(word[2]).Where(t => t != from))
                 {
                     arcs.Add((from, to));
                     if (word[1] == '-')
@@ -174,26 +174,26 @@ internal static class ScenarioFile
         return arcs.Count > 0 ? [.. arcs.Distinct()] : throw new ScenarioException("The fault must specify at least one link.");
     }
 
-    private static IEnumerable<int> Ends(char name) => name == '*' ? Enumerable.Range(0, Nodes) : [NodeOf(name)];
+    private static IEnumerable<int> ParseEndpoints(char name) => name == '*' ? Enumerable.Range(0, Nodes) : [ParseNode(name)];
 
-    private static List<(int From, int To)> AllArcs() => Arcs(["*>*"]);
+    private static List<(int From, int To)> AllArcs() => ParseArcs(["*>*"]);
 
-    private static int[] NodesOf(string[] words) =>
+    private static int[] ParseNodes(string[] words) =>
         words.Length > 0
-            ? [.. words.Select(w => w.Length == 1 ? NodeOf(w[0]) : throw NoNode(w))]
+            ? [.. words.Select(w => w.Length == 1 ? ParseNode(w[0]) : throw UnknownNodeError(w))]
             : throw new ScenarioException("The fault must specify at least one node.");
 
-    private static int NodeOf(char name) =>
-        Scenario.NodeNames.IndexOf(name) is >= 0 and var node ? node : throw NoNode(name.ToString());
+    private static int ParseNode(char name) =>
+        Scenario.NodeNames.IndexOf(name) is >= 0 and var node ? node : throw UnknownNodeError(name.ToString());
 
-    private static ScenarioException NoNode(string name) => new($"Unknown node '{name}'. Use M, a, b or c.");
+    private static ScenarioException UnknownNodeError(string name) => new($"Unknown node '{name}'. Use M, a, b or c.");
 
-    private static double Number(string text, double least, double most) =>
+    private static double ParseNumber(string text, double min, double max) =>
         double.TryParse(text, NumberStyles.Float, CultureInfo.InvariantCulture, out var number)
-        && number >= least
-        && number <= most
+        && number >= min
+        && number <= max
             ? number
             : throw new ScenarioException(
-                string.Create(CultureInfo.InvariantCulture, $"'{text}' is not a number from {least} to {most}.")
+                string.Create(CultureInfo.InvariantCulture, $"'{text}' is not a number from {min} to {max}.")
             );
 }

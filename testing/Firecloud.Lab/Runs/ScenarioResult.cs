@@ -4,9 +4,9 @@ namespace Firecloud.Lab;
 
 /// <summary>The recorded faults and samples from which the timeline chart is drawn.</summary>
 internal sealed record Timeline(
-    IReadOnlyList<Change> Changes,
+    IReadOnlyList<AppliedFault> Changes,
     IReadOnlyList<Sample> Samples,
-    Expectations Expectations,
+    ExpectedAvailability Expectations,
     long EndUs
 );
 
@@ -14,11 +14,11 @@ internal sealed record Timeline(
 internal sealed record ScenarioResult
 {
     /// <summary>The target for the time that a node without a quorum takes to reject an operation, in milliseconds.</summary>
-    public const double SlowNoMs = 1000;
+    public const double RejectionTargetMs = 1000;
 
     public required string Scenario { get; init; }
 
-    public required string About { get; init; }
+    public required string Description { get; init; }
 
     /// <summary>Gets the store under test: "firecloud" or "etcd".</summary>
     public required string Store { get; init; }
@@ -29,7 +29,7 @@ internal sealed record ScenarioResult
 
     public required int TargetMs { get; init; }
 
-    public required int BackTargetMs { get; init; }
+    public required int RecoveryTargetMs { get; init; }
 
     /// <summary>Gets the names of the nodes whose clients must be served throughout the scenario.</summary>
     public required string AlwaysServed { get; init; }
@@ -40,9 +40,9 @@ internal sealed record ScenarioResult
     public required int Operations { get; init; }
 
     /// <summary>Gets the verdict of the linearizability checker: Ok, Violation or Undecided.</summary>
-    public required string Checked { get; init; }
+    public required string CheckerVerdict { get; init; }
 
-    public string? CheckedText { get; init; }
+    public string? CheckerDetails { get; init; }
 
     /// <summary>Gets the longest timer delay in the test process, in milliseconds.</summary>
     public required double StallMs { get; init; }
@@ -56,19 +56,19 @@ internal sealed record ScenarioResult
     /// Gets the longest time from a node start to the first successful operation of its client, in milliseconds, or null if no
     /// node was started.
     /// </summary>
-    public double? StartMs { get; init; }
+    public double? StartupMs { get; init; }
 
     /// <summary>Gets the number of lock acquisitions, or 0 if the scenario has no lock clients.</summary>
-    public int Locked { get; init; }
+    public int LockAcquisitions { get; init; }
 
     /// <summary>Gets the total number of change events that watchers received, or 0 if the scenario has no watchers.</summary>
-    public int Watched { get; init; }
+    public int WatchEvents { get; init; }
 
     /// <summary>Gets the number of gap events, which notify a watcher that changes may have been missed.</summary>
     public int WatchGaps { get; init; }
 
     /// <summary>Gets descriptions of the failures other than linearizability violations.</summary>
-    public required IReadOnlyList<string> Troubles { get; init; }
+    public required IReadOnlyList<string> Problems { get; init; }
 
     [JsonIgnore]
     public Timeline? Timeline { get; init; }
@@ -79,44 +79,44 @@ internal sealed record ScenarioResult
     /// <summary>Gets the correctness failures, such as a non-linearizable history or a node that did not recover.</summary>
     [JsonIgnore]
     public IReadOnlyList<string> Failures =>
-        [.. Checked == "Ok" ? Troubles : [.. Troubles, $"not linearizable ({Checked}): {CheckedText}"]];
+        [.. CheckerVerdict == "Ok" ? Problems : [.. Problems, $"not linearizable ({CheckerVerdict}): {CheckerDetails}"]];
 
     /// <summary>Gets descriptions of the availability targets that were missed.</summary>
     [JsonIgnore]
-    public IReadOnlyList<string> Missed
+    public IReadOnlyList<string> MissedTargets
     {
         get
         {
             var missed = new List<string>();
             foreach (var client in Clients)
             {
-                Miss(client, "had no successful operation for", client.FaultMs, TargetMs);
-                Miss(client, "had no successful operation after healing for", client.HealedMs, TargetMs);
-                Miss(client, "recovered only after", client.BackMs, BackTargetMs);
-                Miss(client, "waited for a rejection for", client.SlowestNoMs, SlowNoMs);
+                CheckTarget(client, "had no successful operation for", client.FaultGapMs, TargetMs);
+                CheckTarget(client, "had no successful operation after healing for", client.HealedGapMs, TargetMs);
+                CheckTarget(client, "recovered only after", client.RecoveryMs, RecoveryTargetMs);
+                CheckTarget(client, "waited for a rejection for", client.SlowestRejectionMs, RejectionTargetMs);
                 if (client.Unexpected.Count > 0)
-                    missed.Add($"client {client.Client} received unexpected errors: {ClientResult.Line(client.Unexpected)}");
+                    missed.Add($"client {client.Client} received unexpected errors: {ClientResult.FormatErrors(client.Unexpected)}");
             }
             return missed;
 
-            void Miss(ClientResult client, string what, double? ms, double target)
+            void CheckTarget(ClientResult client, string description, double? ms, double target)
             {
                 if (ms >= target)
-                    missed.Add(FormattableString.Invariant($"client {client.Client} {what} {ms:0} ms (target {target:0})"));
+                    missed.Add(FormattableString.Invariant($"client {client.Client} {description} {ms:0} ms (target {target:0})"));
             }
         }
     }
 
     /// <summary>Returns the highest value of a metric over all clients, and the name of that client.</summary>
-    public (double Ms, string Client)? Worst(Func<ClientResult, double?> of) =>
+    public (double Ms, string Client)? Worst(Func<ClientResult, double?> selector) =>
         Clients
-            .Where(c => of(c) is not null)
-            .OrderByDescending(c => of(c))
-            .Select(c => (of(c)!.Value, c.Client))
+            .Where(c => selector(c) is not null)
+            .OrderByDescending(c => selector(c))
+            .Select(c => (selector(c)!.Value, c.Client))
             .Cast<(double, string)?>()
             .FirstOrDefault();
 
     /// <summary>Returns the error counts of all clients, summed by error category.</summary>
-    public IReadOnlyDictionary<string, int> Sum(Func<ClientResult, IReadOnlyDictionary<string, int>> of) =>
-        Clients.SelectMany(c => of(c)).GroupBy(e => e.Key).ToDictionary(g => g.Key, g => g.Sum(e => e.Value));
+    public IReadOnlyDictionary<string, int> SumErrors(Func<ClientResult, IReadOnlyDictionary<string, int>> selector) =>
+        Clients.SelectMany(c => selector(c)).GroupBy(e => e.Key).ToDictionary(g => g.Key, g => g.Sum(e => e.Value));
 }

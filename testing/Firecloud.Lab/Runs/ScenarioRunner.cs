@@ -7,17 +7,17 @@ namespace Firecloud.Lab;
 /// Runs a scenario on a new cluster: starts the client load, applies the faults at their scheduled times and checks the recorded
 /// history.
 /// </summary>
-/// <param name="peer">The store under test: "firecloud" or "etcd".</param>
+/// <param name="storeName">The store under test: "firecloud" or "etcd".</param>
 /// <param name="members">The cluster size, 3 or 4.</param>
-/// <param name="folder">The directory for node logs and failed histories, or null to write no files.</param>
-internal sealed class ScenarioRunner(string peer, int members, string? folder)
+/// <param name="outputDirectory">The directory for node logs and failed histories, or null to write no files.</param>
+internal sealed class ScenarioRunner(string storeName, int members, string? outputDirectory)
 {
-    private const double SlowMs = 150;
+    private const double SlowOperationMs = 150;
     private static readonly TimeSpan WarmUp = TimeSpan.FromSeconds(2);
-    private static readonly TimeSpan StartPatience = TimeSpan.FromSeconds(60);
+    private static readonly TimeSpan StartTimeout = TimeSpan.FromSeconds(60);
 
     /// <summary>Gets the timeout of each client operation.</summary>
-    public TimeSpan Patience { get; init; } = TimeSpan.FromSeconds(2);
+    public TimeSpan OperationTimeout { get; init; } = TimeSpan.FromSeconds(2);
 
     /// <summary>
     /// Gets the path of a HOCON file with additional settings for the Firecloud nodes, or null if there is none.
@@ -33,192 +33,192 @@ internal sealed class ScenarioRunner(string peer, int members, string? folder)
     public async Task<ScenarioResult> RunAsync(Scenario scenario, int seed, CancellationToken stop)
     {
         await using var network = await LabNetwork.CreateAsync(members);
-        await using var store = LabStore.Of(peer, network, members, Settings);
+        await using var store = LabStore.Create(storeName, network, members, Settings);
         await using var nodes = await LabNodes.StartAsync(store, scenario);
         try
         {
-            await store.ReadyAsync().WaitAsync(stop);
-            var places = Places(await store.MasterAsync());
-            var clients = new List<ILabClient>(places.Select(store.ClientOf)) { await store.ClientOfAllAsync() };
+            await store.WaitUntilReadyAsync().WaitAsync(stop);
+            var memberOfNode = MapNodesToMembers(await store.GetMasterAsync());
+            var clients = new List<ILabClient>(memberOfNode.Select(store.CreateNodeClient)) { await store.CreateClusterClientAsync() };
             await using var locks =
                 scenario.Locks > 0 && store is FirecloudStore firecloud
-                    ? await LabLocks.StartAsync(Enumerable.Range(0, scenario.Locks).Select(i => firecloud.LockHolder(seed + i)))
+                    ? await LabLocks.StartAsync(Enumerable.Range(0, scenario.Locks).Select(i => firecloud.CreateLockClientStartInfo(seed + i)))
                     : null;
             await using var watchers =
                 scenario.Watchers > 0 && store is FirecloudStore watched
                     ? await LabWatchers.StartAsync(watched, scenario.Watchers, seed)
                     : null;
-            await using var load = new LabLoad(clients, store.Counts, seed, Patience);
+            await using var load = new LabLoad(clients, store.SupportsIncrement, seed, OperationTimeout);
             load.Start();
             await Task.Delay(WarmUp, stop);
-            load.Begin();
-            using var disk = new DiskProbe(network.Slot.Folder, () => load.NowUs);
-            var changes = await FaultsAsync(scenario, load, nodes, network, places, stop);
+            load.MarkScenarioStart();
+            using var disk = new DiskProbe(network.Slot.WorkDirectory, () => load.NowUs);
+            var appliedFaults = await ApplyFaultsAsync(scenario, load, nodes, network, memberOfNode, stop);
             var endUs = load.NowUs;
-            var ended = nodes.Ended(_ => true);
+            var exitedMembers = nodes.GetExitedMembers(_ => true);
             await load.StopAsync();
-            var (held, wrong) = locks is null ? (0, []) : await locks.StopAsync();
-            var (told, gaps, mistold) = watchers is null ? (0, 0, []) : await watchers.StopAsync();
-            var votes = places.Select(p => store.Votes[p]).ToList();
-            var result = Judge(scenario, seed, load, disk.Syncs, votes, changes, endUs, ended, places);
+            var (acquisitions, lockViolations) = locks is null ? (0, []) : await locks.StopAsync();
+            var (watchEvents, gaps, watchViolations) = watchers is null ? (0, 0, []) : await watchers.StopAsync();
+            var votes = memberOfNode.Select(p => store.Votes[p]).ToList();
+            var result = Evaluate(scenario, seed, load, disk.Syncs, votes, appliedFaults, endUs, exitedMembers, memberOfNode);
             return result with
             {
-                Troubles = [.. result.Troubles, .. wrong, .. mistold],
-                Locked = held,
-                Watched = told,
+                Problems = [.. result.Problems, .. lockViolations, .. watchViolations],
+                LockAcquisitions = acquisitions,
+                WatchEvents = watchEvents,
                 WatchGaps = gaps,
             };
         }
         finally
         {
-            if (folder is not null)
-                KeepLogs(scenario, nodes);
+            if (outputDirectory is not null)
+                SaveLogs(scenario, nodes);
         }
     }
 
     // Maps scenario nodes to members. Node 0 (M) is always the master, so the master and member 0 swap positions.
-    private int[] Places(int master)
+    private int[] MapNodesToMembers(int master)
     {
-        var places = Enumerable.Range(0, members).ToArray();
-        (places[0], places[master]) = (places[master], places[0]);
-        return places;
+        var memberOfNode = Enumerable.Range(0, members).ToArray();
+        (memberOfNode[0], memberOfNode[master]) = (memberOfNode[master], memberOfNode[0]);
+        return memberOfNode;
     }
 
-    private static async Task<List<Change>> FaultsAsync(
+    private static async Task<List<AppliedFault>> ApplyFaultsAsync(
         Scenario scenario,
         LabLoad load,
         LabNodes nodes,
         LabNetwork network,
-        int[] places,
+        int[] memberOfNode,
         CancellationToken stop
     )
     {
-        var changes = new List<Change>();
-        var situation = Situation.Healthy(places.Length);
+        var appliedFaults = new List<AppliedFault>();
+        var state = FaultState.Healthy(memberOfNode.Length);
         // Faults with the same scheduled time are applied concurrently.
-        var lateUs = 0L;
+        var scheduleDelayUs = 0L;
         foreach (var group in scenario.Steps.GroupBy(s => s.AtMs))
         {
-            await UntilAsync(group.Key);
-            await UpAsync();
+            await DelayUntilAsync(group.Key);
+            await WaitForStartedNodesAsync();
             var beginUs = load.NowUs;
             foreach (var step in group)
-                situation = situation.With(step.Fault);
+                state = state.With(step.Fault);
             await Task.WhenAll([
-                network.SetAsync(situation, places),
-                .. group.SelectMany(s => s.Fault.Nodes).Distinct().Select(DoAllAsync),
+                network.ApplyAsync(state, memberOfNode),
+                .. group.SelectMany(s => s.Fault.Nodes).Distinct().Select(ApplyNodeFaultsAsync),
             ]);
-            changes.AddRange(group.Select(s => new Change(beginUs, load.NowUs, s.Fault)));
+            appliedFaults.AddRange(group.Select(s => new AppliedFault(beginUs, load.NowUs, s.Fault)));
 
-            async Task DoAllAsync(int node)
+            async Task ApplyNodeFaultsAsync(int node)
             {
                 foreach (var step in group.Where(s => s.Fault.Nodes.Contains(node)))
-                    await nodes.DoAsync(step.Fault, places[node]);
+                    await nodes.ApplyAsync(step.Fault, memberOfNode[node]);
             }
         }
-        await UpAsync();
-        await UntilAsync(scenario.EndMs);
-        return changes;
+        await WaitForStartedNodesAsync();
+        await DelayUntilAsync(scenario.EndMs);
+        return appliedFaults;
 
         // Waits until all started nodes are serving, and delays the remaining schedule by that time, because startup time depends
         // on the machine.
-        async Task UpAsync()
+        async Task WaitForStartedNodesAsync()
         {
             var fromUs = load.NowUs;
-            foreach (var node in Enumerable.Range(0, places.Length).Where(n => situation.Node(n) == NodeState.Starting))
+            foreach (var node in Enumerable.Range(0, memberOfNode.Length).Where(n => state.Node(n) == NodeState.Starting))
             {
-                var startedUs = changes.Last(c => c.Fault.Nodes.Contains(node)).EndUs;
-                while (!load.HasServed(node, startedUs))
+                var startedUs = appliedFaults.Last(c => c.Fault.Nodes.Contains(node)).EndUs;
+                while (!load.HasSucceededSince(node, startedUs))
                 {
-                    if (nodes.Ended(member => member == places[node]).Count > 0)
+                    if (nodes.GetExitedMembers(member => member == memberOfNode[node]).Count > 0)
                         throw new InvalidOperationException(
-                            $"Node {Scenario.NodeNames[node]} exited:\n{nodes.LogOf(places[node])}"
+                            $"Node {Scenario.NodeNames[node]} exited:\n{nodes.LogOf(memberOfNode[node])}"
                         );
-                    if (load.NowUs - startedUs > StartPatience.TotalMicroseconds)
+                    if (load.NowUs - startedUs > StartTimeout.TotalMicroseconds)
                         throw new TimeoutException(
-                            $"Node {Scenario.NodeNames[node]} did not serve within {StartPatience.TotalSeconds} s of its start."
+                            $"Node {Scenario.NodeNames[node]} did not serve within {StartTimeout.TotalSeconds} s of its start."
                         );
                     await Task.Delay(10, stop);
                 }
             }
-            lateUs += load.NowUs - fromUs;
+            scheduleDelayUs += load.NowUs - fromUs;
         }
 
-        Task UntilAsync(long ms)
+        Task DelayUntilAsync(long ms)
         {
-            var rest = TimeSpan.FromMicroseconds(ms * 1000 + lateUs - load.NowUs);
-            return Task.Delay(rest > TimeSpan.Zero ? rest : TimeSpan.Zero, stop);
+            var remaining = TimeSpan.FromMicroseconds(ms * 1000 + scheduleDelayUs - load.NowUs);
+            return Task.Delay(remaining > TimeSpan.Zero ? remaining : TimeSpan.Zero, stop);
         }
     }
 
-    private ScenarioResult Judge(
+    private ScenarioResult Evaluate(
         Scenario scenario,
         int seed,
         LabLoad load,
-        IReadOnlyList<Span> syncs,
+        IReadOnlyList<Interval> syncs,
         List<int> votes,
-        List<Change> changes,
+        List<AppliedFault> appliedFaults,
         long endUs,
-        IReadOnlyList<int> ended,
-        int[] places
+        IReadOnlyList<int> exitedMembers,
+        int[] memberOfNode
     )
     {
         var samples = load.Samples;
-        var expectations = Expectations.Compute(
+        var expectations = ExpectedAvailability.Compute(
             votes,
-            changes,
+            appliedFaults,
             samples,
             samples.Count > 0 ? Math.Min(0, samples[0].CallUs) : 0,
             endUs
         );
-        var results = Enumerable.Range(0, members + 1).Select(c => Gaps.Of(c, members, samples, expectations, endUs)).ToList();
+        var results = Enumerable.Range(0, members + 1).Select(c => GapAnalyzer.Analyze(c, members, samples, expectations, endUs)).ToList();
         var history = load.History;
         var check = LinearizabilityChecker.Check(history);
-        if (!check.IsOk && folder is not null)
-            File.WriteAllLines(Path.Combine(folder, $"{scenario.Name}.history.txt"), history.Select(o => o.ToString()));
-        if (folder is not null)
-            File.WriteAllLines(Path.Combine(folder, $"{scenario.Name}.slow.txt"), Slow(samples, syncs));
-        var last = expectations.Situations[^1].Now;
-        var troubles = Enumerable
+        if (!check.IsOk && outputDirectory is not null)
+            File.WriteAllLines(Path.Combine(outputDirectory, $"{scenario.Name}.history.txt"), history.Select(o => o.ToString()));
+        if (outputDirectory is not null)
+            File.WriteAllLines(Path.Combine(outputDirectory, $"{scenario.Name}.slow.txt"), DescribeSlowEvents(samples, syncs));
+        var last = expectations.FaultStates[^1].Now;
+        var problems = Enumerable
             .Range(0, members)
             .Where(n => last.Node(n) != NodeState.Up)
             .Select(n => $"node {Scenario.NodeNames[n]} did not recover before the scenario ended")
-            .Concat(ended.Select(m => $"the process of node {Scenario.NodeNames[Array.IndexOf(places, m)]} exited unexpectedly"))
+            .Concat(exitedMembers.Select(m => $"the process of node {Scenario.NodeNames[Array.IndexOf(memberOfNode, m)]} exited unexpectedly"))
             .ToList();
         return new ScenarioResult
         {
             Scenario = scenario.Name,
-            About = scenario.About,
-            Store = peer,
+            Description = scenario.Description,
+            Store = storeName,
             Members = members,
             Seed = seed,
             TargetMs = scenario.TargetMs,
-            BackTargetMs = scenario.BackMs,
+            RecoveryTargetMs = scenario.RecoveryTargetMs,
             AlwaysServed = expectations.AlwaysServed(members, endUs),
             Clients = results,
             Operations = history.Count,
-            Checked = check.Verdict.ToString(),
-            CheckedText = check.IsOk ? null : check.ToString(),
+            CheckerVerdict = check.Verdict.ToString(),
+            CheckerDetails = check.IsOk ? null : check.ToString(),
             StallMs = load.StallMs,
             SlowestSyncMs = syncs.Count > 0 ? syncs.Max(s => s.Length) / 1000.0 : null,
-            StartMs = expectations.StartsUs.Count > 0 ? expectations.StartsUs.Max() / 1000.0 : null,
-            Troubles = troubles,
-            Timeline = new Timeline(changes, samples, expectations, endUs),
+            StartupMs = expectations.StartupTimesUs.Count > 0 ? expectations.StartupTimesUs.Max() / 1000.0 : null,
+            Problems = problems,
+            Timeline = new Timeline(appliedFaults, samples, expectations, endUs),
         };
     }
 
     // Lists the slow operations and those with an unknown outcome. Slow disk syncs are included, so that delays can be attributed
     // to the disk.
-    private IEnumerable<string> Slow(IReadOnlyList<Sample> samples, IReadOnlyList<Span> syncs) =>
+    private IEnumerable<string> DescribeSlowEvents(IReadOnlyList<Sample> samples, IReadOnlyList<Interval> syncs) =>
         samples
-            .Where(s => s.ReturnUs >= 0 && (s.IsUnknown || s.ReturnUs - s.CallUs > SlowMs * 1000))
+            .Where(s => s.ReturnUs >= 0 && (s.IsUnknown || s.ReturnUs - s.CallUs > SlowOperationMs * 1000))
             .Select(s =>
                 (
-                    Of: new Span(s.CallUs, s.ReturnUs),
-                    Text: $"client {Gaps.NameOf(s.Client, members), -3} {s.Error ?? "done"}: {s.Text}"
+                    Of: new Interval(s.CallUs, s.ReturnUs),
+                    Text: $"client {GapAnalyzer.NameOf(s.Client, members), -3} {s.Error ?? "done"}: {s.Text}"
                 )
             )
-            .Concat(syncs.Where(s => s.Length > SlowMs / 3 * 1000).Select(s => (Of: s, Text: "slow disk sync")))
+            .Concat(syncs.Where(s => s.Length > SlowOperationMs / 3 * 1000).Select(s => (Of: s, Text: "slow disk sync")))
             .OrderBy(each => each.Of.FromUs)
             .Select(each =>
                 string.Create(
@@ -227,9 +227,9 @@ internal sealed class ScenarioRunner(string peer, int members, string? folder)
                 )
             );
 
-    private void KeepLogs(Scenario scenario, LabNodes nodes)
+    private void SaveLogs(Scenario scenario, LabNodes nodes)
     {
-        var logs = Directory.CreateDirectory(Path.Combine(folder!, "logs")).FullName;
+        var logs = Directory.CreateDirectory(Path.Combine(outputDirectory!, "logs")).FullName;
         for (var member = 0; member < members; member++)
             File.WriteAllText(Path.Combine(logs, $"{scenario.Name}-{member}.log"), nodes.LogOf(member));
     }

@@ -7,27 +7,27 @@ namespace Firecloud.Lab;
 /// <summary>Writes and syncs 4 KiB in a separate file about fifty times per second.</summary>
 internal sealed class DiskProbe : IDisposable
 {
-    private static readonly TimeSpan Pace = TimeSpan.FromMilliseconds(20);
+    private static readonly TimeSpan ProbeInterval = TimeSpan.FromMilliseconds(20);
 
-    private readonly ConcurrentQueue<Span> _syncs = new();
+    private readonly ConcurrentQueue<Interval> _syncs = new();
     private readonly Func<long> _nowUs;
     private readonly ManualResetEventSlim _stop = new();
     private readonly FileStream _file;
     private readonly Thread _thread;
 
     /// <summary>Starts the probe thread.</summary>
-    /// <param name="folder">A directory on the disk that the nodes use.</param>
+    /// <param name="directory">A directory on the disk that the nodes use.</param>
     /// <param name="nowUs">A function that returns the time since the start of the scenario, in microseconds.</param>
-    public DiskProbe(string folder, Func<long> nowUs)
+    public DiskProbe(string directory, Func<long> nowUs)
     {
         _nowUs = nowUs;
-        _file = new FileStream(Path.Combine(folder, "probe"), FileMode.Create, FileAccess.Write, FileShare.None, bufferSize: 0);
+        _file = new FileStream(Path.Combine(directory, "probe"), FileMode.Create, FileAccess.Write, FileShare.None, bufferSize: 0);
         _thread = new Thread(Run) { IsBackground = true, Name = "disk-probe" };
         _thread.Start();
     }
 
     /// <summary>Gets the time interval of each write and sync.</summary>
-    public IReadOnlyList<Span> Syncs => [.. _syncs];
+    public IReadOnlyList<Interval> Syncs => [.. _syncs];
 
     public void Dispose()
     {
@@ -40,12 +40,12 @@ internal sealed class DiskProbe : IDisposable
     private void Run()
     {
         var block = new byte[4096];
-        while (!_stop.Wait(Pace))
+        while (!_stop.Wait(ProbeInterval))
         {
             var beginUs = _nowUs();
             RandomAccess.Write(_file.SafeFileHandle, block, 0);
             RandomAccess.FlushToDisk(_file.SafeFileHandle);
-            _syncs.Enqueue(new Span(beginUs, _nowUs()));
+            _syncs.Enqueue(new Interval(beginUs, _nowUs()));
         }
     }
 }

@@ -13,7 +13,7 @@ internal sealed class EtcdStore(LabNetwork network, int members) : LabStore(netw
 
     public override IReadOnlyList<int> Votes { get; } = [.. Enumerable.Repeat(1, members)];
 
-    public override bool Counts => false;
+    public override bool SupportsIncrement => false;
 
     private static DateTime AdminDeadline => DateTime.UtcNow + AdminTimeout;
 
@@ -21,16 +21,16 @@ internal sealed class EtcdStore(LabNetwork network, int members) : LabStore(netw
     {
         EtcdMember[] group = [.. Enumerable.Range(0, Members).Select(i => new EtcdMember(i, PeerUrl(i), ClientUrl(i)))];
         var state = _replaced.Contains(member) ? "existing" : "new";
-        var command = Network.Inside(
+        var command = Network.InNamespace(
             member,
             "etcd",
-            group[member].Arguments(group, FolderOf(member), "--log-level", "warn", "--initial-cluster-state", state)
+            group[member].Arguments(group, GetDataDirectory(member), "--log-level", "warn", "--initial-cluster-state", state)
         );
         return ServerProcess.Start(command.WithEnvironment(environment));
     }
 
     // The etcd documentation requires a member that lost its data to be removed and then added as a new member.
-    public override async Task ReplaceAsync(int member)
+    public override async Task PrepareRejoinAsync(int member)
     {
         using var other = new EtcdEndpoint(ClientUrl((member + 1) % Members));
         var list = await other.Client.MemberListAsync(new MemberListRequest(), deadline: AdminDeadline);
@@ -40,28 +40,28 @@ internal sealed class EtcdStore(LabNetwork network, int members) : LabStore(netw
         _replaced.Add(member);
     }
 
-    public override async Task ReadyAsync()
+    public override async Task WaitUntilReadyAsync()
     {
         var clock = Stopwatch.StartNew();
         for (var member = 0; member < Members; member++)
         {
-            await using var client = ClientOf(member);
+            await using var client = CreateNodeClient(member);
             while (true)
             {
-                var answer = await client.RunAsync(
+                var result = await client.RunAsync(
                     Testing.Checker.Operation.Put(0, $"ready{member}", "1"),
                     TimeSpan.FromSeconds(2)
                 );
-                if (answer.Error is null)
+                if (result.Error is null)
                     break;
-                if (clock.Elapsed > Patience)
-                    throw new TimeoutException($"The etcd member at {ClientUrl(member)} did not start serving: {answer.Error}.");
+                if (clock.Elapsed > ReadyTimeout)
+                    throw new TimeoutException($"The etcd member at {ClientUrl(member)} did not start serving: {result.Error}.");
                 await Task.Delay(50);
             }
         }
     }
 
-    public override async Task<int> MasterAsync()
+    public override async Task<int> GetMasterAsync()
     {
         for (var member = 0; member < Members; member++)
         {
@@ -73,9 +73,9 @@ internal sealed class EtcdStore(LabNetwork network, int members) : LabStore(netw
         throw new InvalidOperationException("No etcd member reports that it is the leader.");
     }
 
-    public override ILabClient ClientOf(int member) => new EtcdLabClient([ClientUrl(member)]);
+    public override ILabClient CreateNodeClient(int member) => new EtcdLabClient([ClientUrl(member)]);
 
-    public override Task<ILabClient> ClientOfAllAsync() =>
+    public override Task<ILabClient> CreateClusterClientAsync() =>
         Task.FromResult<ILabClient>(new EtcdLabClient([.. Enumerable.Range(0, Members).Select(ClientUrl)]));
 
     private static string Name(int member) => string.Create(CultureInfo.InvariantCulture, $"m{member}");

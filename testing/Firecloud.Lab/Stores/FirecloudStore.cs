@@ -17,8 +17,8 @@ internal sealed class FirecloudStore : LabStore
     private readonly ProcessCluster _cluster;
     private readonly HashSet<int> _removed = [];
     private int _lastPort = Port;
-    private string _beside = "";
-    private int _besideHost;
+    private string _extraMemberAddress = "";
+    private int _extraMemberHost;
 
     public FirecloudStore(LabNetwork network, int members, string? settings)
         : base(network, members)
@@ -29,7 +29,7 @@ internal sealed class FirecloudStore : LabStore
             {
                 Votes = Votes,
                 OnDisk = true,
-                Folder = network.Slot.Folder,
+                RootDirectory = network.Slot.WorkDirectory,
                 Addresses = [.. Enumerable.Range(0, members).Select(i => $"{network.Address(i)}:{Port}")],
                 RespPorts = [.. Enumerable.Repeat(RespPort, members)],
                 ClientSecret = Secret,
@@ -40,86 +40,86 @@ internal sealed class FirecloudStore : LabStore
                 {(settings is null ? "" : $"include \"{settings}\"")}
                 """,
                 WrapCommand = (node, command) =>
-                    network.Inside(node < members ? node : _besideHost, command.FileName, [.. command.ArgumentList]),
+                    network.InNamespace(node < members ? node : _extraMemberHost, command.FileName, [.. command.ArgumentList]),
             }
         );
     }
 
     public override IReadOnlyList<int> Votes { get; }
 
-    public override bool Counts => true;
+    public override bool SupportsIncrement => true;
 
     private string[] Addresses => _cluster.Addresses;
 
-    public override string FolderOf(int member) => _cluster.FolderOf(member);
+    public override string GetDataDirectory(int member) => _cluster.GetDataDirectory(member);
 
     public override ServerProcess Start(int member, IReadOnlyDictionary<string, string> environment) =>
         _cluster.Start(member, environment: environment);
 
-    public override async Task ReadyAsync()
+    public override async Task WaitUntilReadyAsync()
     {
         await _cluster.UntilReadyAsync();
         await _cluster.DisconnectAsync();
     }
 
-    public override Task<int> MasterAsync() => Task.FromResult(0);
+    public override Task<int> GetMasterAsync() => Task.FromResult(0);
 
     /// <summary>Replaces a member with a node on a new port, which the cluster treats as a different address.</summary>
-    public override async Task RenewAsync(int member)
+    public override async Task ReplaceMemberAsync(int member)
     {
         var old = Addresses[member];
         _cluster.ChangeAddress(member, $"{Network.Address(member)}:{++_lastPort}");
-        await OrderAsync(member, new MemberRequest(MemberOrder.Replace, old, Addresses[member]));
+        await SendMembershipCommandAsync(member, new MemberRequest(MembershipCommand.Replace, old, Addresses[member]));
     }
 
     public override Task PromoteAsync(int member) =>
-        OrderAsync(member, new MemberRequest(MemberOrder.MoveMaster, Addresses[member], ""));
+        SendMembershipCommandAsync(member, new MemberRequest(MembershipCommand.MoveMaster, Addresses[member], ""));
 
-    public override Task AddBesideAsync(int member)
+    public override Task AddExtraMemberAsync(int member)
     {
-        (_beside, _besideHost) = ($"{Network.Address(member)}:{++_lastPort}", member);
-        _cluster.StartSpare(Members, _beside);
-        return OrderAsync(member, new MemberRequest(MemberOrder.Add, "", _beside, 1));
+        (_extraMemberAddress, _extraMemberHost) = ($"{Network.Address(member)}:{++_lastPort}", member);
+        _cluster.StartSpare(Members, _extraMemberAddress);
+        return SendMembershipCommandAsync(member, new MemberRequest(MembershipCommand.Add, "", _extraMemberAddress, 1));
     }
 
-    public override Task RemoveAsync(int member, bool beside)
+    public override Task RemoveAsync(int member, bool extraMember)
     {
-        if (!beside)
+        if (!extraMember)
             _removed.Add(member);
-        return OrderAsync(member, new MemberRequest(MemberOrder.Remove, beside ? _beside : Addresses[member], ""));
+        return SendMembershipCommandAsync(member, new MemberRequest(MembershipCommand.Remove, extraMember ? _extraMemberAddress : Addresses[member], ""));
     }
 
     /// <summary>Adds a removed node to the cluster again.</summary>
-    public override Task ReplaceAsync(int member) =>
+    public override Task PrepareRejoinAsync(int member) =>
         _removed.Remove(member)
-            ? OrderAsync(member, new MemberRequest(MemberOrder.Add, "", Addresses[member], 1))
+            ? SendMembershipCommandAsync(member, new MemberRequest(MembershipCommand.Add, "", Addresses[member], 1))
             : Task.CompletedTask;
 
     // Sends a membership command to a member other than the one being changed. The cluster completes the change automatically.
-    private async Task OrderAsync(int about, MemberRequest order)
+    private async Task SendMembershipCommandAsync(int affectedMember, MemberRequest request)
     {
         await using var client = await ConnectAsync();
         for (var clock = Stopwatch.StartNew(); ; await Task.Delay(100))
         {
-            var reply = await client.Nodes.OrderAsync(Addresses[about == 1 ? 2 : 1], order, TimeSpan.FromSeconds(10));
+            var reply = await client.Nodes.ExecuteCommandAsync(Addresses[affectedMember == 1 ? 2 : 1], request, TimeSpan.FromSeconds(10));
             if (reply.Done)
                 return;
             // The cluster refuses a command while the previous change waits for a node that is still starting.
-            if (reply.IsUnknown || clock.Elapsed > Patience)
+            if (reply.IsUnknown || clock.Elapsed > ReadyTimeout)
                 throw new InvalidOperationException(reply.Message);
         }
     }
 
-    public override ILabClient ClientOf(int member) => new RespLabClient(Network.Address(member), RespPort);
+    public override ILabClient CreateNodeClient(int member) => new RespLabClient(Network.Address(member), RespPort);
 
-    public override async Task<ILabClient> ClientOfAllAsync() => new LibraryLabClient(await ConnectAsync());
+    public override async Task<ILabClient> CreateClusterClientAsync() => new LibraryLabClient(await ConnectAsync());
 
     /// <summary>Connects a library client that can use every node.</summary>
     public Task<FirecloudClient> ConnectAsync() =>
-        FirecloudClient.ConnectAsync(Addresses, new FirecloudClientOptions { Secret = Secret, ConnectTimeout = Patience });
+        FirecloudClient.ConnectAsync(Addresses, new FirecloudClientOptions { Secret = Secret, ConnectTimeout = ReadyTimeout });
 
     /// <summary>Returns the start information for a process that competes for the test lock.</summary>
-    public ProcessStartInfo LockHolder(int seed) => Lab.LockHolder.Start(seed, Addresses, Secret);
+    public ProcessStartInfo CreateLockClientStartInfo(int seed) => Lab.LockHolder.CreateStartInfo(seed, Addresses, Secret);
 
     public override async ValueTask DisposeAsync()
     {

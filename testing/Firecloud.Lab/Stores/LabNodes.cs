@@ -8,29 +8,29 @@ namespace Firecloud.Lab;
 internal sealed class LabNodes : IAsyncDisposable
 {
     private const int DiskMebibytes = 700;
-    private const long LeftWhenFull = 1 << 20;
-    private static readonly string[] FakeTimes =
+    private const long FreeBytesWhenFull = 1 << 20;
+    private static readonly string[] FakeTimeLibraryPaths =
     [
         "/usr/lib/x86_64-linux-gnu/faketime/libfaketime.so.1",
         "/usr/lib/aarch64-linux-gnu/faketime/libfaketime.so.1",
     ];
 
     private readonly LabStore _store;
-    private readonly bool _clocks;
+    private readonly bool _usesFakeClocks;
     private readonly ServerProcess?[] _nodes;
     private readonly List<string> _logs = [];
     private readonly HashSet<int> _wiped = [];
     private readonly List<string> _mounts = [];
 
-    private LabNodes(LabStore store, bool clocks) =>
-        (_store, _clocks, _nodes) = (store, clocks, new ServerProcess?[store.Members]);
+    private LabNodes(LabStore store, bool usesFakeClocks) =>
+        (_store, _usesFakeClocks, _nodes) = (store, usesFakeClocks, new ServerProcess?[store.Members]);
 
     /// <summary>Returns the combined output of all processes that ran as the given member.</summary>
     public string LogOf(int member) =>
         string.Concat(_logs.Where(l => l.StartsWith($"[{member}]", StringComparison.Ordinal))) + _nodes[member]?.Log;
 
     /// <summary>Returns the members that should be running but whose process has exited.</summary>
-    public IReadOnlyList<int> Ended(Func<int, bool> shouldRun) =>
+    public IReadOnlyList<int> GetExitedMembers(Func<int, bool> shouldRun) =>
         [.. Enumerable.Range(0, _nodes.Length).Where(i => shouldRun(i) && _nodes[i] is not { IsRunning: true })];
 
     /// <summary>Starts all nodes.</summary>
@@ -38,14 +38,14 @@ internal sealed class LabNodes : IAsyncDisposable
     /// <param name="scenario">The scenario, which determines whether the nodes need a size-limited disk or a fake clock.</param>
     public static async Task<LabNodes> StartAsync(LabStore store, Scenario scenario)
     {
-        var nodes = new LabNodes(store, scenario.Has(FaultKind.Clock));
+        var nodes = new LabNodes(store, scenario.HasFault(FaultKind.Clock));
         try
         {
             for (var i = 0; i < store.Members; i++)
             {
-                Directory.CreateDirectory(store.DiskOf(i));
-                if (scenario.Has(FaultKind.Fill))
-                    await nodes.MountAsync(store.DiskOf(i));
+                Directory.CreateDirectory(store.GetDiskDirectory(i));
+                if (scenario.HasFault(FaultKind.FillDisk))
+                    await nodes.MountAsync(store.GetDiskDirectory(i));
                 nodes.SetClock(i, 0);
             }
             for (var i = 0; i < store.Members; i++)
@@ -60,7 +60,7 @@ internal sealed class LabNodes : IAsyncDisposable
     }
 
     /// <summary>Applies a fault to a member.</summary>
-    public async Task DoAsync(Fault fault, int member)
+    public async Task ApplyAsync(Fault fault, int member)
     {
         switch (fault.Kind)
         {
@@ -72,12 +72,12 @@ internal sealed class LabNodes : IAsyncDisposable
                 break;
             case FaultKind.Start:
                 if (_wiped.Remove(member))
-                    await _store.ReplaceAsync(member);
-                await EndAsync(member);
+                    await _store.PrepareRejoinAsync(member);
+                await StopAndSaveLogAsync(member);
                 Start(member);
                 break;
             case FaultKind.Restart:
-                await EndAsync(member);
+                await StopAndSaveLogAsync(member);
                 Start(member);
                 break;
             case FaultKind.Pause:
@@ -87,33 +87,33 @@ internal sealed class LabNodes : IAsyncDisposable
                 await ServerProcess.PauseAsync([_nodes[member]!], pause: false);
                 break;
             case FaultKind.Wipe:
-                Directory.Delete(_store.FolderOf(member), recursive: true);
+                Directory.Delete(_store.GetDataDirectory(member), recursive: true);
                 _wiped.Add(member);
                 break;
-            case FaultKind.Renew:
-                Directory.Delete(_store.FolderOf(member), recursive: true);
-                await EndAsync(member);
-                await _store.RenewAsync(member);
+            case FaultKind.Replace:
+                Directory.Delete(_store.GetDataDirectory(member), recursive: true);
+                await StopAndSaveLogAsync(member);
+                await _store.ReplaceMemberAsync(member);
                 Start(member);
                 break;
             case FaultKind.Promote:
                 await _store.PromoteAsync(member);
                 break;
             case FaultKind.Grow:
-                await _store.AddBesideAsync(member);
+                await _store.AddExtraMemberAsync(member);
                 break;
             case FaultKind.Shrink:
-                await _store.RemoveAsync(member, beside: true);
+                await _store.RemoveAsync(member, extraMember: true);
                 break;
             case FaultKind.Remove:
-                await _store.RemoveAsync(member, beside: false);
-                await _nodes[member]!.EndedAsync();
+                await _store.RemoveAsync(member, extraMember: false);
+                await _nodes[member]!.WaitForExitAsync();
                 break;
-            case FaultKind.Fill:
-                Fill(member);
+            case FaultKind.FillDisk:
+                FillDisk(member);
                 break;
-            case FaultKind.Free:
-                File.Delete(OtherFile(member));
+            case FaultKind.FreeDisk:
+                File.Delete(FillerFile(member));
                 break;
             case FaultKind.Clock:
                 SetClock(member, fault.Amount);
@@ -126,21 +126,21 @@ internal sealed class LabNodes : IAsyncDisposable
     public async ValueTask DisposeAsync()
     {
         for (var i = 0; i < _nodes.Length; i++)
-            await EndAsync(i);
+            await StopAndSaveLogAsync(i);
         foreach (var mount in _mounts)
             await Command.RunAsync(Command.Program("umount", "-l", mount));
     }
 
-    private string ClockFile(int member) => Path.Combine(_store.DiskOf(member), "clock");
+    private string ClockFile(int member) => Path.Combine(_store.GetDiskDirectory(member), "clock");
 
-    private string OtherFile(int member) => Path.Combine(_store.DiskOf(member), "other");
+    private string FillerFile(int member) => Path.Combine(_store.GetDiskDirectory(member), "other");
 
     private void Start(int member)
     {
         var environment = new Dictionary<string, string>();
-        if (_clocks)
+        if (_usesFakeClocks)
         {
-            var library = FakeTimes.FirstOrDefault(File.Exists)
+            var library = FakeTimeLibraryPaths.FirstOrDefault(File.Exists)
                 ?? throw new InvalidOperationException("This scenario requires libfaketime. Install the package faketime.");
             environment["LD_PRELOAD"] = library;
             environment["FAKETIME_TIMESTAMP_FILE"] = ClockFile(member);
@@ -154,7 +154,7 @@ internal sealed class LabNodes : IAsyncDisposable
 
     private void SetClock(int member, double seconds)
     {
-        if (!_clocks)
+        if (!_usesFakeClocks)
             return;
         // Replace the file atomically, because a node may be reading it.
         File.WriteAllText(ClockFile(member) + ".new", seconds.ToString("+0.###;-0.###", CultureInfo.InvariantCulture) + "\n");
@@ -163,7 +163,7 @@ internal sealed class LabNodes : IAsyncDisposable
 
     private Task KillAsync(int member) => _nodes[member]!.KillAsync();
 
-    private async Task EndAsync(int member)
+    private async Task StopAndSaveLogAsync(int member)
     {
         if (_nodes[member] is not { } node)
             return;
@@ -172,26 +172,26 @@ internal sealed class LabNodes : IAsyncDisposable
         _nodes[member] = null;
     }
 
-    private async Task MountAsync(string folder)
+    private async Task MountAsync(string directory)
     {
         var finished = await Command.RunAsync(
-            Command.Program("mount", "-t", "tmpfs", "-o", $"size={DiskMebibytes}m", "tmpfs", folder)
+            Command.Program("mount", "-t", "tmpfs", "-o", $"size={DiskMebibytes}m", "tmpfs", directory)
         );
         if (finished.ExitCode != 0)
             throw new InvalidOperationException($"Failed to mount a size-limited tmpfs: {finished.Errors.Trim()}");
-        _mounts.Add(folder);
+        _mounts.Add(directory);
     }
 
-    private void Fill(int member)
+    private void FillDisk(int member)
     {
-        var free = new DriveInfo(_store.DiskOf(member)).AvailableFreeSpace;
+        var free = new DriveInfo(_store.GetDiskDirectory(member)).AvailableFreeSpace;
         using var file = new FileStream(
-            OtherFile(member),
+            FillerFile(member),
             new FileStreamOptions
             {
                 Mode = FileMode.Create,
                 Access = FileAccess.Write,
-                PreallocationSize = Math.Max(1, free - LeftWhenFull),
+                PreallocationSize = Math.Max(1, free - FreeBytesWhenFull),
             }
         );
     }

@@ -5,7 +5,7 @@ namespace Firecloud.Lab;
 /// <param name="members">The number of members.</param>
 internal abstract class LabStore(LabNetwork network, int members) : IAsyncDisposable
 {
-    protected static readonly TimeSpan Patience = TimeSpan.FromSeconds(60);
+    protected static readonly TimeSpan ReadyTimeout = TimeSpan.FromSeconds(60);
 
     public int Members => members;
 
@@ -13,7 +13,7 @@ internal abstract class LabStore(LabNetwork network, int members) : IAsyncDispos
     public abstract IReadOnlyList<int> Votes { get; }
 
     /// <summary>Gets a value indicating whether the store supports increments.</summary>
-    public abstract bool Counts { get; }
+    public abstract bool SupportsIncrement { get; }
 
     protected LabNetwork Network => network;
 
@@ -21,48 +21,48 @@ internal abstract class LabStore(LabNetwork network, int members) : IAsyncDispos
     /// Creates the store with the given name, "firecloud" or "etcd". The optional settings are the path of a HOCON file for the
     /// Firecloud nodes.
     /// </summary>
-    public static LabStore Of(string name, LabNetwork network, int members, string? settings) =>
+    public static LabStore Create(string name, LabNetwork network, int members, string? settings) =>
         name == "etcd" ? new EtcdStore(network, members) : new FirecloudStore(network, members, settings);
 
     /// <summary>Returns the data directory of a member. Its parent directory may be a separate mount.</summary>
-    public virtual string FolderOf(int member) => Path.Combine(network.Slot.Folder, $"node-{member}", "data");
+    public virtual string GetDataDirectory(int member) => Path.Combine(network.Slot.WorkDirectory, $"node-{member}", "data");
 
     /// <summary>Returns the parent of a member's data directory, which serves as the member's disk.</summary>
-    public string DiskOf(int member) => Path.GetDirectoryName(FolderOf(member))!;
+    public string GetDiskDirectory(int member) => Path.GetDirectoryName(GetDataDirectory(member))!;
 
     /// <summary>Starts a member's process in its network namespace, with additional environment variables.</summary>
     public abstract ServerProcess Start(int member, IReadOnlyDictionary<string, string> environment);
 
     /// <summary>Runs the admin commands that are required before a member with a wiped data directory is started.</summary>
-    public virtual Task ReplaceAsync(int member) => Task.CompletedTask;
+    public virtual Task PrepareRejoinAsync(int member) => Task.CompletedTask;
 
     /// <summary>Runs the admin commands that assign a member's slot to a new node. The caller then starts that node.</summary>
-    public virtual Task RenewAsync(int member) => ReplaceAsync(member);
+    public virtual Task ReplaceMemberAsync(int member) => PrepareRejoinAsync(member);
 
     /// <summary>Runs the admin command that makes a member the master.</summary>
     public virtual Task PromoteAsync(int member) => Task.CompletedTask;
 
     /// <summary>Starts another node on a member's host and adds that node to the cluster.</summary>
-    public virtual Task AddBesideAsync(int member) => throw NoMember;
+    public virtual Task AddExtraMemberAsync(int member) => throw MembershipChangesUnsupported;
 
     /// <summary>
     /// Removes the given member, or the extra member on its host, from the cluster. The process of the removed node exits.
     /// </summary>
-    public virtual Task RemoveAsync(int member, bool beside) => throw NoMember;
+    public virtual Task RemoveAsync(int member, bool extraMember) => throw MembershipChangesUnsupported;
 
-    private static InvalidOperationException NoMember => new("The fault-injection tests do not support membership changes for this store.");
+    private static InvalidOperationException MembershipChangesUnsupported => new("The fault-injection tests do not support membership changes for this store.");
 
     /// <summary>Waits until every member is serving, and throws a TimeoutException with the cause otherwise.</summary>
-    public abstract Task ReadyAsync();
+    public abstract Task WaitUntilReadyAsync();
 
     /// <summary>Returns the index of the master or, for etcd, the leader.</summary>
-    public abstract Task<int> MasterAsync();
+    public abstract Task<int> GetMasterAsync();
 
     /// <summary>Creates a client that sends requests only to the given member.</summary>
-    public abstract ILabClient ClientOf(int member);
+    public abstract ILabClient CreateNodeClient(int member);
 
     /// <summary>Creates a client that can send requests to any member.</summary>
-    public abstract Task<ILabClient> ClientOfAllAsync();
+    public abstract Task<ILabClient> CreateClusterClientAsync();
 
     public virtual ValueTask DisposeAsync() => ValueTask.CompletedTask;
 }

@@ -14,10 +14,10 @@ internal enum CallKind
     Delete = 'd',
 
     /// <summary>Writes the call's one-based number and returns the previous value.</summary>
-    Exchange = 'x',
+    GetAndPut = 'x',
 
     /// <summary>Deletes the key and returns the previous value.</summary>
-    Take = 'e',
+    GetAndDelete = 'e',
 
     /// <summary>
     /// Writes only if the current value equals the expected value (0 means absent), and returns whether the write was applied.
@@ -28,20 +28,20 @@ internal enum CallKind
     Get = 'g',
 
     /// <summary>Reads the key directly from a quorum of replicas, without the shard owner.</summary>
-    Read = 'r',
+    QuorumRead = 'r',
 }
 
 /// <summary>A client operation that the model checker executes once in every schedule.</summary>
 /// <param name="Kind">The kind of operation.</param>
 /// <param name="Expected">The value that a compare-and-set expects, or 0 if the key must be absent.</param>
-/// <param name="At">The index of the coordinator that receives the first attempt, or -1 for any coordinator.</param>
-/// <param name="After">The zero-based index of the call that must complete before this call starts, or -1 for none.</param>
+/// <param name="Coordinator">The index of the coordinator that receives the first attempt, or -1 for any coordinator.</param>
+/// <param name="PrecedingCall">The zero-based index of the call that must complete before this call starts, or -1 for none.</param>
 /// <param name="IsTriedOnce">
 /// True if the call is never retried, even if the scope allows retries. This reduces the number of states.
 /// </param>
-internal sealed record Call(CallKind Kind, int Expected, int At, int After, bool IsTriedOnce)
+internal sealed record Call(CallKind Kind, int Expected, int Coordinator, int PrecedingCall, bool IsTriedOnce)
 {
-    public bool IsGet => Kind is CallKind.Get or CallKind.Read;
+    public bool IsGet => Kind is CallKind.Get or CallKind.QuorumRead;
 
     public bool IsBlind => Kind is CallKind.Put or CallKind.Delete;
 
@@ -53,32 +53,32 @@ internal sealed record Call(CallKind Kind, int Expected, int At, int After, bool
     public static Call Parse(string text)
     {
         if (text.Length == 0 || !Enum.IsDefined((CallKind)text[0]))
-            throw Wrong();
+            throw CreateParseError();
         var (at, after, expected, k) = (-1, -1, 0, 1);
         if (text[0] == (char)CallKind.CompareAndSet)
-            expected = Digit();
+            expected = ReadDigit();
         if (k < text.Length && text[k] == '@')
-            at = Digit(1);
+            at = ReadDigit(1);
         if (k < text.Length && text[k] == ':')
-            after = Digit(1) - 1 is >= 0 and var earlier ? earlier : throw Wrong();
+            after = ReadDigit(1) - 1 is >= 0 and var earlier ? earlier : throw CreateParseError();
         var isTriedOnce = text[k..] == "!";
         if (!isTriedOnce && k < text.Length)
-            throw Wrong();
+            throw CreateParseError();
         return new Call(
             (CallKind)text[0],
             expected,
             at,
             after,
-            isTriedOnce || (CallKind)text[0] is CallKind.Get or CallKind.Read
+            isTriedOnce || (CallKind)text[0] is CallKind.Get or CallKind.QuorumRead
         );
 
-        int Digit(int skipped = 0)
+        int ReadDigit(int skipped = 0)
         {
             k += skipped + 1;
-            return k <= text.Length && char.IsAsciiDigit(text[k - 1]) ? text[k - 1] - '0' : throw Wrong();
+            return k <= text.Length && char.IsAsciiDigit(text[k - 1]) ? text[k - 1] - '0' : throw CreateParseError();
         }
 
-        ArgumentException Wrong() =>
+        ArgumentException CreateParseError() =>
             new($"'{text}' is not a valid call. Use p, d, x, e, g, r or c<expected value>, optionally followed by @<coordinator>, :<preceding call> and !.");
     }
 
@@ -91,8 +91,8 @@ internal sealed record Call(CallKind Kind, int Expected, int At, int After, bool
         {
             CallKind.Put => (true, call + 1, 0),
             CallKind.Delete => (true, 0, 0),
-            CallKind.Exchange => (true, call + 1, value),
-            CallKind.Take => (true, 0, value),
+            CallKind.GetAndPut => (true, call + 1, value),
+            CallKind.GetAndDelete => (true, 0, value),
             CallKind.CompareAndSet => value == Expected ? (true, call + 1, 1) : (false, value, 0),
             _ => (false, value, value),
         };
@@ -102,8 +102,8 @@ internal sealed record Call(CallKind Kind, int Expected, int At, int After, bool
         {
             CallKind.Put => $"put {number}",
             CallKind.Delete => "delete",
-            CallKind.Exchange => $"get-and-put {number}",
-            CallKind.Take => "get-and-delete",
+            CallKind.GetAndPut => $"get-and-put {number}",
+            CallKind.GetAndDelete => "get-and-delete",
             CallKind.CompareAndSet => string.Create(CultureInfo.InvariantCulture, $"compare-and-set from {Expected} to {number}"),
             CallKind.Get => "get",
             _ => "quorum read",

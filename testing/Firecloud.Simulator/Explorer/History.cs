@@ -10,79 +10,79 @@ internal sealed class History(Step step)
 {
     private readonly Scope _scope = step.Scope;
     private readonly State _after = step.After;
-    private readonly List<long> _found = [];
+    private readonly List<long> _candidates = [];
 
     /// <summary>
     /// Completes an attempt and returns its result to the client if the gateway accepts the result. <c>isRecorded</c> is true if
     /// the result is stored in the key's deduplication list.
     /// </summary>
-    public void Answer(int job, int result, int version, bool kept)
+    public void CompleteAttempt(int attemptIndex, int result, int version, bool isRecorded)
     {
-        var (call, attempt) = (job / _scope.Attempts, job % _scope.Attempts + 1);
-        _after.ClearJob(job);
-        _after.Job(job, JobAt.State) = JobState.Over;
-        if (step.LosesReplies || _after.Call(call, CallAt.State) != CallState.UnderWay)
+        var (call, attempt) = (attemptIndex / _scope.Attempts, attemptIndex % _scope.Attempts + 1);
+        _after.ClearAttempt(attemptIndex);
+        _after.Attempt(attemptIndex, AttemptField.State) = AttemptState.Finished;
+        if (step.LosesReplies || _after.Call(call, CallField.State) != CallState.InFlight)
             return;
         // The gateway accepts a failed compare-and-set that no record stores only if it has not sent a retry, because the retry
         // could still succeed.
-        var isLooseNo = result == 0 && !kept && _scope.Calls[call].Kind == CallKind.CompareAndSet;
-        if (isLooseNo && !TakesNo(attempt, (int)_after.Call(call, CallAt.Attempt)))
+        var isUnrecordedFailure = result == 0 && !isRecorded && _scope.Calls[call].Kind == CallKind.CompareAndSet;
+        if (isUnrecordedFailure && !AcceptsFailedCondition(attempt, (int)_after.Call(call, CallField.Attempt)))
             return;
-        if (step.Says)
-            step.Note += $"; call {call + 1} returns {result}";
-        if (_scope.ComparesTold)
-            CompareTold(call, version);
+        if (step.IsTracing)
+            step.Description += $"; call {call + 1} returns {result}";
+        if (_scope.ChecksVersionOrder)
+            CheckMonotonicVersion(call, version);
         Linearize(call, result);
-        _after.Call(call, CallAt.State) = CallState.Done;
+        _after.Call(call, CallField.State) = CallState.Done;
     }
 
     /// <summary>
     /// Clears the results of calls that can no longer return to a client, which reduces the number of distinct states.
     /// </summary>
-    public void ForgetResults(Func<State, int, bool> mayAnswer)
+    public void ClearUnobservableResults(Func<State, int, bool> canStillRespond)
     {
-        var (changes, count) = (false, _after.Linearizations);
+        var (changed, count) = (false, _after.Linearizations);
         for (var call = 0; call < _scope.Calls.Count; call++)
         {
-            var state = _after.Call(call, CallAt.State);
-            if (state is CallState.NotBegun or CallState.Done || (state == CallState.UnderWay && mayAnswer(_after, call)))
+            var state = _after.Call(call, CallField.State);
+            if (state is CallState.NotStarted or CallState.Done || (state == CallState.InFlight && canStillRespond(_after, call)))
                 continue;
             for (var k = 0; k < count; k++)
             {
                 ref var linearization = ref _after.Linearization(k);
-                if (Happened(linearization, call) <= 1)
+                if (GetPendingResult(linearization, call) <= 1)
                     continue;
-                linearization = Without(linearization, call) | 1L << 4 + 4 * call;
-                changes = true;
+                linearization = ClearPendingResult(linearization, call) | 1L << 4 + 4 * call;
+                changed = true;
             }
         }
-        if (!changes)
+        if (!changed)
             return;
-        _found.Clear();
+        _candidates.Clear();
         for (var k = 0; k < count; k++)
             Add(_after.Linearization(k));
         Write();
     }
 
-    private static int Happened(long linearization, int call) => (int)(linearization >> 4 + 4 * call & 15);
+    private static int GetPendingResult(long linearization, int call) => (int)(linearization >> 4 + 4 * call & 15);
 
-    private static long Without(long linearization, int call) => linearization & ~(15L << 4 + 4 * call);
+    private static long ClearPendingResult(long linearization, int call) => linearization & ~(15L << 4 + 4 * call);
 
     // In the mutant that does not record a retry's failed condition, the gateway trusts the failure of its latest attempt as if
     // it had been recorded. Mutant: nofence.
-    private bool TakesNo(int attempt, int attempts)
+    private bool AcceptsFailedCondition(int attempt, int attempts)
     {
-        if (!step.Rules.TakesNo)
+        if (!step.Rules.ValidatesFailedConditions)
             return true;
-        return step.Rules.WritesNo ? attempt == 1 && attempts == 1 : attempt == attempts;
+        return step.Rules.RecordsFailedRetries ? attempt == 1 && attempts == 1 : attempt == attempts;
     }
 
-    private void CompareTold(int call, int version)
+    private void CheckMonotonicVersion(int call, int version)
     {
-        var told = _after.Call(call, CallAt.Told);
-        if (version < told)
-            step.Fails($"call {call + 1} returns version {_scope.Version(version)}, but the higher version {_scope.Version(told)} was returned before the call started");
-        ref var highest = ref _after.Global(GlobalAt.HighestTold);
+        var returned = _after.Call(call, CallField.HighestReturnedAtStart);
+        if (version < returned)
+            step.ReportViolation($"call {call + 1} returns version {_scope.FormatVersion(version)}, but the higher version {_scope.FormatVersion(returned)} was returned before the call started");
+        ref var highest = ref _after.Global(GlobalField.HighestReturned);
         highest = Math.Max(highest, version);
     }
 
@@ -90,51 +90,51 @@ internal sealed class History(Step step)
     // produce the observed result are kept.
     private void Linearize(int call, int result)
     {
-        _found.Clear();
+        _candidates.Clear();
         for (var k = 0; k < _after.Linearizations; k++)
         {
-            var (linearization, happened) = (_after.Linearization(k), Happened(_after.Linearization(k), call));
-            if (happened == 0)
-                GoOn(linearization, call, result);
-            else if (happened == result + 1)
-                Add(Without(linearization, call));
+            var (linearization, pendingResult) = (_after.Linearization(k), GetPendingResult(_after.Linearization(k), call));
+            if (pendingResult == 0)
+                Extend(linearization, call, result);
+            else if (pendingResult == result + 1)
+                Add(ClearPendingResult(linearization, call));
         }
-        if (_found.Count == 0)
-            step.Fails($"not linearizable: call {call + 1} cannot return {result}");
+        if (_candidates.Count == 0)
+            step.ReportViolation($"not linearizable: call {call + 1} cannot return {result}");
         Write();
     }
 
-    private void GoOn(long linearization, int last, int result)
+    private void Extend(long linearization, int last, int result)
     {
         for (var call = 0; call < _scope.Calls.Count; call++)
         {
             if (
-                _after.Call(call, CallAt.State) is not (CallState.UnderWay or CallState.Unknown)
-                || Happened(linearization, call) != 0
+                _after.Call(call, CallField.State) is not (CallState.InFlight or CallState.Unknown)
+                || GetPendingResult(linearization, call) != 0
             )
                 continue;
-            var (_, value, told) = _scope.Calls[call].Apply(call, (int)(linearization & 7));
+            var (_, value, returned) = _scope.Calls[call].Apply(call, (int)(linearization & 7));
             var next = linearization & ~7L | (uint)value;
             if (call != last)
-                GoOn(next | (long)(told + 1) << 4 + 4 * call, last, result);
-            else if (told == result)
+                Extend(next | (long)(returned + 1) << 4 + 4 * call, last, result);
+            else if (returned == result)
                 Add(next);
         }
     }
 
     private void Add(long linearization)
     {
-        if (!_found.Contains(linearization))
-            _found.Add(linearization);
+        if (!_candidates.Contains(linearization))
+            _candidates.Add(linearization);
     }
 
     private void Write()
     {
-        if (_found.Count > Layout.MaxLinearizations)
+        if (_candidates.Count > Layout.MaxLinearizations)
             throw new InvalidOperationException("The state has more linearizations than it can store. Use fewer calls in the scope.");
-        _found.Sort();
-        for (var k = 0; k < _found.Count; k++)
-            _after.Linearization(k) = _found[k];
-        _after.Global(GlobalAt.Linearizations) = _found.Count;
+        _candidates.Sort();
+        for (var k = 0; k < _candidates.Count; k++)
+            _after.Linearization(k) = _candidates[k];
+        _after.Global(GlobalField.Linearizations) = _candidates.Count;
     }
 }

@@ -9,40 +9,40 @@ namespace Firecloud.Simulator.Explorer;
 
 internal sealed class Model
 {
-    private readonly Action<Model> _found;
-    private readonly Gateways _gateways;
-    private readonly Owners _owners;
-    private readonly Tombstones _tombstones;
-    private readonly Replicas _replicas;
-    private readonly Recoveries _recoveries;
-    private readonly Changes _changes;
-    private readonly NormalForm _form;
+    private readonly Action<Model> _onSuccessor;
+    private readonly GatewaySteps _gateways;
+    private readonly OwnerSteps _owners;
+    private readonly TombstoneSteps _tombstones;
+    private readonly ReplicaSteps _replicas;
+    private readonly RecoverySteps _recoveries;
+    private readonly ReconfigurationSteps _reconfiguration;
+    private readonly Canonicalizer _form;
 
     /// <summary>
     /// Creates the model. The <c>onSuccessor</c> callback runs for every generated step, and <see cref="Step"/> is valid only
     /// during that call.
     /// </summary>
-    public Model(Scope scope, ModelRules rules, Action<Model> found)
+    public Model(Scope scope, ModelRules rules, Action<Model> onSuccessor)
     {
-        _found = found;
+        _onSuccessor = onSuccessor;
         Step = new Step(scope, rules, OnStep);
         Quorums[] quorums = [.. Enumerable.Range(0, scope.Configurations.Count).Select(e => new Quorums(scope, e, rules))];
         var (messages, history) = (new Messages(Step, quorums), new History(Step));
-        var requests = new Requests(Step, messages);
-        _changes = new Changes(Step, quorums);
-        _gateways = new Gateways(Step, quorums, requests, history, _changes);
-        _owners = new Owners(Step, quorums, messages, requests, history, _changes);
-        _tombstones = new Tombstones(Step, messages, requests);
-        _replicas = new Replicas(Step, messages, requests);
-        _recoveries = new Recoveries(Step, quorums);
-        _form = new NormalForm(Step, messages, _gateways, history);
+        var requests = new RequestExecutor(Step, messages);
+        _reconfiguration = new ReconfigurationSteps(Step, quorums);
+        _gateways = new GatewaySteps(Step, quorums, requests, history, _reconfiguration);
+        _owners = new OwnerSteps(Step, quorums, messages, requests, history, _reconfiguration);
+        _tombstones = new TombstoneSteps(Step, messages, requests);
+        _replicas = new ReplicaSteps(Step, messages, requests);
+        _recoveries = new RecoverySteps(Step, quorums);
+        _form = new Canonicalizer(Step, messages, _gateways, history);
     }
 
     public Step Step { get; }
 
     /// <summary>
     /// Gets the original number of each replica, indexed by its position in <see cref="Step.After"/>. Valid only if
-    /// <see cref="Step.Says"/> is true.
+    /// <see cref="Step.IsTracing"/> is true.
     /// </summary>
     public int[] Names => _form.Names;
 
@@ -50,11 +50,11 @@ internal sealed class Model
     public static State Initial(Scope scope)
     {
         var state = new State(new Layout(scope));
-        state.Global(GlobalAt.Linearizations) = 1;
+        state.Global(GlobalField.Linearizations) = 1;
         for (var i = 0; i < scope.Members; i++)
         {
             if (!scope.IsMember(i, 0))
-                Recoveries.Begin(state, i, scope.Members);
+                RecoverySteps.StartRecovery(state, i, scope.Members);
         }
         return state;
     }
@@ -66,39 +66,39 @@ internal sealed class Model
     {
         var scope = Step.Scope;
         Step.Index = 0;
-        var mayAnswer = false;
-        for (var call = 0; call < scope.Calls.Count && !mayAnswer; call++)
-            mayAnswer = _gateways.MayAnswer(Step.Before, call);
-        if (!mayAnswer)
+        var canStillRespond = false;
+        for (var call = 0; call < scope.Calls.Count && !canStillRespond; call++)
+            canStillRespond = _gateways.CanStillRespond(Step.Before, call);
+        if (!canStillRespond)
             return;
         for (var call = 0; call < scope.Calls.Count; call++)
             _gateways.Expand(call);
         for (var c = 0; c < scope.Coordinators; c++)
         {
             _owners.Expand(c);
-            if (scope.Drops || scope.DropsOthers)
+            if (scope.PurgesTombstones || scope.PurgesOtherKey)
                 _tombstones.ExpandOwner(c);
         }
-        _changes.Decide();
+        _reconfiguration.ChooseNextConfiguration();
         for (var i = 0; i < scope.Members; i++)
         {
-            _changes.Adopt(i);
-            if (scope.LosesMemory)
+            _reconfiguration.InstallConfiguration(i);
+            if (scope.CanLoseState)
                 _recoveries.Expand(i);
-            if (scope.LosesMemory && Step.Before.Replica(i, ReplicaAt.Phase) != 0)
+            if (scope.CanLoseState && Step.Before.Replica(i, ReplicaField.Phase) != 0)
                 continue;
             _replicas.Expand(i);
-            if (scope.Drops || scope.DropsOthers)
+            if (scope.PurgesTombstones || scope.PurgesOtherKey)
                 _tombstones.ExpandReplica(i);
         }
     }
 
     private void OnStep()
     {
-        if (Step.Rules.HearingPromises)
+        if (Step.Rules.RepairRaisesPromise)
             CheckPromises();
-        _form.Make();
-        _found(this);
+        _form.Canonicalize();
+        _onSuccessor(this);
     }
 
     // Checks the invariant that no replica stores a record whose ballot is higher than the replica's promised ballot.
@@ -106,8 +106,8 @@ internal sealed class Model
     {
         for (var i = 0; i < Step.Scope.Members; i++)
         {
-            if (PackedRecord.Ballot(Step.After.Replica(i, ReplicaAt.Record)) > Step.After.Replica(i, ReplicaAt.Promised))
-                Step.Fails($"replica {Step.Names[i]} stores a record whose ballot is higher than its promised ballot");
+            if (PackedRecord.Ballot(Step.After.Replica(i, ReplicaField.Record)) > Step.After.Replica(i, ReplicaField.Promised))
+                Step.ReportViolation($"replica {Step.Names[i]} stores a record whose ballot is higher than its promised ballot");
         }
     }
 }

@@ -3,9 +3,9 @@
 namespace Firecloud.Simulator.Explorer;
 
 /// <summary>The rule that determines which sets of replicas form a quorum.</summary>
-internal enum Majority
+internal enum QuorumRule
 {
-    OfVotes,
+    MajorityOfVotes,
     TwoVotes,
     HalfTheMembers,
 }
@@ -17,119 +17,119 @@ internal sealed record ModelRules
     /// <summary>
     /// Gets the rule set of each mutant, keyed by mutant name. A mutant is the protocol with one rule disabled.
     /// </summary>
-    public static IReadOnlyDictionary<string, ModelRules> ByTrap { get; } =
+    public static IReadOnlyDictionary<string, ModelRules> ByMutant { get; } =
         new Dictionary<string, ModelRules>
         {
-            ["quorum2"] = new() { IsQuorum = Majority.TwoVotes },
-            ["countmembers"] = new() { IsQuorum = Majority.HalfTheMembers },
-            ["nolives"] = new() { IsOutdated = false },
-            ["countheard"] = new() { CountsAsHeld = false },
-            ["newestcounted"] = new() { Tells = false },
+            ["quorum2"] = new() { Quorum = QuorumRule.TwoVotes },
+            ["countmembers"] = new() { Quorum = QuorumRule.HalfTheMembers },
+            ["nolives"] = new() { IgnoresStaleIncarnations = false },
+            ["countheard"] = new() { CountsOnlyAcceptedRecords = false },
+            ["newestcounted"] = new() { UsesOnlyCountedResponses = false },
             ["heardabove"] = new()
             {
-                HearingPromises = false,
-                HasLost = false,
-                IsBelow = false,
+                RepairRaisesPromise = false,
+                StepsDownOnHigherVersion = false,
+                RejectsAcceptBelowRecord = false,
             },
-            ["keepballot"] = new() { SameEpoch = false },
-            ["oldchunk"] = new() { MayCross = false },
-            ["readdold"] = new() { IsMemoryOf = false },
-            ["jump"] = new() { MayBecome = false },
-            ["lookupnopromise"] = new() { Promises = false },
-            ["noboot"] = new() { BootOfBallot = false },
-            ["joinread"] = new() { NeedsConfirm = false },
-            ["nochosen"] = new() { IsChosen = false },
-            ["nowriteback"] = new() { LookupDecides = false },
-            ["anyread"] = new() { ReadDecides = false },
-            ["evictinflight"] = new() { MayEvict = false },
-            ["reordered"] = new() { InOrder = false },
-            ["blindanyballot"] = new() { IsFresh = false },
-            ["lowretry"] = new() { LeastBallot = false },
-            ["samepath"] = new() { IsOvertaken = false },
-            ["blindforgetsnothing"] = new() { Blind = false },
-            ["nofloor"] = new() { MayBeForgotten = false },
-            ["loosenno"] = new() { TakesNo = false },
-            ["nofence"] = new() { WritesNo = false },
-            ["noregister"] = new() { NotesLives = false },
-            ["droppedfirst"] = new() { DroppedIn = false },
-            ["dropquorum"] = new() { MayDrop = false },
-            ["nodropped"] = new() { IsTooOld = false, IsTooOldToHear = false },
-            ["exchangefree"] = new() { IsTooOldToHear = false },
-            ["noforgotten"] = new() { Absent = false },
-            ["rewriteold"] = new() { RewritesNewest = false },
+            ["keepballot"] = new() { RequiresSameEpoch = false },
+            ["oldchunk"] = new() { RecoversWithinEpoch = false },
+            ["readdold"] = new() { DiscardsStoreOnRejoin = false },
+            ["jump"] = new() { RequiresQuorumOverlap = false },
+            ["lookupnopromise"] = new() { PrepareRaisesPromise = false },
+            ["noboot"] = new() { BallotIncludesBootId = false },
+            ["joinread"] = new() { GetRequiresConfirm = false },
+            ["nochosen"] = new() { GetWaitsUntilChosen = false },
+            ["nowriteback"] = new() { WritesBackAfterPrepare = false },
+            ["anyread"] = new() { ReadRequiresAgreement = false },
+            ["evictinflight"] = new() { EvictsOnlyIdleKeys = false },
+            ["reordered"] = new() { DiscardsReorderedRequests = false },
+            ["blindanyballot"] = new() { ChecksFirstAttemptBallot = false },
+            ["lowretry"] = new() { EnforcesRetryBallot = false },
+            ["samepath"] = new() { DetectsOvertakenAttempts = false },
+            ["blindforgetsnothing"] = new() { BlindWriteSetsDedupWatermark = false },
+            ["nofloor"] = new() { ChecksDedupWatermark = false },
+            ["loosenno"] = new() { ValidatesFailedConditions = false },
+            ["nofence"] = new() { RecordsFailedRetries = false },
+            ["noregister"] = new() { RegistersIncarnations = false },
+            ["droppedfirst"] = new() { SendsPurgeWatermarkLast = false },
+            ["dropquorum"] = new() { PurgeRequiresAllMembers = false },
+            ["nodropped"] = new() { AcceptChecksPurgeWatermark = false, RepairChecksPurgeWatermark = false },
+            ["exchangefree"] = new() { RepairChecksPurgeWatermark = false },
+            ["noforgotten"] = new() { AbsentKeySetsDedupWatermark = false },
+            ["rewriteold"] = new() { RewritesLatestRecord = false },
         };
 
-    public Majority IsQuorum { get; init; }
+    public QuorumRule Quorum { get; init; }
 
     // Each of the following properties is true if the corresponding protocol rule is enforced.
-    public bool IsOutdated { get; init; } = true;
+    public bool IgnoresStaleIncarnations { get; init; } = true;
 
-    public bool CountsAsHeld { get; init; } = true;
+    public bool CountsOnlyAcceptedRecords { get; init; } = true;
 
-    public bool Tells { get; init; } = true;
+    public bool UsesOnlyCountedResponses { get; init; } = true;
 
-    public bool HearingPromises { get; init; } = true;
+    public bool RepairRaisesPromise { get; init; } = true;
 
-    public bool HasLost { get; init; } = true;
+    public bool StepsDownOnHigherVersion { get; init; } = true;
 
-    public bool IsBelow { get; init; } = true;
+    public bool RejectsAcceptBelowRecord { get; init; } = true;
 
-    public bool Promises { get; init; } = true;
+    public bool PrepareRaisesPromise { get; init; } = true;
 
-    public bool SameEpoch { get; init; } = true;
+    public bool RequiresSameEpoch { get; init; } = true;
 
-    public bool MayCross { get; init; } = true;
+    public bool RecoversWithinEpoch { get; init; } = true;
 
-    public bool IsMemoryOf { get; init; } = true;
+    public bool DiscardsStoreOnRejoin { get; init; } = true;
 
-    public bool MayBecome { get; init; } = true;
+    public bool RequiresQuorumOverlap { get; init; } = true;
 
-    public bool BootOfBallot { get; init; } = true;
+    public bool BallotIncludesBootId { get; init; } = true;
 
-    public bool NeedsConfirm { get; init; } = true;
+    public bool GetRequiresConfirm { get; init; } = true;
 
-    public bool IsChosen { get; init; } = true;
+    public bool GetWaitsUntilChosen { get; init; } = true;
 
-    public bool LookupDecides { get; init; } = true;
+    public bool WritesBackAfterPrepare { get; init; } = true;
 
-    public bool ReadDecides { get; init; } = true;
+    public bool ReadRequiresAgreement { get; init; } = true;
 
-    public bool MayEvict { get; init; } = true;
+    public bool EvictsOnlyIdleKeys { get; init; } = true;
 
-    public bool InOrder { get; init; } = true;
+    public bool DiscardsReorderedRequests { get; init; } = true;
 
-    public bool IsFresh { get; init; } = true;
+    public bool ChecksFirstAttemptBallot { get; init; } = true;
 
-    public bool IsOvertaken { get; init; } = true;
+    public bool DetectsOvertakenAttempts { get; init; } = true;
 
-    public bool LeastBallot { get; init; } = true;
+    public bool EnforcesRetryBallot { get; init; } = true;
 
-    public bool Blind { get; init; } = true;
+    public bool BlindWriteSetsDedupWatermark { get; init; } = true;
 
-    public bool MayBeForgotten { get; init; } = true;
+    public bool ChecksDedupWatermark { get; init; } = true;
 
-    public bool TakesNo { get; init; } = true;
+    public bool ValidatesFailedConditions { get; init; } = true;
 
-    public bool WritesNo { get; init; } = true;
+    public bool RecordsFailedRetries { get; init; } = true;
 
-    public bool NotesLives { get; init; } = true;
+    public bool RegistersIncarnations { get; init; } = true;
 
-    public bool DroppedIn { get; init; } = true;
+    public bool SendsPurgeWatermarkLast { get; init; } = true;
 
-    public bool MayDrop { get; init; } = true;
+    public bool PurgeRequiresAllMembers { get; init; } = true;
 
-    public bool IsTooOld { get; init; } = true;
+    public bool AcceptChecksPurgeWatermark { get; init; } = true;
 
-    public bool IsTooOldToHear { get; init; } = true;
+    public bool RepairChecksPurgeWatermark { get; init; } = true;
 
-    public bool Absent { get; init; } = true;
+    public bool AbsentKeySetsDedupWatermark { get; init; } = true;
 
-    public bool RewritesNewest { get; init; } = true;
+    public bool RewritesLatestRecord { get; init; } = true;
 
     /// <summary>Returns the rule set of the mutant with the given name.</summary>
     /// <exception cref="ArgumentException">The model checker has no mutant with this name.</exception>
-    public static ModelRules Without(string trap) =>
-        ByTrap.TryGetValue(trap, out var rules)
+    public static ModelRules ForMutant(string mutant) =>
+        ByMutant.TryGetValue(mutant, out var rules)
             ? rules
-            : throw new ArgumentException($"The model checker has no mutant named '{trap}'. Valid names: {string.Join(", ", ByTrap.Keys)}.");
+            : throw new ArgumentException($"The model checker has no mutant named '{mutant}'. Valid names: {string.Join(", ", ByMutant.Keys)}.");
 }

@@ -7,14 +7,14 @@ namespace Firecloud.Simulator.Explorer;
 
 internal static class PackedRecord
 {
-    public const long Heard = 1L << 11;
-    public const long Answered = 1L << 63;
+    public const long UnacceptedFlag = 1L << 11;
+    public const long RespondedFlag = 1L << 63;
 
     /// <summary>The mask of the bits that are compared to determine whether two records are equal.</summary>
-    public const long Content = (1L << DroppedAt) - 1 & ~Heard;
+    public const long ContentMask = (1L << PurgeWatermarkShift) - 1 & ~UnacceptedFlag;
 
-    private const int ForgottenAt = 42;
-    private const int DroppedAt = 50;
+    private const int DedupWatermarkShift = 42;
+    private const int PurgeWatermarkShift = 50;
 
     /// <summary>Returns the record's version, encoded as ballot * 8 + sequence, or 0 if there is no record.</summary>
     public static int Version(long record) => (int)(record & 255);
@@ -29,53 +29,53 @@ internal static class PackedRecord
 
     public static bool IsTombstone(long record) => Version(record) != 0 && Value(record) == 0;
 
-    public static bool IsHeard(long record) => (record & Heard) != 0;
+    public static bool IsUnaccepted(long record) => (record & UnacceptedFlag) != 0;
 
-    public static int Forgotten(long record) => (int)(record >> ForgottenAt & 255);
+    public static int DedupWatermark(long record) => (int)(record >> DedupWatermarkShift & 255);
 
-    public static int Dropped(long answer) => (int)(answer >> DroppedAt & 255);
+    public static int PurgeWatermark(long response) => (int)(response >> PurgeWatermarkShift & 255);
 
-    public static long WithDropped(long answer, long dropped) => answer | dropped << DroppedAt;
+    public static long WithPurgeWatermark(long response, long purgeWatermark) => response | purgeWatermark << PurgeWatermarkShift;
 
     /// <summary>Returns the record's deduplication entry at the given index, or 0 if that entry is empty.</summary>
-    public static int Writer(long record, int number) => (int)(record >> 12 + 15 * number & 0x7fff);
+    public static int DedupEntry(long record, int number) => (int)(record >> 12 + 15 * number & 0x7fff);
 
-    public static int CallOf(int writer) => (writer & 7) - 1;
+    public static int CallOf(int entry) => (entry & 7) - 1;
 
-    public static int VersionOf(int writer) => writer >> 3 & 255;
+    public static int VersionOf(int entry) => entry >> 3 & 255;
 
-    public static int ResultOf(int writer) => writer >> 11;
+    public static int ResultOf(int entry) => entry >> 11;
 
-    public static long Make(int version, int value, int firstWriter = 0, int secondWriter = 0, int forgotten = 0) =>
-        (uint)version | (long)value << 8 | (long)firstWriter << 12 | (long)secondWriter << 27 | (long)forgotten << ForgottenAt;
+    public static long Create(int version, int value, int firstEntry = 0, int secondEntry = 0, int dedupWatermark = 0) =>
+        (uint)version | (long)value << 8 | (long)firstEntry << 12 | (long)secondEntry << 27 | (long)dedupWatermark << DedupWatermarkShift;
 
     /// <summary>Returns a copy of the record with a new version.</summary>
-    public static long Rewritten(long record, int version) => record & Content & ~255L | (uint)version;
+    public static long WithVersion(long record, int version) => record & ContentMask & ~255L | (uint)version;
 
     /// <summary>
     /// Returns the record that a call writes on top of a known record. The deduplication entries are carried over, and the oldest
     /// entry is evicted if the list is full.
     /// </summary>
-    public static long After(long old, int version, int value, int call, int result, int idsKept)
+    public static long CreateSuccessor(long old, int version, int value, int call, int result, int dedupCapacity)
     {
-        if (idsKept == 0)
-            return Make(version, value);
-        var (mine, first, second, forgotten) = (
+        if (dedupCapacity == 0)
+            return Create(version, value);
+        var (newEntry, first, second, dedupWatermark) = (
             call + 1 | version << 3 | result << 11,
-            Writer(old, 0),
-            Writer(old, 1),
-            Forgotten(old)
+            DedupEntry(old, 0),
+            DedupEntry(old, 1),
+            DedupWatermark(old)
         );
-        if (idsKept == 1)
-            return Make(version, value, mine, 0, Math.Max(forgotten, VersionOf(first)));
+        if (dedupCapacity == 1)
+            return Create(version, value, newEntry, 0, Math.Max(dedupWatermark, VersionOf(first)));
         if (first == 0)
-            return Make(version, value, mine, 0, forgotten);
+            return Create(version, value, newEntry, 0, dedupWatermark);
         if (second == 0)
-            return Make(version, value, first, mine, forgotten);
-        return Make(version, value, second, mine, Math.Max(forgotten, VersionOf(first)));
+            return Create(version, value, first, newEntry, dedupWatermark);
+        return Create(version, value, second, newEntry, Math.Max(dedupWatermark, VersionOf(first)));
     }
 
     /// <summary>Returns the record that a blind write creates without reading the previous record.</summary>
-    public static long Blind(int version, int value, int call, int idsKept, bool forgets) =>
-        idsKept == 0 ? Make(version, value) : Make(version, value, call + 1 | version << 3, 0, forgets ? version - 1 : 0);
+    public static long CreateBlind(int version, int value, int call, int dedupCapacity, bool setsDedupWatermark) =>
+        dedupCapacity == 0 ? Create(version, value) : Create(version, value, call + 1 | version << 3, 0, setsDedupWatermark ? version - 1 : 0);
 }

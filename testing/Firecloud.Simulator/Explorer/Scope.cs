@@ -12,12 +12,12 @@ internal readonly record struct ModelBallot(int Epoch, int Round, int Node, int 
 internal sealed class Scope
 {
     /// <summary>The upper bounds of a scope. Larger values do not fit into the bit fields of a model state.</summary>
-    private const int MostMembers = 4,
-        MostCalls = 7,
-        MostJobs = 12,
-        MostBallots = 31,
-        MostForgetfulJobs = 8,
-        MostReads = 4;
+    private const int MaxMembers = 4,
+        MaxCalls = 7,
+        MaxTotalAttempts = 12,
+        MaxBallots = 31,
+        MaxTotalAttemptsWithStateLoss = 8,
+        MaxReads = 4;
 
     public const string Help = """
           --calls p,x,g    client calls, each executed once at any time: p put, d delete, x get-and-put, e get-and-delete, c2 compare-and-set
@@ -35,7 +35,7 @@ internal sealed class Scope
                            never decrease in real time and that a Prepare finds every chosen version of a lower ballot
         """;
 
-    private static readonly string[] Names =
+    private static readonly string[] OptionNames =
     [
         "calls",
         "votes",
@@ -63,40 +63,40 @@ internal sealed class Scope
         var words = flags.Split(' ', StringSplitOptions.RemoveEmptyEntries);
         for (var k = 0; k < words.Length; k += 2)
         {
-            if (!words[k].StartsWith("--", StringComparison.Ordinal) || !Names.Contains(words[k][2..]))
+            if (!words[k].StartsWith("--", StringComparison.Ordinal) || !OptionNames.Contains(words[k][2..]))
                 throw new ArgumentException(
-                    $"'{words[k]}' is not a scope option. Valid options: --{string.Join(", --", Names)}."
+                    $"'{words[k]}' is not a scope option. Valid options: --{string.Join(", --", OptionNames)}."
                 );
             if (k + 1 == words.Length)
                 throw new ArgumentException($"Option {words[k]} requires a value.");
             if (!_values.TryAdd(words[k][2..], words[k + 1]))
                 throw new ArgumentException($"Option {words[k]} is specified more than once.");
         }
-        int[] votes = [.. Text("votes", "1,1,1").Split(',').Select(v => Parse("votes", v, 0, 9))];
+        int[] votes = [.. GetOption("votes", "1,1,1").Split(',').Select(v => Parse("votes", v, 0, 9))];
         var configurations = new List<Configuration> { new([.. Enumerable.Range(0, votes.Length)], votes) };
-        foreach (var change in Text("changes", "").Split(',', StringSplitOptions.RemoveEmptyEntries))
-            configurations.Add(configurations[^1].After(change));
+        foreach (var change in GetOption("changes", "").Split(',', StringSplitOptions.RemoveEmptyEntries))
+            configurations.Add(configurations[^1].WithChange(change));
         Configurations = configurations;
         Members = configurations.Max(c => c.Members.Max()) + 1;
-        Calls = [.. Text("calls", "p,x,g").Split(',').Select(Call.Parse)];
-        Coordinators = Number("coordinators", 2, 1, 4);
-        var (rounds, boots) = (Number("rounds", 2, 1, MostBallots), Number("boots", 1, 1, MostBallots));
+        Calls = [.. GetOption("calls", "p,x,g").Split(',').Select(Call.Parse)];
+        Coordinators = GetIntOption("coordinators", 2, 1, 4);
+        var (rounds, boots) = (GetIntOption("rounds", 2, 1, MaxBallots), GetIntOption("boots", 1, 1, MaxBallots));
         Boots = boots;
-        Attempts = Number("attempts", 1, 1, 4);
-        IdsKept = Attempts > 1 ? Number("keep", 2, 1, 2) : 0;
-        Forgets = Number("forgets", 0, 0, 3);
-        Restarts = Number("restarts", 0, 0, MostBallots);
-        Refreshes = Number("refreshes", 1, 0, 9);
-        var with = Text("with", "").Split(',', StringSplitOptions.RemoveEmptyEntries);
+        Attempts = GetIntOption("attempts", 1, 1, 4);
+        DedupCapacity = Attempts > 1 ? GetIntOption("keep", 2, 1, 2) : 0;
+        MaxStateLosses = GetIntOption("forgets", 0, 0, 3);
+        MaxRestarts = GetIntOption("restarts", 0, 0, MaxBallots);
+        MaxRewrites = GetIntOption("refreshes", 1, 0, 9);
+        var with = GetOption("with", "").Split(',', StringSplitOptions.RemoveEmptyEntries);
         if (with.Except(Features).FirstOrDefault() is { } unknown)
             throw new ArgumentException($"'{unknown}' is not a valid feature for --with. Valid features: {string.Join(", ", Features)}.");
-        (Hears, Evicts, Drops, DropsOthers) = (
+        (HasAntiEntropy, EvictsKey, PurgesTombstones, PurgesOtherKey) = (
             with.Contains("hear"),
             with.Contains("evict"),
             with.Contains("drop"),
             with.Contains("other")
         );
-        (Caches, Overtakes, ComparesTold) = (Evicts || with.Contains("cache"), with.Contains("strict"), with.Contains("told"));
+        (CachesIdleKey, ReordersAttempts, ChecksVersionOrder) = (EvictsKey || with.Contains("cache"), with.Contains("strict"), with.Contains("told"));
         // Ballots are listed in ascending order (by epoch, round, node and boot ID), so that comparing indexes compares ballots.
         Ballots =
         [
@@ -107,16 +107,16 @@ internal sealed class Scope
             from boot in Enumerable.Range(0, boots)
             select new ModelBallot(epoch, round, node, boot),
         ];
-        Check(Members <= MostMembers, $"at most {MostMembers} replicas are supported");
+        Check(Members <= MaxMembers, $"at most {MaxMembers} replicas are supported");
         if (Configurations.Any(c => c.Votes.Sum() == 0 || c.Members.Distinct().Count() < c.Members.Count))
             throw new ArgumentException("Every epoch must have at least one vote and a different replica in each member slot.");
-        Check(Calls.Count <= MostCalls, $"at most {MostCalls} calls are supported");
-        var mostJobs = LosesMemory ? MostForgetfulJobs : MostJobs;
-        Check(Jobs <= mostJobs, $"at most {mostJobs} attempts are supported across all calls");
-        Check(Ballots.Count <= MostBallots + 1, $"at most {MostBallots} ballots (epochs * coordinators * rounds * boots) are supported");
-        Check(Calls.Skip(MostReads).All(c => c.Kind != CallKind.Read), $"only the first {MostReads} calls can be quorum reads (r)");
-        Check(Calls.All(c => c.After < Calls.Count && c.At < Coordinators), "a call refers to a coordinator or a preceding call that does not exist");
-        if (Enumerable.Range(0, Calls.Count).Any(WaitsForItself))
+        Check(Calls.Count <= MaxCalls, $"at most {MaxCalls} calls are supported");
+        var maxTotalAttempts = CanLoseState ? MaxTotalAttemptsWithStateLoss : MaxTotalAttempts;
+        Check(TotalAttempts <= maxTotalAttempts, $"at most {maxTotalAttempts} attempts are supported across all calls");
+        Check(Ballots.Count <= MaxBallots + 1, $"at most {MaxBallots} ballots (epochs * coordinators * rounds * boots) are supported");
+        Check(Calls.Skip(MaxReads).All(c => c.Kind != CallKind.QuorumRead), $"only the first {MaxReads} calls can be quorum reads (r)");
+        Check(Calls.All(c => c.PrecedingCall < Calls.Count && c.Coordinator < Coordinators), "a call refers to a coordinator or a preceding call that does not exist");
+        if (Enumerable.Range(0, Calls.Count).Any(HasCircularDependency))
             throw new ArgumentException("The calls have a circular dependency, so some of them can never start.");
 
         static void Check(bool fits, string bound)
@@ -142,7 +142,7 @@ internal sealed class Scope
     public int Members { get; }
 
     /// <summary>Gets a value indicating whether a replica can lose its state or join the cluster with an empty store.</summary>
-    public bool LosesMemory => Forgets > 0 || Members > Configurations[0].Members.Count;
+    public bool CanLoseState => MaxStateLosses > 0 || Members > Configurations[0].Members.Count;
 
     public int Coordinators { get; }
 
@@ -150,29 +150,29 @@ internal sealed class Scope
 
     public int Attempts { get; }
 
-    public int Jobs => Calls.Count * Attempts;
+    public int TotalAttempts => Calls.Count * Attempts;
 
-    public int IdsKept { get; }
+    public int DedupCapacity { get; }
 
-    public int Forgets { get; }
+    public int MaxStateLosses { get; }
 
-    public int Restarts { get; }
+    public int MaxRestarts { get; }
 
-    public int Refreshes { get; }
+    public int MaxRewrites { get; }
 
-    public bool Hears { get; }
+    public bool HasAntiEntropy { get; }
 
-    public bool Caches { get; }
+    public bool CachesIdleKey { get; }
 
-    public bool Evicts { get; }
+    public bool EvictsKey { get; }
 
-    public bool Drops { get; }
+    public bool PurgesTombstones { get; }
 
-    public bool DropsOthers { get; }
+    public bool PurgesOtherKey { get; }
 
-    public bool Overtakes { get; }
+    public bool ReordersAttempts { get; }
 
-    public bool ComparesTold { get; }
+    public bool ChecksVersionOrder { get; }
 
     public int EpochOf(int ballot) => Ballots[ballot].Epoch;
 
@@ -182,16 +182,16 @@ internal sealed class Scope
     /// Returns true if the replica was not a member in at least one epoch from <paramref name="from"/> (inclusive) to
     /// <paramref name="to"/> (exclusive).
     /// </summary>
-    public bool WasAway(int replica, int from, int to) =>
+    public bool WasNonMember(int replica, int from, int to) =>
         Configurations.Skip(from).Take(to - from).Any(c => !c.Members.Contains(replica));
 
     /// <summary>Returns true if every quorum of an epoch intersects every quorum of an earlier epoch.</summary>
-    public bool Follows(int epoch, int earlier) => Configurations[epoch].Meets(Configurations[earlier]);
+    public bool QuorumsIntersect(int epoch, int earlier) => Configurations[epoch].QuorumsIntersect(Configurations[earlier]);
 
     /// <summary>Returns true if two replicas have the same number of votes in every epoch.</summary>
-    public bool AreAlike(int one, int other) => Configurations.All(c => c.VotesOf(one) == c.VotesOf(other));
+    public bool AreSymmetric(int one, int other) => Configurations.All(c => c.VotesOf(one) == c.VotesOf(other));
 
-    public string Ballot(int ballot)
+    public string FormatBallot(int ballot)
     {
         if (ballot == 0)
             return "none";
@@ -200,35 +200,35 @@ internal sealed class Scope
         return Configurations.Count == 1 ? name : string.Create(CultureInfo.InvariantCulture, $"e{epoch + 1}{name}");
     }
 
-    public string Version(long version) =>
-        version == 0 ? "none" : string.Create(CultureInfo.InvariantCulture, $"{Ballot((int)version >> 3)}#{version & 7}");
+    public string FormatVersion(long version) =>
+        version == 0 ? "none" : string.Create(CultureInfo.InvariantCulture, $"{FormatBallot((int)version >> 3)}#{version & 7}");
 
-    public string Record(long record)
+    public string FormatRecord(long record)
     {
         if (PackedRecord.Version(record) == 0)
             return "nothing";
         var value = PackedRecord.IsTombstone(record)
             ? "deleted"
             : PackedRecord.Value(record).ToString(CultureInfo.InvariantCulture);
-        return $"{value}@{Version(PackedRecord.Version(record))}{(PackedRecord.IsHeard(record) ? " (unaccepted)" : "")}";
+        return $"{value}@{FormatVersion(PackedRecord.Version(record))}{(PackedRecord.IsUnaccepted(record) ? " (unaccepted)" : "")}";
     }
 
-    private string Text(string name, string normal) => _values.GetValueOrDefault(name, normal);
+    private string GetOption(string name, string defaultValue) => _values.GetValueOrDefault(name, defaultValue);
 
     // Detects a dependency cycle. The calls in a cycle would never start, so the check would pass without testing them.
-    private bool WaitsForItself(int call)
+    private bool HasCircularDependency(int call)
     {
         var next = call;
         for (var k = 0; k < Calls.Count && next >= 0; k++)
-            next = Calls[next].After;
+            next = Calls[next].PrecedingCall;
         return next >= 0;
     }
 
-    private int Number(string name, int normal, int least, int most) =>
-        _values.TryGetValue(name, out var text) ? Parse(name, text, least, most) : normal;
+    private int GetIntOption(string name, int defaultValue, int min, int max) =>
+        _values.TryGetValue(name, out var text) ? Parse(name, text, min, max) : defaultValue;
 
-    private static int Parse(string name, string text, int least, int most) =>
-        int.TryParse(text, NumberStyles.None, CultureInfo.InvariantCulture, out var number) && number >= least && number <= most
+    private static int Parse(string name, string text, int min, int max) =>
+        int.TryParse(text, NumberStyles.None, CultureInfo.InvariantCulture, out var number) && number >= min && number <= max
             ? number
-            : throw new ArgumentException($"--{name} takes whole numbers from {least} to {most}, not '{text}'.");
+            : throw new ArgumentException($"--{name} takes whole numbers from {min} to {max}, not '{text}'.");
 }

@@ -43,7 +43,7 @@ internal sealed record NamedScope(string Name, string Flags)
     ];
 
     /// <summary>Gets, for each mutant name, the options of a small scope in which the model checker detects the mutant.</summary>
-    public static IReadOnlyDictionary<string, string> ByTrap { get; } =
+    public static IReadOnlyDictionary<string, string> ByMutant { get; } =
         new Dictionary<string, string>
         {
             ["quorum2"] = "--votes 2,1,1 --calls p@0,g@1:1 --rounds 1",
@@ -85,14 +85,14 @@ internal sealed record NamedScope(string Name, string Flags)
     /// of <see cref="Large"/>.
     /// </summary>
     /// <exception cref="ArgumentException">No scope has one of the given names.</exception>
-    public static IReadOnlyList<NamedScope> Choose(IReadOnlyList<string> names)
+    public static IReadOnlyList<NamedScope> Resolve(IReadOnlyList<string> names)
     {
         NamedScope[] all = [.. Small, .. Large];
         if (names.Count == 0)
             return Small;
-        return [.. names.SelectMany(n => n == "large" ? Large : [all.FirstOrDefault(s => s.Name == n) ?? throw Unknown(n)])];
+        return [.. names.SelectMany(n => n == "large" ? Large : [all.FirstOrDefault(s => s.Name == n) ?? throw CreateUnknownScopeError(n)])];
 
-        ArgumentException Unknown(string name) =>
+        ArgumentException CreateUnknownScopeError(string name) =>
             new($"Unknown scope '{name}'. Valid names: {string.Join(", ", all.Select(s => s.Name))}, large.");
     }
 }

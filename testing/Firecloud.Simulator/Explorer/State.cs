@@ -6,7 +6,7 @@ internal sealed class State(Layout layout)
     private readonly int _replicaSize = layout.ReplicaSize;
     private readonly int _owners = layout.Owners;
     private readonly int _calls = layout.Calls;
-    private readonly int _jobs = layout.Jobs;
+    private readonly int _attemptsOffset = layout.Attempts;
     private readonly int _globals = layout.Globals;
     private readonly int _messages = layout.Messages;
     private readonly int _linearizations = layout.Linearizations;
@@ -15,24 +15,24 @@ internal sealed class State(Layout layout)
 
     public ref long Replica(int replica, int field) => ref Words[replica * _replicaSize + field];
 
-    public ref long Owner(int coordinator, int field) => ref Words[_owners + coordinator * OwnerAt.Size + field];
+    public ref long Owner(int coordinator, int field) => ref Words[_owners + coordinator * OwnerField.Size + field];
 
-    public ref long Call(int call, int field) => ref Words[_calls + call * CallAt.Size + field];
+    public ref long Call(int call, int field) => ref Words[_calls + call * CallField.Size + field];
 
-    public ref long Job(int job, int field) => ref Words[_jobs + job * JobAt.Size + field];
+    public ref long Attempt(int attemptIndex, int field) => ref Words[_attemptsOffset + attemptIndex * AttemptField.Size + field];
 
     public ref long Global(int field) => ref Words[_globals + field];
 
     /// <summary>Returns a reference to the packed record of an in-flight Accept request.</summary>
     public ref long Message(int message) => ref Words[_messages + 2 * message];
 
-    public ref long Marks(int message) => ref Words[_messages + 2 * message + 1];
+    public ref long Flags(int message) => ref Words[_messages + 2 * message + 1];
 
     public ref long Linearization(int number) => ref Words[_linearizations + number];
 
-    public int Messages => (int)Words[_globals + GlobalAt.Messages];
+    public int Messages => (int)Words[_globals + GlobalField.Messages];
 
-    public int Linearizations => (int)Words[_globals + GlobalAt.Linearizations];
+    public int Linearizations => (int)Words[_globals + GlobalField.Linearizations];
 
     /// <summary>
     /// Gets the words that are in use, up to the last in-flight message. The unused message slots contain stale data from other
@@ -42,15 +42,15 @@ internal sealed class State(Layout layout)
 
     public Span<long> History => Words.AsSpan(_linearizations, Linearizations);
 
-    public void ClearJob(int job) => Array.Clear(Words, _jobs + job * JobAt.Size, JobAt.Size);
+    public void ClearAttempt(int attemptIndex) => Array.Clear(Words, _attemptsOffset + attemptIndex * AttemptField.Size, AttemptField.Size);
 
-    public void ClearOwner(int coordinator) => Array.Clear(Words, _owners + coordinator * OwnerAt.Size, OwnerAt.Size);
+    public void ClearOwner(int coordinator) => Array.Clear(Words, _owners + coordinator * OwnerField.Size, OwnerField.Size);
 
     /// <summary>
     /// Clears the retry state of a call: its attempt count, first ballot, floor and the attempts that coordinators have seen.
     /// </summary>
-    public void ClearAttempts(int call) =>
-        Array.Clear(Words, _calls + call * CallAt.Size + CallAt.Attempt, CallAt.Size - CallAt.Attempt);
+    public void ClearRetryState(int call) =>
+        Array.Clear(Words, _calls + call * CallField.Size + CallField.Attempt, CallField.Size - CallField.Attempt);
 
     public void CopyFrom(State other)
     {
@@ -58,7 +58,7 @@ internal sealed class State(Layout layout)
         other.History.CopyTo(Words.AsSpan(_linearizations));
     }
 
-    /// <summary>Returns the 64-bit hash that identifies this state in <see cref="SeenStates"/>.</summary>
+    /// <summary>Returns the 64-bit hash that identifies this state in <see cref="VisitedStates"/>.</summary>
     public ulong Hash()
     {
         var hash = 0x9E3779B97F4A7C15;

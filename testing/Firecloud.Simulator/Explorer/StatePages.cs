@@ -7,7 +7,7 @@ namespace Firecloud.Simulator.Explorer;
 /// <summary>Serializes model states into a page of bytes.</summary>
 internal sealed class StateWriter(Layout layout)
 {
-    private const int MostBytesPerWord = 9;
+    private const int MaxBytesPerWord = 9;
 
     private byte[] _bytes = new byte[1 << 16];
 
@@ -15,7 +15,7 @@ internal sealed class StateWriter(Layout layout)
 
     public void Write(int number, State state)
     {
-        if (Length + 8 + layout.Size * MostBytesPerWord > _bytes.Length)
+        if (Length + 8 + layout.Size * MaxBytesPerWord > _bytes.Length)
             Array.Resize(ref _bytes, _bytes.Length * 2);
         BinaryPrimitives.WriteInt32LittleEndian(_bytes.AsSpan(Length), number);
         Length += 4;
@@ -27,7 +27,7 @@ internal sealed class StateWriter(Layout layout)
     /// <summary>
     /// Returns the bytes written since the previous call and resets the writer. Returns null if nothing was written.
     /// </summary>
-    public byte[]? Take()
+    public byte[]? TakePage()
     {
         if (Length == 0)
             return null;
@@ -38,22 +38,22 @@ internal sealed class StateWriter(Layout layout)
 
     private void Write(ReadOnlySpan<long> words)
     {
-        var (bytes, at) = (_bytes, Length);
+        var (bytes, position) = (_bytes, Length);
         for (var k = 0; k < words.Length; k += 2)
         {
-            var head = at++;
-            var first = Write(bytes, ref at, (ulong)words[k]);
-            var second = k + 1 < words.Length ? Write(bytes, ref at, (ulong)words[k + 1]) : 0;
-            bytes[head] = (byte)(first << 4 | second);
+            var lengths = position++;
+            var first = Write(bytes, ref position, (ulong)words[k]);
+            var second = k + 1 < words.Length ? Write(bytes, ref position, (ulong)words[k + 1]) : 0;
+            bytes[lengths] = (byte)(first << 4 | second);
         }
-        Length = at;
+        Length = position;
     }
 
-    private static int Write(byte[] bytes, ref int at, ulong word)
+    private static int Write(byte[] bytes, ref int position, ulong word)
     {
         var count = 0;
         for (; word != 0; word >>= 8, count++)
-            bytes[at++] = (byte)word;
+            bytes[position++] = (byte)word;
         return count;
     }
 }
@@ -61,15 +61,15 @@ internal sealed class StateWriter(Layout layout)
 /// <summary>Deserializes the model states in a page that <see cref="StateWriter"/> produced.</summary>
 internal sealed class StateReader(Layout layout, byte[] page)
 {
-    private int _at;
+    private int _position;
 
-    public bool IsAtEnd => _at == page.Length;
+    public bool IsAtEnd => _position == page.Length;
 
     /// <summary>Reads the next state into <paramref name="state"/> and returns the state's index.</summary>
     public int Read(State state)
     {
-        var number = BinaryPrimitives.ReadInt32LittleEndian(page.AsSpan(_at));
-        _at += 4;
+        var number = BinaryPrimitives.ReadInt32LittleEndian(page.AsSpan(_position));
+        _position += 4;
         Read(state.Words.AsSpan(0, layout.Messages));
         Read(state.Body[layout.Messages..]);
         Read(state.History);
@@ -80,10 +80,10 @@ internal sealed class StateReader(Layout layout, byte[] page)
     {
         for (var k = 0; k < words.Length; k += 2)
         {
-            var head = page[_at++];
-            words[k] = Read(head >> 4);
+            var lengths = page[_position++];
+            words[k] = Read(lengths >> 4);
             if (k + 1 < words.Length)
-                words[k + 1] = Read(head & 15);
+                words[k + 1] = Read(lengths & 15);
         }
     }
 
@@ -91,7 +91,7 @@ internal sealed class StateReader(Layout layout, byte[] page)
     {
         var word = 0L;
         for (var shift = 0; shift < 8 * count; shift += 8)
-            word |= (long)page[_at++] << shift;
+            word |= (long)page[_position++] << shift;
         return word;
     }
 }

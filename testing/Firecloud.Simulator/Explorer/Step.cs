@@ -8,14 +8,14 @@ namespace Firecloud.Simulator.Explorer;
 /// </summary>
 internal sealed class Step
 {
-    private readonly Action _ended;
+    private readonly Action _onCompleted;
 
     /// <summary>
     /// Creates a reusable step. The <c>onCompleted</c> callback runs after each transition that stays within the scope.
     /// </summary>
-    public Step(Scope scope, ModelRules rules, Action ended)
+    public Step(Scope scope, ModelRules rules, Action onCompleted)
     {
-        (Scope, Rules, Layout, _ended) = (scope, rules, new Layout(scope), ended);
+        (Scope, Rules, Layout, _onCompleted) = (scope, rules, new Layout(scope), onCompleted);
         (Before, After) = (new State(Layout), new State(Layout));
         Names = [.. Enumerable.Range(0, scope.Members)];
     }
@@ -31,7 +31,7 @@ internal sealed class Step
     public State After { get; }
 
     /// <summary>Gets the description of the violation that this step caused, or null if there is none.</summary>
-    public string? Wrong { get; private set; }
+    public string? Violation { get; private set; }
 
     /// <summary>Gets or sets the one-based index of this step among all steps from <see cref="Before"/>.</summary>
     public int Index { get; set; }
@@ -42,81 +42,81 @@ internal sealed class Step
     /// <summary>
     /// Gets or sets a value indicating whether this step exceeds the bounds of the scope and is therefore discarded.
     /// </summary>
-    public bool IsBeyond { get; set; }
+    public bool IsOutOfScope { get; set; }
 
     /// <summary>
     /// Gets or sets a value indicating whether any step exceeded the limit of in-flight Accept requests, which makes the search
     /// incomplete.
     /// </summary>
-    public bool HadNoRoom { get; set; }
+    public bool ExceededMessageLimit { get; set; }
 
     /// <summary>
-    /// Gets or sets a value indicating whether steps are described in <see cref="Note"/>. Descriptions are needed only to print a
+    /// Gets or sets a value indicating whether steps are described in <see cref="Description"/>. Descriptions are needed only to print a
     /// counterexample.
     /// </summary>
-    public bool Says { get; set; }
+    public bool IsTracing { get; set; }
 
-    public string Note { get; set; } = "";
+    public string Description { get; set; } = "";
 
     /// <summary>
-    /// Gets the original number of each replica for use in <see cref="Note"/>, because symmetry reduction reorders the replicas.
+    /// Gets the original number of each replica for use in <see cref="Description"/>, because symmetry reduction reorders the replicas.
     /// </summary>
     public int[] Names { get; }
 
-    public void Begin([InterpolatedStringHandlerArgument("")] NoteHandler note, bool losesReplies = false)
+    public void Begin([InterpolatedStringHandlerArgument("")] DescriptionHandler description, bool losesReplies = false)
     {
         After.CopyFrom(Before);
-        (Wrong, IsBeyond, LosesReplies) = (null, false, losesReplies);
-        if (Says)
-            Note = note.ToString() + (losesReplies ? " (the reply is lost)" : "");
+        (Violation, IsOutOfScope, LosesReplies) = (null, false, losesReplies);
+        if (IsTracing)
+            Description = description.ToString() + (losesReplies ? " (the reply is lost)" : "");
     }
 
     public void End()
     {
-        if (IsBeyond)
+        if (IsOutOfScope)
             return;
         Index++;
-        _ended();
+        _onCompleted();
     }
 
-    public void Fails(string violation) => Wrong ??= violation;
+    public void ReportViolation(string violation) => Violation ??= violation;
 
     /// <summary>Formats part of a step description. Returns an empty string if tracing is disabled.</summary>
-    public string Text([InterpolatedStringHandlerArgument("")] NoteHandler text) => Says ? text.ToString() : "";
+    public string Text([InterpolatedStringHandlerArgument("")] DescriptionHandler text) => IsTracing ? text.ToString() : "";
 
     /// <summary>
     /// Removes a replica's stored response by clearing the given bits of a field and the crash vector that was sent with the
     /// response.
     /// </summary>
-    public void Forget(int replica, int field, long bits, int livesField, int shift)
+    public void ClearResponse(int replica, int field, long bits, int crashVectorField, int shift)
     {
         After.Replica(replica, field) &= ~bits;
-        if (Scope.LosesMemory)
-            After.Replica(replica, livesField) &= ~(255L << shift);
+        if (Scope.CanLoseState)
+            After.Replica(replica, crashVectorField) &= ~(255L << shift);
     }
 
     /// <summary>Stores the replica's current crash vector as part of the response that the replica is sending.</summary>
-    public void KeepLives(int replica, int livesField, int shift)
+    public void SaveCrashVector(int replica, int crashVectorField, int shift)
     {
-        if (!Scope.LosesMemory)
+        if (!Scope.CanLoseState)
             return;
-        ref var kept = ref After.Replica(replica, livesField);
-        kept = kept & ~(255L << shift) | After.Replica(replica, ReplicaAt.Lives) << shift;
+        ref var saved = ref After.Replica(replica, crashVectorField);
+        saved = saved & ~(255L << shift) | After.Replica(replica, ReplicaField.CrashVector) << shift;
     }
 }
 
 /// <summary>
-/// An interpolated string handler that evaluates and formats its arguments only if <see cref="Step.Says"/> is true.
+/// An interpolated string handler that evaluates and formats its arguments only if <see cref="Step.IsTracing"/> is true.
 /// </summary>
 [InterpolatedStringHandler]
-internal ref struct NoteHandler
+internal ref struct DescriptionHandler
 {
     private DefaultInterpolatedStringHandler _text;
 
-    public NoteHandler(int literalLength, int formattedCount, Step step, out bool says)
+    public DescriptionHandler(int literalLength, int formattedCount, Step step, out bool isTracing)
     {
-        says = step.Says;
-        if (says)
+        isTracing = step.IsTracing;
+        if (isTracing)
             _text = new DefaultInterpolatedStringHandler(literalLength, formattedCount);
     }
 

@@ -9,40 +9,40 @@ namespace Firecloud.Simulator.Simulation;
 
 internal sealed class FaultInjector
 {
-    private static readonly Faults[] All = [.. Enum.GetValues<Faults>().Where(f => BitOperations.IsPow2((int)f))];
+    private static readonly Faults[] AllFaults = [.. Enum.GetValues<Faults>().Where(f => BitOperations.IsPow2((int)f))];
 
-    private readonly Simulation _world;
+    private readonly Simulation _simulation;
     private readonly SimRandom _random;
     private readonly Faults[] _kinds;
 
-    public FaultInjector(Simulation world)
+    public FaultInjector(Simulation simulation)
     {
-        (_world, _random) = (world, world.Random);
-        _kinds = [.. All.Where(f => (world.Options.Faults & f) != 0)];
+        (_simulation, _random) = (simulation, simulation.Random);
+        _kinds = [.. AllFaults.Where(f => (simulation.Options.Faults & f) != 0)];
     }
 
     /// <summary>
     /// Gets a value indicating whether the cluster can still make progress. False if no quorum of nodes has retained its state.
     /// </summary>
-    public bool CanBeLive { get; private set; } = true;
+    public bool CanMakeProgress { get; private set; } = true;
 
-    public void Begin()
+    public void Start()
     {
-        if (_world.Options.HealthyMs > 0)
+        if (_simulation.Options.FaultFreeLatencyLimitMs > 0)
         {
-            _world.Network.BecomeHealthy();
+            _simulation.Network.BecomeHealthy();
             return;
         }
         if (_random.OneIn(3))
-            _world.Network.SlowTo = _random.Next(_world.Members);
+            _simulation.Network.SlowTo = _random.Next(_simulation.NodeCount);
         if (_random.OneIn(4))
-            _world.Network.SlowFrom = _random.Next(_world.Members);
-        Next();
+            _simulation.Network.SlowFrom = _random.Next(_simulation.NodeCount);
+        ScheduleNextFault();
     }
 
-    public void Strike()
+    public void InjectFault()
     {
-        var node = _world.Nodes[_random.Next(_world.Members)];
+        var node = _simulation.Nodes[_random.Next(_simulation.NodeCount)];
         switch (_kinds[_random.Next(_kinds.Length)])
         {
             case Faults.CutLinks:
@@ -60,21 +60,21 @@ internal sealed class FaultInjector
             case Faults.Crash:
                 Crash(node);
                 break;
-            case Faults.LoseMemory:
-                LoseMemory(node);
+            case Faults.LoseState:
+                LoseState(node);
                 break;
             case Faults.WrongReachability:
-                Deceive(_world.Places[_random.Next(_world.Places.Length)]);
+                InjectWrongView(_simulation.Endpoints[_random.Next(_simulation.Endpoints.Length)]);
                 break;
-            case Faults.QuietCut:
-                QuietCut(node);
+            case Faults.UndetectedLinkFailure:
+                CutUndetected(node);
                 break;
             case Faults.SlowNode:
-                SlowSomebody();
+                SlowDownRandomLinks();
                 break;
-            case Faults.Stall when _world.Network.StalledUntilMs == 0:
+            case Faults.Stall when _simulation.Network.StalledUntilMs == 0:
                 // Prefer to stall node 0, because it is the master in most configurations and therefore owns most shards.
-                _world.Network.Stall(_random.OneIn(4) ? node.Id : 0, _world.NowMs + _random.Next(6000, 10_000));
+                _simulation.Network.Stall(_random.OneIn(4) ? node.Id : 0, _simulation.NowMs + _random.Next(6000, 10_000));
                 break;
             case Faults.IsolateOwner:
                 IsolateOwner();
@@ -82,21 +82,21 @@ internal sealed class FaultInjector
             case Faults.FullDisk:
                 FillDisk(node);
                 break;
-            case Faults.DamagedStore:
-                DamageStore(node);
+            case Faults.CorruptStore:
+                CorruptStore(node);
                 break;
             case Faults.ChangeMembers:
-                Order(node);
+                RequestReconfiguration(node);
                 break;
             case Faults.Restore:
-                _world.Workload.Restore();
+                _simulation.Workload.Restore();
                 break;
             case Faults.Cancel:
-                if (_world.Workload.AnyUnderWay() is { } call)
-                    _world.Workload.Cancel(call);
+                if (_simulation.Workload.FindInFlightCall() is { } call)
+                    _simulation.Workload.Cancel(call);
                 break;
         }
-        Next();
+        ScheduleNextFault();
     }
 
     /// <summary>Restarts a node if it is down.</summary>
@@ -107,8 +107,8 @@ internal sealed class FaultInjector
         node.Start();
         if (!node.IsUp)
             return; // The node is not a member, so it did not start.
-        node.SetView(_world.TrueView(node.Id));
-        NoticeLinks();
+        node.SetView(_simulation.GetActualView(node.Id));
+        ScheduleViewUpdates();
     }
 
     /// <summary>
@@ -117,114 +117,114 @@ internal sealed class FaultInjector
     /// </summary>
     public void Heal()
     {
-        CanBeLive = _world.Group.IsQuorum(_ => true);
-        if (!CanBeLive)
+        CanMakeProgress = _simulation.Group.IsQuorum(_ => true);
+        if (!CanMakeProgress)
             return;
-        var all = (1u << _world.Members) - 1;
+        var all = (1u << _simulation.NodeCount) - 1;
         var healthy = all;
         // A fault-free run keeps all nodes healthy.
-        for (var tries = 0; _world.Options.HealthyMs == 0 && tries < 20 && !_random.OneIn(4); tries++)
+        for (var tries = 0; _simulation.Options.FaultFreeLatencyLimitMs == 0 && tries < 20 && !_random.OneIn(4); tries++)
         {
-            healthy = (uint)_random.Next(1 << _world.Members);
-            if (_world.Group.IsQuorum(n => (healthy >> n.Id & 1) != 0))
+            healthy = (uint)_random.Next(1 << _simulation.NodeCount);
+            if (_simulation.Group.IsQuorum(n => (healthy >> n.Id & 1) != 0))
                 break;
             healthy = all;
         }
-        Silence(~healthy & all);
-        _world.Network.BecomeHealthy();
-        foreach (var node in _world.Nodes)
+        Disconnect(~healthy & all);
+        _simulation.Network.BecomeHealthy();
+        foreach (var node in _simulation.Nodes)
         {
             if ((healthy >> node.Id & 1) == 0)
                 continue;
-            node.Continue();
-            node.Room = StoreRoom.NoDisk;
+            node.Resume();
+            node.DiskSpace = DiskSpaceStatus.NoDisk;
             if (!node.IsUp)
                 Restart(node);
         }
-        _world.Network.ReleaseHeld();
-        foreach (var place in _world.Places)
+        _simulation.Network.ReleaseBuffered();
+        foreach (var endpoint in _simulation.Endpoints)
         {
-            var well = place.IsUp && (place.Id >= _world.Members || (healthy >> place.Id & 1) != 0);
-            _world.Workload.Healthy[place.Id] = well;
-            if (well)
-                _world.Greet(place);
-            if (well && place is SimNode node)
-                node.SetFull(0);
+            var isHealthy = endpoint.IsUp && (endpoint.Id >= _simulation.NodeCount || (healthy >> endpoint.Id & 1) != 0);
+            _simulation.Workload.Healthy[endpoint.Id] = isHealthy;
+            if (isHealthy)
+                _simulation.ExchangeHeartbeats(endpoint);
+            if (isHealthy && endpoint is SimNode node)
+                node.SetFullDiskMembers(0);
         }
-        AskForMore();
+        ScheduleFinalOperations();
     }
 
-    private void Next()
+    private void ScheduleNextFault()
     {
-        if (_world.Options.FaultEvery == 0)
+        if (_simulation.Options.MeanFaultIntervalMs == 0)
             return;
-        _world.After(1 + _random.Next(2 * _world.Options.FaultEvery), new SimEvent(EventKind.Fault, 0, 0, null, -1));
+        _simulation.Schedule(1 + _random.Next(2 * _simulation.Options.MeanFaultIntervalMs), new SimEvent(EventKind.Fault, 0, 0, null, -1));
     }
 
-    private void Silence(uint members)
+    private void Disconnect(uint members)
     {
-        var places = _world.Places.Length;
-        for (var a = 0; a < places; a++)
+        var endpointCount = _simulation.Endpoints.Length;
+        for (var a = 0; a < endpointCount; a++)
         {
-            for (var b = 0; b < places; b++)
+            for (var b = 0; b < endpointCount; b++)
             {
-                var cut = IsOf(a) || IsOf(b);
-                _world.Network.Cut(a, b, cut);
+                var cut = IsDisconnected(a) || IsDisconnected(b);
+                _simulation.Network.Cut(a, b, cut);
             }
         }
-        foreach (var node in _world.Nodes)
+        foreach (var node in _simulation.Nodes)
         {
-            if (IsOf(node.Id) && node.IsUp && _random.OneIn(2))
-                CrashForGood(node);
+            if (IsDisconnected(node.Id) && node.IsUp && _random.OneIn(2))
+                CrashWithoutRestart(node);
         }
 
-        bool IsOf(int place) => place < _world.Members && (members >> place & 1) != 0;
+        bool IsDisconnected(int endpoint) => endpoint < _simulation.NodeCount && (members >> endpoint & 1) != 0;
     }
 
-    private void AskForMore()
+    private void ScheduleFinalOperations()
     {
         // Members in different epochs cannot form a quorum together, so the final operations are delayed until lagging members
         // have received the latest configuration.
-        var isBehind = _world.Nodes.Where(n => n.IsUp).DistinctBy(n => n.Configuration.Epoch).Count() > 1;
-        var begin = isBehind ? 2 * _world.Options.DetectAfter + 500 : 0;
-        for (var key = 0; key < _world.Keys.Length; key++)
+        var isBehind = _simulation.Nodes.Where(n => n.IsUp).DistinctBy(n => n.Configuration.Epoch).Count() > 1;
+        var startDelayMs = isBehind ? 2 * _simulation.Options.MeanDetectionDelayMs + 500 : 0;
+        for (var key = 0; key < _simulation.Keys.Length; key++)
         {
-            _world.Workload.AskLater(begin + _random.Next(400), AnyHealthy(), key, put: false);
+            _simulation.Workload.ScheduleFinalOperation(startDelayMs + _random.Next(400), PickHealthyEndpoint(), key, put: false);
         }
-        if (!_world.Options.AsksEveryNode)
+        if (!_simulation.Options.VerifiesEveryEndpoint)
             return;
         // These operations start after shard ownership has stabilized. The first put may legitimately return "unknown", because
         // that put may be how an old owner learns that it was deposed, and a restarted gateway knows no version that is certainly
         // older than its write.
         var delay = 3000;
-        foreach (var place in _world.Places)
+        foreach (var endpoint in _simulation.Endpoints)
         {
-            if (!_world.Workload.Healthy[place.Id])
+            if (!_simulation.Workload.Healthy[endpoint.Id])
                 continue;
-            var key = _random.Next(_world.Keys.Length);
-            _world.Workload.AskLater(delay += 300, place.Id, key, put: false);
-            _world.Workload.AskLater(delay += 300, place.Id, key, put: true, mustBeDone: false);
-            _world.Workload.AskLater(delay += 300, place.Id, key, put: true);
+            var key = _random.Next(_simulation.Keys.Length);
+            _simulation.Workload.ScheduleFinalOperation(delay += 300, endpoint.Id, key, put: false);
+            _simulation.Workload.ScheduleFinalOperation(delay += 300, endpoint.Id, key, put: true, mustSucceed: false);
+            _simulation.Workload.ScheduleFinalOperation(delay += 300, endpoint.Id, key, put: true);
         }
     }
 
-    private int AnyHealthy()
+    private int PickHealthyEndpoint()
     {
         while (true)
         {
-            var place = _random.Next(_world.Places.Length);
-            if (_world.Workload.Healthy[place])
-                return place;
+            var endpoint = _random.Next(_simulation.Endpoints.Length);
+            if (_simulation.Workload.Healthy[endpoint])
+                return endpoint;
         }
     }
 
     private void CutLinks()
     {
-        for (var many = 1 + _random.Next(5); many > 0; many--)
+        for (var remaining = 1 + _random.Next(5); remaining > 0; remaining--)
         {
-            _world.Network.Cut(_random.Next(_world.Places.Length), _random.Next(_world.Places.Length), true);
+            _simulation.Network.Cut(_random.Next(_simulation.Endpoints.Length), _random.Next(_simulation.Endpoints.Length), true);
         }
-        NoticeLinks();
+        ScheduleViewUpdates();
     }
 
     // Assigns every node and client to one of two to four random partitions, so that all partition shapes occur, including
@@ -232,130 +232,130 @@ internal sealed class FaultInjector
     private void Partition()
     {
         var sides = 2 + _random.Next(3);
-        var side = new int[_world.Places.Length];
+        var side = new int[_simulation.Endpoints.Length];
         for (var i = 0; i < side.Length; i++)
             side[i] = _random.Next(sides);
         for (var a = 0; a < side.Length; a++)
         {
             for (var b = 0; b < side.Length; b++)
-                _world.Network.Cut(a, b, side[a] != side[b]);
+                _simulation.Network.Cut(a, b, side[a] != side[b]);
         }
-        _world.Network.ReleaseHeld();
-        NoticeLinks();
+        _simulation.Network.ReleaseBuffered();
+        ScheduleViewUpdates();
     }
 
     private void HealLinks()
     {
-        for (var a = 0; a < _world.Places.Length; a++)
+        for (var a = 0; a < _simulation.Endpoints.Length; a++)
         {
-            for (var b = 0; b < _world.Places.Length; b++)
-                _world.Network.Cut(a, b, false);
+            for (var b = 0; b < _simulation.Endpoints.Length; b++)
+                _simulation.Network.Cut(a, b, false);
         }
-        _world.Network.ReleaseHeld();
-        NoticeLinks();
+        _simulation.Network.ReleaseBuffered();
+        ScheduleViewUpdates();
     }
 
     /// <summary>
     /// Schedules a delayed update for every node or client whose view of reachability or disk space is out of date.
     /// </summary>
-    public void NoticeLinks()
+    public void ScheduleViewUpdates()
     {
-        foreach (var place in _world.Places)
+        foreach (var endpoint in _simulation.Endpoints)
         {
-            var knowsDisks = place is not SimNode node || node.Full == _world.FullDisks(node);
-            if (place.View == _world.TrueView(place.Id) && place.Suspected == 0 && knowsDisks)
+            var hasCurrentDiskView = endpoint is not SimNode node || node.FullDiskMembers == _simulation.GetFullDiskMembers(node);
+            if (endpoint.View == _simulation.GetActualView(endpoint.Id) && endpoint.Suspected == 0 && hasCurrentDiskView)
                 continue;
-            var delay = 1 + _random.Next(2 * _world.Options.DetectAfter);
-            _world.After(delay, new SimEvent(EventKind.NoticeLinks, place.Id, place.Id, null, -1));
+            var delay = 1 + _random.Next(2 * _simulation.Options.MeanDetectionDelayMs);
+            _simulation.Schedule(delay, new SimEvent(EventKind.UpdateView, endpoint.Id, endpoint.Id, null, -1));
         }
     }
 
-    private void Deceive(ISimPlace place)
+    private void InjectWrongView(ISimEndpoint endpoint)
     {
-        if (!place.IsUp)
+        if (!endpoint.IsUp)
             return;
-        var drawn = (uint)_random.Next(1 << _world.Members);
-        if (_world.Options.Suspects && _random.OneIn(2))
-            place.SetView(place.View, drawn);
+        var drawn = (uint)_random.Next(1 << _simulation.NodeCount);
+        if (_simulation.Options.InjectsSuspicions && _random.OneIn(2))
+            endpoint.SetView(endpoint.View, drawn);
         else
-            place.SetView(drawn);
-        _world.After(1 + _random.Next(500), new SimEvent(EventKind.NoticeLinks, place.Id, place.Id, null, -1));
+            endpoint.SetView(drawn);
+        _simulation.Schedule(1 + _random.Next(500), new SimEvent(EventKind.UpdateView, endpoint.Id, endpoint.Id, null, -1));
     }
 
     // Cuts off a node without its knowledge, while the other nodes detect the failure immediately. The node can then still act as
     // shard owner for the clients that reach it.
-    private void QuietCut(SimNode node)
+    private void CutUndetected(SimNode node)
     {
-        foreach (var other in _world.Nodes)
+        foreach (var other in _simulation.Nodes)
         {
             if (other == node)
                 continue;
-            _world.Network.Cut(node.Id, other.Id, true);
-            _world.Network.Cut(other.Id, node.Id, _random.OneIn(2));
-            if (other.IsUp && SimGroup.PlaceOf(other.Configuration, node.Id) is >= 0 and var place)
-                other.SetView(other.View & ~(1u << place));
+            _simulation.Network.Cut(node.Id, other.Id, true);
+            _simulation.Network.Cut(other.Id, node.Id, _random.OneIn(2));
+            if (other.IsUp && SimGroup.SlotOf(other.Configuration, node.Id) is >= 0 and var slot)
+                other.SetView(other.View & ~(1u << slot));
         }
-        _world.After(200 + _random.Next(800), new SimEvent(EventKind.NoticeLinks, node.Id, node.Id, null, -1));
+        _simulation.Schedule(200 + _random.Next(800), new SimEvent(EventKind.UpdateView, node.Id, node.Id, null, -1));
     }
 
     private void IsolateOwner()
     {
-        var owner = _world.Nodes.MaxBy(n => n.Coordinator?.Proposer.Owner(0).Ballot ?? Ballot.None)!;
-        foreach (var from in _world.Places)
+        var owner = _simulation.Nodes.MaxBy(n => n.Coordinator?.Proposer.GetOwner(0).Ballot ?? Ballot.None)!;
+        foreach (var from in _simulation.Endpoints)
         {
-            foreach (var to in _world.Places)
-                _world.Network.Cut(from.Id, to.Id, from == owner || to == owner);
+            foreach (var to in _simulation.Endpoints)
+                _simulation.Network.Cut(from.Id, to.Id, from == owner || to == owner);
         }
-        foreach (var other in _world.Places.Where(p => p != owner))
-            _world.Greet(other);
+        foreach (var other in _simulation.Endpoints.Where(p => p != owner))
+            _simulation.ExchangeHeartbeats(other);
     }
 
-    private void SlowSomebody()
+    private void SlowDownRandomLinks()
     {
-        _world.Network.SlowTo = _random.Next(-1, _world.Members);
-        _world.Network.SlowFrom = _random.Next(-1, _world.Members);
+        _simulation.Network.SlowTo = _random.Next(-1, _simulation.NodeCount);
+        _simulation.Network.SlowFrom = _random.Next(-1, _simulation.NodeCount);
     }
 
     private void Crash(SimNode node)
     {
         if (!node.IsUp)
             return;
-        CrashForGood(node);
-        ComeBack(node);
+        CrashWithoutRestart(node);
+        ScheduleRestart(node);
     }
 
-    private void CrashForGood(SimNode node)
+    private void CrashWithoutRestart(SimNode node)
     {
         node.Crash();
-        _world.Workload.Forget(node.Id);
-        NoticeLinks();
+        _simulation.Workload.OnEndpointCrashed(node.Id);
+        ScheduleViewUpdates();
     }
 
     private void FillDisk(SimNode node)
     {
-        node.Room = node.Room.IsFull ? StoreRoom.NoDisk : new StoreRoom(true, IsExhausted: _random.OneIn(3), 0);
+        node.DiskSpace = node.DiskSpace.IsFull ? DiskSpaceStatus.NoDisk : new DiskSpaceStatus(true, IsExhausted: _random.OneIn(3), 0);
         if (node.IsUp)
-            node.SetFull(_world.FullDisks(node));
-        NoticeLinks();
+            node.SetFullDiskMembers(_simulation.GetFullDiskMembers(node));
+        ScheduleViewUpdates();
     }
 
-    private void DamageStore(SimNode node)
+    private void CorruptStore(SimNode node)
     {
         if (!node.IsUp || !OthersAreQuorum(node))
             return;
         node.LoseStore();
-        NoticeLinks();
+        ScheduleViewUpdates();
     }
 
-    private bool OthersAreQuorum(SimNode node) => _world.Group.IsQuorum(n => n != node);
+    private bool OthersAreQuorum(SimNode node) => _simulation.Group.IsQuorum(n => n != node);
 
     // Simulates an operator who requests a membership change at the given node. The request is rejected if another change is in
     // progress.
-    private void Order(SimNode node)
+    private void RequestReconfiguration(SimNode node)
     {
         if (node.IsUp)
-            node.Order(record =>
-                record.Goal is null && Draw(record.Configuration) is { } goal
+            node.RequestReconfiguration(record =>
+                record.Goal is null && GenerateConfiguration(record.Configuration) is { } goal
                     ? record with
                     {
                         Goal = goal,
@@ -365,52 +365,52 @@ internal sealed class FaultInjector
             );
     }
 
-    private Configuration? Draw(Configuration now)
+    private Configuration? GenerateConfiguration(Configuration current)
     {
-        var places = Math.Min(now.Members.Count + 1, Votes.MaxMembers);
-        var members = Enumerable.Range(0, places).Select(i => i < now.Members.Count ? now.Members[i] : Member.Nobody).ToArray();
-        var votes = Enumerable.Range(0, places).Select(i => now.Votes[i]).ToArray();
-        int[] taken = [.. Enumerable.Range(0, places).Where(i => members[i] != Member.Nobody)];
-        int[] free = [.. Enumerable.Range(0, places).Where(i => members[i] == Member.Nobody)];
-        var newcomers = _world.Nodes.Where(n => SimGroup.PlaceOf(now, n.Id) < 0).ToArray();
-        var place = _random.Pick(taken);
+        var slotCount = Math.Min(current.Members.Count + 1, Votes.MaxMembers);
+        var members = Enumerable.Range(0, slotCount).Select(i => i < current.Members.Count ? current.Members[i] : Member.Vacant).ToArray();
+        var votes = Enumerable.Range(0, slotCount).Select(i => current.Votes[i]).ToArray();
+        int[] occupiedSlots = [.. Enumerable.Range(0, slotCount).Where(i => members[i] != Member.Vacant)];
+        int[] freeSlots = [.. Enumerable.Range(0, slotCount).Where(i => members[i] == Member.Vacant)];
+        var spareNodes = _simulation.Nodes.Where(n => SimGroup.SlotOf(current, n.Id) < 0).ToArray();
+        var slot = _random.Pick(occupiedSlots);
         switch (_random.Next(4))
         {
             case 0: // Swap the votes of two members, which can move the master role.
-                var other = _random.Pick(taken);
-                (votes[place], votes[other]) = (votes[other], votes[place]);
+                var other = _random.Pick(occupiedSlots);
+                (votes[slot], votes[other]) = (votes[other], votes[slot]);
                 break;
-            case 1 when newcomers.Length > 0:
-                members[place] = SimGroup.MachineOf(_random.Pick(newcomers).Id);
+            case 1 when spareNodes.Length > 0:
+                members[slot] = SimGroup.CreateMember(_random.Pick(spareNodes).Id);
                 break;
-            case 2 when newcomers.Length > 0 && free.Length > 0:
-                members[free[0]] = SimGroup.MachineOf(_random.Pick(newcomers).Id);
-                votes[free[0]] = _random.Next(2);
+            case 2 when spareNodes.Length > 0 && freeSlots.Length > 0:
+                members[freeSlots[0]] = SimGroup.CreateMember(_random.Pick(spareNodes).Id);
+                votes[freeSlots[0]] = _random.Next(2);
                 break;
-            case 3 when taken.Length > 3:
-                (members[place], votes[place]) = (Member.Nobody, 0);
+            case 3 when occupiedSlots.Length > 3:
+                (members[slot], votes[slot]) = (Member.Vacant, 0);
                 break;
             default:
                 return null;
         }
-        return votes.Sum() > 0 ? now.With(members, votes, now.Epoch) : null;
+        return votes.Sum() > 0 ? current.With(members, votes, current.Epoch) : null;
     }
 
-    private void LoseMemory(SimNode node)
+    private void LoseState(SimNode node)
     {
         if (!OthersAreQuorum(node))
             return;
         var wasUp = node.IsUp;
-        node.LoseMemory();
-        _world.Workload.Forget(node.Id);
-        NoticeLinks();
+        node.LoseState();
+        _simulation.Workload.OnEndpointCrashed(node.Id);
+        ScheduleViewUpdates();
         if (wasUp)
-            ComeBack(node);
+            ScheduleRestart(node);
     }
 
-    private void ComeBack(SimNode node) =>
-        _world.After(
+    private void ScheduleRestart(SimNode node) =>
+        _simulation.Schedule(
             _random.Next(_random.OneIn(3) ? 1000 : 50),
-            new SimEvent(EventKind.Restart, node.Id, node.Id, null, node.Life)
+            new SimEvent(EventKind.Restart, node.Id, node.Id, null, node.Incarnation)
         );
 }

@@ -10,29 +10,29 @@ internal static class InstantRecovery
     /// </summary>
     public static void Run(SimNode node, IReadOnlyList<SimNode> others, IEnumerable<Key> keys, Rules rules)
     {
-        var life = others.Max(n => n.Store.Lives[node.Id]) + 1;
+        var incarnation = others.Max(n => n.Store.CrashVector[node.Id]) + 1;
         foreach (var other in others)
         {
-            other.Store.Lives = other.Store.Lives.Raised(node.Id, life);
-            other.SyncAtOnce();
+            other.Store.CrashVector = other.Store.CrashVector.WithIncarnation(node.Id, incarnation);
+            other.SyncImmediately();
         }
-        var lives = node.Store.Lives.Raised(node.Id, life);
+        var crashVector = node.Store.CrashVector.WithIncarnation(node.Id, incarnation);
         foreach (var other in others)
-            lives = lives.Merged(other.Store.Lives);
-        node.Store.Lives = lives;
+            crashVector = crashVector.Merge(other.Store.CrashVector);
+        node.Store.CrashVector = crashVector;
         for (var shard = 0; shard < node.Configuration.Shards; shard++)
         {
             var promised = others.Max(n => n.Store.GetPromised(shard));
             node.Store.RaisePromised(shard, promised);
             foreach (var other in others)
-                node.Store.RaiseDropped(shard, other.Store.GetDropped(shard));
+                node.Store.RaisePurgeWatermark(shard, other.Store.GetPurgeWatermark(shard));
         }
         foreach (var key in keys)
-            Take(node, rules, key, others);
-        node.HasMemoryAgain();
+            CopyRecord(node, rules, key, others);
+        node.MarkStateComplete();
     }
 
-    private static void Take(SimNode node, Rules rules, Key key, IReadOnlyList<SimNode> others)
+    private static void CopyRecord(SimNode node, Rules rules, Key key, IReadOnlyList<SimNode> others)
     {
         var shard = key.Shard(node.Configuration.Shards);
         var newest = Record.None;
@@ -42,12 +42,12 @@ internal static class InstantRecovery
             if (record.Version > newest.Version)
                 newest = record;
         }
-        if (!newest.Held)
+        if (!newest.Exists)
             return;
-        var holders = others.Where(n => n.Store.Get(shard, key) is { Heard: false } s && s.Record.Version == newest.Version);
-        if (rules.HearingPromises)
+        var acceptedBy = others.Where(n => n.Store.Get(shard, key) is { IsUnaccepted: false } s && s.Record.Version == newest.Version);
+        if (rules.PromisesOnCopy)
             node.Store.RaisePromised(shard, newest.Version.Ballot);
-        var heard = !node.Configuration.Votes.IsQuorum(holders.Aggregate(0u, (mask, n) => mask | 1u << n.Id));
-        node.Store.Replace(shard, key, node.Store.GetFacts(shard, key), new StoredRecord(newest, heard));
+        var isUnaccepted = !node.Configuration.Votes.IsQuorum(acceptedBy.Aggregate(0u, (mask, n) => mask | 1u << n.Id));
+        node.Store.Replace(shard, key, node.Store.GetMetadata(shard, key), new StoredRecord(newest, isUnaccepted));
     }
 }

@@ -13,9 +13,9 @@ internal sealed class Script
     public const int ClockSkew = 1000;
     private const ulong ClientNumber = 0xC11E47;
 
-    private readonly List<Packet> _net = [];
-    private readonly Dictionary<RequestId, (Asked Asked, Request Request, int Node)> _requests = [];
-    private readonly List<Asked> _asked = [];
+    private readonly List<Packet> _pendingPackets = [];
+    private readonly Dictionary<RequestId, (ClientOperation Operation, Request Request, int Node)> _requests = [];
+    private readonly List<ClientOperation> _operations = [];
     private ulong _serial;
     private long _time;
 
@@ -25,16 +25,16 @@ internal sealed class Script
         {
             Keys = 2,
             Clients = 1,
-            ClockSkew = ClockSkew,
-            CompareEvery = 100,
+            MaxClockSkewMs = ClockSkew,
+            AntiEntropyIntervalMs = 100,
             Proposer = new(1000, 1000, 100, 100, 20, 0, 0),
         };
-        World = new Simulation(1, options, rules);
-        World.Network.Manual = _net;
-        World.Places[Client] = new ScriptClient(this);
+        Simulation = new Simulation(1, options, rules);
+        Simulation.Network.ScriptedPackets = _pendingPackets;
+        Simulation.Endpoints[Client] = new ScriptClient(this);
     }
 
-    public Simulation World { get; }
+    public Simulation Simulation { get; }
 
     /// <summary>Gets the log of submitted requests and delivered packets, one line per event.</summary>
     public List<string> Log { get; } = [];
@@ -45,67 +45,67 @@ internal sealed class Script
     /// <summary>Gets the ballot in the most recent response that the script received.</summary>
     public Ballot LastBallot { get; private set; }
 
-    public Store At(int node) => new(World.Nodes[node]);
+    public NodeHandle At(int node) => new(Simulation.Nodes[node]);
 
     /// <summary>
     /// Sends the first attempt of an operation to a coordinator, which executes it under its current ballot or acquires a new
     /// ballot.
     /// </summary>
-    public Asked Call(int node, Operation operation, int key = 0) => Ask(node, operation, key, RequestMode.MustOwn);
+    public ClientOperation Call(int node, Operation operation, int key = 0) => Submit(node, operation, key, RequestMode.MustOwn);
 
     /// <summary>Sends a get that the coordinator serves with a quorum read.</summary>
-    public Asked Read(int node, int key = 0) => Ask(node, Operation.Get, key, RequestMode.Any);
+    public ClientOperation Read(int node, int key = 0) => Submit(node, Operation.Get, key, RequestMode.Any);
 
     /// <summary>Sends the first attempt of an operation with an explicit ballot and floor.</summary>
-    public Asked CallNaming(int node, Operation operation, Ballot named, EntryVersion floor, int key = 0) =>
-        Ask(node, operation, key, RequestMode.MustOwn, named, floor);
+    public ClientOperation CallWithBallot(int node, Operation operation, Ballot firstAttemptBallot, EntryVersion floor, int key = 0) =>
+        Submit(node, operation, key, RequestMode.MustOwn, firstAttemptBallot, floor);
 
     /// <summary>
-    /// Starts an operation whose first attempt is delayed in the network. Call <see cref="Arrives"/> to deliver an attempt.
+    /// Starts an operation whose first attempt is delayed in the network. Call <see cref="DeliverAttempt"/> to deliver an attempt.
     /// </summary>
-    public Asked CallLate(Operation operation, int key = 0) => New(Client, operation, key);
+    public ClientOperation StartDelayedCall(Operation operation, int key = 0) => CreateOperation(Client, operation, key);
 
     /// <summary>Delivers one attempt of an operation to a coordinator.</summary>
-    /// <param name="asked">The operation to which the attempt belongs.</param>
+    /// <param name="clientOperation">The operation to which the attempt belongs.</param>
     /// <param name="node">The index of the node whose coordinator receives the attempt.</param>
     /// <param name="attempt">The one-based attempt number.</param>
-    /// <param name="named">The ballot that the operation's first attempt specifies.</param>
-    /// <param name="order">The sequence number of the gateway's request batch, or null to use the next number.</param>
+    /// <param name="firstAttemptBallot">The ballot that the operation's first attempt specifies.</param>
+    /// <param name="serial">The sequence number of the gateway's request batch, or null to use the next number.</param>
     /// <param name="gateway">
     /// The ID of a gateway that forwarded the attempt, or null if the script's gateway sends it directly.
     /// </param>
-    public void Arrives(Asked asked, int node, int attempt, Ballot named, ulong? order = null, ulong? gateway = null)
+    public void DeliverAttempt(ClientOperation clientOperation, int node, int attempt, Ballot firstAttemptBallot, ulong? serial = null, ulong? gateway = null)
     {
-        var mode = RequestMode.MustOwn | (gateway is null ? RequestMode.Any : RequestMode.Strictly);
-        var floor = attempt == 1 || !_requests.TryGetValue(Id(asked), out var known) ? EntryVersion.None : known.Request.Floor;
-        var request = new Request(Id(asked), asked.Key, asked.Operation, attempt, named, floor, mode);
-        Send(asked, request, node, order, gateway);
+        var mode = RequestMode.MustOwn | (gateway is null ? RequestMode.Any : RequestMode.RequireHigherBallot);
+        var floor = attempt == 1 || !_requests.TryGetValue(Id(clientOperation), out var known) ? EntryVersion.None : known.Request.Floor;
+        var request = new Request(Id(clientOperation), clientOperation.Key, clientOperation.Operation, attempt, firstAttemptBallot, floor, mode);
+        Send(clientOperation, request, node, serial, gateway);
     }
 
     /// <summary>
     /// Reserves and returns the next batch sequence number of the script's gateway, so that a request can be delivered out of
     /// order later.
     /// </summary>
-    public ulong NextOrder() => ++_serial;
+    public ulong ReserveSerial() => ++_serial;
 
-    public void Deliver(Func<Packet, bool> which)
+    public void Deliver(Func<Packet, bool> predicate)
     {
         for (var guard = 0; guard < 1000; guard++)
         {
-            var i = _net.FindIndex(p => which(p));
+            var i = _pendingPackets.FindIndex(p => predicate(p));
             if (i < 0)
                 return;
-            var packet = _net[i];
-            _net.RemoveAt(i);
+            var packet = _pendingPackets[i];
+            _pendingPackets.RemoveAt(i);
             Deliver(packet);
         }
         throw new InvalidOperationException("The script delivered 1000 packets without becoming idle. The nodes may be in a message loop.");
     }
 
     /// <summary>Delivers the first matching packet twice.</summary>
-    public void DeliverTwice(Func<Packet, bool> which)
+    public void DeliverTwice(Func<Packet, bool> predicate)
     {
-        var packet = Take(which);
+        var packet = Take(predicate);
         Deliver(packet);
         Deliver(packet);
     }
@@ -114,10 +114,10 @@ internal sealed class Script
     /// Returns a coordinator's current ballot. The method sends a first attempt without a ballot, which the coordinator rejects
     /// with its own ballot.
     /// </summary>
-    public Ballot BallotOf(int node)
+    public Ballot GetBallot(int node)
     {
         var id = new RequestId(ClientNumber, ulong.MaxValue);
-        var request = new Request(id, World.Keys[^1], Operation.Delete(), 1, Ballot.None, EntryVersion.None, RequestMode.MustOwn);
+        var request = new Request(id, Simulation.Keys[^1], Operation.Delete(), 1, Ballot.None, EntryVersion.None, RequestMode.MustOwn);
         Deliver(node, new RequestBatch(ClientNumber, ++_serial, [request]));
         Deliver(p => p.To == Client);
         return LastBallot;
@@ -128,65 +128,65 @@ internal sealed class Script
     public void Deliver(Packet packet)
     {
         Log.Add(packet.ToString());
-        if (World.Places[packet.To].IsUp)
-            World.Places[packet.To].Deliver(packet.From, packet.Message, packet.Epoch);
+        if (Simulation.Endpoints[packet.To].IsUp)
+            Simulation.Endpoints[packet.To].Deliver(packet.From, packet.Message, packet.Epoch);
     }
 
     private void Deliver(int node, RequestBatch batch) =>
-        World.Nodes[node].Deliver(Client, batch, World.Nodes[node].Configuration.Epoch);
+        Simulation.Nodes[node].Deliver(Client, batch, Simulation.Nodes[node].Configuration.Epoch);
 
     /// <summary>
     /// Removes the first matching packet from the network and returns it, so that the script can deliver it later.
     /// </summary>
-    public Packet Take(Func<Packet, bool> which)
+    public Packet Take(Func<Packet, bool> predicate)
     {
-        var packet = _net.First(which);
-        _net.Remove(packet);
+        var packet = _pendingPackets.First(predicate);
+        _pendingPackets.Remove(packet);
         return packet;
     }
 
-    public IReadOnlyList<Packet> TakeAll(Func<Packet, bool> which)
+    public IReadOnlyList<Packet> TakeAll(Func<Packet, bool> predicate)
     {
-        var taken = _net.Where(which).ToArray();
-        _net.RemoveAll(p => which(p));
+        var taken = _pendingPackets.Where(predicate).ToArray();
+        _pendingPackets.RemoveAll(p => predicate(p));
         return taken;
     }
 
-    public void Lose(Func<Packet, bool> which) => _net.RemoveAll(p => which(p));
+    public void Drop(Func<Packet, bool> predicate) => _pendingPackets.RemoveAll(p => predicate(p));
 
     /// <summary>
     /// Checks the recorded history for linearizability and returns the result. Call this method at the end of the script.
     /// </summary>
-    public SimResult Result() => SimResult.Of(World, _asked);
+    public SimResult GetResult() => SimResult.Evaluate(Simulation, _operations);
 
-    private Asked Ask(
+    private ClientOperation Submit(
         int node,
         Operation operation,
         int key,
         RequestMode mode,
-        Ballot named = default,
+        Ballot firstAttemptBallot = default,
         EntryVersion floor = default
     )
     {
-        var asked = New(node, operation, key);
-        Send(asked, new Request(Id(asked), asked.Key, operation, 1, named, floor, mode), node, null, null);
-        return asked;
+        var clientOperation = CreateOperation(node, operation, key);
+        Send(clientOperation, new Request(Id(clientOperation), clientOperation.Key, operation, 1, firstAttemptBallot, floor, mode), node, null, null);
+        return clientOperation;
     }
 
-    private Asked New(int place, Operation operation, int key)
+    private ClientOperation CreateOperation(int endpoint, Operation operation, int key)
     {
-        var asked = new Asked(_asked.Count, place, World.Keys[key], operation) { CalledAt = ++_time };
-        _asked.Add(asked);
-        return asked;
+        var clientOperation = new ClientOperation(_operations.Count, endpoint, Simulation.Keys[key], operation) { CalledAt = ++_time };
+        _operations.Add(clientOperation);
+        return clientOperation;
     }
 
-    private static RequestId Id(Asked asked) => new(ClientNumber, (ulong)asked.Number);
+    private static RequestId Id(ClientOperation clientOperation) => new(ClientNumber, (ulong)clientOperation.Number);
 
-    private void Send(Asked asked, Request request, int node, ulong? order, ulong? gateway)
+    private void Send(ClientOperation clientOperation, Request request, int node, ulong? serial, ulong? gateway)
     {
-        _requests[request.Id] = (asked, request, node);
-        Log.Add($"#{asked.Number} attempt {request.Attempt} at {node}: {PacketText.Text(asked.Operation)}");
-        var batch = new RequestBatch(gateway ?? ClientNumber, order ?? (gateway is null ? ++_serial : 1), [request]);
+        _requests[request.Id] = (clientOperation, request, node);
+        Log.Add($"#{clientOperation.Number} attempt {request.Attempt} at {node}: {PacketFormatter.Format(clientOperation.Operation)}");
+        var batch = new RequestBatch(gateway ?? ClientNumber, serial ?? (gateway is null ? ++_serial : 1), [request]);
         Deliver(node, batch);
         Deliver(p => p.To == Client);
     }
@@ -197,79 +197,79 @@ internal sealed class Script
         LastBallot = reply.Ballot;
         if (!_requests.TryGetValue(reply.Id, out var known))
             return;
-        var (asked, request, node) = known;
+        var (clientOperation, request, node) = known;
         if (Floor < reply.Chosen)
             Floor = reply.Chosen;
-        if (asked.HasReturned)
+        if (clientOperation.HasReturned)
             return;
-        if (reply.Status == ReplyStatus.OtherBallot && reply.Attempt == request.Attempt)
+        if (reply.Status == ReplyStatus.BallotMismatch && reply.Attempt == request.Attempt)
         {
-            Send(asked, request with { Named = reply.Ballot }, node, null, null);
+            Send(clientOperation, request with { FirstAttemptBallot = reply.Ballot }, node, null, null);
         }
         if (reply.Status != ReplyStatus.Done)
             return;
-        var isNo = reply.Outcome != Outcome.Applied && !asked.Operation.IsGet;
-        if (isNo && !World.Rules.TakesNo(reply, request.Attempt))
+        var isFailedCondition = reply.Outcome != Outcome.Applied && !clientOperation.Operation.IsGet;
+        if (isFailedCondition && !Simulation.Rules.IsFailedConditionFinal(reply, request.Attempt))
             return;
-        asked.ReturnedAt = ++_time;
-        asked.Result = new OperationResult(ResultKind.Done)
+        clientOperation.ReturnedAt = ++_time;
+        clientOperation.Result = new OperationResult(ResultKind.Done)
         {
             Outcome = reply.Outcome,
             Value = reply.Value,
             ValueKnown = reply.ValueKnown,
-            Version = reply.Visible,
+            Version = reply.VisibleVersion,
             Number = reply.Number,
         };
     }
 
     /// <summary>Gives a script access to one simulated node.</summary>
-    internal readonly record struct Store(SimNode Node)
+    internal readonly record struct NodeHandle(SimNode Node)
     {
         public Ballot Promised => Node.Store.GetPromised(0);
 
         /// <summary>Makes the node's coordinator observe a ballot, so that the next ballot it acquires is higher.</summary>
-        public void Saw(Ballot ballot) => Node.Coordinator!.Proposer.Saw(0, ballot);
+        public void ObserveBallot(Ballot ballot) => Node.Coordinator!.Proposer.ObserveBallot(0, ballot);
 
         /// <summary>Sets the error of the node's wall clock, in milliseconds.</summary>
-        public void SetClock(long error) => Node.ClockError = error;
+        public void SetClockError(long errorMs) => Node.ClockErrorMs = errorMs;
 
         /// <summary>
         /// Installs a configuration on the node's replica. The coordinator also installs it, unless
         /// <paramref name="keepsCoordinator"/> is true.
         /// </summary>
-        public void Adopt(ConfigurationRecord record, bool keepsCoordinator)
+        public void InstallConfiguration(ConfigurationRecord record, bool keepsCoordinator)
         {
             Node.KeepsCoordinator = keepsCoordinator;
-            Node.Learn(record);
+            Node.InstallConfiguration(record);
         }
 
         /// <summary>Erases the node's state and restarts the node, which then starts the recovery protocol.</summary>
-        public void LoseMemory()
+        public void LoseState()
         {
-            Node.LoseMemory();
-            Node.Recovers = true;
+            Node.LoseState();
+            Node.RecoversLostState = true;
             Node.Start();
         }
 
         /// <summary>Erases the node's state and restores it immediately from the given nodes, without sending messages.</summary>
-        public void Forget(params SimNode[] from)
+        public void LoseStateAndRecoverFrom(params SimNode[] from)
         {
-            Node.LoseMemory();
+            Node.LoseState();
             Node.Start();
-            InstantRecovery.Run(Node, from, Node.World.Keys, Node.World.Rules);
+            InstantRecovery.Run(Node, from, Node.Simulation.Keys, Node.Simulation.Rules);
         }
     }
 
-    private sealed class ScriptClient(Script script) : ISimPlace
+    private sealed class ScriptClient(Script script) : ISimEndpoint
     {
         public int Id => Client;
-        public Configuration Configuration => script.World.Configuration;
+        public Configuration Configuration => script.Simulation.Configuration;
         public Gateway? Gateway => null;
         public bool IsUp => true;
         public uint View => 0;
 
         public uint Suspected => 0;
-        public int Life => 0;
+        public int Incarnation => 0;
 
         public void Deliver(int from, object message, uint epoch)
         {
@@ -289,16 +289,16 @@ internal sealed class Script
     }
 }
 
-internal static class Packets
+internal static class PacketFilters
 {
-    public static bool Asks(this Packet packet, ReplicaAsk ask) =>
-        packet.Message is ReplicaRequest request && request.Items.Any(i => i.Ask == ask);
+    public static bool IsRequest(this Packet packet, ReplicaOperation operation) =>
+        packet.Message is ReplicaRequest request && request.Items.Any(i => i.Operation == operation);
 
-    public static bool Answers(this Packet packet) => packet.Message is ReplicaAnswer;
+    public static bool IsResponse(this Packet packet) => packet.Message is ReplicaResponse;
 
-    public static bool Recovers(this Packet packet) =>
-        packet.Message is LifeQuestion or LifeAnswer or LifeAnnouncement or LifeNoted or StateQuestion or StateChunk;
+    public static bool IsRecoveryMessage(this Packet packet) =>
+        packet.Message is IncarnationRequest or IncarnationResponse or RegisterIncarnation or RegisterIncarnationAck or StateTransferRequest or StateChunk;
 
-    public static bool Between(this Packet packet, params ReadOnlySpan<int> nodes) =>
+    public static bool IsBetween(this Packet packet, params ReadOnlySpan<int> nodes) =>
         nodes.Contains(packet.From) && nodes.Contains(packet.To);
 }

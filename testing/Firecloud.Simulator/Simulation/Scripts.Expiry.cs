@@ -6,11 +6,11 @@ namespace Firecloud.Simulator.Simulation;
 internal static partial class Scripts
 {
     // Node 1 reports a value as expired long before its expiration time, as if the node's clock were far ahead.
-    private static void ReportOfAFastClock(Script s)
+    private static void ExpirationReportFromFastClock(Script s)
     {
         s.Call(3, PutUntil(101, 5 * Script.ClockSkew));
         s.DeliverAll();
-        s.World.Nodes[3].Deliver(1, new RefreshRequest(1, [], []) { Expired = [s.World.Keys[0]] }, 1);
+        s.Simulation.Nodes[3].Deliver(1, new RefreshRequest(1, [], []) { Expired = [s.Simulation.Keys[0]] }, 1);
         s.DeliverAll();
         s.Call(3, Operation.Get);
         s.DeliverAll();
@@ -18,35 +18,35 @@ internal static partial class Scripts
 
     // The second attempt of a compare-and-set fails because a value exists. That value then expires, and the third attempt must
     // not report the failure with an absent value.
-    private static void NoBeforeAnExpiry(Script s)
+    private static void FailedConditionBeforeExpiration(Script s)
     {
         s.Call(3, PutUntil(101, Script.ClockSkew / 2));
         s.DeliverAll();
-        var swap = s.CallLate(Operation.CompareAndSet((byte[]?)null, Text(202)));
-        s.Arrives(swap, 3, attempt: 2, s.At(3).Promised);
+        var compareAndSet = s.StartDelayedCall(Operation.CompareAndSet((byte[]?)null, ToBytes(202)));
+        s.DeliverAttempt(compareAndSet, 3, attempt: 2, s.At(3).Promised);
         s.Deliver(p => p.To != Script.Client);
-        s.Lose(_ => true);
-        s.At(3).SetClock(Script.ClockSkew);
+        s.Drop(_ => true);
+        s.At(3).SetClockError(Script.ClockSkew);
         s.Call(3, Operation.Get);
         // Exclude node 0, because otherwise the tombstone would be purged together with the deduplication entry of the
         // compare-and-set.
         s.Deliver(p => p.To != 0);
-        s.Lose(_ => true);
-        s.Arrives(swap, 3, attempt: 3, s.At(3).Promised);
+        s.Drop(_ => true);
+        s.DeliverAttempt(compareAndSet, 3, attempt: 3, s.At(3).Promised);
         s.DeliverAll();
     }
 
     // Node 3 reports that a value has expired. Node 2 then becomes the owner, and by its slower clock the value has not expired
     // yet.
-    private static void OwnerWithASlowClockFollows(Script s)
+    private static void TakeoverByOwnerWithSlowClock(Script s)
     {
         s.Call(3, PutUntil(101, Script.ClockSkew / 2));
         s.DeliverAll();
-        s.At(3).SetClock(Script.ClockSkew);
+        s.At(3).SetClockError(Script.ClockSkew);
         s.Call(3, Operation.Get);
         s.DeliverAll();
-        s.At(2).SetClock(-Script.ClockSkew);
-        s.At(2).Saw(s.At(0).Promised);
+        s.At(2).SetClockError(-Script.ClockSkew);
+        s.At(2).ObserveBallot(s.At(0).Promised);
         s.Call(2, Operation.Get);
         s.DeliverAll();
     }
@@ -56,7 +56,7 @@ internal static partial class Scripts
     {
         s.Call(3, PutUntil(101, Script.ClockSkew / 2));
         s.DeliverAll();
-        s.At(0).SetClock(Script.ClockSkew);
+        s.At(0).SetClockError(Script.ClockSkew);
         s.Read(0);
         s.DeliverAll();
         s.Call(3, Operation.Get);
@@ -66,22 +66,22 @@ internal static partial class Scripts
     // The owner's wall clock jumps forward during a lease, and then a node whose clock is also ahead becomes the owner.
     private static void LeaseAndAFastClock(Script s)
     {
-        var lease = Exchange(101) with { ExpiresAt = Script.ClockSkew / 2, ExpiresFromNow = true, IsLease = true };
+        var lease = GetAndPut(101) with { ExpiresAt = Script.ClockSkew / 2, ExpiresFromNow = true, IsLease = true };
         s.Call(3, lease);
         s.DeliverAll();
-        s.At(3).SetClock(Script.ClockSkew);
+        s.At(3).SetClockError(Script.ClockSkew);
         s.Call(3, Operation.Get);
         s.DeliverAll();
-        s.At(2).SetClock(Script.ClockSkew);
-        s.At(2).Saw(s.At(0).Promised);
+        s.At(2).SetClockError(Script.ClockSkew);
+        s.At(2).ObserveBallot(s.At(0).Promised);
         s.Call(2, Operation.Get);
         s.DeliverAll();
     }
 
     // Creates a put whose value expires the given number of milliseconds after the start of the simulation.
     private static Operation PutUntil(int value, long afterMs) =>
-        Exchange(value) with
+        GetAndPut(value) with
         {
-            ExpiresAt = Simulation.WallAtStart + afterMs,
+            ExpiresAt = Simulation.StartWallMs + afterMs,
         };
 }

@@ -11,62 +11,62 @@ internal static partial class Scripts
     // write is lost.
     private static void GetOfAWriteInFlight(Script s)
     {
-        s.Call(3, Exchange(101));
+        s.Call(3, GetAndPut(101));
         s.DeliverAll();
         s.Call(3, Put(202));
-        s.Lose(p => p.To != 3);
+        s.Drop(p => p.To != 3);
         s.Call(3, Operation.Get);
-        s.Deliver(p => p.Asks(ReplicaAsk.Confirm) || (p.Answers() && p.To == 3) || p.To == 4);
-        TakeOver(s, 2, by: Exchange(303), at: [0, 1, 2]);
+        s.Deliver(p => p.IsRequest(ReplicaOperation.Confirm) || (p.IsResponse() && p.To == 3) || p.To == 4);
+        TakeOver(s, 2, operation: GetAndPut(303), nodes: [0, 1, 2]);
         s.Read(0);
         s.DeliverAll();
     }
 
     // A put and a compare-and-set reach only one replica. The retry of the compare-and-set does not see them and fails, but the
     // next owner does see them.
-    private static void NoThatIsWrittenNowhere(Script s)
+    private static void FailedConditionOnRetry(Script s)
     {
-        s.Call(3, Exchange(101));
+        s.Call(3, GetAndPut(101));
         s.DeliverAll();
         var ballot = s.At(3).Promised;
         s.Call(3, Put(200));
-        var swap = s.CallNaming(3, Operation.CompareAndSet(Text(200), Text(300)), ballot, EntryVersion.None);
-        s.Deliver(p => p.Between(3));
-        s.Lose(_ => true);
-        s.At(2).Saw(ballot);
-        s.Arrives(swap, 2, attempt: 2, ballot);
-        s.Deliver(p => p.Between(0, 1, 2) || p.To == 4);
-        s.Lose(_ => true);
-        s.At(1).Saw(s.At(0).Promised);
+        var compareAndSet = s.CallWithBallot(3, Operation.CompareAndSet(ToBytes(200), ToBytes(300)), ballot, EntryVersion.None);
+        s.Deliver(p => p.IsBetween(3));
+        s.Drop(_ => true);
+        s.At(2).ObserveBallot(ballot);
+        s.DeliverAttempt(compareAndSet, 2, attempt: 2, ballot);
+        s.Deliver(p => p.IsBetween(0, 1, 2) || p.To == 4);
+        s.Drop(_ => true);
+        s.At(1).ObserveBallot(s.At(0).Promised);
         s.Call(1, Operation.Get);
-        s.Deliver(p => p.Between(1, 2, 3) || p.To == 4);
+        s.Deliver(p => p.IsBetween(1, 2, 3) || p.To == 4);
     }
 
     // The response of node 3's local replica is delivered twice, as if the duplicate had arrived over another link.
-    private static void AnswerThatComesTwice(Script s)
+    private static void DuplicateResponse(Script s)
     {
-        s.Call(3, Exchange(101));
+        s.Call(3, GetAndPut(101));
         s.DeliverAll();
         s.Call(3, Put(202));
-        s.Deliver(p => p.Asks(ReplicaAsk.Accept) && p.To == 3);
-        s.DeliverTwice(p => p.Answers());
+        s.Deliver(p => p.IsRequest(ReplicaOperation.Accept) && p.To == 3);
+        s.DeliverTwice(p => p.IsResponse());
         s.Deliver(p => p.To == 4);
-        s.Lose(_ => true);
-        TakeOver(s, 2, by: Operation.Get, at: [0, 1, 2]);
+        s.Drop(_ => true);
+        TakeOver(s, 2, operation: Operation.Get, nodes: [0, 1, 2]);
     }
 
     // A duplicate request arrives after its entry has been evicted from the key's deduplication list.
-    private static void RequestThatComesTwice(Script s)
+    private static void DuplicateRequest(Script s)
     {
         s.Call(3, Put(101));
         s.DeliverAll();
         var ballot = s.At(3).Promised;
-        var put = s.CallLate(Put(202));
-        var order = s.NextOrder();
-        s.Arrives(put, 3, attempt: 1, ballot, order, AnotherGateway);
+        var put = s.StartDelayedCall(Put(202));
+        var serial = s.ReserveSerial();
+        s.DeliverAttempt(put, 3, attempt: 1, ballot, serial, AnotherGateway);
         s.DeliverAll();
-        WritesOfOthers(s);
-        s.Arrives(put, 3, attempt: 1, ballot, order, AnotherGateway);
+        OverflowDedupList(s);
+        s.DeliverAttempt(put, 3, attempt: 1, ballot, serial, AnotherGateway);
         s.DeliverAll();
         s.Read(0);
         s.DeliverAll();
@@ -75,15 +75,15 @@ internal static partial class Scripts
     // The first attempt of a put is delayed and arrives after the retry.
     private static void RequestOvertaken(Script s)
     {
-        s.Call(3, Exchange(101)); // Avoid a blind put here, because it would make the result of the retry unknown.
+        s.Call(3, GetAndPut(101)); // Avoid a blind put here, because it would make the result of the retry unknown.
         s.DeliverAll();
         var ballot = s.At(3).Promised;
-        var put = s.CallLate(Put(202));
-        var order = s.NextOrder();
-        s.Arrives(put, 3, attempt: 2, ballot);
+        var put = s.StartDelayedCall(Put(202));
+        var serial = s.ReserveSerial();
+        s.DeliverAttempt(put, 3, attempt: 2, ballot);
         s.DeliverAll();
-        WritesOfOthers(s);
-        s.Arrives(put, 3, attempt: 1, ballot, order);
+        OverflowDedupList(s);
+        s.DeliverAttempt(put, 3, attempt: 1, ballot, serial);
         s.DeliverAll();
         s.Read(0);
         s.DeliverAll();
@@ -91,21 +91,21 @@ internal static partial class Scripts
 
     // The first attempt of a put arrives after the retry, and after so many other gateways have connected that the coordinator
     // has evicted this gateway's sequence number.
-    private static void RequestOvertakenAndForgotten(Script s)
+    private static void RequestOvertakenAfterGatewayEviction(Script s)
     {
-        s.Call(3, Exchange(101));
+        s.Call(3, GetAndPut(101));
         s.DeliverAll();
         var ballot = s.At(3).Promised;
-        var put = s.CallLate(Put(202));
-        var order = s.NextOrder();
-        s.Arrives(put, 3, attempt: 2, ballot);
+        var put = s.StartDelayedCall(Put(202));
+        var serial = s.ReserveSerial();
+        s.DeliverAttempt(put, 3, attempt: 2, ballot);
         s.DeliverAll();
-        WritesOfOthers(s);
-        var get = s.CallLate(Operation.Get, key: 1);
-        for (var i = 0; i <= s.World.Options.MaxGateways; i++)
-            s.Arrives(get, 3, attempt: 1, ballot, gateway: AnotherGateway + (ulong)i);
+        OverflowDedupList(s);
+        var get = s.StartDelayedCall(Operation.Get, key: 1);
+        for (var i = 0; i <= s.Simulation.Options.MaxGateways; i++)
+            s.DeliverAttempt(get, 3, attempt: 1, ballot, gateway: AnotherGateway + (ulong)i);
         s.DeliverAll();
-        s.Arrives(put, 3, attempt: 1, ballot, order);
+        s.DeliverAttempt(put, 3, attempt: 1, ballot, serial);
         s.DeliverAll();
         s.Read(0);
         s.DeliverAll();
@@ -113,16 +113,16 @@ internal static partial class Scripts
 
     // The first attempt arrives after the retry. Different nodes forward the two attempts, so their sequence numbers do not
     // reveal the reordering.
-    private static void RequestPassedOn(Script s)
+    private static void ForwardedRequestOvertaken(Script s)
     {
-        s.Call(3, Exchange(101)); // Avoid a blind put here, because it would make the result of the retry unknown.
+        s.Call(3, GetAndPut(101)); // Avoid a blind put here, because it would make the result of the retry unknown.
         s.DeliverAll();
         var ballot = s.At(3).Promised;
-        var put = s.CallLate(Put(202));
-        s.Arrives(put, 3, attempt: 2, ballot, gateway: AnotherGateway + 1);
+        var put = s.StartDelayedCall(Put(202));
+        s.DeliverAttempt(put, 3, attempt: 2, ballot, gateway: AnotherGateway + 1);
         s.DeliverAll();
-        WritesOfOthers(s);
-        s.Arrives(put, 3, attempt: 1, ballot, gateway: AnotherGateway);
+        OverflowDedupList(s);
+        s.DeliverAttempt(put, 3, attempt: 1, ballot, gateway: AnotherGateway);
         s.DeliverAll();
         s.Read(0);
         s.DeliverAll();
@@ -133,34 +133,34 @@ internal static partial class Scripts
     private static void RetryUnderALowerBallot(Script s)
     {
         s.Call(3, Operation.Get, key: 1);
-        s.Lose(_ => true);
-        var ballot = s.BallotOf(3);
-        var put = s.CallLate(Put(202));
-        s.Arrives(put, 1, attempt: 2, ballot);
-        s.Deliver(p => p.Between(0, 1, 2) || p.To == 4);
+        s.Drop(_ => true);
+        var ballot = s.GetBallot(3);
+        var put = s.StartDelayedCall(Put(202));
+        s.DeliverAttempt(put, 1, attempt: 2, ballot);
+        s.Deliver(p => p.IsBetween(0, 1, 2) || p.To == 4);
         s.Call(1, Put(303));
-        s.Deliver(p => p.Between(0, 1, 2) || p.To == 4);
-        s.Lose(_ => true);
-        s.Arrives(put, 3, attempt: 1, ballot);
+        s.Deliver(p => p.IsBetween(0, 1, 2) || p.To == 4);
+        s.Drop(_ => true);
+        s.DeliverAttempt(put, 3, attempt: 1, ballot);
         s.DeliverAll();
         s.Read(0);
         s.DeliverAll();
     }
 
     // Performs enough writes to evict all earlier entries from the key's deduplication list.
-    private static void WritesOfOthers(Script s)
+    private static void OverflowDedupList(Script s)
     {
-        for (var i = 0; i <= Record.WritersKept; i++)
+        for (var i = 0; i <= Record.MaxRecentRequests; i++)
         {
             s.Call(3, Put(300 + i));
             s.DeliverAll();
         }
     }
 
-    private static void TakeOver(Script s, int node, Operation by, int[] at)
+    private static void TakeOver(Script s, int node, Operation operation, int[] nodes)
     {
-        s.At(node).Saw(s.At(0).Promised);
-        s.Call(node, by);
-        s.Deliver(p => p.Between(at) || p.To == 4);
+        s.At(node).ObserveBallot(s.At(0).Promised);
+        s.Call(node, operation);
+        s.Deliver(p => p.IsBetween(nodes) || p.To == 4);
     }
 }

@@ -14,62 +14,62 @@ internal static partial class Scripts
     public static IReadOnlyDictionary<string, Action<Script>> ByName { get; } =
         new Dictionary<string, Action<Script>>
         {
-            ["heardabove"] = HeardInAnExchange,
-            ["heardabove, an increment"] = HeardBeforeAnIncrement,
-            ["heardabove, in a recovery"] = HeardInARecovery,
-            ["newestcounted"] = ValueOfAnOutdatedAnswer,
-            ["nolives"] = Amnesia,
-            ["countheard"] = HeardInRecovery,
+            ["heardabove"] = RecordCopiedBeforePut,
+            ["heardabove, an increment"] = RecordCopiedBeforeIncrement,
+            ["heardabove, in a recovery"] = RecordRecoveredBeforePut,
+            ["newestcounted"] = ValueInStaleResponse,
+            ["nolives"] = PromiseLostWithState,
+            ["countheard"] = UnchosenWriteCopiedByRecovery,
             ["joinread"] = GetAtADeposedOwner,
             ["oldconfirm"] = GetJoinsAnOldConfirm,
             ["belowfloor"] = AttemptBelowItsFloor,
-            ["keepballot"] = BallotKept,
+            ["keepballot"] = BallotFromEarlierEpoch,
             ["nochosen"] = GetOfAWriteInFlight,
-            ["nofence"] = NoThatIsWrittenNowhere,
-            ["repeated"] = AnswerThatComesTwice,
-            ["repeatedrequests"] = RequestThatComesTwice,
+            ["nofence"] = FailedConditionOnRetry,
+            ["repeated"] = DuplicateResponse,
+            ["repeatedrequests"] = DuplicateRequest,
             ["reordered"] = RequestOvertaken,
-            ["forgottenorder"] = RequestOvertakenAndForgotten,
-            ["samepath"] = RequestPassedOn,
+            ["forgottenorder"] = RequestOvertakenAfterGatewayEviction,
+            ["samepath"] = ForwardedRequestOvertaken,
             ["lowretry"] = RetryUnderALowerBallot,
             ["blindanyballot"] = AttemptUnderAnotherBallot,
-            ["noregister"] = LifeNotNoted,
+            ["noregister"] = PromiseLostInRecoveryProtocol,
             ["droppedfirst"] = LatePutAfterRecovery,
-            ["nodropped"] = LatePutAfterDrop,
+            ["nodropped"] = LatePutAfterPurge,
             ["exchangefree"] = LateRepair,
-            ["rewriteold"] = TwoTooOld,
-            ["rewriteold, both decided"] = TwoTooOldThatAreDecided,
-            ["believedreport"] = ReportOfAFastClock,
-            ["expiredno"] = NoBeforeAnExpiry,
-            ["toldexpired"] = OwnerWithASlowClockFollows,
+            ["rewriteold"] = TwoWritesBelowPurgeWatermark,
+            ["rewriteold, both decided"] = TwoChosenWritesBelowPurgeWatermark,
+            ["believedreport"] = ExpirationReportFromFastClock,
+            ["expiredno"] = FailedConditionBeforeExpiration,
+            ["toldexpired"] = TakeoverByOwnerWithSlowClock,
             ["leasebyclock"] = LeaseAndAFastClock,
             ["readerexpires"] = ReaderWithAFastClock,
         };
 
     /// <summary>Returns the name of the mutant that a script detects.</summary>
-    public static string TrapOf(string name) => name.Split(',')[0];
+    public static string GetMutantName(string name) => name.Split(',')[0];
 
-    public static SimResult Play(string name, Rules rules)
+    public static SimResult Run(string name, Rules rules)
     {
         var script = new Script(rules);
         ByName[name](script);
-        return script.Result() with { Why = string.Join('\n', script.Log) };
+        return script.GetResult() with { Reason = string.Join('\n', script.Log) };
     }
 
     // Node 1 promises node 2's ballot and then loses its state, before the master's response completes the quorum for node 2.
-    private static void Amnesia(Script s)
+    private static void PromiseLostWithState(Script s)
     {
-        s.Call(3, Exchange(101)); // Node 3 becomes the owner, and all replicas store 101.
+        s.Call(3, GetAndPut(101)); // Node 3 becomes the owner, and all replicas store 101.
         s.DeliverAll();
-        s.At(2).Saw(s.At(0).Promised);
-        s.Call(2, Exchange(202)); // Node 2 sends a Prepare that only node 1 receives.
-        s.Deliver(p => (p.Asks(ReplicaAsk.Lookup) && p.To == 1) || (p.Answers() && p.From == 1));
-        s.At(1).Forget(s.World.Nodes[0], s.World.Nodes[2], s.World.Nodes[3]);
-        s.Call(3, Exchange(303)); // The old owner writes to nodes 1, 2 and 3.
-        s.Deliver(p => (p.Asks(ReplicaAsk.Accept) && p.From == 3 && p.To != 0) || (p.Answers() && p.To == 3) || p.To == 4);
+        s.At(2).ObserveBallot(s.At(0).Promised);
+        s.Call(2, GetAndPut(202)); // Node 2 sends a Prepare that only node 1 receives.
+        s.Deliver(p => (p.IsRequest(ReplicaOperation.Prepare) && p.To == 1) || (p.IsResponse() && p.From == 1));
+        s.At(1).LoseStateAndRecoverFrom(s.Simulation.Nodes[0], s.Simulation.Nodes[2], s.Simulation.Nodes[3]);
+        s.Call(3, GetAndPut(303)); // The old owner writes to nodes 1, 2 and 3.
+        s.Deliver(p => (p.IsRequest(ReplicaOperation.Accept) && p.From == 3 && p.To != 0) || (p.IsResponse() && p.To == 3) || p.To == 4);
         // The master now receives node 2's Prepare.
-        s.Deliver(p => p.Between(0, 2) && (p.Asks(ReplicaAsk.Lookup) || p.Answers()));
-        s.Deliver(p => p.Between(0, 1, 2) && (p.Asks(ReplicaAsk.Accept) || p.Answers()));
+        s.Deliver(p => p.IsBetween(0, 2) && (p.IsRequest(ReplicaOperation.Prepare) || p.IsResponse()));
+        s.Deliver(p => p.IsBetween(0, 1, 2) && (p.IsRequest(ReplicaOperation.Accept) || p.IsResponse()));
         s.DeliverAll();
         s.Read(0);
         s.DeliverAll();
@@ -77,20 +77,20 @@ internal static partial class Scripts
 
     // Only the master stores an unfinished write, which a newer owner's Prepare at nodes 1, 2 and 3 did not see. Node 1 loses its
     // state and recovers that write from the master. A quorum now stores the write, although the write is not chosen.
-    private static void HeardInRecovery(Script s)
+    private static void UnchosenWriteCopiedByRecovery(Script s)
     {
-        s.Call(3, Exchange(101));
+        s.Call(3, GetAndPut(101));
         s.DeliverAll();
-        s.At(2).Saw(s.At(0).Promised);
+        s.At(2).ObserveBallot(s.At(0).Promised);
         s.Call(3, Put(202)); // This put reaches only the master.
-        s.Deliver(p => p.Asks(ReplicaAsk.Accept) && p.To == 0);
-        s.Lose(p => p.Asks(ReplicaAsk.Accept) || p.Answers());
-        s.Call(2, Exchange(303)); // A newer owner sends a Prepare to nodes 1, 2 and 3.
-        s.Deliver(p => (p.Asks(ReplicaAsk.Lookup) && p.To != 0) || p.Answers());
-        s.At(1).Forget(s.World.Nodes[0], s.World.Nodes[2]);
+        s.Deliver(p => p.IsRequest(ReplicaOperation.Accept) && p.To == 0);
+        s.Drop(p => p.IsRequest(ReplicaOperation.Accept) || p.IsResponse());
+        s.Call(2, GetAndPut(303)); // A newer owner sends a Prepare to nodes 1, 2 and 3.
+        s.Deliver(p => (p.IsRequest(ReplicaOperation.Prepare) && p.To != 0) || p.IsResponse());
+        s.At(1).LoseStateAndRecoverFrom(s.Simulation.Nodes[0], s.Simulation.Nodes[2]);
         s.Read(0); // This read receives responses from nodes 0 and 1.
-        s.Deliver(p => (p.Asks(ReplicaAsk.Read) && p.To < 2) || (p.Answers() && p.To == 0) || p.To == 4);
-        s.Deliver(p => p.Asks(ReplicaAsk.Accept) || p.Answers()); // The newer owner's write is chosen.
+        s.Deliver(p => (p.IsRequest(ReplicaOperation.Read) && p.To < 2) || (p.IsResponse() && p.To == 0) || p.To == 4);
+        s.Deliver(p => p.IsRequest(ReplicaOperation.Accept) || p.IsResponse()); // The newer owner's write is chosen.
         s.DeliverAll();
         s.Read(0);
         s.DeliverAll();
@@ -100,15 +100,15 @@ internal static partial class Scripts
     // later get at node 3 must not return node 3's write without a new Confirm.
     private static void GetAtADeposedOwner(Script s)
     {
-        s.Call(3, Exchange(101));
+        s.Call(3, GetAndPut(101));
         s.DeliverAll();
         s.Call(3, Put(202));
-        s.Deliver(p => p.Asks(ReplicaAsk.Accept) && p.To != 2);
-        s.At(2).Saw(s.At(0).Promised);
+        s.Deliver(p => p.IsRequest(ReplicaOperation.Accept) && p.To != 2);
+        s.At(2).ObserveBallot(s.At(0).Promised);
         s.Call(2, Put(303));
-        s.Deliver(p => p.Asks(ReplicaAsk.Accept) || (p.Answers() && p.To == 2) || p.To == 4);
+        s.Deliver(p => p.IsRequest(ReplicaOperation.Accept) || (p.IsResponse() && p.To == 2) || p.To == 4);
         s.Call(3, Operation.Get);
-        s.Deliver(p => (p.Answers() && p.To == 3) || p.To == 4);
+        s.Deliver(p => (p.IsResponse() && p.To == 3) || p.To == 4);
         s.DeliverAll();
         s.Read(0);
         s.DeliverAll();
@@ -118,13 +118,13 @@ internal static partial class Scripts
     // that Confirm.
     private static void GetJoinsAnOldConfirm(Script s)
     {
-        s.Call(3, Exchange(101));
+        s.Call(3, GetAndPut(101));
         s.DeliverAll();
         s.Call(3, Operation.Get);
-        s.Deliver(p => p.Asks(ReplicaAsk.Confirm)); // The acknowledgements stay in transit.
-        s.At(2).Saw(s.At(0).Promised);
+        s.Deliver(p => p.IsRequest(ReplicaOperation.Confirm)); // The acknowledgements stay in transit.
+        s.At(2).ObserveBallot(s.At(0).Promised);
         s.Call(2, Put(202));
-        s.Deliver(p => p.Between(0, 1, 2) || p.To == 4);
+        s.Deliver(p => p.IsBetween(0, 1, 2) || p.To == 4);
         s.Call(3, Operation.Get);
         s.DeliverAll();
     }
@@ -137,20 +137,20 @@ internal static partial class Scripts
         s.Call(3, Put(101));
         s.DeliverAll();
         var ballot = s.At(3).Promised;
-        s.At(2).Saw(ballot);
+        s.At(2).ObserveBallot(ballot);
         s.Call(2, Put(50), key: 1);
-        s.Deliver(p => p.Between(0, 1, 2) || p.To == 4);
-        s.Lose(_ => true);
-        var increment = s.CallNaming(3, Operation.Increment(1), ballot, s.Floor);
-        s.Deliver(p => p.Between(3)); // The increment reaches only node 3's local replica.
-        s.Lose(_ => true);
-        s.At(1).Saw(s.At(0).Promised);
+        s.Deliver(p => p.IsBetween(0, 1, 2) || p.To == 4);
+        s.Drop(_ => true);
+        var increment = s.CallWithBallot(3, Operation.Increment(1), ballot, s.Floor);
+        s.Deliver(p => p.IsBetween(3)); // The increment reaches only node 3's local replica.
+        s.Drop(_ => true);
+        s.At(1).ObserveBallot(s.At(0).Promised);
         for (var i = 1; i <= 4; i++)
         {
-            s.Call(1, Exchange(1000 * i));
-            s.Deliver(p => p.Between(1, 2, 3) || p.To == 4);
+            s.Call(1, GetAndPut(1000 * i));
+            s.Deliver(p => p.IsBetween(1, 2, 3) || p.To == 4);
         }
-        s.Arrives(increment, 1, attempt: 2, ballot);
+        s.DeliverAttempt(increment, 1, attempt: 2, ballot);
         s.DeliverAll();
         s.Read(0);
         s.DeliverAll();
@@ -158,33 +158,33 @@ internal static partial class Scripts
 
     // Node 2 completes a Prepare at {0, 2}, which is a quorum in epoch 1. In epoch 3, {1, 3} is a quorum that has not seen node
     // 2's ballot.
-    private static void BallotKept(Script s)
+    private static void BallotFromEarlierEpoch(Script s)
     {
-        s.Call(3, Exchange(101));
+        s.Call(3, GetAndPut(101));
         s.DeliverAll();
-        s.At(2).Saw(s.At(0).Promised);
-        s.Call(2, Exchange(303));
-        s.Deliver(p => (p.Asks(ReplicaAsk.Lookup) && p.To is 0 or 2) || (p.Answers() && p.To == 2));
-        s.Lose(_ => true);
-        var third = new Configuration(s.World.Configuration.Members, new Votes([1, 2, 1, 1]), 1, epoch: 3);
+        s.At(2).ObserveBallot(s.At(0).Promised);
+        s.Call(2, GetAndPut(303));
+        s.Deliver(p => (p.IsRequest(ReplicaOperation.Prepare) && p.To is 0 or 2) || (p.IsResponse() && p.To == 2));
+        s.Drop(_ => true);
+        var thirdConfiguration = new Configuration(s.Simulation.Configuration.Members, new Votes([1, 2, 1, 1]), 1, epoch: 3);
         for (var node = 0; node < 4; node++)
-            s.At(node).Adopt(new ConfigurationRecord(third), keepsCoordinator: node == 2);
-        s.Deliver(p => p.Message is ConfigurationAdopted);
-        s.Call(3, Exchange(404));
-        s.Deliver(p => p.Between(1, 3) || p.To == 4);
-        s.Lose(_ => true);
+            s.At(node).InstallConfiguration(new ConfigurationRecord(thirdConfiguration), keepsCoordinator: node == 2);
+        s.Deliver(p => p.Message is ReplicaConfigurationInstalled);
+        s.Call(3, GetAndPut(404));
+        s.Deliver(p => p.IsBetween(1, 3) || p.To == 4);
+        s.Drop(_ => true);
         // Advance time so that node 2 retransmits its pending requests.
-        s.World.Nodes[2].Coordinator!.OnTick(1_000_000);
-        s.World.Nodes[2].Flush();
-        s.Deliver(p => p.Between(0, 2) || p.To == 4); // Nodes 0 and 2 form a quorum only in epoch 1.
+        s.Simulation.Nodes[2].Coordinator!.OnTick(1_000_000);
+        s.Simulation.Nodes[2].Flush();
+        s.Deliver(p => p.IsBetween(0, 2) || p.To == 4); // Nodes 0 and 2 form a quorum only in epoch 1.
         s.DeliverAll();
         s.Read(0);
         s.DeliverAll();
     }
 
-    private static Operation Put(int value) => Operation.Put(Text(value));
+    private static Operation Put(int value) => Operation.Put(ToBytes(value));
 
-    private static Operation Exchange(int value) => Operation.Put(Text(value), returnsOld: true);
+    private static Operation GetAndPut(int value) => Operation.Put(ToBytes(value), returnsOld: true);
 
-    private static byte[] Text(int value) => Encoding.ASCII.GetBytes($"{value}");
+    private static byte[] ToBytes(int value) => Encoding.ASCII.GetBytes($"{value}");
 }

@@ -4,12 +4,12 @@ using Checked = Firecloud.Testing.Checker;
 namespace Firecloud.Simulator.Simulation;
 
 /// <summary>One client operation in the history of a simulation run, together with its result.</summary>
-internal sealed class Asked(int number, int place, Key key, Operation operation)
+internal sealed class ClientOperation(int number, int endpoint, Key key, Operation operation)
 {
     private readonly List<PendingRequest> _calls = [];
 
     public int Number => number;
-    public int Place => place;
+    public int Endpoint => endpoint;
     public Key Key => key;
     public Operation Operation => operation;
     public long CalledAt { get; set; }
@@ -23,13 +23,13 @@ internal sealed class Asked(int number, int place, Key key, Operation operation)
     /// Gets or sets the request ID and floor that the client reuses when it submits the operation at several nodes. Null if the
     /// client submits it once.
     /// </summary>
-    public (RequestId Id, EntryVersion Floor)? Repeated { get; set; }
+    public (RequestId Id, EntryVersion Floor)? SharedRequest { get; set; }
 
     /// <summary>
     /// Gets a value indicating whether the operation must succeed because it starts after the cluster has healed. If the result
     /// is unknown, the client may reissue the operation a few times.
     /// </summary>
-    public bool MustBeDone { get; init; }
+    public bool MustSucceed { get; init; }
 
     /// <summary>Gets the number of times that the client may still reissue the operation after an unknown result.</summary>
     public int TriesLeft { get; init; }
@@ -40,35 +40,35 @@ internal sealed class Asked(int number, int place, Key key, Operation operation)
     /// <summary>
     /// Gets or sets a value indicating whether a new operation replaces this one, for example after an unknown result.
     /// </summary>
-    public bool AskedAgain { get; set; }
+    public bool WasReissued { get; set; }
 
     /// <summary>Returns a copy of this operation with the given index in the history.</summary>
-    public Asked At(int place) => new(place, Place, Key, Operation) { MustBeDone = MustBeDone, TriesLeft = TriesLeft };
+    public ClientOperation WithIndex(int index) => new(index, Endpoint, Key, Operation) { MustSucceed = MustSucceed, TriesLeft = TriesLeft };
 
     /// <summary>Records that the operation was submitted at another endpoint.</summary>
-    public void Goes(PendingRequest call) => _calls.Add(call);
+    public void AddSubmission(PendingRequest call) => _calls.Add(call);
 
     public bool HasReturned => ReturnedAt != Checked.Operation.Never;
 
-    public long TookMs => HasReturned ? (ReturnedAt >> SimHistory.MomentsBits) - (CalledAt >> SimHistory.MomentsBits) : 0;
+    public long DurationMs => HasReturned ? (ReturnedAt >> SimHistory.SequenceBits) - (CalledAt >> SimHistory.SequenceBits) : 0;
 
     public override string ToString() =>
-        $"#{number} at {place}: {key} {PacketText.Text(operation)}"
+        $"#{number} at {endpoint}: {key} {PacketFormatter.Format(operation)}"
         + (HasReturned ? $" -> {Result.Kind} {Result.Reason} {Result.Message}" : " -> no response");
 }
 
-internal sealed class SimCall(Simulation world, Asked asked, int place, int timeoutMs)
-    : PendingRequest(asked.Key, asked.Operation, timeoutMs)
+internal sealed class SimCall(Simulation simulation, ClientOperation clientOperation, int endpoint, int timeoutMs)
+    : PendingRequest(clientOperation.Key, clientOperation.Operation, timeoutMs)
 {
-    public Asked Asked => asked;
-    public int Place => place;
+    public ClientOperation ClientOperation => clientOperation;
+    public int Endpoint => endpoint;
     public bool IsDone { get; private set; }
 
     public override void Complete(in OperationResult result)
     {
         if (IsDone)
-            throw new InvalidOperationException($"The operation was completed twice: {asked}");
+            throw new InvalidOperationException($"The operation was completed twice: {clientOperation}");
         IsDone = true;
-        world.Completed(this, result);
+        simulation.OnCallCompleted(this, result);
     }
 }

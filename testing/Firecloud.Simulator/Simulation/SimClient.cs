@@ -4,7 +4,7 @@ using Firecloud.Protocol;
 namespace Firecloud.Simulator.Simulation;
 
 /// <summary>An endpoint of the simulated network at which operations can be submitted, either a node or a client.</summary>
-internal interface ISimPlace
+internal interface ISimEndpoint
 {
     int Id { get; }
     Gateway? Gateway { get; }
@@ -15,7 +15,7 @@ internal interface ISimPlace
 
     uint Suspected { get; }
 
-    int Life { get; }
+    int Incarnation { get; }
 
     /// <summary>Gets the cluster configuration that this endpoint currently uses.</summary>
     Configuration Configuration { get; }
@@ -28,18 +28,18 @@ internal interface ISimPlace
     void Flush();
 }
 
-internal sealed class SimClient : ISimPlace
+internal sealed class SimClient : ISimEndpoint
 {
-    private readonly Simulation _world;
-    private readonly ulong _number;
+    private readonly Simulation _simulation;
+    private readonly ulong _gatewayId;
     private ulong _serial;
     private bool _ticking;
 
-    public SimClient(Simulation world, int id)
+    public SimClient(Simulation simulation, int id)
     {
-        (_world, Id, _number) = (world, id, world.Random.NextUInt64());
-        Configuration = world.Group.First.Configuration;
-        Gateway = new Gateway(Configuration, -1, _number, world.Limits.Gateway, world.Random, world.Rules);
+        (_simulation, Id, _gatewayId) = (simulation, id, simulation.Random.NextUInt64());
+        Configuration = simulation.Group.First.Configuration;
+        Gateway = new Gateway(Configuration, -1, _gatewayId, simulation.Limits.Gateway, simulation.Random, simulation.Rules);
     }
 
     public int Id { get; }
@@ -49,29 +49,29 @@ internal sealed class SimClient : ISimPlace
     public uint View { get; private set; }
 
     public uint Suspected { get; private set; }
-    public int Life => 0;
+    public int Incarnation => 0;
 
     public void Deliver(int from, object message, uint epoch)
     {
-        if (epoch > Configuration.Epoch && message is not ConfigurationNews)
-            _world.Network.Send(Id, from, new ConfigurationQuestion(Configuration.Epoch, 0), Configuration.Epoch);
+        if (epoch > Configuration.Epoch && message is not ConfigurationUpdate)
+            _simulation.Network.Send(Id, from, new ConfigurationUpdateRequest(Configuration.Epoch, 0), Configuration.Epoch);
         BeforeInput();
         switch (message)
         {
-            case ConfigurationNews news when news.Record.Configuration.Epoch > Configuration.Epoch:
-                Configuration = news.Record.Configuration;
+            case ConfigurationUpdate update when update.Record.Configuration.Epoch > Configuration.Epoch:
+                Configuration = update.Record.Configuration;
                 Gateway.Adopt(Configuration);
-                Gateway.SetReachable(View = _world.TrueView(Id));
+                Gateway.SetReachable(View = _simulation.GetActualView(Id));
                 break;
-            case ConfigurationNews:
+            case ConfigurationUpdate:
                 break;
             case ReplyBatch batch:
                 foreach (var reply in batch.Replies)
                     Gateway.OnReply(batch.From, reply);
                 break;
-            case AnnouncementBatch news:
-                foreach (var each in news.Announcements)
-                    Gateway.OnAnnouncement(news.From, each);
+            case AnnouncementBatch update:
+                foreach (var announcement in update.Announcements)
+                    Gateway.OnAnnouncement(update.From, announcement);
                 break;
             default:
                 throw new InvalidOperationException($"A simulated client cannot handle a message of type {message.GetType().Name}.");
@@ -103,10 +103,10 @@ internal sealed class SimClient : ISimPlace
 
     public void Tick()
     {
-        Gateway.OnTick(_world.NowMs);
-        _ticking = Gateway.Pending > 0;
+        Gateway.OnTick(_simulation.NowMs);
+        _ticking = Gateway.PendingCount > 0;
         if (_ticking)
-            _world.After(_world.Options.TickEvery, new SimEvent(EventKind.Tick, Id, Id, null, 0));
+            _simulation.Schedule(_simulation.Options.TickIntervalMs, new SimEvent(EventKind.Tick, Id, Id, null, 0));
         Flush();
     }
 
@@ -115,10 +115,10 @@ internal sealed class SimClient : ISimPlace
         for (var member = 0; member < Configuration.Members.Count; member++)
         {
             var node = SimGroup.NodeAt(Configuration, member);
-            foreach (var part in Batching.Cut(Gateway.Take(member), _world.Options.FrameSize))
+            foreach (var part in Batching.Split(Gateway.TakeBatch(member), _simulation.Options.FrameSize))
             {
                 if (node >= 0)
-                    _world.Network.Send(Id, node, new RequestBatch(_number, ++_serial, part), Configuration.Epoch);
+                    _simulation.Network.Send(Id, node, new RequestBatch(_gatewayId, ++_serial, part), Configuration.Epoch);
             }
         }
     }
@@ -126,15 +126,15 @@ internal sealed class SimClient : ISimPlace
     private void BeforeInput()
     {
         if (!_ticking)
-            Gateway.OnTick(_world.NowMs);
+            Gateway.OnTick(_simulation.NowMs);
     }
 
     private void AfterInput()
     {
-        if (!_ticking && Gateway.Pending > 0)
+        if (!_ticking && Gateway.PendingCount > 0)
         {
             _ticking = true;
-            _world.After(_world.Options.TickEvery, new SimEvent(EventKind.Tick, Id, Id, null, 0));
+            _simulation.Schedule(_simulation.Options.TickIntervalMs, new SimEvent(EventKind.Tick, Id, Id, null, 0));
         }
         Flush();
     }

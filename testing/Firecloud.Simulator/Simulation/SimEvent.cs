@@ -9,24 +9,24 @@ internal enum EventKind : byte
     Call,
     Fault,
     Restart,
-    NoticeLinks,
+    UpdateView,
     Heal,
-    Ask,
-    Repeat,
+    FinalOperation,
+    Resubmit,
     Cancel,
     Watch,
-    WatchAgain,
+    RetryWatchRead,
 }
 
 /// <summary>An event that is scheduled at a point in virtual time.</summary>
 /// <param name="Kind">The kind of event.</param>
 /// <param name="From">The endpoint that sent the message. For other events, the endpoint at which the event occurs.</param>
 /// <param name="To">The endpoint at which the event occurs.</param>
-/// <param name="Subject">The message, call or other payload of the event, if any.</param>
-/// <param name="Life">
+/// <param name="Payload">The message, call or other payload of the event, if any.</param>
+/// <param name="Incarnation">
 /// The incarnation of the target endpoint, or -1 for any incarnation. The event is discarded if the endpoint has crashed since.
 /// </param>
-internal readonly record struct SimEvent(EventKind Kind, int From, int To, object? Subject, int Life)
+internal readonly record struct SimEvent(EventKind Kind, int From, int To, object? Payload, int Incarnation)
 {
     public int Number { get; init; }
 

@@ -9,12 +9,12 @@ internal sealed class SimGroup
 {
     private const int FirstPort = 1000;
 
-    private readonly Simulation _world;
+    private readonly Simulation _simulation;
     private readonly Dictionary<uint, ConfigurationRecord> _byEpoch = [];
 
-    public SimGroup(Simulation world, Configuration first)
+    public SimGroup(Simulation simulation, Configuration first)
     {
-        _world = world;
+        _simulation = simulation;
         First = Newest = new ConfigurationRecord(first);
         _byEpoch.Add(first.Epoch, Newest);
     }
@@ -25,69 +25,69 @@ internal sealed class SimGroup
     /// <summary>Gets the latest configuration that any node has installed.</summary>
     public ConfigurationRecord Newest { get; private set; }
 
-    public static Member MachineOf(int node) => new($"n{node}", FirstPort + node);
+    public static Member CreateMember(int node) => new($"n{node}", FirstPort + node);
 
     /// <summary>Returns the index of the node in a member slot, or -1 if the slot is vacant.</summary>
-    public static int NodeAt(Configuration configuration, int place) =>
-        place >= configuration.Members.Count || configuration.Members[place] == Member.Nobody
+    public static int NodeAt(Configuration configuration, int slot) =>
+        slot >= configuration.Members.Count || configuration.Members[slot] == Member.Vacant
             ? -1
-            : configuration.Members[place].Port - FirstPort;
+            : configuration.Members[slot].Port - FirstPort;
 
     /// <summary>Returns the member slot of a node, or -1 if the node is not a member.</summary>
-    public static int PlaceOf(Configuration configuration, int node)
+    public static int SlotOf(Configuration configuration, int node)
     {
-        for (var place = 0; place < configuration.Members.Count; place++)
+        for (var slot = 0; slot < configuration.Members.Count; slot++)
         {
-            if (NodeAt(configuration, place) == node)
-                return place;
+            if (NodeAt(configuration, slot) == node)
+                return slot;
         }
         return -1;
     }
 
-    public Configuration Of(uint epoch) => _byEpoch[epoch].Configuration;
+    public Configuration GetConfiguration(uint epoch) => _byEpoch[epoch].Configuration;
 
     /// <summary>Records that a node has installed a configuration, and starts any members that the configuration adds.</summary>
-    public void Adopted(ConfigurationRecord record)
+    public void OnInstalled(ConfigurationRecord record)
     {
         if (record.IsNewerThan(_byEpoch.GetValueOrDefault(record.Configuration.Epoch)))
             _byEpoch[record.Configuration.Epoch] = record;
         if (!record.IsNewerThan(Newest))
             return;
         Newest = record;
-        _world.Log?.Add(
-            $"{_world.NowMs, 7} {record.Configuration}, revision {record.Revision}, {record.Unsettled.Count} unsettled"
+        _simulation.Log?.Add(
+            $"{_simulation.NowMs, 7} {record.Configuration}, revision {record.Revision}, {record.Unsettled.Count} unsettled"
         );
-        _world.ConfigurationChanged();
+        _simulation.OnConfigurationChanged();
         // Start the newly added members, as an operator would.
-        for (var place = 0; place < record.Configuration.Members.Count; place++)
+        for (var slot = 0; slot < record.Configuration.Members.Count; slot++)
         {
-            if (NodeAt(record.Configuration, place) is >= 0 and var node && record.Configuration.Members[place].Since > 1)
-                _world.StartSoon(_world.Nodes[node], record);
+            if (NodeAt(record.Configuration, slot) is >= 0 and var node && record.Configuration.Members[slot].JoinedInEpoch > 1)
+                _simulation.ScheduleStart(_simulation.Nodes[node], record);
         }
     }
 
     /// <summary>Returns the bit mask of the member slots whose nodes match the predicate.</summary>
-    public uint Places(Configuration configuration, Func<SimNode, bool> which)
+    public uint GetSlots(Configuration configuration, Func<SimNode, bool> predicate)
     {
-        var places = 0u;
-        for (var place = 0; place < configuration.Members.Count; place++)
+        var slots = 0u;
+        for (var slot = 0; slot < configuration.Members.Count; slot++)
         {
-            if (NodeAt(configuration, place) is >= 0 and var node && which(_world.Nodes[node]))
-                places |= 1u << place;
+            if (NodeAt(configuration, slot) is >= 0 and var node && predicate(_simulation.Nodes[node]))
+                slots |= 1u << slot;
         }
-        return places;
+        return slots;
     }
 
     /// <summary>
     /// Returns true if the matching nodes that have complete state form a quorum in every configuration that can currently choose
     /// a value.
     /// </summary>
-    public bool IsQuorum(Func<SimNode, bool> which)
+    public bool IsQuorum(Func<SimNode, bool> predicate)
     {
-        foreach (var record in InForce())
+        foreach (var record in GetActiveConfigurations())
         {
-            var places = Places(record.Configuration, n => which(n) && n.HasMemoryOf(record.Configuration));
-            if (!record.Configuration.Votes.IsQuorum(places) || !record.Unsettled.All(v => v.IsQuorum(places)))
+            var slots = GetSlots(record.Configuration, n => predicate(n) && n.HasCompleteStateFor(record.Configuration));
+            if (!record.Configuration.Votes.IsQuorum(slots) || !record.Unsettled.All(v => v.IsQuorum(slots)))
                 return false;
         }
         return true;
@@ -95,15 +95,15 @@ internal sealed class SimGroup
 
     // The result includes configurations that a replica has only accepted, because they may be chosen without any node knowing it
     // yet.
-    private IEnumerable<ConfigurationRecord> InForce()
+    private IEnumerable<ConfigurationRecord> GetActiveConfigurations()
     {
         yield return Newest;
-        if (_byEpoch.TryGetValue(Newest.Configuration.Epoch - 1, out var before))
-            yield return before;
-        if (!_world.Options.Changes)
+        if (_byEpoch.TryGetValue(Newest.Configuration.Epoch - 1, out var previous))
+            yield return previous;
+        if (!_simulation.Options.AllowsReconfiguration)
             yield break;
-        var shard = ConfigurationRecord.Key.Shard(_world.Options.Shards);
-        foreach (var node in _world.Nodes)
+        var shard = ConfigurationRecord.Key.Shard(_simulation.Options.Shards);
+        foreach (var node in _simulation.Nodes)
         {
             if (node.Store?.Get(shard, ConfigurationRecord.Key).Record.Value is not { } bytes)
                 continue;

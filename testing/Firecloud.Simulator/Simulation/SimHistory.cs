@@ -18,107 +18,107 @@ internal static class SimHistory
     /// The number of low bits of a history timestamp that order events within one millisecond. The high bits hold the virtual
     /// time in milliseconds.
     /// </summary>
-    public const int MomentsBits = 20;
+    public const int SequenceBits = 20;
 
     /// <summary>
     /// Builds the history from the client operations. Each write with an expiration adds an optional expire operation, which
     /// cannot occur before the fastest clock reaches the expiration time.
     /// </summary>
-    public static List<Operation> Of(Simulation world, IReadOnlyList<Asked> asked) =>
-        [.. asked.Select(Of), .. asked.Where(MayExpire).Select(a => Expiry(world, a))];
+    public static List<Operation> ToHistory(Simulation simulation, IReadOnlyList<ClientOperation> source) =>
+        [.. source.Select(ToHistory), .. source.Where(MayExpire).Select(a => CreateExpireOperation(simulation, a))];
 
     /// <summary>
     /// Returns an error message if an operation returned a value that had expired according to every clock before the operation
     /// started. Otherwise returns null.
     /// </summary>
-    public static string? LateAnswer(Simulation world, IReadOnlyList<Asked> asked)
+    public static string? FindExpiredRead(Simulation simulation, IReadOnlyList<ClientOperation> operations)
     {
         // Skip keys whose expiration may have been changed, because their expiration time is not known.
-        var touched = asked.Where(a => IsTouch(a.Operation)).Select(a => a.Key).ToHashSet();
-        var over = asked
+        var touched = operations.Where(a => IsTouch(a.Operation)).Select(a => a.Key).ToHashSet();
+        var expiresBy = operations
             .Where(a => a.Operation.ExpiresAt != 0 && !IsTouch(a.Operation))
-            .ToDictionary(a => (a.Key, Number(Text(a.Operation.Value)!)), a => LastMoment(world, a));
-        if (over.Count == 0)
+            .ToDictionary(a => (a.Key, GetWriteId(Decode(a.Operation.Value)!)), a => GetLatestExpiration(simulation, a));
+        if (expiresBy.Count == 0)
             return null;
-        var late = asked.FirstOrDefault(a =>
+        var late = operations.FirstOrDefault(a =>
             a.HasReturned
             && a.Result.Kind == ResultKind.Done
             && !touched.Contains(a.Key)
-            && Told(a) is { } told
-            && over.TryGetValue((a.Key, Number(told)), out var last)
+            && GetResult(a) is { } returnedValue
+            && expiresBy.TryGetValue((a.Key, GetWriteId(returnedValue)), out var last)
             && a.CalledAt > last
         );
         return late is null ? null : $"{late}: returned a value that had expired according to every node's clock.";
     }
 
-    private static string? Told(Asked asked) =>
-        asked.Operation.Kind == ProtocolKind.Increment ? $"{asked.Result.Number}"
-        : asked.Result.ValueKnown ? Text(asked.Result.Value)
+    private static string? GetResult(ClientOperation clientOperation) =>
+        clientOperation.Operation.Kind == ProtocolKind.Increment ? $"{clientOperation.Result.Number}"
+        : clientOperation.Result.ValueKnown ? Decode(clientOperation.Result.Value)
         : null;
 
-    private static long Number(string text) =>
-        long.Parse(text, System.Globalization.CultureInfo.InvariantCulture) / RegisterModel.CountedUpTo;
+    private static long GetWriteId(string text) =>
+        long.Parse(text, System.Globalization.CultureInfo.InvariantCulture) / RegisterModel.CounterRange;
 
     private static bool IsTouch(Firecloud.Protocol.Operation operation) => operation.Update is { Change: UpdateChange.Keep };
 
-    private static bool MayExpire(Asked asked) =>
-        asked.Operation.ExpiresAt != 0 && !(asked.HasReturned && asked.Result.Kind == ResultKind.Refused);
+    private static bool MayExpire(ClientOperation clientOperation) =>
+        clientOperation.Operation.ExpiresAt != 0 && !(clientOperation.HasReturned && clientOperation.Result.Kind == ResultKind.Refused);
 
-    private static Operation Expiry(Simulation world, Asked asked)
+    private static Operation CreateExpireOperation(Simulation simulation, ClientOperation clientOperation)
     {
         var touched =
-            IsTouch(asked.Operation) && asked.HasReturned && asked.Result.Kind == ResultKind.Done
-                ? Text(asked.Result.Value)
+            IsTouch(clientOperation.Operation) && clientOperation.HasReturned && clientOperation.Result.Kind == ResultKind.Done
+                ? Decode(clientOperation.Result.Value)
                 : null;
         var first =
-            asked.Operation.IsLease ? (asked.CalledAt >> MomentsBits) + asked.Operation.ExpiresAt
-            : asked.Operation.ExpiresFromNow
-                ? (asked.CalledAt >> MomentsBits) + asked.Operation.ExpiresAt - 2 * world.Options.ClockSkew
-            : asked.Operation.ExpiresAt - world.Options.ClockSkew - Simulation.WallAtStart;
-        return new Operation(asked.Number, asked.Key.ToString(), OperationKind.Expire)
+            clientOperation.Operation.IsLease ? (clientOperation.CalledAt >> SequenceBits) + clientOperation.Operation.ExpiresAt
+            : clientOperation.Operation.ExpiresFromNow
+                ? (clientOperation.CalledAt >> SequenceBits) + clientOperation.Operation.ExpiresAt - 2 * simulation.Options.MaxClockSkewMs
+            : clientOperation.Operation.ExpiresAt - simulation.Options.MaxClockSkewMs - Simulation.StartWallMs;
+        return new Operation(clientOperation.Number, clientOperation.Key.ToString(), OperationKind.Expire)
         {
-            Expected = touched ?? Text(asked.Operation.Value),
-            Call = Math.Max(asked.CalledAt, first << MomentsBits),
+            Expected = touched ?? Decode(clientOperation.Operation.Value),
+            Call = Math.Max(clientOperation.CalledAt, first << SequenceBits),
         };
     }
 
     // A relative expiration is computed with one owner's clock and may be evaluated with another owner's clock, so the skew
     // counts twice.
-    private static long LastMoment(Simulation world, Asked asked)
+    private static long GetLatestExpiration(Simulation simulation, ClientOperation clientOperation)
     {
         // A lease has no latest expiration time, because each new owner restarts it.
-        if (asked.Operation.IsLease || asked.Operation.ExpiresFromNow && asked.Result.Kind != ResultKind.Done)
+        if (clientOperation.Operation.IsLease || clientOperation.Operation.ExpiresFromNow && clientOperation.Result.Kind != ResultKind.Done)
             return Operation.Never;
-        var last = asked.Operation.ExpiresFromNow
-            ? (asked.ReturnedAt >> MomentsBits) + asked.Operation.ExpiresAt + 2 * world.Options.ClockSkew
-            : asked.Operation.ExpiresAt + world.Options.ClockSkew - Simulation.WallAtStart;
-        return (last + 1 << MomentsBits) - 1;
+        var last = clientOperation.Operation.ExpiresFromNow
+            ? (clientOperation.ReturnedAt >> SequenceBits) + clientOperation.Operation.ExpiresAt + 2 * simulation.Options.MaxClockSkewMs
+            : clientOperation.Operation.ExpiresAt + simulation.Options.MaxClockSkewMs - Simulation.StartWallMs;
+        return (last + 1 << SequenceBits) - 1;
     }
 
-    private static Operation Of(Asked asked)
+    private static Operation ToHistory(ClientOperation source)
     {
-        var operation = asked.Operation;
-        return new Operation(asked.Number, asked.Key.ToString(), Kind(operation))
+        var operation = source.Operation;
+        return new Operation(source.Number, source.Key.ToString(), ConvertKind(operation))
         {
-            Value = Text(operation.Value),
-            Expected = Text(operation.Expected),
-            ExpectedVersion = Seen(operation.ExpectedVersion),
+            Value = Decode(operation.Value),
+            Expected = Decode(operation.Expected),
+            ExpectedVersion = ConvertVersion(operation.ExpectedVersion),
             Delta = operation.Update switch
             {
                 { Change: UpdateChange.SetRange } range => range.Offset,
                 { Change: UpdateChange.AddDecimal } => long.Parse(
-                    Text(operation.Value)!,
+                    Decode(operation.Value)!,
                     System.Globalization.CultureInfo.InvariantCulture
                 ),
                 _ => operation.Delta,
             },
-            Call = asked.CalledAt,
-            Return = asked.ReturnedAt,
-            Answer = asked.HasReturned ? Told(operation, asked.Result) : Answer.Unknown,
+            Call = source.CalledAt,
+            Return = source.ReturnedAt,
+            Response = source.HasReturned ? GetResult(operation, source.Result) : Response.Unknown,
         };
     }
 
-    private static OperationKind Kind(Firecloud.Protocol.Operation operation) =>
+    private static OperationKind ConvertKind(Firecloud.Protocol.Operation operation) =>
         operation.Kind switch
         {
             ProtocolKind.Get => OperationKind.Get,
@@ -137,44 +137,44 @@ internal static class SimHistory
             _ => OperationKind.Increment,
         };
 
-    private static Answer Told(Firecloud.Protocol.Operation operation, in OperationResult result)
+    private static Response GetResult(Firecloud.Protocol.Operation operation, in OperationResult result)
     {
         if (result.Kind == ResultKind.Refused)
-            return Answer.Refused;
+            return Response.Refused;
         if (result.Kind == ResultKind.Unknown)
-            return Answer.Unknown;
-        var said = new Answer { Outcome = Testing.Checker.Outcome.Done, Version = Seen(result.Version) };
-        var seen = said with { Value = Text(result.Value), ValueKnown = result.ValueKnown };
+            return Response.Unknown;
+        var baseResult = new Response { Outcome = Testing.Checker.Outcome.Done, Version = ConvertVersion(result.Version) };
+        var resultWithValue = baseResult with { Value = Decode(result.Value), ValueKnown = result.ValueKnown };
         var applied = result.Outcome == Outcome.Applied;
         switch (operation.Kind)
         {
             case ProtocolKind.Get:
-                return seen;
+                return resultWithValue;
             case ProtocolKind.Put:
-                return operation.ReturnsOld ? seen : said;
+                return operation.ReturnsOld ? resultWithValue : baseResult;
             case ProtocolKind.Delete:
-                return operation.ReturnsOld ? seen with { Applied = applied } : said;
+                return operation.ReturnsOld ? resultWithValue with { Applied = applied } : baseResult;
             case ProtocolKind.Increment:
                 if (!applied)
                     throw new InvalidOperationException($"An increment returned {result.Outcome}, although every value in the workload is a number.");
-                return said with { Number = result.Number };
+                return baseResult with { Number = result.Number };
             case ProtocolKind.Update when operation.Update is { Change: UpdateChange.Append or UpdateChange.SetRange }:
-                return seen;
+                return resultWithValue;
             case ProtocolKind.Update when operation.Update is { Change: UpdateChange.AddDecimal }:
                 return result.ValueKnown
-                    ? said with
+                    ? baseResult with
                     {
-                        Number = long.Parse(Text(result.Value)!, System.Globalization.CultureInfo.InvariantCulture),
+                        Number = long.Parse(Decode(result.Value)!, System.Globalization.CultureInfo.InvariantCulture),
                     }
-                    : said;
+                    : baseResult;
             default:
-                return (applied && !IsTouch(operation) ? said : seen) with { Applied = applied };
+                return (applied && !IsTouch(operation) ? baseResult : resultWithValue) with { Applied = applied };
         }
     }
 
-    private static string? Text(byte[]? value) => value is null ? null : Encoding.ASCII.GetString(value);
+    private static string? Decode(byte[]? value) => value is null ? null : Encoding.ASCII.GetString(value);
 
-    private static HistoryVersion? Seen(EntryVersion version) =>
+    private static HistoryVersion? ConvertVersion(EntryVersion version) =>
         version.IsNone
             ? null
             : new HistoryVersion(

@@ -3,22 +3,22 @@ using Firecloud.Protocol;
 
 namespace Firecloud.Simulator.Simulation;
 
-internal sealed class SimHub(Simulation world, SimNode node, Replica replica)
+internal sealed class SimHub(Simulation simulation, SimNode node, Replica replica)
 {
     private const int GetTimeoutMs = 3000;
 
-    private readonly WatchHub _hub = new(node.Configuration, node.Place, new WatchLimits(100_000), world.Random, world.Rules);
+    private readonly WatchHub _hub = new(node.Configuration, node.Slot, new WatchLimits(100_000), simulation.Random, simulation.Rules);
     private Configuration _configuration = node.Configuration;
 
-    private long NowMs => world.NowMs;
+    private long NowMs => simulation.NowMs;
 
     /// <returns>False if the message is not addressed to the watch hub.</returns>
     public bool TryHandle(object message)
     {
-        if (message is ChangesAnswer answer)
-            _hub.OnChanges(answer, NowMs);
-        else if (message is Got got)
-            _hub.OnGot(got.Key, got.Result, NowMs);
+        if (message is ChangesResponse response)
+            _hub.OnChangesResponse(response, NowMs);
+        else if (message is GetCompleted completed)
+            _hub.OnReadCompleted(completed.Key, completed.Result, NowMs);
         else
             return false;
         Flush();
@@ -26,16 +26,16 @@ internal sealed class SimHub(Simulation world, SimNode node, Replica replica)
     }
 
     /// <summary>Handles a watch request from a simulated watcher.</summary>
-    public void Ask(WatchQuestion question, (SimWatcher, int) watcher)
+    public void HandleWatchRequest(WatchRequest request, (SimWatcher, int) watcher)
     {
-        _hub.OnQuestion(question, watcher, NowMs);
+        _hub.OnRequest(request, watcher, NowMs);
         Flush();
     }
 
     public void OnTick()
     {
         if (_configuration != node.Configuration)
-            _hub.Adopt(_configuration = node.Configuration, NowMs);
+            _hub.SetConfiguration(_configuration = node.Configuration, NowMs);
         _hub.SetReachable(node.View);
         _hub.OnTick(NowMs);
         Flush();
@@ -44,34 +44,34 @@ internal sealed class SimHub(Simulation world, SimNode node, Replica replica)
     private void Flush()
     {
         _hub.Flush(NowMs);
-        foreach (var (member, question) in _hub.Questions.ToArray())
+        foreach (var (member, request) in _hub.PollRequests.ToArray())
         {
-            if (member == node.Place)
-                replica.OnChanges(question);
+            if (member == node.Slot)
+                replica.OnChangesRequest(request);
             else
-                node.SendTo(member, question, _configuration.Epoch);
+                node.SendTo(member, request, _configuration.Epoch);
         }
-        _hub.Questions.Clear();
-        foreach (var key in _hub.Gets.ToArray())
-            node.Submit(new Get(this, key));
-        _hub.Gets.Clear();
-        foreach (var (asker, answer) in _hub.Answers.ToArray())
+        _hub.PollRequests.Clear();
+        foreach (var key in _hub.KeysToRead.ToArray())
+            node.Submit(new GetRequest(this, key));
+        _hub.KeysToRead.Clear();
+        foreach (var (requester, response) in _hub.Responses.ToArray())
         {
-            var (watcher, question) = ((SimWatcher, int))asker;
-            watcher.OnAnswer(question, answer);
+            var (watcher, request) = ((SimWatcher, int))requester;
+            watcher.OnResponse(request, response);
         }
-        _hub.Answers.Clear();
+        _hub.Responses.Clear();
     }
 
-    private sealed class Get(SimHub hub, Key key) : PendingRequest(key, Operation.Get, GetTimeoutMs)
+    private sealed class GetRequest(SimHub hub, Key key) : PendingRequest(key, Operation.Get, GetTimeoutMs)
     {
-        public override void Complete(in OperationResult result) => hub.Tell(new Got(Key, result));
+        public override void Complete(in OperationResult result) => hub.SendToSelf(new GetCompleted(Key, result));
     }
 
-    private void Tell(Got got) => world.Network.Send(node.Id, node.Id, got, _configuration.Epoch);
+    private void SendToSelf(GetCompleted completed) => simulation.Network.Send(node.Id, node.Id, completed, _configuration.Epoch);
 
     /// <summary>
     /// A local message that delivers the result of a get to the hub. Like every local message, it has no epoch.
     /// </summary>
-    public sealed record Got(Key Key, OperationResult Result);
+    public sealed record GetCompleted(Key Key, OperationResult Result);
 }

@@ -19,7 +19,7 @@ namespace Firecloud.Simulator.Simulation;
 internal sealed record Packet(int From, int To, object Message, uint Epoch)
 {
     /// <summary>The incarnation value of a packet that is delivered even if the receiver has restarted.</summary>
-    public const int AnyLife = -1;
+    public const int AnyIncarnation = -1;
 
     /// <summary>
     /// Returns true if the message's epoch must be compared with the replica's epoch, or false if it must be compared with the
@@ -28,34 +28,34 @@ internal sealed record Packet(int From, int To, object Message, uint Epoch)
     public static bool IsForReplica(object message) =>
         message
             is not (
-                ReplicaAnswer
+                ReplicaResponse
                 or RequestBatch
                 or ReplyBatch
                 or RefreshRequest
                 or AnnouncementBatch
-                or Promises
-                or ScanAnswer
-                or ConfigurationNews
-                or ConfigurationQuestion
+                or PromisedBallots
+                or ScanResponse
+                or ConfigurationUpdate
+                or ConfigurationUpdateRequest
             );
 
-    public override string ToString() => $"{From}->{To} {PacketText.Of(Message)}";
+    public override string ToString() => $"{From}->{To} {PacketFormatter.FormatMessage(Message)}";
 }
 
-internal sealed class SimNetwork(Simulation world, SimOptions options, int places)
+internal sealed class SimNetwork(Simulation simulation, SimOptions options, int endpointCount)
 {
-    private readonly bool[,] _cut = new bool[places, places];
-    private readonly long[,] _lastDue = new long[places, places];
-    private readonly List<Packet> _held = [];
+    private readonly bool[,] _cut = new bool[endpointCount, endpointCount];
+    private readonly long[,] _lastDue = new long[endpointCount, endpointCount];
+    private readonly List<Packet> _buffered = [];
     // The nonce of the latest recovery that each node has announced.
-    private readonly Dictionary<int, ulong> _recoveries = [];
-    private readonly long[] _stalledUntilMs = new long[places];
+    private readonly Dictionary<int, ulong> _recoveryNonces = [];
+    private readonly long[] _stalledUntilMs = new long[endpointCount];
     private readonly Dictionary<(int From, Type Type), bool> _isStalled = [];
-    private readonly Codec? _codec = options.ThroughCodec ? new Codec(Votes.MaxMembers, options.Shards) : null;
+    private readonly Codec? _codec = options.SerializesMessages ? new Codec(Votes.MaxMembers, options.Shards) : null;
 
     public int SlowTo { get; set; } = -1;
     public int SlowFrom { get; set; } = -1;
-    public long Sent { get; private set; }
+    public long SentCount { get; private set; }
 
     /// <summary>
     /// Gets a value indicating whether the network has stopped losing, duplicating, reordering and excessively delaying messages.
@@ -65,13 +65,13 @@ internal sealed class SimNetwork(Simulation world, SimOptions options, int place
     /// <summary>
     /// Gets or sets the list that collects all sent packets when a script controls delivery. Null for random delivery.
     /// </summary>
-    public List<Packet>? Manual { get; set; }
+    public List<Packet>? ScriptedPackets { get; set; }
 
     public bool IsUp(int from, int to) => !_cut[from, to];
 
     public bool IsUpBothWays(int a, int b) => !_cut[a, b] && !_cut[b, a];
 
-    public bool IsIsolated(int place) => Enumerable.Range(0, places).All(other => other == place || _cut[place, other]);
+    public bool IsIsolated(int endpoint) => Enumerable.Range(0, endpointCount).All(other => other == endpoint || _cut[endpoint, other]);
 
     public void Cut(int from, int to, bool cut) => _cut[from, to] = cut && from != to;
 
@@ -85,14 +85,14 @@ internal sealed class SimNetwork(Simulation world, SimOptions options, int place
     public void Stall(int from, long untilMs) => _stalledUntilMs[from] = Math.Max(_stalledUntilMs[from], untilMs);
 
     /// <summary>Delivers the packets that were buffered on failed links, if those links have been restored.</summary>
-    public void ReleaseHeld()
+    public void ReleaseBuffered()
     {
-        for (var i = _held.Count - 1; i >= 0; i--)
+        for (var i = _buffered.Count - 1; i >= 0; i--)
         {
-            if (!IsUp(_held[i].From, _held[i].To))
+            if (!IsUp(_buffered[i].From, _buffered[i].To))
                 continue;
-            Enqueue(_held[i]);
-            _held.RemoveAt(i);
+            Enqueue(_buffered[i]);
+            _buffered.RemoveAt(i);
         }
     }
 
@@ -109,82 +109,82 @@ internal sealed class SimNetwork(Simulation world, SimOptions options, int place
     /// Returns true if the message registers a recovery that a later recovery of the same node has superseded. The real transport
     /// discards such a message, because it belongs to an old session.
     /// </summary>
-    public bool IsOfOldSession(int from, object? message) =>
-        message is LifeAnnouncement life && _recoveries.TryGetValue(from, out var newest) && newest != life.Nonce;
+    public bool IsFromOldSession(int from, object? message) =>
+        message is RegisterIncarnation registration && _recoveryNonces.TryGetValue(from, out var newest) && newest != registration.Nonce;
 
     public void Send(int from, int to, object message, uint epoch)
     {
-        Sent++;
-        if (message is LifeAnnouncement recovery)
-            _recoveries[from] = recovery.Nonce;
-        world.Invariants?.Sent(message);
+        SentCount++;
+        if (message is RegisterIncarnation recovery)
+            _recoveryNonces[from] = recovery.Nonce;
+        simulation.Invariants?.OnMessageSent(message);
         if (_codec is not null && from != to)
             message = _codec.Decode(_codec.Encode(message));
         var packet = new Packet(from, to, message, epoch);
-        if (Manual is not null)
+        if (ScriptedPackets is not null)
         {
-            Manual.Add(packet);
+            ScriptedPackets.Add(packet);
             return;
         }
-        var r = world.Random;
+        var random = simulation.Random;
         if (from == to)
         {
             // A local message uses an in-process mailbox, so it is lost only if the node crashes.
-            world.DeliverAfter(options.LocalDelay == 0 ? 0 : r.Next(options.LocalDelay + 1), packet, world.Places[to].Life);
+            simulation.DeliverAfter(options.MaxLocalDelayMs == 0 ? 0 : random.Next(options.MaxLocalDelayMs + 1), packet, simulation.Endpoints[to].Incarnation);
             return;
         }
         if (_cut[from, to])
         {
-            if (options.CutLinksHold && r.OneIn(2))
-                _held.Add(packet);
+            if (options.BuffersOnFailedLinks && random.OneIn(2))
+                _buffered.Add(packet);
             return;
         }
-        if (!IsHealthy && r.Chance(options.Loss))
+        if (!IsHealthy && random.Chance(options.LossRate))
             return;
-        var mayRepeat = message is not ReplyBatch && !(message is RequestBatch && options.ForgetsGateways);
-        var twice = !IsHealthy && mayRepeat && r.Chance(options.Duplicates);
+        var canDuplicate = message is not ReplyBatch && !(message is RequestBatch && options.EvictsGateways);
+        var isDuplicated = !IsHealthy && canDuplicate && random.Chance(options.DuplicateRate);
         // A transport session connects two specific incarnations, so both copies of a duplicated request must reach the same
         // incarnation of the receiver.
-        var life = twice && message is RequestBatch ? world.Places[to].Life : Packet.AnyLife;
-        Enqueue(packet, life);
-        if (twice)
-            Enqueue(packet, life);
+        var incarnation = isDuplicated && message is RequestBatch ? simulation.Endpoints[to].Incarnation : Packet.AnyIncarnation;
+        Enqueue(packet, incarnation);
+        if (isDuplicated)
+            Enqueue(packet, incarnation);
     }
 
-    private void Enqueue(Packet packet, int life = Packet.AnyLife)
+    private void Enqueue(Packet packet, int incarnation = Packet.AnyIncarnation)
     {
         var (from, to) = (packet.From, packet.To);
-        var delay = Delay(from, to);
+        var delay = NextDelayMs(from, to);
         if (IsStalled(packet))
-            delay += _stalledUntilMs[from] - world.NowMs;
+            delay += _stalledUntilMs[from] - simulation.NowMs;
         if (options.Fifo || IsHealthy)
         {
-            var due = _lastDue[from, to] = Math.Max(_lastDue[from, to], world.NowMs + delay);
-            delay = due - world.NowMs;
+            var due = _lastDue[from, to] = Math.Max(_lastDue[from, to], simulation.NowMs + delay);
+            delay = due - simulation.NowMs;
         }
-        world.DeliverAfter(delay, packet, life);
+        simulation.DeliverAfter(delay, packet, incarnation);
     }
 
     private bool IsStalled(Packet packet)
     {
-        if (IsHealthy || world.NowMs >= _stalledUntilMs[packet.From])
+        if (IsHealthy || simulation.NowMs >= _stalledUntilMs[packet.From])
             return false;
         var stream = (packet.From, packet.Message.GetType());
         if (!_isStalled.TryGetValue(stream, out var isStalled))
-            _isStalled[stream] = isStalled = packet.Message is not ChangesAnswer && !world.Random.OneIn(6);
+            _isStalled[stream] = isStalled = packet.Message is not ChangesResponse && !simulation.Random.OneIn(6);
         return isStalled;
     }
 
-    private long Delay(int from, int to)
+    private long NextDelayMs(int from, int to)
     {
-        var r = world.Random;
+        var random = simulation.Random;
         if (IsHealthy)
-            return 1 + r.Next(3);
-        var delay = 1L + r.Next(options.Delay);
+            return 1 + random.Next(3);
+        var delay = 1L + random.Next(options.MaxDelayMs);
         if (to == SlowTo || from == SlowFrom)
             delay *= 12;
-        if (r.Chance(options.Late))
-            delay += r.Next(options.LateBy);
+        if (random.Chance(options.ExtraDelayRate))
+            delay += random.Next(options.MaxExtraDelayMs);
         return delay;
     }
 }

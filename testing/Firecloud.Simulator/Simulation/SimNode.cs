@@ -4,15 +4,15 @@ using Firecloud.Protocol;
 
 namespace Firecloud.Simulator.Simulation;
 
-internal sealed class SimNode(Simulation world, int id) : ISimPlace
+internal sealed class SimNode(Simulation simulation, int id) : ISimEndpoint
 {
-    private const int MostBetweenInputs = 400;
-    private static readonly object[] Addresses = [.. Enumerable.Range(0, Simulation.MaxPlaces).Select(i => (object)i)];
+    private const int MaxInputGapMs = 400;
+    private static readonly object[] Addresses = [.. Enumerable.Range(0, Simulation.MaxEndpoints).Select(i => (object)i)];
     private static readonly string[] Hosts = [.. Addresses.Select(a => $"host {a}")];
 
     private SimReplica _replica = null!;
-    private ConfigurationDriver _driver = null!;
-    private ConfigurationRecord? _invitation;
+    private Reconfigurator _reconfigurator = null!;
+    private ConfigurationRecord? _joinConfiguration;
     private long _lastAnnounceMs;
     private bool _mayAnnounce;
     private bool _ticking;
@@ -21,7 +21,7 @@ internal sealed class SimNode(Simulation world, int id) : ISimPlace
     private long _pausedFromMs = -1;
 
     public int Id => id;
-    public Simulation World => world;
+    public Simulation Simulation => simulation;
     public IRecordStore Store { get; private set; } = null!;
     public SimReplica Replica => _replica;
 
@@ -29,12 +29,12 @@ internal sealed class SimNode(Simulation world, int id) : ISimPlace
     public Coordinator? Coordinator { get; private set; }
 
     /// <summary>Gets the configuration that the node's coordinator has installed.</summary>
-    public ConfigurationRecord Adopted { get; private set; } = world.Group.Newest;
+    public ConfigurationRecord InstalledConfiguration { get; private set; } = simulation.Group.Newest;
 
-    public Configuration Configuration => Adopted.Configuration;
+    public Configuration Configuration => InstalledConfiguration.Configuration;
 
     /// <summary>Gets the node's member slot in its configuration, or -1 if the node is not a member.</summary>
-    public int Place { get; private set; }
+    public int Slot { get; private set; }
 
     public Gateway? Gateway => Coordinator?.Gateway;
     public bool IsUp => Coordinator is not null;
@@ -43,12 +43,12 @@ internal sealed class SimNode(Simulation world, int id) : ISimPlace
     /// Gets a value indicating whether the node's state is complete. A node that has lost its state must not vote until it has
     /// recovered.
     /// </summary>
-    public bool HasMemory { get; private set; } = id < world.Options.Votes.Length;
+    public bool HasCompleteState { get; private set; } = id < simulation.Options.Votes.Length;
 
     /// <summary>
     /// Gets or sets a value indicating whether the node recovers from the other members after it loses its state.
     /// </summary>
-    public bool Recovers { get; set; } = world.Options.Recovers;
+    public bool RecoversLostState { get; set; } = simulation.Options.RecoversLostState;
 
     public uint View { get; private set; }
     public uint Suspected { get; private set; }
@@ -56,58 +56,58 @@ internal sealed class SimNode(Simulation world, int id) : ISimPlace
     /// <summary>
     /// Gets the number of times that the node has crashed. Events that were scheduled for an earlier incarnation are discarded.
     /// </summary>
-    public int Life { get; private set; }
+    public int Incarnation { get; private set; }
 
     public long PausedUntilMs { get; private set; }
 
     /// <summary>Gets or sets the free-space status of the node's disk.</summary>
-    public StoreRoom Room { get; set; } = StoreRoom.NoDisk;
+    public DiskSpaceStatus DiskSpace { get; set; } = DiskSpaceStatus.NoDisk;
 
     /// <summary>Gets the bit mask of the members whose disks this node considers full.</summary>
-    public uint Full { get; private set; }
+    public uint FullDiskMembers { get; private set; }
 
     /// <summary>
     /// Gets the node's monotonic clock, in milliseconds. Each node has a different offset, because only timeouts may depend on
     /// this clock.
     /// </summary>
-    private long ClockMs => world.NowMs + id * 100_000L;
+    private long ClockMs => simulation.NowMs + id * 100_000L;
 
     /// <summary>
     /// Gets or sets the error of the node's wall clock, in milliseconds. Runs with clock skew choose a new error at every start.
     /// </summary>
-    public long ClockError { get; set; }
+    public long ClockErrorMs { get; set; }
 
-    public long WallMs => world.WallMs + ClockError;
+    public long WallMs => simulation.WallMs + ClockErrorMs;
 
     public void Start()
     {
-        if (world.Options is { Expiring: > 0, ClockSkew: > 0 and var skew })
-            ClockError = world.Random.Next(-skew, skew + 1);
-        Adopted = new[] { Store?.Configuration, _invitation, world.Group.First }.MaxBy(r =>
+        if (simulation.Options is { ExpirationRate: > 0, MaxClockSkewMs: > 0 and var skew })
+            ClockErrorMs = simulation.Random.Next(-skew, skew + 1);
+        InstalledConfiguration = new[] { Store?.Configuration, _joinConfiguration, simulation.Group.First }.MaxBy(r =>
             (r?.Configuration.Epoch ?? 0, r?.Revision ?? 0)
         )!;
-        Place = SimGroup.PlaceOf(Configuration, id);
-        if (Place < 0)
+        Slot = SimGroup.SlotOf(Configuration, id);
+        if (Slot < 0)
             return; // The node is not a member, because it has not been added yet or has been removed.
         // The node may have crashed after syncing the configuration but before reporting it.
-        world.Group.Adopted(Adopted);
+        simulation.Group.OnInstalled(InstalledConfiguration);
         // A store whose recovery was interrupted counts as lost.
-        if (Store is null || !HasMemory)
-            NewStore();
+        if (Store is null || !HasCompleteState)
+            CreateEmptyStore();
         // Discard a store that belongs to an earlier membership of this node, because that state must not be used for voting.
-        if (HasMemory && !world.Rules.IsMemoryOf(Store!.Identity, Configuration.Members[Place]))
+        if (HasCompleteState && !simulation.Rules.IsStoreOf(Store!.Identity, Configuration.Members[Slot]))
         {
-            HasMemory = false;
-            NewStore();
+            HasCompleteState = false;
+            CreateEmptyStore();
         }
-        Coordinator = new Coordinator(Configuration, Place, world.Random.NextUInt64(), world.Limits, world.Random, world.Rules)
+        Coordinator = new Coordinator(Configuration, Slot, simulation.Random.NextUInt64(), simulation.Limits, simulation.Random, simulation.Rules)
         {
             IsReady = true,
             WallMs = WallMs,
         };
         Coordinator.OnTick(ClockMs);
-        _driver = new ConfigurationDriver(Place, Adopted, world.Rules);
-        (_ticking, _flushing, PausedUntilMs, _pausedFromMs, _awakeMs) = (false, false, 0, -1, world.NowMs);
+        _reconfigurator = new Reconfigurator(Slot, InstalledConfiguration, simulation.Rules);
+        (_ticking, _flushing, PausedUntilMs, _pausedFromMs, _awakeMs) = (false, false, 0, -1, simulation.NowMs);
         StartReplica();
     }
 
@@ -115,46 +115,46 @@ internal sealed class SimNode(Simulation world, int id) : ISimPlace
     /// Sets the configuration that the node receives when an operator starts it as a new member, unless a newer configuration is
     /// already set.
     /// </summary>
-    public void Invite(ConfigurationRecord record)
+    public void SetJoinConfiguration(ConfigurationRecord record)
     {
-        if (record.IsNewerThan(_invitation))
-            _invitation = record;
+        if (record.IsNewerThan(_joinConfiguration))
+            _joinConfiguration = record;
     }
 
     /// <summary>
     /// Returns true if the node is a member of the configuration and has a complete store that belongs to that membership.
     /// </summary>
-    public bool HasMemoryOf(Configuration configuration) =>
-        HasMemory
-        && SimGroup.PlaceOf(configuration, id) is >= 0 and var place
-        && Store.Identity.Since == configuration.Members[place].Since;
+    public bool HasCompleteStateFor(Configuration configuration) =>
+        HasCompleteState
+        && SimGroup.SlotOf(configuration, id) is >= 0 and var slot
+        && Store.Identity.JoinedInEpoch == configuration.Members[slot].JoinedInEpoch;
 
     /// <summary>Pauses the node's process for the given number of milliseconds.</summary>
-    public void Pause(long forMs) => (_pausedFromMs, PausedUntilMs) = (world.NowMs, world.NowMs + forMs);
+    public void Pause(long durationMs) => (_pausedFromMs, PausedUntilMs) = (simulation.NowMs, simulation.NowMs + durationMs);
 
     /// <summary>Ends a process pause immediately.</summary>
-    public void Continue() => PausedUntilMs = 0;
+    public void Resume() => PausedUntilMs = 0;
 
     /// <summary>
     /// Simulates store corruption. The replica restarts with an empty store while the coordinator keeps running.
     /// </summary>
     public void LoseStore()
     {
-        HasMemory = false;
-        NewStore();
+        HasCompleteState = false;
+        CreateEmptyStore();
         StartReplica();
     }
 
     private void StartReplica()
     {
-        _replica = new SimReplica(world, this, Configuration);
+        _replica = new SimReplica(simulation, this, Configuration);
         _replica.SetView(ClockMs);
         if (!_ticking && IsBusy)
-            TickAgain();
+            ScheduleTick();
     }
 
     /// <summary>Passes a chosen configuration to the node's replica, which installs it before the coordinator does.</summary>
-    public void Learn(ConfigurationRecord record) => _replica.Learn(record);
+    public void InstallConfiguration(ConfigurationRecord record) => _replica.InstallConfiguration(record);
 
     /// <summary>
     /// Gets or sets a value indicating whether the coordinator ignores new configurations. Scripts use this to keep a ballot
@@ -163,89 +163,89 @@ internal sealed class SimNode(Simulation world, int id) : ISimPlace
     public bool KeepsCoordinator { get; set; }
 
     // Runs after the replica has installed and synced a configuration. A node that is no longer a member shuts down.
-    private void OnAdopted(ConfigurationRecord record)
+    private void OnConfigurationInstalled(ConfigurationRecord record)
     {
-        world.Group.Adopted(record);
-        if (KeepsCoordinator || !record.IsNewerThan(Adopted))
+        simulation.Group.OnInstalled(record);
+        if (KeepsCoordinator || !record.IsNewerThan(InstalledConfiguration))
             return;
-        if (SimGroup.PlaceOf(record.Configuration, id) != Place || !_replica.IsMember)
+        if (SimGroup.SlotOf(record.Configuration, id) != Slot || !_replica.IsMember)
         {
-            world.Remove(this);
+            simulation.Remove(this);
             return;
         }
-        var isNext = record.Configuration.Epoch != Configuration.Epoch;
-        Adopted = record;
+        var isNewEpoch = record.Configuration.Epoch != Configuration.Epoch;
+        InstalledConfiguration = record;
         Coordinator!.Adopt(record.Configuration);
-        _driver.OnAdopted(record);
-        if (isNext)
-            world.NoticeSoon();
+        _reconfigurator.OnConfigurationInstalled(record);
+        if (isNewEpoch)
+            simulation.ScheduleHeartbeats();
     }
 
     public void Crash()
     {
         Coordinator = null;
-        Life++;
+        Incarnation++;
         if ((Store as SimStore)?.Crash() == true)
-            world.CheckMemories();
+            simulation.CheckDurability();
     }
 
     /// <summary>
     /// Crashes the node and erases its store. After a restart, the node coordinates requests but does not vote until it has
     /// recovered.
     /// </summary>
-    public void LoseMemory()
+    public void LoseState()
     {
         Crash();
-        HasMemory = false;
-        NewStore();
+        HasCompleteState = false;
+        CreateEmptyStore();
     }
 
     /// <summary>Marks the recovery protocol as completed, so that the replica votes again.</summary>
-    public void HasRecovered()
+    public void OnRecoveryCompleted()
     {
-        HasMemory = true;
-        world.CheckMemories();
+        HasCompleteState = true;
+        simulation.CheckDurability();
         _replica.SetView(ClockMs);
-        world.NoticeLinksSoon();
+        simulation.ScheduleViewUpdates();
     }
 
     /// <summary>Marks the store as complete after a script has filled it directly from the other nodes.</summary>
-    public void HasMemoryAgain()
+    public void MarkStateComplete()
     {
-        SyncAtOnce();
-        HasMemory = true;
-        Store.Identity = Whole();
+        SyncImmediately();
+        HasCompleteState = true;
+        Store.Identity = CreateCompleteIdentity();
         _replica.SetView(ClockMs);
     }
 
     public void Deliver(int from, object message, uint epoch)
     {
-        if (message is ConfigurationAdopted adopted)
+        if (message is ReplicaConfigurationInstalled installed)
         {
-            OnAdopted(adopted.Record);
+            OnConfigurationInstalled(installed.Record);
             return;
         }
-        var own = Packet.IsForReplica(message) ? _replica.Epoch : Coordinator!.Epoch;
-        if (!world.Rules.SameEpoch(epoch, own) && !world.Rules.MayCross(message) && message is not SimHub.Got)
+        var localEpoch = Packet.IsForReplica(message) ? _replica.Epoch : Coordinator!.Epoch;
+        if (!simulation.Rules.IsSameEpoch(epoch, localEpoch) && !simulation.Rules.CanCrossEpochs(message) && message is not SimHub.GetCompleted)
         {
-            TellOrAsk(from, epoch, own);
+            HandleEpochMismatch(from, epoch, localEpoch);
             return;
         }
         switch (message)
         {
-            case ConfigurationNews news:
-                Learn(news.Record);
+            case ConfigurationUpdate update:
+                InstallConfiguration(update.Record);
                 return;
-            case ConfigurationQuestion question:
-                if (Adopted.IsNewerThan(question.Epoch, question.Revision))
-                    world.Network.Send(id, from, new ConfigurationNews(Adopted), own);
+            case ConfigurationUpdateRequest query:
+                if (InstalledConfiguration.IsNewerThan(query.Epoch, query.Revision))
+                    simulation.Network.Send(id, from, new ConfigurationUpdate(InstalledConfiguration), localEpoch);
                 return;
-            case ScanQuestion question:
-                _replica.OnScan(question, from);
+            case ScanRequest query:
+                _replica.OnScan(query, from);
                 return;
-            case ScanAnswer page:
-                _driver.OnPage(page);
-                Drive();
+            case ScanResponse page:
+                _reconfigurator.OnPage(page);
+                FlushReconfigurator();
                 return;
         }
         if (Packet.IsForReplica(message) && !_replica.IsMember)
@@ -253,14 +253,14 @@ internal sealed class SimNode(Simulation world, int id) : ISimPlace
         if (_replica.TryHandle(message))
         {
             if (!_ticking && IsBusy)
-                TickAgain();
+                ScheduleTick();
             return;
         }
         BeforeInput();
         switch (message)
         {
-            case ReplicaAnswer answer:
-                Coordinator!.Proposer.OnAnswer(answer);
+            case ReplicaResponse response:
+                Coordinator!.Proposer.OnResponse(response);
                 break;
             case RequestBatch batch:
                 Coordinator!.OnRequests(batch, Addresses[from], RequesterOf(from));
@@ -274,7 +274,7 @@ internal sealed class SimNode(Simulation world, int id) : ISimPlace
             case AnnouncementBatch batch:
                 Coordinator!.OnAnnouncements(batch);
                 break;
-            case Promises promises:
+            case PromisedBallots promises:
                 Coordinator!.OnPromises(promises.ByShard);
                 break;
             default:
@@ -285,63 +285,63 @@ internal sealed class SimNode(Simulation world, int id) : ISimPlace
 
     // Handles a message from a different epoch, which is discarded. The node sends its configuration to a sender that is behind,
     // and requests the configuration from a sender that is ahead.
-    private void TellOrAsk(int from, uint epoch, uint own)
+    private void HandleEpochMismatch(int from, uint epoch, uint localEpoch)
     {
-        if (from == id || from >= world.Members)
+        if (from == id || from >= simulation.NodeCount)
             return;
-        if (epoch < own)
-            world.Network.Send(id, from, new ConfigurationNews(Adopted), own);
+        if (epoch < localEpoch)
+            simulation.Network.Send(id, from, new ConfigurationUpdate(InstalledConfiguration), localEpoch);
         else
-            world.Network.Send(id, from, new ConfigurationQuestion(Configuration.Epoch, Adopted.Revision), own);
+            simulation.Network.Send(id, from, new ConfigurationUpdateRequest(Configuration.Epoch, InstalledConfiguration.Revision), localEpoch);
     }
 
     // Sends the reconfigurator's pending requests, and broadcasts a newly chosen configuration to all nodes.
-    private void Drive()
+    private void FlushReconfigurator()
     {
-        foreach (var (member, question) in _driver.Questions)
-            SendTo(member, question, Coordinator!.Epoch);
-        _driver.Sweep?.Questions.Clear();
-        if (_driver.Requests.Count > 0)
+        foreach (var (member, query) in _reconfigurator.ScanRequests)
+            SendTo(member, query, Coordinator!.Epoch);
+        _reconfigurator.ReReplication?.ScanRequests.Clear();
+        if (_reconfigurator.Requests.Count > 0)
         {
             BeforeInput();
-            foreach (var request in _driver.Requests.ToArray())
+            foreach (var request in _reconfigurator.Requests.ToArray())
             {
-                _driver.Requests.Remove(request);
+                _reconfigurator.Requests.Remove(request);
                 Coordinator!.Submit(request);
             }
             AfterInput();
         }
-        if (_driver.News is not { } news)
+        if (_reconfigurator.PendingUpdate is not { } update)
             return;
-        Learn(news);
-        for (var node = 0; node < world.Members; node++)
+        InstallConfiguration(update);
+        for (var node = 0; node < simulation.NodeCount; node++)
         {
             if (node != id)
-                world.Network.Send(id, node, new ConfigurationNews(news), Coordinator!.Epoch);
+                simulation.Network.Send(id, node, new ConfigurationUpdate(update), Coordinator!.Epoch);
         }
     }
 
     /// <summary>Submits an operator's membership change at this node.</summary>
-    public void Order(Func<ConfigurationRecord, ConfigurationRecord?> change)
+    public void RequestReconfiguration(Func<ConfigurationRecord, ConfigurationRecord?> change)
     {
-        _driver.Order(change, _ => { });
-        Drive();
+        _reconfigurator.ProposeChange(change, _ => { });
+        FlushReconfigurator();
     }
 
     /// <summary>Sends a message to the node that occupies a member slot in this node's configuration.</summary>
     public void SendTo(int member, object message, uint epoch)
     {
         if (SimGroup.NodeAt(Configuration, member) is >= 0 and var node)
-            world.Network.Send(id, node, message, epoch);
+            simulation.Network.Send(id, node, message, epoch);
     }
 
     // Members are trusted. Clients are trusted in runs with restores, because a restore uses the cluster secret, and in scripts,
     // which must bypass the takeover rate limit.
-    private Requester RequesterOf(int place) =>
+    private Requester RequesterOf(int endpoint) =>
         new(
-            Addresses[place],
-            Hosts[place],
-            place < world.Members || (world.Options.Faults & Faults.Restore) != 0 || world.Network.Manual is not null
+            Addresses[endpoint],
+            Hosts[endpoint],
+            endpoint < simulation.NodeCount || (simulation.Options.Faults & Faults.Restore) != 0 || simulation.Network.ScriptedPackets is not null
         );
 
     public void Submit(PendingRequest call)
@@ -367,45 +367,45 @@ internal sealed class SimNode(Simulation world, int id) : ISimPlace
         AfterInput();
     }
 
-    public void SetFull(uint full)
+    public void SetFullDiskMembers(uint members)
     {
-        Full = full;
-        Coordinator!.SetFull(full);
+        FullDiskMembers = members;
+        Coordinator!.SetDiskFullMembers(members);
         _replica.SetView(ClockMs);
     }
 
     public void Tick()
     {
-        Wake();
+        ReplayIdleTicks();
         Coordinator!.WallMs = WallMs;
         Coordinator.OnTick(ClockMs);
         _replica.OnTick(ClockMs);
-        if (world.Options.Changes)
+        if (simulation.Options.AllowsReconfiguration)
         {
-            _driver.OnTick(ClockMs, View & ~Suspected);
-            Drive();
+            _reconfigurator.OnTick(ClockMs, View & ~Suspected);
+            FlushReconfigurator();
         }
-        if (world.NowMs - _lastAnnounceMs >= world.Options.AnnounceEvery)
+        if (simulation.NowMs - _lastAnnounceMs >= simulation.Options.AnnounceIntervalMs)
         {
-            _lastAnnounceMs = world.NowMs;
+            _lastAnnounceMs = simulation.NowMs;
             _mayAnnounce = false;
-            if (Coordinator.TakeAnnouncements() is { } news)
+            if (Coordinator.TakeAnnouncements() is { } update)
             {
                 for (var other = 0; other < Configuration.Members.Count; other++)
                 {
-                    if (other != Place)
-                        SendTo(other, news, Coordinator.Epoch);
+                    if (other != Slot)
+                        SendTo(other, update, Coordinator.Epoch);
                 }
-                foreach (var gateway in Coordinator.RecentGateways().Cast<int>().Where(g => g >= world.Members))
+                foreach (var gateway in Coordinator.GetRecentGateways().Cast<int>().Where(g => g >= simulation.NodeCount))
                 {
-                    world.Network.Send(id, gateway, news, Coordinator.Epoch);
+                    simulation.Network.Send(id, gateway, update, Coordinator.Epoch);
                 }
             }
         }
         if (HasOutput)
-            FlushSoon();
+            ScheduleFlush();
         _ticking = false;
-        TickAgain();
+        ScheduleTick();
     }
 
     public void Flush()
@@ -423,46 +423,46 @@ internal sealed class SimNode(Simulation world, int id) : ISimPlace
         foreach (var (member, batch) in output.ToCoordinator)
             SendTo(member, batch, Coordinator.Epoch);
         foreach (var (gateway, batch) in output.ToGateway)
-            world.Network.Send(id, (int)gateway, batch, Coordinator.Epoch);
+            simulation.Network.Send(id, (int)gateway, batch, Coordinator.Epoch);
     }
 
     /// <summary>
     /// Notifies the replica that a disk sync has completed. The call is ignored if the replica has been replaced since the sync
     /// started.
     /// </summary>
-    public void Synced(object replica, int written)
+    public void OnSyncCompleted(object replica, int written)
     {
         if (replica == _replica)
-            _replica.Synced(written);
+            _replica.OnSyncCompleted(written);
     }
 
-    public void SyncAtOnce()
+    public void SyncImmediately()
     {
         if (Store is SimStore disk)
-            disk.Synced(disk.Written);
+            disk.MarkSynced(disk.WrittenCount);
     }
 
-    private void NewStore()
+    private void CreateEmptyStore()
     {
         Store =
-            world.Options.SyncTime > 0
-                ? new SimStore(world.Options.Shards, Votes.MaxMembers, world.Rules)
-                : SimStore.InMemory(world.Options.Shards, Votes.MaxMembers, world.Rules);
-        if (HasMemory)
-            Store.Identity = Whole();
+            simulation.Options.MaxSyncTimeMs > 0
+                ? new SimStore(simulation.Options.Shards, Votes.MaxMembers, simulation.Rules)
+                : SimStore.CreateInMemory(simulation.Options.Shards, Votes.MaxMembers, simulation.Rules);
+        if (HasCompleteState)
+            Store.Identity = CreateCompleteIdentity();
     }
 
-    private StoreIdentity Whole() => new(1) { ClusterId = SimReplica.ClusterId, Since = Configuration.Members[Place].Since };
+    private StoreIdentity CreateCompleteIdentity() => new(1) { ClusterId = SimReplica.ClusterId, JoinedInEpoch = Configuration.Members[Slot].JoinedInEpoch };
 
     // True if the node has background work, even without client requests.
-    private bool IsBusy => _replica.IsBusy || (world.Options.Changes && Adopted.IsUnderWay);
+    private bool IsBusy => _replica.IsBusy || (simulation.Options.AllowsReconfiguration && InstalledConfiguration.IsChangeInProgress);
 
     private bool HasOutput
     {
         get
         {
             var (proposer, gateway) = (Coordinator!.Proposer.Outbox, Coordinator.Gateway.Outbox);
-            if (proposer.ToAll.Count > 0 || Coordinator.Proposer.Context.Rounds.Questions.HasUnsent || proposer.Replies.Count > 0)
+            if (proposer.ToAll.Count > 0 || Coordinator.Proposer.Context.Calls.HedgedReads.HasUnsent || proposer.Replies.Count > 0)
                 return true;
             for (var member = 0; member < Configuration.Members.Count; member++)
             {
@@ -475,19 +475,19 @@ internal sealed class SimNode(Simulation world, int id) : ISimPlace
 
     // Production ticks idle nodes too, but the simulator skips those ticks. This method replays them, so that the coordinator
     // detects only real process pauses.
-    private void Wake()
+    private void ReplayIdleTicks()
     {
-        var awakeUntil = _pausedFromMs >= 0 ? _pausedFromMs : world.NowMs;
-        for (; _awakeMs < awakeUntil; _awakeMs += MostBetweenInputs)
-            Coordinator!.Wake(ClockMs - world.NowMs + _awakeMs);
-        Coordinator!.Wake(ClockMs - world.NowMs + awakeUntil);
+        var awakeUntil = _pausedFromMs >= 0 ? _pausedFromMs : simulation.NowMs;
+        for (; _awakeMs < awakeUntil; _awakeMs += MaxInputGapMs)
+            Coordinator!.Wake(ClockMs - simulation.NowMs + _awakeMs);
+        Coordinator!.Wake(ClockMs - simulation.NowMs + awakeUntil);
         Coordinator.Wake(ClockMs);
-        (_pausedFromMs, _awakeMs) = (-1, world.NowMs);
+        (_pausedFromMs, _awakeMs) = (-1, simulation.NowMs);
     }
 
     private void BeforeInput()
     {
-        Wake();
+        ReplayIdleTicks();
         Coordinator!.WallMs = WallMs;
         if (!_ticking)
             Coordinator.OnTick(ClockMs);
@@ -497,34 +497,34 @@ internal sealed class SimNode(Simulation world, int id) : ISimPlace
     {
         _mayAnnounce = true;
         if (!_ticking)
-            TickAgain();
-        FlushSoon();
+            ScheduleTick();
+        ScheduleFlush();
     }
 
     // An idle node is ticked only to send a pending announcement. Otherwise its next input starts with a tick.
-    private void TickAgain()
+    private void ScheduleTick()
     {
         var busy =
-            Coordinator!.Gateway.Pending > 0
-            || Coordinator.Proposer.Context.Rounds.Count > 0
-            || Coordinator.Proposer.DropsWaiting > 0
+            Coordinator!.Gateway.PendingCount > 0
+            || Coordinator.Proposer.Context.Calls.Count > 0
+            || Coordinator.Proposer.PendingPurgeCount > 0
             || IsBusy;
         if (!busy && !_mayAnnounce)
             return;
         _ticking = true;
-        var toAnnounce = _lastAnnounceMs + world.Options.AnnounceEvery - world.NowMs;
-        var delay = busy ? world.Options.TickEvery : Math.Max(1, toAnnounce);
-        world.After(delay, new SimEvent(EventKind.Tick, id, id, null, Life));
+        var untilAnnouncementMs = _lastAnnounceMs + simulation.Options.AnnounceIntervalMs - simulation.NowMs;
+        var delay = busy ? simulation.Options.TickIntervalMs : Math.Max(1, untilAnnouncementMs);
+        simulation.Schedule(delay, new SimEvent(EventKind.Tick, id, id, null, Incarnation));
     }
 
-    private void FlushSoon()
+    private void ScheduleFlush()
     {
-        if (world.Options.FlushAfter == 0)
+        if (simulation.Options.MaxFlushDelayMs == 0)
             Flush();
         else if (!_flushing)
         {
             _flushing = true;
-            world.After(world.Random.Next(world.Options.FlushAfter), new SimEvent(EventKind.Flush, id, id, null, Life));
+            simulation.Schedule(simulation.Random.Next(simulation.Options.MaxFlushDelayMs), new SimEvent(EventKind.Flush, id, id, null, Incarnation));
         }
     }
 }

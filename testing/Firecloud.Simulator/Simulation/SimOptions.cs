@@ -15,11 +15,11 @@ internal enum Faults
     Heal = 4,
     Pause = 8,
     Crash = 16,
-    LoseMemory = 32,
+    LoseState = 32,
     WrongReachability = 64,
     SlowNode = 128,
     Cancel = 256,
-    QuietCut = 512,
+    UndetectedLinkFailure = 512,
 
     /// <summary>
     /// The faults that a randomly generated run configuration can include. The remaining faults are enabled only by specific
@@ -33,7 +33,7 @@ internal enum Faults
     /// <summary>
     /// A replica detects store corruption and restarts with an empty store, while its coordinator keeps running.
     /// </summary>
-    DamagedStore = 2048,
+    CorruptStore = 2048,
 
     /// <summary>
     /// A backup is restored through one node or client. Later writes from that endpoint must receive versions above all versions
@@ -64,7 +64,7 @@ internal sealed record SimOptions
     public int Operations { get; init; } = 8;
 
     /// <summary>Gets the mean time between two client calls, in milliseconds.</summary>
-    public int CallEvery { get; init; } = 20;
+    public int MeanCallIntervalMs { get; init; } = 20;
 
     /// <summary>
     /// Gets the relative frequency of each kind of operation, in the order that <see cref="Workload"/> defines.
@@ -72,119 +72,119 @@ internal sealed record SimOptions
     public int[] Weights { get; init; } = [4, 2, 2, 1, 1, 2, 1, 1];
 
     /// <summary>Gets the probability that a call is submitted at the same endpoint as the previous call.</summary>
-    public double Loyalty { get; init; }
+    public double EndpointAffinity { get; init; }
 
     /// <summary>The share of calls that go to the first key. The remaining calls are spread evenly over all keys.</summary>
     public double HotKeyShare { get; init; }
 
     /// <summary>Gets the mean timeout of a client call, in milliseconds, or 0 for no timeout.</summary>
-    public int Timeout { get; init; }
+    public int MeanTimeoutMs { get; init; }
 
     /// <summary>Gets the fraction of calls that the client submits at several nodes with the same request ID.</summary>
-    public double Repeats { get; init; }
+    public double ResubmitRate { get; init; }
 
-    public int Delay { get; init; } = 5;
-    public int LocalDelay { get; init; }
-    public double Loss { get; init; }
-    public double Duplicates { get; init; }
+    public int MaxDelayMs { get; init; } = 5;
+    public int MaxLocalDelayMs { get; init; }
+    public double LossRate { get; init; }
+    public double DuplicateRate { get; init; }
 
-    /// <summary>Gets the fraction of messages that receive an additional delay of up to <see cref="LateBy"/>.</summary>
-    public double Late { get; init; }
-    public int LateBy { get; init; } = 1500;
+    /// <summary>Gets the fraction of messages that receive an additional delay of up to <see cref="MaxExtraDelayMs"/>.</summary>
+    public double ExtraDelayRate { get; init; }
+    public int MaxExtraDelayMs { get; init; } = 1500;
     public bool Fifo { get; init; }
 
     /// <summary>
     /// Gets a value indicating whether a failed link buffers half of its messages and delivers them when it is restored.
     /// </summary>
-    public bool CutLinksHold { get; init; }
+    public bool BuffersOnFailedLinks { get; init; }
 
     public Faults Faults { get; init; }
 
     /// <summary>Gets the mean time between two injected faults, in milliseconds, or 0 to inject no faults.</summary>
-    public int FaultEvery { get; init; }
+    public int MeanFaultIntervalMs { get; init; }
 
     /// <summary>Gets the mean time, in milliseconds, that an endpoint takes to detect a change in reachability.</summary>
-    public int DetectAfter { get; init; } = 100;
+    public int MeanDetectionDelayMs { get; init; } = 100;
 
     /// <summary>Gets the maximum duration of a disk sync, in milliseconds. If 0, every write is durable immediately.</summary>
-    public int SyncTime { get; init; }
+    public int MaxSyncTimeMs { get; init; }
 
     /// <summary>
     /// Gets a value indicating whether a simulated client watches all keys and must know their final values at the end of the
     /// run.
     /// </summary>
-    public bool Watches { get; init; }
+    public bool HasWatcher { get; init; }
 
     /// <summary>Gets the size limits of each replica's change log.</summary>
     public ChangeLogLimits ChangeLog { get; init; } = new();
 
     /// <summary>Gets a value indicating whether the run supports membership changes, which adds spare nodes.</summary>
-    public bool Changes { get; init; }
+    public bool AllowsReconfiguration { get; init; }
 
     /// <summary>
     /// Gets a value indicating whether a node that lost its state recovers from the other members. If false, the node never votes
     /// again.
     /// </summary>
-    public bool Recovers { get; init; }
+    public bool RecoversLostState { get; init; }
 
     /// <summary>
     /// Gets the interval between anti-entropy rounds, in milliseconds. 0 disables anti-entropy and the background cleanup of old
     /// tombstones.
     /// </summary>
-    public int CompareEvery { get; init; }
+    public int AntiEntropyIntervalMs { get; init; }
 
     /// <summary>
     /// Gets a value indicating whether an injected failure-detector error can mark members as suspected instead of unreachable.
     /// </summary>
-    public bool Suspects { get; init; }
+    public bool InjectsSuspicions { get; init; }
 
     /// <summary>
     /// Gets the value size, in bytes, above which a quorum read fetches the value only from the local replica. Most simulated
     /// values have 4 or 5 bytes.
     /// </summary>
-    public int LargeAbove { get; init; } = 4096;
+    public int LargeValueThreshold { get; init; } = 4096;
 
-    /// <summary>Gets the maximum number of record bytes that a recovery buffers. See <see cref="Recovery.MostHeld"/>.</summary>
-    public long MostHeld { get; init; } = Recovery.MostHeld;
+    /// <summary>Gets the maximum number of record bytes that a recovery buffers. See <see cref="Recovery.MaxBufferedBytes"/>.</summary>
+    public long MaxRecoveryBufferBytes { get; init; } = Recovery.MaxBufferedBytes;
 
     /// <summary>
     /// Gets the maximum delay, in milliseconds, for which a node batches its output. If 0, the node flushes after every input.
     /// </summary>
-    public int FlushAfter { get; init; }
-    public int TickEvery { get; init; } = 25;
-    public int AnnounceEvery { get; init; } = 200;
-    public bool ThroughCodec { get; init; }
+    public int MaxFlushDelayMs { get; init; }
+    public int TickIntervalMs { get; init; } = 25;
+    public int AnnounceIntervalMs { get; init; } = 200;
+    public bool SerializesMessages { get; init; }
 
     /// <summary>
     /// Gets a value indicating whether every healthy endpoint must complete a put and a get after the cluster has healed.
     /// </summary>
-    public bool AsksEveryNode { get; init; }
+    public bool VerifiesEveryEndpoint { get; init; }
 
     /// <summary>Gets the fraction of calls that set an expiration.</summary>
-    public double Expiring { get; init; }
+    public double ExpirationRate { get; init; }
 
     /// <summary>The share of calls that write a lease.</summary>
-    public double Leasing { get; init; }
+    public double LeaseRate { get; init; }
 
     /// <summary>
     /// Gets the fraction of calls that compute a new value from the current value, by decimal addition or, if
-    /// <see cref="Appending"/> is true, by appending or overwriting bytes.
+    /// <see cref="UsesByteUpdates"/> is true, by appending or overwriting bytes.
     /// </summary>
-    public double Updating { get; init; }
+    public double UpdateRate { get; init; }
 
-    public bool Appending { get; init; }
+    public bool UsesByteUpdates { get; init; }
 
     /// <summary>
     /// Gets the maximum duration of a call in a fault-free run, in milliseconds. 0 means that the run has faults and no latency
     /// limit.
     /// </summary>
-    public int HealthyMs { get; init; }
+    public int FaultFreeLatencyLimitMs { get; init; }
 
     /// <summary>Gets the maximum time to live of an expiring value, in milliseconds.</summary>
-    public int LifeTime { get; init; } = 200;
+    public int MaxTimeToLiveMs { get; init; } = 200;
 
     /// <summary>Gets the maximum error of each node's wall clock, in milliseconds.</summary>
-    public int ClockSkew { get; init; }
+    public int MaxClockSkewMs { get; init; }
 
     public ProposerLimits Proposer { get; init; } = new(10_000, 1000, 100, 100, 20, 0, 0);
     public GatewayLimits Gateway { get; init; } = new(1000, 150, 20, 100);
@@ -193,54 +193,54 @@ internal sealed record SimOptions
     /// <summary>
     /// Gets a value indicating whether the run can have more gateways than a coordinator tracks, so that gateways are evicted.
     /// </summary>
-    public bool ForgetsGateways => MaxGateways < 100;
+    public bool EvictsGateways => MaxGateways < 100;
 
     public int FrameSize { get; init; } = 48 << 10;
 
-    public static SimOptions Draw(SimRandom r) =>
+    public static SimOptions Generate(SimRandom random) =>
         new()
         {
-            Shards = r.Pick(1, 1, 2, 4),
-            Keys = r.Pick(1, 1, 1, 2, 3),
-            Clients = r.Pick(0, 1, 1, 2),
-            Operations = 6 + r.Next(9),
-            CallEvery = r.Pick(5, 20, 60),
-            Weights = DrawWeights(r),
-            Loyalty = r.Pick(0, 0, 0.5, 0.9),
-            Timeout = r.OneIn(4) ? r.Next(50, 1500) : 0,
-            Repeats = r.OneIn(8) ? 0.5 : 0,
-            Delay = r.Pick(2, 10, 40),
-            LocalDelay = r.Pick(0, 0, 2, 20),
-            Loss = r.Pick(0, 0.02, 0.05, 0.15),
-            Duplicates = r.Pick(0, 0.03, 0.1),
-            Late = r.OneIn(4) ? 0 : 1.0 / r.Next(6, 66),
-            LateBy = r.OneIn(16) ? 200_000 : r.Pick(300, 1500),
-            Fifo = r.OneIn(4),
-            CutLinksHold = r.OneIn(2),
-            Faults = (Faults)r.Next((int)Faults.All + 1) | Faults.Heal,
-            FaultEvery = r.Pick(0, 30, 100, 300),
-            DetectAfter = r.Pick(10, 100, 400),
-            SyncTime = r.Pick(0, 0, 0, 5, 30),
-            Recovers = !r.OneIn(4),
-            CompareEvery = r.OneIn(3) ? r.Pick(100, 400) : 0,
-            FlushAfter = r.Pick(0, 0, 2, 10),
-            TickEvery = r.Pick(15, 50),
-            AnnounceEvery = r.Pick(50, 200, 1000),
-            ThroughCodec = r.OneIn(2),
-            AsksEveryNode = r.OneIn(8),
+            Shards = random.Pick(1, 1, 2, 4),
+            Keys = random.Pick(1, 1, 1, 2, 3),
+            Clients = random.Pick(0, 1, 1, 2),
+            Operations = 6 + random.Next(9),
+            MeanCallIntervalMs = random.Pick(5, 20, 60),
+            Weights = GenerateWeights(random),
+            EndpointAffinity = random.Pick(0, 0, 0.5, 0.9),
+            MeanTimeoutMs = random.OneIn(4) ? random.Next(50, 1500) : 0,
+            ResubmitRate = random.OneIn(8) ? 0.5 : 0,
+            MaxDelayMs = random.Pick(2, 10, 40),
+            MaxLocalDelayMs = random.Pick(0, 0, 2, 20),
+            LossRate = random.Pick(0, 0.02, 0.05, 0.15),
+            DuplicateRate = random.Pick(0, 0.03, 0.1),
+            ExtraDelayRate = random.OneIn(4) ? 0 : 1.0 / random.Next(6, 66),
+            MaxExtraDelayMs = random.OneIn(16) ? 200_000 : random.Pick(300, 1500),
+            Fifo = random.OneIn(4),
+            BuffersOnFailedLinks = random.OneIn(2),
+            Faults = (Faults)random.Next((int)Faults.All + 1) | Faults.Heal,
+            MeanFaultIntervalMs = random.Pick(0, 30, 100, 300),
+            MeanDetectionDelayMs = random.Pick(10, 100, 400),
+            MaxSyncTimeMs = random.Pick(0, 0, 0, 5, 30),
+            RecoversLostState = !random.OneIn(4),
+            AntiEntropyIntervalMs = random.OneIn(3) ? random.Pick(100, 400) : 0,
+            MaxFlushDelayMs = random.Pick(0, 0, 2, 10),
+            TickIntervalMs = random.Pick(15, 50),
+            AnnounceIntervalMs = random.Pick(50, 200, 1000),
+            SerializesMessages = random.OneIn(2),
+            VerifiesEveryEndpoint = random.OneIn(8),
             Proposer = new(
                 10_000,
-                r.Pick(0, 1, 1000),
-                r.Pick(0, 2, 100),
-                r.Pick(40, 100, 300),
-                r.Pick(5, 20, 50),
-                r.Pick(0, 0, 0, 500),
-                r.Pick(0, 0, 0, 300)
+                random.Pick(0, 1, 1000),
+                random.Pick(0, 2, 100),
+                random.Pick(40, 100, 300),
+                random.Pick(5, 20, 50),
+                random.Pick(0, 0, 0, 500),
+                random.Pick(0, 0, 0, 300)
             ),
-            Gateway = new(1000, r.Pick(40, 150, 400), r.Pick(5, 20), r.Pick(0, 100)),
+            Gateway = new(1000, random.Pick(40, 150, 400), random.Pick(5, 20), random.Pick(0, 100)),
             // A limit of 2 forces gateway evictions, and a limit of 100 is never reached.
-            MaxGateways = r.OneIn(8) ? 2 : 100,
-            FrameSize = r.OneIn(8) ? 150 : 48 << 10,
+            MaxGateways = random.OneIn(8) ? 2 : 100,
+            FrameSize = random.OneIn(8) ? 150 : 48 << 10,
         };
 
     /// <summary>
@@ -249,20 +249,20 @@ internal sealed record SimOptions
     /// </summary>
     public SimOptions WithBatchWindows(ulong seed)
     {
-        var most = (seed % 5) switch
+        var maxBatches = (seed % 5) switch
         {
             1 => 1,
             4 => 2,
             _ => int.MaxValue,
         };
-        return this with { Proposer = Proposer with { MaxBatches = most }, Gateway = Gateway with { MaxBatches = most } };
+        return this with { Proposer = Proposer with { MaxBatches = maxBatches }, Gateway = Gateway with { MaxBatches = maxBatches } };
     }
 
     /// <summary>
     /// Returns a copy that enables suspected members for one in three seeds. The choice does not consume random numbers, so the
     /// other options of a seed stay unchanged.
     /// </summary>
-    public SimOptions WithSuspicions(ulong seed) => this with { Suspects = seed % 3 == 1 };
+    public SimOptions WithSuspicions(ulong seed) => this with { InjectsSuspicions = seed % 3 == 1 };
 
     /// <summary>
     /// Returns a copy that treats all values as large for one in four seeds, and some values as large for another one in four.
@@ -271,11 +271,11 @@ internal sealed record SimOptions
     public SimOptions WithLargeValues(ulong seed) =>
         this with
         {
-            LargeAbove = ((seed >> 3) % 4) switch
+            LargeValueThreshold = ((seed >> 3) % 4) switch
             {
                 2 => -1,
                 3 => 4,
-                _ => LargeAbove,
+                _ => LargeValueThreshold,
             },
         };
 
@@ -309,14 +309,14 @@ internal sealed record SimOptions
     /// Returns a copy that uses a small recovery buffer for half of the seeds. The choice does not consume random numbers, so the
     /// other options of a seed stay unchanged.
     /// </summary>
-    public SimOptions WithLittleMemory(ulong seed) =>
+    public SimOptions WithSmallRecoveryBuffer(ulong seed) =>
         this with
         {
-            MostHeld = ((seed >> 5) % 4) switch
+            MaxRecoveryBufferBytes = ((seed >> 5) % 4) switch
             {
                 1 => 1,
                 2 => 1000,
-                _ => MostHeld,
+                _ => MaxRecoveryBufferBytes,
             },
         };
 
@@ -328,30 +328,30 @@ internal sealed record SimOptions
     {
         if (seed % 4 != 3)
             return this;
-        var r = new SimRandom(seed ^ 0xE791);
+        var random = new SimRandom(seed ^ 0xE791);
         return this with
         {
-            Expiring = r.Pick(0.2, 0.4, 0.7),
-            LifeTime = r.Pick(20, 100, 400),
-            ClockSkew = r.Pick(0, 20, 200, 2000),
+            ExpirationRate = random.Pick(0.2, 0.4, 0.7),
+            MaxTimeToLiveMs = random.Pick(20, 100, 400),
+            MaxClockSkewMs = random.Pick(0, 20, 200, 2000),
         };
     }
 
-    private static int[] DrawWeights(SimRandom r)
+    private static int[] GenerateWeights(SimRandom random)
     {
-        var weights = new int[Workload.Kinds];
+        var weights = new int[Workload.OperationKindCount];
         for (var i = 0; i < weights.Length; i++)
-            weights[i] = r.OneIn(3) ? 0 : 1 + r.Next(4);
-        weights[0] = 2 + r.Next(4); // Always include gets, because few violations are observable without reads.
+            weights[i] = random.OneIn(3) ? 0 : 1 + random.Next(4);
+        weights[0] = 2 + random.Next(4); // Always include gets, because few violations are observable without reads.
         return weights;
     }
 
     // The compiler-generated ToString would not print the contents of the arrays.
     public override string ToString() =>
-        $"votes={string.Join(',', Votes)} shards={Shards} keys={Keys} hot={HotKeyShare} clients={Clients} operations={Operations}/{CallEvery} ms "
-        + $"weights={string.Join(',', Weights)} affinity={Loyalty} timeout={Timeout} resubmit={Repeats}\n  "
-        + $"delay={Delay} local={LocalDelay} loss={Loss} duplicates={Duplicates} late={Late:f3}/{LateBy} ms fifo={Fifo} "
-        + $"buffering={CutLinksHold} faults=[{Faults}]/{FaultEvery} ms detect={DetectAfter} sync={SyncTime} reconfiguration={Changes} recovers={Recovers} antiEntropy={CompareEvery}\n  "
-        + $"flush={FlushAfter} tick={TickEvery} announce={AnnounceEvery} codec={ThroughCodec} suspects={Suspects} largeAbove={LargeAbove} everyNode={AsksEveryNode} expiring={Expiring}/{LifeTime} ms leasing={Leasing} skew={ClockSkew} updating={Updating}/{Appending} watches={Watches} healthy={HealthyMs} "
-        + $"{Proposer} {Gateway} {ChangeLog} gateways={MaxGateways} frame={FrameSize} recoveryBuffer={MostHeld}";
+        $"votes={string.Join(',', Votes)} shards={Shards} keys={Keys} hot={HotKeyShare} clients={Clients} operations={Operations}/{MeanCallIntervalMs} ms "
+        + $"weights={string.Join(',', Weights)} affinity={EndpointAffinity} timeout={MeanTimeoutMs} resubmit={ResubmitRate}\n  "
+        + $"delay={MaxDelayMs} local={MaxLocalDelayMs} loss={LossRate} duplicates={DuplicateRate} late={ExtraDelayRate:f3}/{MaxExtraDelayMs} ms fifo={Fifo} "
+        + $"buffering={BuffersOnFailedLinks} faults=[{Faults}]/{MeanFaultIntervalMs} ms detect={MeanDetectionDelayMs} sync={MaxSyncTimeMs} reconfiguration={AllowsReconfiguration} recovers={RecoversLostState} antiEntropy={AntiEntropyIntervalMs}\n  "
+        + $"flush={MaxFlushDelayMs} tick={TickIntervalMs} announce={AnnounceIntervalMs} codec={SerializesMessages} suspects={InjectsSuspicions} largeAbove={LargeValueThreshold} everyNode={VerifiesEveryEndpoint} expiring={ExpirationRate}/{MaxTimeToLiveMs} ms leasing={LeaseRate} skew={MaxClockSkewMs} updating={UpdateRate}/{UsesByteUpdates} watches={HasWatcher} healthy={FaultFreeLatencyLimitMs} "
+        + $"{Proposer} {Gateway} {ChangeLog} gateways={MaxGateways} frame={FrameSize} recoveryBuffer={MaxRecoveryBufferBytes}";
 }

@@ -8,37 +8,37 @@ internal sealed class SimReplica
 {
     public const ulong ClusterId = 1;
 
-    private readonly Simulation _world;
+    private readonly Simulation _simulation;
     private readonly SimNode _node;
     private readonly Replica _replica;
     private long _micros;
-    private ReplicaMessage[] _unsynced = []; // The messages that wait for the current sync to complete.
+    private ReplicaMessage[] _awaitingSync = []; // The messages that wait for the current sync to complete.
 
-    public SimReplica(Simulation world, SimNode node, Configuration configuration)
+    public SimReplica(Simulation simulation, SimNode node, Configuration configuration)
     {
-        (_world, _node) = (world, node);
-        var options = world.Options;
-        var limits = new ReplicaLimits(options.FrameSize, new CatchUpLimits(options.CompareEvery, 10, options.FrameSize))
+        (_simulation, _node) = (simulation, node);
+        var options = simulation.Options;
+        var limits = new ReplicaLimits(options.FrameSize, new AntiEntropyLimits(options.AntiEntropyIntervalMs, 10, options.FrameSize))
         {
-            KeysPerLook = 100,
-            MostReadElsewhere = options.LargeAbove,
-            MostHeld = options.MostHeld,
+            KeysPerScan = 100,
+            MaxRemoteReadBytes = options.LargeValueThreshold,
+            MaxRecoveryBufferBytes = options.MaxRecoveryBufferBytes,
             ChangeLog = options.ChangeLog,
             NowMicros = () => _micros += 2000, // Each reading advances the clock by 2 ms to simulate processing time.
         };
-        _replica = new Replica(configuration, node.Place, node.Store, limits, world.Random, world.Rules);
-        Hub = options.Watches ? new SimHub(world, node, _replica) : null;
-        if (node.Adopted.IsNewerThan(world.Group.First))
+        _replica = new Replica(configuration, node.Slot, node.Store, limits, simulation.Random, simulation.Rules);
+        Hub = options.HasWatcher ? new SimHub(simulation, node, _replica) : null;
+        if (node.InstalledConfiguration.IsNewerThan(simulation.Group.First))
             // A production node also passes its configuration to the replica at startup.
-            _replica.Learn(node.Adopted);
+            _replica.OnConfigurationCommitted(node.InstalledConfiguration);
     }
 
     /// <summary>Gets a value indicating whether the replica has background work, even without client requests.</summary>
     public bool IsBusy =>
         Hub is not null
         || _replica.Recovery is not null
-        || _replica.OwesState
-        || (_node.HasMemory && _world.Options.CompareEvery > 0);
+        || _replica.HasPendingStateRequests
+        || (_node.HasCompleteState && _simulation.Options.AntiEntropyIntervalMs > 0);
 
     /// <summary>Gets the node's watch hub, or null if the run has no watcher.</summary>
     public SimHub? Hub { get; }
@@ -48,7 +48,7 @@ internal sealed class SimReplica
     public bool IsMember => _replica.IsMember;
 
     /// <summary>Gets the number of keys for which two replicas stored different values under the same version.</summary>
-    public long Divergent => _replica.CatchUp.Divergent;
+    public long DivergentKeyCount => _replica.AntiEntropy.DivergenceCount;
 
     /// <returns>False if the message is not addressed to the replica.</returns>
     public bool TryHandle(object message)
@@ -58,7 +58,7 @@ internal sealed class SimReplica
             Flush();
             return true;
         }
-        _replica.Room = _node.Room;
+        _replica.DiskSpace = _node.DiskSpace;
         if (message is ReplicaRequest request)
             _replica.OnRequest(request);
         else if (!_replica.TryHandle(message))
@@ -67,37 +67,37 @@ internal sealed class SimReplica
         return true;
     }
 
-    public void Learn(ConfigurationRecord record)
+    public void InstallConfiguration(ConfigurationRecord record)
     {
-        _replica.Learn(record);
+        _replica.OnConfigurationCommitted(record);
         Flush();
     }
 
     /// <summary>Handles a request for one page of a scan of the replica's records.</summary>
-    public void OnScan(ScanQuestion question, int from)
+    public void OnScan(ScanRequest request, int from)
     {
-        _replica.OnScan(question, from);
+        _replica.OnScanRequest(request, from);
         Flush();
     }
 
     /// <summary>Passes the node's current state, reachability view and disk status to the replica.</summary>
     public void SetView(long clockMs)
     {
-        _replica.Room = _node.Room;
+        _replica.DiskSpace = _node.DiskSpace;
         var state =
-            _node.HasMemory ? NodeState.Voting
-            : _node.Recovers ? NodeState.LostMemory
+            _node.HasCompleteState ? NodeState.Voting
+            : _node.RecoversLostState ? NodeState.Recovering
             : NodeState.Waiting;
-        _replica.SetView(new ReplicaView(state, _node.View, _node.View, _node.Full) { ClusterId = ClusterId }, clockMs);
+        _replica.SetView(new ReplicaView(state, _node.View, _node.View, _node.FullDiskMembers) { ClusterId = ClusterId }, clockMs);
         Flush();
     }
 
     public void OnTick(long clockMs)
     {
         Hub?.OnTick();
-        if (_node.HasMemory && _world.Options.CompareEvery == 0)
+        if (_node.HasCompleteState && _simulation.Options.AntiEntropyIntervalMs == 0)
             return;
-        _replica.Room = _node.Room;
+        _replica.DiskSpace = _node.DiskSpace;
         _replica.OnTick(clockMs, _node.WallMs);
         Flush();
     }
@@ -105,10 +105,10 @@ internal sealed class SimReplica
     /// <summary>
     /// Completes a sync that covers the given number of journal entries, and sends the messages that waited for it.
     /// </summary>
-    public void Synced(int written)
+    public void OnSyncCompleted(int written)
     {
-        ((SimStore)_node.Store).Synced(written);
-        OnSynced(_unsynced);
+        ((SimStore)_node.Store).MarkSynced(written);
+        FinishSync(_awaitingSync);
         Flush();
     }
 
@@ -116,30 +116,30 @@ internal sealed class SimReplica
     {
         var output = _replica.Flush();
         // Copy the output, because sending a message can trigger another flush that reuses the same output object.
-        var (atOnce, afterSync, mustSync) = (output.AtOnce.ToArray(), output.AfterSync.ToArray(), output.MustSync);
-        Send(atOnce);
+        var (immediate, afterSync, mustSync) = (output.Immediate.ToArray(), output.AfterSync.ToArray(), output.MustSync);
+        Send(immediate);
         if (!mustSync)
             return;
         if (_node.Store is SimStore { IsDirty: true } disk)
             BeginSync(disk, afterSync);
         else
-            OnSynced(afterSync);
+            FinishSync(afterSync);
         if (_replica.HasOutput)
             Flush();
     }
 
     private void BeginSync(SimStore disk, ReplicaMessage[] afterSync)
     {
-        _unsynced = afterSync;
-        var time = 1 + _world.Random.Next(_world.Options.SyncTime);
-        _world.After(time, new SimEvent(EventKind.Synced, _node.Id, _node.Id, this, _node.Life) { Number = disk.Written });
+        _awaitingSync = afterSync;
+        var durationMs = 1 + _simulation.Random.Next(_simulation.Options.MaxSyncTimeMs);
+        _simulation.Schedule(durationMs, new SimEvent(EventKind.Synced, _node.Id, _node.Id, this, _node.Incarnation) { Number = disk.WrittenCount });
     }
 
     // Send the waiting messages before notifying the replica, because the notification can install a new epoch and the messages
     // belong to the old epoch.
-    private void OnSynced(ReplicaMessage[] waited)
+    private void FinishSync(ReplicaMessage[] pending)
     {
-        Send(waited);
+        Send(pending);
         _replica.OnSynced();
     }
 
@@ -147,29 +147,29 @@ internal sealed class SimReplica
     {
         if (messages.Length == 0)
             return;
-        _world.Invariants?.BeginOutput();
-        foreach (var each in messages)
-            Send(each);
+        _simulation.Invariants?.BeginOutput();
+        foreach (var message in messages)
+            Send(message);
     }
 
-    private void Send(in ReplicaMessage said)
+    private void Send(in ReplicaMessage outgoing)
     {
-        switch (said.Message)
+        switch (outgoing.Message)
         {
-            case MemoryRecovered:
-                _node.HasRecovered();
+            case RecoveryCompleted:
+                _node.OnRecoveryCompleted();
                 break;
-            case Promises promises when promises.ByShard.All(p => p.IsNone):
+            case PromisedBallots promises when promises.ByShard.All(p => p.IsNone):
                 break;
-            case ScanRead scan:
+            case ScanPageResult scan:
                 if (scan.Page is not null)
-                    _world.Network.Send(_node.Id, (int)scan.Asker, scan.Page, _replica.Epoch);
+                    _simulation.Network.Send(_node.Id, (int)scan.Requester, scan.Page, _replica.Epoch);
                 break;
             default:
-                if (said.To == ReplicaReceiver.Driver || said.Member == _node.Place)
-                    _world.Network.Send(_node.Id, _node.Id, said.Message, _replica.Epoch);
+                if (outgoing.To == ReplicaReceiver.Host || outgoing.Member == _node.Slot)
+                    _simulation.Network.Send(_node.Id, _node.Id, outgoing.Message, _replica.Epoch);
                 else
-                    _node.SendTo(said.Member, said.Message, _replica.Epoch);
+                    _node.SendTo(outgoing.Member, outgoing.Message, _replica.Epoch);
                 break;
         }
     }

@@ -13,19 +13,19 @@ internal enum FailureKind
     NotLinearizable,
 
     /// <summary>An operation returned a value that had already expired according to every node's clock.</summary>
-    Late,
+    ExpiredValueReturned,
 
     /// <summary>A watcher missed a change or received changes out of order.</summary>
-    Missed,
+    WatchViolation,
 
     /// <summary>Operations did not complete, although a quorum was healthy.</summary>
-    NotLive,
+    LivenessViolation,
 
     /// <summary>An internal assertion in the production code failed.</summary>
-    BrokenInvariant,
+    AssertionFailed,
 
     /// <summary>A cluster-wide state invariant was violated, although the results that clients received may be correct.</summary>
-    BrokenState,
+    StateInvariantViolated,
 
     /// <summary>
     /// The linearizability checker reached its limit without a verdict. This counts as a failure, because the run proves nothing.
@@ -33,11 +33,11 @@ internal enum FailureKind
     Undecided,
 }
 
-internal sealed record SimResult(Simulation World, FailureKind Failure, string? Why)
+internal sealed record SimResult(Simulation Simulation, FailureKind Failure, string? Reason)
 {
-    private static readonly CheckerOptions Quick = new() { Shrink = false };
+    private static readonly CheckerOptions NoShrinking = new() { Shrink = false };
 
-    public IReadOnlyList<Asked> Asked { get; private init; } = World.Workload.Asked;
+    public IReadOnlyList<ClientOperation> Operations { get; private init; } = Simulation.Workload.Operations;
 
     public bool IsOk => Failure == FailureKind.None;
 
@@ -45,45 +45,45 @@ internal sealed record SimResult(Simulation World, FailureKind Failure, string? 
     /// Gets a value indicating whether the failure counts as the detection of a mutant. Liveness failures do not count, because
     /// only safety violations show that a rule is necessary.
     /// </summary>
-    public bool ShowsTrap =>
+    public bool DetectsMutant =>
         Failure
             is FailureKind.NotLinearizable
-                or FailureKind.BrokenInvariant
-                or FailureKind.BrokenState
-                or FailureKind.Late
-                or FailureKind.Missed;
+                or FailureKind.AssertionFailed
+                or FailureKind.StateInvariantViolated
+                or FailureKind.ExpiredValueReturned
+                or FailureKind.WatchViolation;
 
     /// <summary>
     /// Gets a value indicating whether a mutant was detected without the cluster-wide state invariants, through a wrong client
     /// result or an assertion in the production code.
     /// </summary>
-    public bool CallersSeeTrap => ShowsTrap && Failure != FailureKind.BrokenState;
+    public bool ClientsDetectMutant => DetectsMutant && Failure != FailureKind.StateInvariantViolated;
 
     /// <summary>Evaluates a completed simulation run for safety and liveness violations.</summary>
-    public static SimResult Of(Simulation world, string? broken, bool healed)
+    public static SimResult Evaluate(Simulation simulation, string? assertionFailure, bool healed)
     {
-        if (broken is not null)
-            return new SimResult(world, FailureKind.BrokenInvariant, broken);
-        var result = Of(world, world.Workload.Asked);
-        if (result.IsOk && world.Watcher?.Wrong is { } wrong)
-            return result with { Failure = FailureKind.Missed, Why = wrong };
+        if (assertionFailure is not null)
+            return new SimResult(simulation, FailureKind.AssertionFailed, assertionFailure);
+        var result = Evaluate(simulation, simulation.Workload.Operations);
+        if (result.IsOk && simulation.Watcher?.Violation is { } watchError)
+            return result with { Failure = FailureKind.WatchViolation, Reason = watchError };
         if (!result.IsOk || !healed)
             return result;
-        return world.NotLive() is { } late ? result with { Failure = FailureKind.NotLive, Why = late } : result;
+        return simulation.FindLivenessViolation() is { } error ? result with { Failure = FailureKind.LivenessViolation, Reason = error } : result;
     }
 
     /// <summary>
     /// Checks the given operations for linearizability and expired reads, and reports any violated state invariant.
     /// </summary>
-    public static SimResult Of(Simulation world, IReadOnlyList<Asked> asked)
+    public static SimResult Evaluate(Simulation simulation, IReadOnlyList<ClientOperation> operations)
     {
-        var verdict = LinearizabilityChecker.Check(SimHistory.Of(world, asked), Quick).Verdict;
+        var verdict = LinearizabilityChecker.Check(SimHistory.ToHistory(simulation, operations), NoShrinking).Verdict;
         if (verdict == Verdict.Undecided)
         {
             // The search grows with the number of operations whose outcome is unknown. Retry without the operations that the
             // simulator knows were never sent to a replica.
-            var mayCount = asked.Where(a => HasAnswer(a) || a.Ids.Any(id => world.Invariants?.HasWritten(id) != false)).ToList();
-            verdict = LinearizabilityChecker.Check(SimHistory.Of(world, mayCount), Quick).Verdict;
+            var relevant = operations.Where(a => HasKnownOutcome(a) || a.Ids.Any(id => simulation.Invariants?.HasWritten(id) != false)).ToList();
+            verdict = LinearizabilityChecker.Check(SimHistory.ToHistory(simulation, relevant), NoShrinking).Verdict;
         }
         var failure = verdict switch
         {
@@ -91,21 +91,21 @@ internal sealed record SimResult(Simulation World, FailureKind Failure, string? 
             Verdict.Violation => FailureKind.NotLinearizable,
             _ => FailureKind.Undecided,
         };
-        var late = failure == FailureKind.None ? SimHistory.LateAnswer(world, asked) : null;
-        if (late is not null)
-            failure = FailureKind.Late;
-        var state = world.Invariants is { Broken: { } which }
-            ? $"Invariant {which} was first violated at {world.BrokenAtMs} ms: {world.Invariants.What}"
+        var error = failure == FailureKind.None ? SimHistory.FindExpiredRead(simulation, operations) : null;
+        if (error is not null)
+            failure = FailureKind.ExpiredValueReturned;
+        var invariantError = simulation.Invariants is { FirstViolated: { } invariant }
+            ? $"Invariant {invariant} was first violated at {simulation.FirstViolationMs} ms: {simulation.Invariants.ViolationDetails}"
             : null;
-        if (failure == FailureKind.None && state is not null)
-            failure = FailureKind.BrokenState;
-        return new SimResult(world, failure, late is null || state is null ? late ?? state : $"{late}\n{state}")
+        if (failure == FailureKind.None && invariantError is not null)
+            failure = FailureKind.StateInvariantViolated;
+        return new SimResult(simulation, failure, error is null || invariantError is null ? error ?? invariantError : $"{error}\n{invariantError}")
         {
-            Asked = asked,
+            Operations = operations,
         };
     }
 
-    private static bool HasAnswer(Asked asked) => asked.HasReturned && asked.Result.Kind != ResultKind.Unknown;
+    private static bool HasKnownOutcome(ClientOperation clientOperation) => clientOperation.HasReturned && clientOperation.Result.Kind != ResultKind.Unknown;
 
     /// <summary>
     /// Returns a report with the seed, the run configuration and the history. A non-linearizable history is reduced to a minimal
@@ -114,21 +114,21 @@ internal sealed record SimResult(Simulation World, FailureKind Failure, string? 
     public string Report()
     {
         var text = new StringBuilder();
-        text.AppendLine($"{Failure}, seed {World.Seed}; replay: scripts/sim.sh --seed {World.Seed} (add --log for every event)");
-        if (World.Swarm != Swarm.Of(World.Seed))
-            text.AppendLine($"  with --swarm {World.Swarm.Name}");
-        text.AppendLine($"  {World.Swarm.Name}: {World.Options}");
-        if (Why is not null)
-            text.AppendLine(Why);
-        var history = SimHistory.Of(World, Asked);
+        text.AppendLine($"{Failure}, seed {Simulation.Seed}; replay: scripts/sim.sh --seed {Simulation.Seed} (add --log for every event)");
+        if (Simulation.Swarm != Swarm.ForSeed(Simulation.Seed))
+            text.AppendLine($"  with --swarm {Simulation.Swarm.Name}");
+        text.AppendLine($"  {Simulation.Swarm.Name}: {Simulation.Options}");
+        if (Reason is not null)
+            text.AppendLine(Reason);
+        var history = SimHistory.ToHistory(Simulation, Operations);
         if (Failure is FailureKind.NotLinearizable or FailureKind.Undecided)
         {
             text.AppendLine(LinearizabilityChecker.Check(history).Text);
         }
         else
         {
-            foreach (var asked in Asked)
-                text.AppendLine($"  {asked}");
+            foreach (var clientOperation in Operations)
+                text.AppendLine($"  {clientOperation}");
         }
         return text.ToString();
     }
@@ -139,23 +139,23 @@ internal sealed partial class Simulation
     /// <summary>
     /// Returns a description of the liveness violation, or null if the healthy quorum completed all of its work.
     /// </summary>
-    public string? NotLive()
+    public string? FindLivenessViolation()
     {
-        if (!_faults.CanBeLive || !HasHealthyQuorum)
+        if (!_faults.CanMakeProgress || !HasHealthyQuorum)
             return null;
         if (_workload.Unfinished is { } call)
-            return $"{call.Asked} did not complete within {PatienceMs} ms after the cluster healed.";
+            return $"{call.ClientOperation} did not complete within {LivenessTimeoutMs} ms after the cluster healed.";
         if (!_workload.IsFinished)
             return "The simulation ended before all operations were submitted.";
         if (Watcher is { IsDone: false })
             return "The watcher never caught up with the final values of the keys.";
-        if (Options.HealthyMs > 0 && _workload.Asked.FirstOrDefault(a => a.TookMs > Options.HealthyMs) is { } slow)
+        if (Options.FaultFreeLatencyLimitMs > 0 && _workload.Operations.FirstOrDefault(a => a.DurationMs > Options.FaultFreeLatencyLimitMs) is { } slow)
         {
-            return $"{slow}: the operation took {slow.TookMs} ms, which exceeds the latency limit of a fault-free run.";
+            return $"{slow}: the operation took {slow.DurationMs} ms, which exceeds the latency limit of a fault-free run.";
         }
-        var refused = _workload.Asked.FirstOrDefault(a =>
-            a is { MustBeDone: true, AskedAgain: false } && a.Result.Kind != ResultKind.Done
+        var failed = _workload.Operations.FirstOrDefault(a =>
+            a is { MustSucceed: true, WasReissued: false } && a.Result.Kind != ResultKind.Done
         );
-        return refused is null ? null : $"{refused}: the operation did not succeed, although a quorum is healthy.";
+        return failed is null ? null : $"{failed}: the operation did not succeed, although a quorum is healthy.";
     }
 }

@@ -9,36 +9,36 @@ namespace Firecloud.Simulator.Simulation;
 
 internal sealed class SimStore(int shards, int members, Rules rules) : IRecordStore
 {
-    private readonly record struct Entry(int Shard, Key Key, RecordFacts Before, StoredRecord After)
+    private readonly record struct Entry(int Shard, Key Key, RecordMetadata Before, StoredRecord After)
     {
         public Ballot Promised { get; init; }
 
-        public Lives? Lives { get; init; }
+        public CrashVector? CrashVector { get; init; }
 
-        public EntryVersion Dropped { get; init; }
+        public EntryVersion PurgeWatermark { get; init; }
 
-        public bool Forgets { get; init; }
+        public bool RemovesKey { get; init; }
 
         public ConfigurationRecord? Configuration { get; init; }
     }
 
     private readonly List<Entry> _journal = [];
-    private MemoryRecordStore _store = InMemory(shards, members, rules);
-    private int _synced;
+    private MemoryRecordStore _store = CreateInMemory(shards, members, rules);
+    private int _syncedCount;
 
     /// <summary>
     /// Creates an in-memory store. The store asserts that no record is above the promised ballot, unless a mutant disables that
     /// rule.
     /// </summary>
-    public static MemoryRecordStore InMemory(int shards, int members, Rules rules) =>
-        new(shards, members) { MayOutrankPromises = !rules.HearingPromises };
+    public static MemoryRecordStore CreateInMemory(int shards, int members, Rules rules) =>
+        new(shards, members) { AllowsBallotAbovePromise = !rules.PromisesOnCopy };
 
     public StoreIdentity Identity { get; set; } = new(1);
 
-    public Lives Lives
+    public CrashVector CrashVector
     {
-        get => _store.Lives;
-        set => Write(new Entry { Lives = value });
+        get => _store.CrashVector;
+        set => Write(new Entry { CrashVector = value });
     }
 
     public ConfigurationRecord? Configuration
@@ -49,58 +49,58 @@ internal sealed class SimStore(int shards, int members, Rules rules) : IRecordSt
 
     public long Count => _store.Count;
 
-    public bool IsDirty => _synced < _journal.Count;
+    public bool IsDirty => _syncedCount < _journal.Count;
 
     /// <summary>Gets the number of journal entries written so far, which a sync that starts now will cover.</summary>
-    public int Written => _journal.Count;
+    public int WrittenCount => _journal.Count;
 
     public StoredRecord Get(int shard, Key key) => _store.Get(shard, key);
 
-    public RecordFacts GetFacts(int shard, Key key) => _store.GetFacts(shard, key);
+    public RecordMetadata GetMetadata(int shard, Key key) => _store.GetMetadata(shard, key);
 
-    public void Replace(int shard, Key key, in RecordFacts before, in StoredRecord after) =>
+    public void Replace(int shard, Key key, in RecordMetadata before, in StoredRecord after) =>
         Write(new Entry(shard, key, before, after));
 
     public Ballot GetPromised(int shard) => _store.GetPromised(shard);
 
     public void SetPromised(int shard, Ballot ballot) => Write(new Entry { Shard = shard, Promised = ballot });
 
-    public EntryVersion GetDropped(int shard) => _store.GetDropped(shard);
+    public EntryVersion GetPurgeWatermark(int shard) => _store.GetPurgeWatermark(shard);
 
-    public void RaiseDropped(int shard, EntryVersion version)
+    public void RaisePurgeWatermark(int shard, EntryVersion version)
     {
-        if (version > GetDropped(shard))
-            Write(new Entry { Shard = shard, Dropped = version });
+        if (version > GetPurgeWatermark(shard))
+            Write(new Entry { Shard = shard, PurgeWatermark = version });
     }
 
-    public void Forget(int shard, Key key) =>
+    public void DiscardRecord(int shard, Key key) =>
         Write(
             new Entry
             {
                 Shard = shard,
                 Key = key,
-                Forgets = true,
+                RemovesKey = true,
             }
         );
 
-    public IReadOnlyList<Key> Keys(int shard) => _store.Keys(shard);
+    public IReadOnlyList<Key> GetKeys(int shard) => _store.GetKeys(shard);
 
-    public IReadOnlyList<Key> Keys(int shard, int leaf) => _store.Keys(shard, leaf);
+    public IReadOnlyList<Key> GetKeys(int shard, int leaf) => _store.GetKeys(shard, leaf);
 
-    public IReadOnlyList<Key> Keys(int shard, int leaf, Key? after, int most) => _store.Keys(shard, leaf, after, most);
+    public IReadOnlyList<Key> GetKeys(int shard, int leaf, Key? after, int maxCount) => _store.GetKeys(shard, leaf, after, maxCount);
 
-    public ulong LeafHash(int shard, int leaf) => _store.LeafHash(shard, leaf);
+    public ulong GetLeafHash(int shard, int leaf) => _store.GetLeafHash(shard, leaf);
 
-    public IReadOnlyList<(int Shard, Key Key, EntryVersion Version)> Tombstones(int most) => _store.Tombstones(most);
+    public IReadOnlyList<(int Shard, Key Key, EntryVersion Version)> GetTombstones(int maxCount) => _store.GetTombstones(maxCount);
 
-    public IReadOnlyList<Key> Expired(long untilMs, int most) => _store.Expired(untilMs, most);
+    public IReadOnlyList<Key> GetExpiredKeys(long untilMs, int maxCount) => _store.GetExpiredKeys(untilMs, maxCount);
 
     public bool IsSynced(int shard, Key key)
     {
-        for (var i = _synced; i < _journal.Count; i++)
+        for (var i = _syncedCount; i < _journal.Count; i++)
         {
             var entry = _journal[i];
-            if (entry.Lives is not null || (entry.Shard == shard && (entry.Key == key || !entry.Dropped.IsNone)))
+            if (entry.CrashVector is not null || (entry.Shard == shard && (entry.Key == key || !entry.PurgeWatermark.IsNone)))
                 return false;
         }
         return true;
@@ -108,17 +108,17 @@ internal sealed class SimStore(int shards, int members, Rules rules) : IRecordSt
 
     public bool IsPromiseSynced(int shard)
     {
-        for (var i = _synced; i < _journal.Count; i++)
+        for (var i = _syncedCount; i < _journal.Count; i++)
         {
             var entry = _journal[i];
-            if (entry.Lives is not null || (entry.Shard == shard && !entry.Promised.IsNone))
+            if (entry.CrashVector is not null || (entry.Shard == shard && !entry.Promised.IsNone))
                 return false;
         }
         return true;
     }
 
     /// <summary>Marks the first <paramref name="written"/> journal entries as durable.</summary>
-    public void Synced(int written) => _synced = Math.Max(_synced, written);
+    public void MarkSynced(int written) => _syncedCount = Math.Max(_syncedCount, written);
 
     /// <summary>Simulates a power failure by discarding all unsynced writes.</summary>
     /// <returns>True if any write was lost.</returns>
@@ -126,8 +126,8 @@ internal sealed class SimStore(int shards, int members, Rules rules) : IRecordSt
     {
         if (!IsDirty)
             return false;
-        _journal.RemoveRange(_synced, _journal.Count - _synced);
-        _store = InMemory(shards, members, rules);
+        _journal.RemoveRange(_syncedCount, _journal.Count - _syncedCount);
+        _store = CreateInMemory(shards, members, rules);
         foreach (var entry in _journal)
             Apply(entry);
         return true;
@@ -141,14 +141,14 @@ internal sealed class SimStore(int shards, int members, Rules rules) : IRecordSt
 
     private void Apply(in Entry entry)
     {
-        if (entry.Lives is not null)
-            _store.Lives = entry.Lives;
+        if (entry.CrashVector is not null)
+            _store.CrashVector = entry.CrashVector;
         else if (entry.Configuration is not null)
             _store.Configuration = entry.Configuration;
-        else if (!entry.Dropped.IsNone)
-            _store.RaiseDropped(entry.Shard, entry.Dropped);
-        else if (entry.Forgets)
-            _store.Forget(entry.Shard, entry.Key);
+        else if (!entry.PurgeWatermark.IsNone)
+            _store.RaisePurgeWatermark(entry.Shard, entry.PurgeWatermark);
+        else if (entry.RemovesKey)
+            _store.DiscardRecord(entry.Shard, entry.Key);
         else if (entry.Key.Length == 0)
             _store.SetPromised(entry.Shard, entry.Promised);
         else

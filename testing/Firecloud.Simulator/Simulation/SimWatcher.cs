@@ -4,31 +4,31 @@ using Firecloud.Protocol;
 
 namespace Firecloud.Simulator.Simulation;
 
-internal sealed class SimWatcher(Simulation world)
+internal sealed class SimWatcher(Simulation simulation)
 {
     private const int StepMs = 20;
-    private const int PatienceMs = 4000;
+    private const int TimeoutMs = 4000;
     private const int QuietMs = 5000;
-    private const int MostDoubts = 3;
-    private const int SilentMs = 2500; // A node responds to a watch request at least every two seconds.
+    private const int MaxMismatches = 3;
+    private const int MaxSilenceMs = 2500; // A node responds to a watch request at least every two seconds.
 
     // The latest known state of each key, including deleted keys.
     private readonly Dictionary<Key, (EntryVersion Version, string Value)> _known = [];
     private readonly HashSet<Key> _toRead = [];
-    private readonly WatchReader _reader = new(new WatchQuestion([], 0, 0, null), world.Rules);
-    private int _at = -1;
-    private int _life;
+    private readonly WatchReader _reader = new(new WatchRequest([], 0, 0, null), simulation.Rules);
+    private int _nodeIndex = -1;
+    private int _incarnation;
     private bool _isListing;
-    private long _heardMs = -SilentMs; // The time of the last response from the current node.
-    private int _reads; // Incremented to ignore the results of reads that were started earlier or at another node.
-    private int _doubts;
-    private int _questions;
-    private long _askedMs = -1;
+    private long _lastResponseMs = -MaxSilenceMs; // The time of the last response from the current node.
+    private int _readGeneration; // Incremented to ignore the results of reads that were started earlier or at another node.
+    private int _mismatches;
+    private int _requestNumber;
+    private long _requestSentMs = -1;
     private long _quietSinceMs = -1;
-    private List<Key>? _truth; // The keys that the final verification has not compared yet.
+    private List<Key>? _unverifiedKeys; // The keys that the final verification has not compared yet.
 
     /// <summary>Gets a description of the first missed or incorrect notification, or null if there was none.</summary>
-    public string? Wrong { get; private set; }
+    public string? Violation { get; private set; }
 
     /// <summary>Gets a value indicating whether the watcher has verified that its known values match the stored values.</summary>
     public bool IsDone { get; private set; }
@@ -36,83 +36,83 @@ internal sealed class SimWatcher(Simulation world)
     /// <summary>Gets the number of gap events that the watcher has received.</summary>
     public int Gaps { get; private set; }
 
-    private bool IsTold => world.NowMs - _heardMs < SilentMs;
+    private bool IsReceivingUpdates => simulation.NowMs - _lastResponseMs < MaxSilenceMs;
 
-    public void Begin() => world.After(StepMs, new SimEvent(EventKind.Watch, 0, 0, null, -1));
+    public void ScheduleStep() => simulation.Schedule(StepMs, new SimEvent(EventKind.Watch, 0, 0, null, -1));
 
     public void Step()
     {
-        Begin();
-        var isOff = world.IsHealed && _at >= 0 && !world.Workload.Healthy[_at];
-        if (_at < 0 || isOff || !world.Nodes[_at].IsUp || world.Nodes[_at].Life != _life)
-            Move();
-        if (_at < 0 || IsDone)
+        ScheduleStep();
+        var isNodeUnhealthy = simulation.IsHealed && _nodeIndex >= 0 && !simulation.Workload.Healthy[_nodeIndex];
+        if (_nodeIndex < 0 || isNodeUnhealthy || !simulation.Nodes[_nodeIndex].IsUp || simulation.Nodes[_nodeIndex].Incarnation != _incarnation)
+            Reconnect();
+        if (_nodeIndex < 0 || IsDone)
             return;
-        if (_truth is null && IsTold && world.Workload.IsFinished && _toRead.Count == 0)
-            Compare();
-        if (_askedMs >= 0 && world.NowMs - _askedMs > PatienceMs)
-            Move();
-        else if (_askedMs < 0 && _toRead.Count == 0)
-            Ask();
+        if (_unverifiedKeys is null && IsReceivingUpdates && simulation.Workload.IsFinished && _toRead.Count == 0)
+            VerifyFinalState();
+        if (_requestSentMs >= 0 && simulation.NowMs - _requestSentMs > TimeoutMs)
+            Reconnect();
+        else if (_requestSentMs < 0 && _toRead.Count == 0)
+            SendWatchRequest();
     }
 
     /// <summary>Handles a node's response to a watch request. Responses to all but the latest request are ignored.</summary>
-    public void OnAnswer(int question, object answer)
+    public void OnResponse(int requestNumber, object response)
     {
-        if (_askedMs < 0 || question != _questions)
+        if (_requestSentMs < 0 || requestNumber != _requestNumber)
             return;
-        _askedMs = -1;
-        if (answer is not WatchAnswer told)
+        _requestSentMs = -1;
+        if (response is not WatchResponse watchResponse)
         {
-            Move();
+            Reconnect();
             return;
         }
-        world.Log?.Add(
-            $"{world.NowMs, 7} watcher received: {string.Join(' ', told.States.Select(s => $"{s.Key}={PacketText.Value(s.Value)}"))} {told}"
+        simulation.Log?.Add(
+            $"{simulation.NowMs, 7} watcher received: {string.Join(' ', watchResponse.States.Select(s => $"{s.Key}={PacketFormatter.FormatValue(s.Value)}"))} {watchResponse}"
         );
-        _heardMs = world.NowMs;
-        world.Invariants?.Sent(told);
-        var (news, toRead) = _reader.Take(told, world.NowMs);
-        foreach (var state in news)
-            Learn(state.Key, state.Version, state.Value);
-        _isListing = _reader.MustList(told);
+        _lastResponseMs = simulation.NowMs;
+        simulation.Invariants?.OnMessageSent(watchResponse);
+        var (changes, toRead) = _reader.ProcessResponse(watchResponse, simulation.NowMs);
+        foreach (var state in changes)
+            RecordState(state.Key, state.Version, state.Value);
+        _isListing = _reader.RequiresFullRead(watchResponse);
         if (_isListing)
         {
             _known.Clear();
             Gaps++;
-            toRead = world.Keys;
+            toRead = simulation.Keys;
         }
         _toRead.UnionWith(toRead);
         if (_toRead.Count > 0)
-            Read();
+            ReadPendingKeys();
     }
 
     // Connects to a random running node and resumes the watch there.
-    private void Move()
+    private void Reconnect()
     {
-        var up = world.Nodes.Where(n => n.IsUp && n.Place >= 0 && (!world.IsHealed || world.Workload.Healthy[n.Id])).ToArray();
-        (_at, _askedMs) = (up.Length == 0 ? -1 : up[world.Random.Next(up.Length)].Id, -1);
-        (_heardMs, _quietSinceMs, _truth) = (-SilentMs, -1, null);
-        if (_at < 0)
+        var candidates = simulation.Nodes.Where(n => n.IsUp && n.Slot >= 0 && (!simulation.IsHealed || simulation.Workload.Healthy[n.Id])).ToArray();
+        (_nodeIndex, _requestSentMs) = (candidates.Length == 0 ? -1 : candidates[simulation.Random.Next(candidates.Length)].Id, -1);
+        (_lastResponseMs, _quietSinceMs, _unverifiedKeys) = (-MaxSilenceMs, -1, null);
+        if (_nodeIndex < 0)
             return;
-        _life = world.Nodes[_at].Life;
+        _incarnation = simulation.Nodes[_nodeIndex].Incarnation;
         if (_toRead.Count > 0)
-            Read();
+            ReadPendingKeys();
     }
 
-    private void Ask()
+    private void SendWatchRequest()
     {
-        _askedMs = world.NowMs;
-        _questions++;
-        world.Nodes[_at].Replica.Hub!.Ask(_reader.Question, (this, _questions));
+        _requestSentMs = simulation.NowMs;
+        _requestNumber++;
+        simulation.Nodes[_nodeIndex].Replica.Hub!.HandleWatchRequest(_reader.NextRequest, (this, _requestNumber));
     }
 
-    private void Read()
+    private void ReadPendingKeys()
     {
-        _reads++;
-        _truth = null; // Cancel the final verification, because the results of its pending reads are now ignored.
+        _readGeneration++;
+        _unverifiedKeys = null; // Cancel the final verification, because the results of its pending reads are now ignored.
         foreach (var key in _toRead.ToArray())
-            Get(key, _reads, OnRead);
+            Get(key, _readGeneration, OnRead);
     }
 
     private void OnRead(Key key, OperationResult result)
@@ -120,92 +120,92 @@ internal sealed class SimWatcher(Simulation world)
         if (!_toRead.Remove(key))
             return;
         var version = result.Value is null ? result.Chosen : result.Version;
-        Learn(key, version, result.Value);
+        RecordState(key, version, result.Value);
         if (!_isListing)
-            _reader.OnRead(key, version, world.NowMs);
+            _reader.OnRead(key, version, simulation.NowMs);
         else if (_toRead.Count == 0)
-            _reader.OnListed(world.NowMs);
+            _reader.OnListed(simulation.NowMs);
     }
 
-    private void Learn(Key key, EntryVersion version, byte[]? value)
+    private void RecordState(Key key, EntryVersion version, byte[]? value)
     {
         if (_known.TryGetValue(key, out var known) && !version.IsNone && version < known.Version)
-            Wrong ??= $"The watcher received version {version} of key {key} after the newer version {known.Version}.";
-        world.Log?.Add($"{world.NowMs, 7} watcher knows {key}={PacketText.Value(value)} at {version}");
-        if (known.Value != PacketText.Value(value))
+            Violation ??= $"The watcher received version {version} of key {key} after the newer version {known.Version}.";
+        simulation.Log?.Add($"{simulation.NowMs, 7} watcher knows {key}={PacketFormatter.FormatValue(value)} at {version}");
+        if (known.Value != PacketFormatter.FormatValue(value))
             _quietSinceMs = -1;
-        _known[key] = (version, PacketText.Value(value));
+        _known[key] = (version, PacketFormatter.FormatValue(value));
     }
 
     // The final verification reads every key twice, because the first read can complete an undecided write, which causes another
     // notification.
-    private void Compare()
+    private void VerifyFinalState()
     {
         if (_quietSinceMs < 0)
         {
-            _quietSinceMs = world.NowMs;
-            foreach (var key in world.Keys)
-                Get(key, _reads, (_, _) => { });
+            _quietSinceMs = simulation.NowMs;
+            foreach (var key in simulation.Keys)
+                Get(key, _readGeneration, (_, _) => { });
         }
-        if (world.NowMs - _quietSinceMs < QuietMs || !IsTold)
+        if (simulation.NowMs - _quietSinceMs < QuietMs || !IsReceivingUpdates)
             return;
-        _truth = [.. world.Keys];
-        foreach (var key in world.Keys)
-            Get(key, _reads, OnTruth);
+        _unverifiedKeys = [.. simulation.Keys];
+        foreach (var key in simulation.Keys)
+            Get(key, _readGeneration, OnVerificationRead);
     }
 
-    private void OnTruth(Key key, OperationResult result)
+    private void OnVerificationRead(Key key, OperationResult result)
     {
-        if (_truth is null)
+        if (_unverifiedKeys is null)
             return;
-        if (!IsTold)
+        if (!IsReceivingUpdates)
         {
-            _truth = null; // The node has been silent for too long, so restart the verification.
+            _unverifiedKeys = null; // The node has been silent for too long, so restart the verification.
             return;
         }
         var (version, value) = _known.GetValueOrDefault(key, (EntryVersion.None, "-"));
-        if (value != PacketText.Value(result.Value))
+        if (value != PacketFormatter.FormatValue(result.Value))
         {
             // This read may itself have completed an undecided write, whose notification is still to come. Report an error only
             // after repeated mismatches.
-            (_truth, _quietSinceMs) = (null, -1);
-            if (++_doubts == MostDoubts)
-                Wrong ??=
-                    $"The watcher's last value of key {key} is {value} at version {version}, but the stored value is {PacketText.Value(result.Value)} at version {result.Version}.";
+            (_unverifiedKeys, _quietSinceMs) = (null, -1);
+            if (++_mismatches == MaxMismatches)
+                Violation ??=
+                    $"The watcher's last value of key {key} is {value} at version {version}, but the stored value is {PacketFormatter.FormatValue(result.Value)} at version {result.Version}.";
             return;
         }
-        _truth.Remove(key);
-        IsDone = _truth.Count == 0;
+        _unverifiedKeys.Remove(key);
+        IsDone = _unverifiedKeys.Count == 0;
     }
 
-    private void Get(Key key, int reads, Action<Key, OperationResult> got)
+    private void Get(Key key, int generation, Action<Key, OperationResult> onResult)
     {
-        if (_at >= 0 && world.Nodes[_at].IsUp)
-            world.Nodes[_at].Submit(new Reading(key, result => Complete(result)));
+        if (_nodeIndex >= 0 && simulation.Nodes[_nodeIndex].IsUp)
+            simulation.Nodes[_nodeIndex].Submit(new ReadRequest(key, result => Complete(result)));
 
         void Complete(OperationResult result)
         {
-            if (reads != _reads)
+            if (generation != _readGeneration)
                 return;
             if (result.Kind == ResultKind.Done)
-                got(key, result);
+                onResult(key, result);
             else
-                world.After(StepMs, new SimEvent(EventKind.WatchAgain, 0, 0, (Action)Again, -1));
+                simulation.Schedule(StepMs, new SimEvent(EventKind.RetryWatchRead, 0, 0, (Action)Retry, -1));
         }
 
         // Retries a failed read at a newly chosen node, as the client library does.
-        void Again()
+        void Retry()
         {
-            if (reads != _reads)
+            if (generation != _readGeneration)
                 return;
-            Move();
-            if (reads == _reads)
-                Get(key, reads, got);
+            Reconnect();
+            if (generation == _readGeneration)
+                Get(key, generation, onResult);
         }
     }
 
-    private sealed class Reading(Key key, Action<OperationResult> done) : PendingRequest(key, Operation.Get, 2000)
+    private sealed class ReadRequest(Key key, Action<OperationResult> onCompleted) : PendingRequest(key, Operation.Get, 2000)
     {
-        public override void Complete(in OperationResult result) => done(result);
+        public override void Complete(in OperationResult result) => onCompleted(result);
     }
 }

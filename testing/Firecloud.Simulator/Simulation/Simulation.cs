@@ -15,20 +15,20 @@ namespace Firecloud.Simulator.Simulation;
 
 internal sealed partial class Simulation
 {
-    public const int MaxPlaces = Votes.MaxMembers + Spares + 2;
+    public const int MaxEndpoints = Votes.MaxMembers + SpareNodes + 2;
 
     /// <summary>The number of spare nodes that an operator can add in runs with membership changes.</summary>
-    private const int Spares = 2;
+    private const int SpareNodes = 2;
 
     /// <summary>
     /// The time, in virtual milliseconds, within which all operations must complete after the cluster has healed.
     /// </summary>
-    private const int PatienceMs = 30_000;
+    private const int LivenessTimeoutMs = 30_000;
 
     /// <summary>
     /// The number of events after which a run is considered to be in an infinite loop. A normal run has a few thousand events.
     /// </summary>
-    private const int MostEvents = 3_000_000;
+    private const int MaxEvents = 3_000_000;
 
     private static readonly ConcurrentDictionary<string, Configuration> Configurations = [];
     private static readonly Key[] AllKeys = [new("a"), new("b"), new("c"), new("d"), new("e"), new("f"), new("g"), new("h")];
@@ -36,7 +36,7 @@ internal sealed partial class Simulation
     private readonly PriorityQueue<SimEvent, ulong> _queue = new();
     private readonly Workload _workload;
     private readonly FaultInjector _faults;
-    private ulong _order;
+    private ulong _eventSequence;
     private long _healedAtMs = -1;
 
     /// <summary>Creates a simulation run whose configuration is generated from a seed.</summary>
@@ -44,7 +44,7 @@ internal sealed partial class Simulation
     /// <param name="swarm">The swarm (family of run configurations) to use, or null to select it from the seed.</param>
     /// <param name="rules">The protocol rules to use, or null for the unmodified protocol.</param>
     public Simulation(ulong seed, Swarm? swarm = null, Rules? rules = null)
-        : this(seed, new SimRandom(seed), null, swarm ?? Swarm.Of(seed), rules) { }
+        : this(seed, new SimRandom(seed), null, swarm ?? Swarm.ForSeed(seed), rules) { }
 
     /// <summary>Creates a simulation run with an explicit configuration.</summary>
     public Simulation(ulong seed, SimOptions options, Rules? rules = null)
@@ -55,38 +55,38 @@ internal sealed partial class Simulation
         Seed = seed;
         (Random, Swarm) = (random, swarm);
         Options = options
-            ?? swarm.Of(
+            ?? swarm.ForSeed(
                 SimOptions
-                    .Draw(Random)
+                    .Generate(Random)
                     .WithExpiry(seed)
                     .WithBatchWindows(seed)
                     .WithSuspicions(seed)
                     .WithLargeValues(seed)
-                    .WithLittleMemory(seed)
+                    .WithSmallRecoveryBuffer(seed)
                     .WithHedges(seed)
                     .WithReclaims(seed),
                 seed
             );
         Rules = rules ?? Rules.Protocol;
-        Configuration = Configurations.GetOrAdd($"{string.Join(',', Options.Votes)}/{Options.Shards}", _ => Configure(Options));
+        Configuration = Configurations.GetOrAdd($"{string.Join(',', Options.Votes)}/{Options.Shards}", _ => CreateConfiguration(Options));
         Limits = new CoordinatorLimits(Options.Gateway, Options.Proposer, Options.MaxGateways, Options.FrameSize);
         Group = new SimGroup(this, Configuration);
-        Invariants = new StateInvariants(Group.Of) { IsLeaseRunning = id => Workload.IsLeaseRunning(id) };
-        Network = new SimNetwork(this, Options, Members + Options.Clients);
+        Invariants = new StateInvariants(Group.GetConfiguration) { IsLeaseRunning = id => Workload.IsLeaseRunning(id) };
+        Network = new SimNetwork(this, Options, NodeCount + Options.Clients);
         Keys = AllKeys.AsMemory(0, Options.Keys).ToArray();
-        Nodes = [.. Enumerable.Range(0, Members).Select(i => new SimNode(this, i))];
-        Places = new ISimPlace[Members + Options.Clients];
-        for (var i = 0; i < Places.Length; i++)
-            Places[i] = i < Members ? Nodes[i] : new SimClient(this, i);
+        Nodes = [.. Enumerable.Range(0, NodeCount).Select(i => new SimNode(this, i))];
+        Endpoints = new ISimEndpoint[NodeCount + Options.Clients];
+        for (var i = 0; i < Endpoints.Length; i++)
+            Endpoints[i] = i < NodeCount ? Nodes[i] : new SimClient(this, i);
         _workload = new Workload(this);
         _faults = new FaultInjector(this);
-        Watcher = Options.Watches ? new SimWatcher(this) : null;
+        Watcher = Options.HasWatcher ? new SimWatcher(this) : null;
         foreach (var node in Nodes)
             node.Start();
-        foreach (var place in Places)
+        foreach (var endpoint in Endpoints)
         {
-            if (place.IsUp)
-                place.SetView(Configuration.Votes.AllMembers);
+            if (endpoint.IsUp)
+                endpoint.SetView(Configuration.Votes.AllMembers);
         }
     }
 
@@ -105,7 +105,7 @@ internal sealed partial class Simulation
     /// <summary>
     /// Gets the number of nodes, including spare nodes. Nodes have the lowest endpoint indexes, followed by clients.
     /// </summary>
-    public int Members => Options.Votes.Length + (Options.Changes ? Spares : 0);
+    public int NodeCount => Options.Votes.Length + (Options.AllowsReconfiguration ? SpareNodes : 0);
 
     public CoordinatorLimits Limits { get; }
     public SimNetwork Network { get; }
@@ -116,7 +116,7 @@ internal sealed partial class Simulation
     public StateInvariants? Invariants { get; init; }
     public Key[] Keys { get; }
     public SimNode[] Nodes { get; }
-    public ISimPlace[] Places { get; }
+    public ISimEndpoint[] Endpoints { get; }
     public Workload Workload => _workload;
 
     /// <summary>Gets the simulated watcher, or null if the run has none.</summary>
@@ -131,17 +131,17 @@ internal sealed partial class Simulation
 
     /// <summary>
     /// Gets the exact wall-clock time, in milliseconds. Each node's wall clock differs from it by up to
-    /// <see cref="SimOptions.ClockSkew"/>.
+    /// <see cref="SimOptions.MaxClockSkewMs"/>.
     /// </summary>
-    public long WallMs => WallAtStart + NowMs;
+    public long WallMs => StartWallMs + NowMs;
 
-    public const long WallAtStart = 1_000_000_000;
-    public long Events { get; private set; }
+    public const long StartWallMs = 1_000_000_000;
+    public long EventCount { get; private set; }
 
     /// <summary>
     /// Gets the virtual time, in milliseconds, of the first violation of <see cref="Invariants"/>, or -1 if there was none.
     /// </summary>
-    public long BrokenAtMs { get; private set; } = -1;
+    public long FirstViolationMs { get; private set; } = -1;
     public ulong TraceHash { get; private set; } = 14695981039346656037UL;
 
     /// <summary>Gets the list that receives one line per event, or null to disable logging.</summary>
@@ -149,102 +149,102 @@ internal sealed partial class Simulation
 
     public SimResult Run()
     {
-        string? broken = null;
+        string? violation = null;
         try
         {
-            _workload.Begin();
-            _faults.Begin();
-            Watcher?.Begin();
-            while (!IsOver() && Step()) { }
+            _workload.Start();
+            _faults.Start();
+            Watcher?.ScheduleStep();
+            while (!IsFinished() && Step()) { }
         }
         catch (Exception e) when (e is InvariantViolationException or InvalidOperationException)
         {
-            broken = e.ToString();
+            violation = e.ToString();
         }
-        return SimResult.Of(this, broken, _healedAtMs >= 0);
+        return SimResult.Evaluate(this, violation, _healedAtMs >= 0);
     }
 
-    public void After(long delay, in SimEvent what)
+    public void Schedule(long delayMs, in SimEvent simEvent)
     {
         // Events with the same timestamp run in random order, unless the network is healthy or guarantees FIFO delivery.
-        var tie = Options.Fifo || Network.IsHealthy ? ++_order : Random.NextUInt64();
-        _queue.Enqueue(what, (ulong)(NowMs + delay) << 24 | tie & 0xFFFFFF);
+        var tieBreaker = Options.Fifo || Network.IsHealthy ? ++_eventSequence : Random.NextUInt64();
+        _queue.Enqueue(simEvent, (ulong)(NowMs + delayMs) << 24 | tieBreaker & 0xFFFFFF);
     }
 
-    /// <param name="delay">The time until delivery, in virtual milliseconds.</param>
+    /// <param name="delayMs">The time until delivery, in virtual milliseconds.</param>
     /// <param name="packet">The packet to deliver.</param>
-    /// <param name="life">
-    /// The incarnation of the receiver to which the packet is addressed, or <see cref="Packet.AnyLife"/>.
+    /// <param name="incarnation">
+    /// The incarnation of the receiver to which the packet is addressed, or <see cref="Packet.AnyIncarnation"/>.
     /// </param>
-    public void DeliverAfter(long delay, Packet packet, int life) =>
-        After(delay, new SimEvent(EventKind.Deliver, packet.From, packet.To, packet.Message, life) { Epoch = packet.Epoch });
+    public void DeliverAfter(long delayMs, Packet packet, int incarnation) =>
+        Schedule(delayMs, new SimEvent(EventKind.Deliver, packet.From, packet.To, packet.Message, incarnation) { Epoch = packet.Epoch });
 
-    public void Completed(SimCall call, in OperationResult result)
+    public void OnCallCompleted(SimCall call, in OperationResult result)
     {
         Log?.Add(
-            $"{NowMs, 7} {call.Asked.Number} completed at {call.Place}: {result.Kind} {result.Outcome} {PacketText.Value(result.Value)} "
+            $"{NowMs, 7} {call.ClientOperation.Number} completed at {call.Endpoint}: {result.Kind} {result.Outcome} {PacketFormatter.FormatValue(result.Value)} "
                 + $"{result.Version} {result.Reason}"
         );
-        Note((ulong)call.Asked.Number << 8 | (ulong)result.Kind);
-        _workload.Completed(call, result);
+        AddToTraceHash((ulong)call.ClientOperation.Number << 8 | (ulong)result.Kind);
+        _workload.OnCallCompleted(call, result);
     }
 
-    public void NoticeLinksSoon() => _faults.NoticeLinks();
+    public void ScheduleViewUpdates() => _faults.ScheduleViewUpdates();
 
     /// <summary>
     /// Checks that every quorum still stores all chosen versions. Call this method after a node may have lost data.
     /// </summary>
-    public void CheckMemories()
+    public void CheckDurability()
     {
         var configuration = Group.Newest.Configuration;
-        Invariants?.CheckMemories(
-            Group.Places(configuration, n => n.HasMemoryOf(configuration)),
+        Invariants?.CheckDurability(
+            Group.GetSlots(configuration, n => n.HasCompleteStateFor(configuration)),
             configuration.Votes,
-            (place, shard, key) => Nodes[SimGroup.NodeAt(configuration, place)].Store.Get(shard, key).Record.Version
+            (slot, shard, key) => Nodes[SimGroup.NodeAt(configuration, slot)].Store.Get(shard, key).Record.Version
         );
     }
 
     /// <summary>Schedules the start of a new member, as an operator would start it.</summary>
-    public void StartSoon(SimNode node, ConfigurationRecord record)
+    public void ScheduleStart(SimNode node, ConfigurationRecord record)
     {
-        node.Invite(record);
+        node.SetJoinConfiguration(record);
         if (!node.IsUp)
-            After(1 + Random.Next(200), new SimEvent(EventKind.Restart, node.Id, node.Id, null, node.Life));
+            Schedule(1 + Random.Next(200), new SimEvent(EventKind.Restart, node.Id, node.Id, null, node.Incarnation));
     }
 
     /// <summary>Shuts down a node that has learned that it is no longer a member.</summary>
     public void Remove(SimNode node)
     {
         node.Crash();
-        _workload.Leave(node.Id);
-        _faults.NoticeLinks();
+        _workload.OnNodeRemoved(node.Id);
+        _faults.ScheduleViewUpdates();
     }
 
     /// <summary>
     /// Schedules a prompt view update at every endpoint, which simulates the heartbeats that members send after a configuration
     /// change.
     /// </summary>
-    public void NoticeSoon()
+    public void ScheduleHeartbeats()
     {
-        foreach (var place in Places)
-            After(1 + Random.Next(10), new SimEvent(EventKind.NoticeLinks, place.Id, place.Id, null, -1));
+        foreach (var endpoint in Endpoints)
+            Schedule(1 + Random.Next(10), new SimEvent(EventKind.UpdateView, endpoint.Id, endpoint.Id, null, -1));
     }
 
     /// <summary>Returns the bit mask of the voting members that the endpoint can actually reach now.</summary>
-    public uint TrueView(int place)
+    public uint GetActualView(int endpoint)
     {
-        var configuration = Places[place].Configuration;
-        return Group.Places(configuration, Reaches);
+        var configuration = Endpoints[endpoint].Configuration;
+        return Group.GetSlots(configuration, IsReachable);
 
         // A node in a different epoch counts as unreachable for other nodes, because it does not respond to their requests.
-        bool Reaches(SimNode node) =>
-            node is { IsUp: true, HasMemory: true }
-            && (place >= Members || node.Configuration.Epoch == configuration.Epoch)
-            && (node.Id == place || Network.IsUpBothWays(place, node.Id));
+        bool IsReachable(SimNode node) =>
+            node is { IsUp: true, HasCompleteState: true }
+            && (endpoint >= NodeCount || node.Configuration.Epoch == configuration.Epoch)
+            && (node.Id == endpoint || Network.IsUpBothWays(endpoint, node.Id));
     }
 
     /// <summary>Returns the bit mask of the members in the node's configuration whose disks are full.</summary>
-    public uint FullDisks(SimNode node) => Group.Places(node.Configuration, n => n.Room.IsFull);
+    public uint GetFullDiskMembers(SimNode node) => Group.GetSlots(node.Configuration, n => n.DiskSpace.IsFull);
 
     /// <summary>
     /// Gets a value indicating whether the healthy nodes still form a quorum. A membership change that completes after the
@@ -253,93 +253,93 @@ internal sealed partial class Simulation
     public bool HasHealthyQuorum { get; private set; } = true;
 
     /// <summary>Re-evaluates <see cref="HasHealthyQuorum"/> after a node has installed a new configuration.</summary>
-    public void ConfigurationChanged() => HasHealthyQuorum &= _healedAtMs < 0 || Group.IsQuorum(n => _workload.Healthy[n.Id]);
+    public void OnConfigurationChanged() => HasHealthyQuorum &= _healedAtMs < 0 || Group.IsQuorum(n => _workload.Healthy[n.Id]);
 
-    private static Configuration Configure(SimOptions options) =>
-        new([.. options.Votes.Select((_, i) => SimGroup.MachineOf(i))], new Votes(options.Votes), options.Shards);
+    private static Configuration CreateConfiguration(SimOptions options) =>
+        new([.. options.Votes.Select((_, i) => SimGroup.CreateMember(i))], new Votes(options.Votes), options.Shards);
 
-    private bool IsOver()
+    private bool IsFinished()
     {
         if (_healedAtMs < 0)
             return false;
-        return NowMs > _healedAtMs + PatienceMs
-            || !_faults.CanBeLive
+        return NowMs > _healedAtMs + LivenessTimeoutMs
+            || !_faults.CanMakeProgress
             || (_workload.IsFinished && Watcher is not { IsDone: false });
     }
 
     private bool Step()
     {
-        if (!_queue.TryDequeue(out var what, out var key))
+        if (!_queue.TryDequeue(out var simEvent, out var key))
             return false;
         NowMs = (long)(key >> 24);
-        var place = what.To < Places.Length ? Places[what.To] : null;
-        if (what.Life >= 0 && place is not null && place.Life != what.Life)
+        var endpoint = simEvent.To < Endpoints.Length ? Endpoints[simEvent.To] : null;
+        if (simEvent.Incarnation >= 0 && endpoint is not null && endpoint.Incarnation != simEvent.Incarnation)
             return true;
-        if (place is SimNode node && node.PausedUntilMs > NowMs && what.Kind <= EventKind.Call)
+        if (endpoint is SimNode node && node.PausedUntilMs > NowMs && simEvent.Kind <= EventKind.Call)
         {
-            After(node.PausedUntilMs - NowMs, what);
+            Schedule(node.PausedUntilMs - NowMs, simEvent);
             return true;
         }
-        if (++Events > MostEvents)
-            throw new InvalidOperationException($"The simulation did not finish within {MostEvents} events. The nodes may be in a message loop.");
-        Note((ulong)NowMs << 16 | (ulong)what.Kind << 8 | (uint)(what.From << 4) | (uint)what.To);
-        Log?.Add($"{NowMs, 7} {Describe(what)}");
-        Happen(what, place);
-        if (BrokenAtMs < 0 && Invariants?.Broken is { } broken)
+        if (++EventCount > MaxEvents)
+            throw new InvalidOperationException($"The simulation did not finish within {MaxEvents} events. The nodes may be in a message loop.");
+        AddToTraceHash((ulong)NowMs << 16 | (ulong)simEvent.Kind << 8 | (uint)(simEvent.From << 4) | (uint)simEvent.To);
+        Log?.Add($"{NowMs, 7} {Describe(simEvent)}");
+        Dispatch(simEvent, endpoint);
+        if (FirstViolationMs < 0 && Invariants?.FirstViolated is { } violation)
         {
-            BrokenAtMs = NowMs;
-            Log?.Add($"{NowMs, 7} invariant {broken} is violated: {Invariants.What}");
+            FirstViolationMs = NowMs;
+            Log?.Add($"{NowMs, 7} invariant {violation} is violated: {Invariants.ViolationDetails}");
         }
         return true;
     }
 
-    private void Happen(in SimEvent what, ISimPlace? place)
+    private void Dispatch(in SimEvent simEvent, ISimEndpoint? endpoint)
     {
-        switch (what.Kind)
+        switch (simEvent.Kind)
         {
             case EventKind.Deliver:
-                if (place!.IsUp && !Network.IsOfOldSession(what.From, what.Subject))
-                    place.Deliver(what.From, what.Subject!, what.Epoch);
+                if (endpoint!.IsUp && !Network.IsFromOldSession(simEvent.From, simEvent.Payload))
+                    endpoint.Deliver(simEvent.From, simEvent.Payload!, simEvent.Epoch);
                 break;
             case EventKind.Tick:
-                place!.Tick();
+                endpoint!.Tick();
                 break;
             case EventKind.Flush:
-                place!.Flush();
+                endpoint!.Flush();
                 break;
             case EventKind.Synced:
-                Nodes[what.To].Synced(what.Subject!, what.Number);
+                Nodes[simEvent.To].OnSyncCompleted(simEvent.Payload!, simEvent.Number);
                 break;
             case EventKind.Call:
                 _workload.CallNext();
                 break;
-            case EventKind.Repeat:
-                _workload.Repeat((Asked)what.Subject!);
+            case EventKind.Resubmit:
+                _workload.Resubmit((ClientOperation)simEvent.Payload!);
                 break;
             case EventKind.Cancel:
-                _workload.Cancel((SimCall)what.Subject!);
+                _workload.Cancel((SimCall)simEvent.Payload!);
                 break;
-            case EventKind.Ask:
-                _workload.Ask((Asked)what.Subject!);
+            case EventKind.FinalOperation:
+                _workload.SubmitFinalOperation((ClientOperation)simEvent.Payload!);
                 break;
             case EventKind.Watch:
                 Watcher!.Step();
                 break;
-            case EventKind.WatchAgain:
-                ((Action)what.Subject!)();
+            case EventKind.RetryWatchRead:
+                ((Action)simEvent.Payload!)();
                 break;
             case EventKind.Fault:
                 if (_healedAtMs < 0)
-                    _faults.Strike();
+                    _faults.InjectFault();
                 break;
             case EventKind.Restart:
-                _faults.Restart(Nodes[what.To]);
+                _faults.Restart(Nodes[simEvent.To]);
                 break;
-            case EventKind.NoticeLinks:
-                NoticeLinks(place!);
+            case EventKind.UpdateView:
+                UpdateView(endpoint!);
                 break;
             case EventKind.Heal when Network.StalledUntilMs > NowMs:
-                After(Network.StalledUntilMs - NowMs, what);
+                Schedule(Network.StalledUntilMs - NowMs, simEvent);
                 break;
             case EventKind.Heal:
                 _healedAtMs = NowMs;
@@ -351,40 +351,40 @@ internal sealed partial class Simulation
     /// <summary>
     /// Simulates a heartbeat exchange, which updates the endpoint's view of reachability and sends it any newer configuration.
     /// </summary>
-    public void Greet(ISimPlace place)
+    public void ExchangeHeartbeats(ISimEndpoint endpoint)
     {
-        if (!place.IsUp)
+        if (!endpoint.IsUp)
             return;
-        place.SetView(TrueView(place.Id));
-        if (!Options.Changes)
+        endpoint.SetView(GetActualView(endpoint.Id));
+        if (!Options.AllowsReconfiguration)
             return;
         foreach (var node in Nodes)
         {
-            var knowsMore =
-                node.IsUp && node.Configuration.Epoch > place.Configuration.Epoch && Network.IsUpBothWays(place.Id, node.Id);
-            if (knowsMore)
-                Network.Send(node.Id, place.Id, new ConfigurationNews(node.Adopted), node.Configuration.Epoch);
+            var hasNewerEpoch =
+                node.IsUp && node.Configuration.Epoch > endpoint.Configuration.Epoch && Network.IsUpBothWays(endpoint.Id, node.Id);
+            if (hasNewerEpoch)
+                Network.Send(node.Id, endpoint.Id, new ConfigurationUpdate(node.InstalledConfiguration), node.Configuration.Epoch);
         }
     }
 
-    private void NoticeLinks(ISimPlace place)
+    private void UpdateView(ISimEndpoint endpoint)
     {
-        if (Options.Changes)
-            Greet(place);
-        var view = TrueView(place.Id);
-        if (place.IsUp && (place.View != view || place.Suspected != 0))
-            place.SetView(view);
-        if (place is SimNode { IsUp: true } node && node.Full != FullDisks(node))
-            node.SetFull(FullDisks(node));
+        if (Options.AllowsReconfiguration)
+            ExchangeHeartbeats(endpoint);
+        var view = GetActualView(endpoint.Id);
+        if (endpoint.IsUp && (endpoint.View != view || endpoint.Suspected != 0))
+            endpoint.SetView(view);
+        if (endpoint is SimNode { IsUp: true } node && node.FullDiskMembers != GetFullDiskMembers(node))
+            node.SetFullDiskMembers(GetFullDiskMembers(node));
     }
 
-    private void Note(ulong value) => TraceHash = (TraceHash ^ value) * 0x9E3779B97F4A7C15UL ^ TraceHash >> 29;
+    private void AddToTraceHash(ulong value) => TraceHash = (TraceHash ^ value) * 0x9E3779B97F4A7C15UL ^ TraceHash >> 29;
 
-    private static string Describe(in SimEvent what) =>
-        what.Kind switch
+    private static string Describe(in SimEvent simEvent) =>
+        simEvent.Kind switch
         {
-            EventKind.Deliver => new Packet(what.From, what.To, what.Subject!, what.Epoch).ToString(),
+            EventKind.Deliver => new Packet(simEvent.From, simEvent.To, simEvent.Payload!, simEvent.Epoch).ToString(),
             EventKind.Fault => "fault",
-            _ => $"{what.Kind} at {what.To}{(what.Subject is null ? "" : $": {what.Subject}")}",
+            _ => $"{simEvent.Kind} at {simEvent.To}{(simEvent.Payload is null ? "" : $": {simEvent.Payload}")}",
         };
 }

@@ -7,28 +7,28 @@ namespace Firecloud.Simulator.Simulation;
 
 internal static class SimulationProgram
 {
-    private const int ReportsShown = 5;
+    private const int MaxReports = 5;
 
     public static int Run(string[] args)
     {
         try
         {
-            var trap = Text(args, "--trap") is { } name ? Trap.Named(name) : Trap.None;
-            var worlds = Text(args, "--swarm") is { } swarm ? Swarm.Named(swarm) : null;
-            if (Number(args, "--seed") is { } seed)
-                return Replay(trap, worlds, seed, args.Contains("--log"));
-            if (Number(args, "--measure") is { } most)
-                return Measure(trap, most);
-            var first = Number(args, "--first") ?? (ulong)Stopwatch.GetTimestamp() % 1_000_000_000_000;
-            return Text(args, "--minutes") is { } minutes
+            var mutant = GetOption(args, "--trap") is { } name ? Mutant.GetByName(name) : Mutant.None;
+            var swarm = GetOption(args, "--swarm") is { } swarmName ? Swarm.GetByName(swarmName) : null;
+            if (GetNumberOption(args, "--seed") is { } seed)
+                return Replay(mutant, swarm, seed, args.Contains("--log"));
+            if (GetNumberOption(args, "--measure") is { } maxSeeds)
+                return Measure(mutant, maxSeeds);
+            var first = GetNumberOption(args, "--first") ?? (ulong)Stopwatch.GetTimestamp() % 1_000_000_000_000;
+            return GetOption(args, "--minutes") is { } minutes
                 ? Search(
-                    trap,
-                    worlds,
+                    mutant,
+                    swarm,
                     first,
                     long.MaxValue,
                     TimeSpan.FromMinutes(double.Parse(minutes, CultureInfo.InvariantCulture))
                 )
-                : Search(trap, worlds, first, (long)(Number(args, "--runs") ?? 0), TimeSpan.MaxValue);
+                : Search(mutant, swarm, first, (long)(GetNumberOption(args, "--runs") ?? 0), TimeSpan.MaxValue);
         }
         catch (ArgumentException e)
         {
@@ -37,82 +37,82 @@ internal static class SimulationProgram
         }
     }
 
-    private static int Replay(Trap trap, Swarm? worlds, ulong seed, bool logs)
+    private static int Replay(Mutant mutant, Swarm? swarm, ulong seed, bool logEvents)
     {
-        var log = logs ? new List<string>() : null;
-        var result = trap.Run(seed, worlds, log);
+        var log = logEvents ? new List<string>() : null;
+        var result = mutant.Run(seed, swarm, log);
         foreach (var line in log ?? [])
             Console.WriteLine(line);
         Console.WriteLine(result.Report());
-        Console.WriteLine($"{result.World.Events} events, trace {result.World.TraceHash:x16}");
+        Console.WriteLine($"{result.Simulation.EventCount} events, trace {result.Simulation.TraceHash:x16}");
         return result.IsOk ? 0 : 1;
     }
 
-    private static int Search(Trap trap, Swarm? worlds, ulong first, long runs, TimeSpan time)
+    private static int Search(Mutant mutant, Swarm? swarm, ulong first, long runs, TimeSpan time)
     {
-        var watch = Stopwatch.StartNew();
-        var (begun, failed, events, told) = (0L, 0L, 0L, TimeSpan.Zero);
+        var stopwatch = Stopwatch.StartNew();
+        var (started, failed, events, lastReportTime) = (0L, 0L, 0L, TimeSpan.Zero);
         Console.WriteLine($"Running seeds starting at {first} on {Environment.ProcessorCount} cores.");
         Parallel.For(0, Environment.ProcessorCount, core =>
         {
-            while (watch.Elapsed < time)
+            while (stopwatch.Elapsed < time)
             {
-                var number = Interlocked.Increment(ref begun) - 1;
+                var number = Interlocked.Increment(ref started) - 1;
                 if (number >= runs)
                     break;
-                var result = trap.Run(first + (ulong)number, worlds);
-                Interlocked.Add(ref events, result.World.Events);
-                if (!result.IsOk && Interlocked.Increment(ref failed) <= ReportsShown)
+                var result = mutant.Run(first + (ulong)number, swarm);
+                Interlocked.Add(ref events, result.Simulation.EventCount);
+                if (!result.IsOk && Interlocked.Increment(ref failed) <= MaxReports)
                     Console.WriteLine(result.Report());
-                if (core != 0 || watch.Elapsed - told < TimeSpan.FromSeconds(10))
+                if (core != 0 || stopwatch.Elapsed - lastReportTime < TimeSpan.FromSeconds(10))
                     continue;
-                told = watch.Elapsed;
-                Tell(number + 1);
+                lastReportTime = stopwatch.Elapsed;
+                ReportProgress(number + 1);
             }
         });
-        Tell(Math.Min(begun, runs));
+        ReportProgress(Math.Min(started, runs));
         return failed == 0 ? 0 : 1;
 
-        void Tell(long done) =>
+        void ReportProgress(long done) =>
             Console.WriteLine(
-                $"{done} runs, {done / watch.Elapsed.TotalSeconds:f0} per second, {events / Math.Max(1, done)} events each, {failed} failed"
+                $"{done} runs, {done / stopwatch.Elapsed.TotalSeconds:f0} per second, {events / Math.Max(1, done)} events each, {failed} failed"
             );
     }
 
     /// <summary>
     /// Prints, for each mutant, after how many seeds it is detected by a wrong client result and by a violated state invariant.
     /// </summary>
-    private static int Measure(Trap only, ulong most)
+    private static int Measure(Mutant selected, ulong maxSeeds)
     {
-        var traps = only == Trap.None ? Trap.All : [only];
-        foreach (var script in Scripts.ByName.Keys.Where(s => traps.Any(t => t.Name == Scripts.TrapOf(s))))
+        var mutants = selected == Mutant.None ? Mutant.All : [selected];
+        foreach (var script in Scripts.ByName.Keys.Where(s => mutants.Any(t => t.Name == Scripts.GetMutantName(s))))
         {
-            var states = Scripts.Play(script, Trap.Named(Scripts.TrapOf(script)).Make()).World.Invariants!;
+            var states = Scripts.Run(script, Mutant.GetByName(Scripts.GetMutantName(script)).CreateRules()).Simulation.Invariants!;
             Console.WriteLine(
-                $"script {script}: violated invariants: {Listed(Enum.GetValues<StateInvariant>().Where(i => !states.Holds(i)).ToList())}"
+                $"script {script}: violated invariants: {FormatList(Enum.GetValues<StateInvariant>().Where(i => !states.Holds(i)).ToList())}"
             );
         }
-        Parallel.ForEach(traps, trap =>
+        Parallel.ForEach(mutants, mutant =>
         {
-            var (told, states) = (new List<ulong>(), new List<string>());
-            for (var seed = 0ul; seed < most && (told.Count < 5 || states.Count < 5); seed++)
+            var (clientDetections, states) = (new List<ulong>(), new List<string>());
+            for (var seed = 0ul; seed < maxSeeds && (clientDetections.Count < 5 || states.Count < 5); seed++)
             {
-                var result = trap.RunFocused(seed);
-                if (result.CallersSeeTrap && told.Count < 5)
-                    told.Add(seed + 1);
-                if (result.World.Invariants!.Broken is { } broken && states.Count < 5)
-                    states.Add($"{seed + 1} {broken}");
+                var result = mutant.RunFocused(seed);
+                if (result.ClientsDetectMutant && clientDetections.Count < 5)
+                    clientDetections.Add(seed + 1);
+                if (result.Simulation.Invariants!.FirstViolated is { } violated && states.Count < 5)
+                    states.Add($"{seed + 1} {violated}");
             }
-            Console.WriteLine($"{trap.Name}: detected by clients: {Listed(told)}; detected by invariants: {Listed(states)}");
+            Console.WriteLine($"{mutant.Name}: detected by clients: {FormatList(clientDetections)}; detected by invariants: {FormatList(states)}");
         });
         return 0;
     }
 
-    private static string Listed<T>(List<T> found) => found.Count == 0 ? "never" : string.Join(", ", found);
+    private static string FormatList<T>(List<T> found) => found.Count == 0 ? "never" : string.Join(", ", found);
 
-    private static string? Text(string[] args, string name) =>
+    private static string? GetOption(string[] args, string name) =>
         Array.IndexOf(args, name) is >= 0 and var i && i + 1 < args.Length ? args[i + 1] : null;
 
-    private static ulong? Number(string[] args, string name) =>
-        Text(args, name) is { } text ? ulong.Parse(text, CultureInfo.InvariantCulture) : null;
+    private static ulong? GetNumberOption(string[] args, string name) =>
+        GetOption(args, name) is { } text ? ulong.Parse(text, CultureInfo.InvariantCulture) : null;
 }

@@ -21,10 +21,10 @@ internal enum StateInvariant
     /// Every quorum that responds to a Prepare knows every chosen version of a lower ballot, including versions that are chosen
     /// later.
     /// </summary>
-    LookupsMissNothing,
+    PrepareFindsChosenVersions,
 
     /// <summary>Every version that a coordinator reports as chosen has actually been chosen.</summary>
-    ChosenIsChosen,
+    ReportedVersionsAreChosen,
 
     /// <summary>
     /// Each request takes effect at most once, so no two chosen records list the same request ID with different versions.
@@ -32,13 +32,13 @@ internal enum StateInvariant
     RequestsAreDecidedOnce,
 
     /// <summary>A tombstone is purged only after every member has accepted it.</summary>
-    DroppedIsAcceptedByAll,
+    PurgedTombstonesAreAcceptedByAll,
 
     /// <summary>After a key's tombstone has been purged, no member returns an older version of that key.</summary>
-    NothingDroppedComesBack,
+    PurgedKeysStayDeleted,
 
     /// <summary>Every quorum retains every chosen version or a newer one, even after crashes and recoveries.</summary>
-    NothingChosenIsLost,
+    ChosenVersionsAreDurable,
 
     /// <summary>No owner expires a lease before the lease's duration has elapsed since the client requested it.</summary>
     LeasesLastTheirDuration,

@@ -18,26 +18,26 @@ internal sealed class StateInvariants(Func<uint, Configuration> configurationOf)
     /// <summary>
     /// The maximum number of consecutive ballot rounds that coordinators may acquire and lose without sending any message.
     /// </summary>
-    private const ulong MostUnseen = 100;
+    private const ulong MaxSkippedRounds = 100;
 
-    private readonly InternedLives _lives = new(Votes.MaxMembers);
+    private readonly CrashVectorInterner _crashVectors = new(Votes.MaxMembers);
     // Indexed by the coordinator's boot ID and then by the quorum call number.
-    private readonly Dictionary<ulong, List<Question?>> _questions = [];
-    private readonly ShardSeen?[] _shards = new ShardSeen?[configurationOf(Configuration.FirstEpoch).Shards];
+    private readonly Dictionary<ulong, List<ObservedCall?>> _calls = [];
+    private readonly ShardHistory?[] _shards = new ShardHistory?[configurationOf(Configuration.FirstEpoch).Shards];
     private readonly Dictionary<RequestId, EntryVersion> _decided = [];
     private readonly HashSet<RequestId> _written = [];
-    private ReplicaRequest? _last;
-    private int _broken;
-    private long _output;
+    private ReplicaRequest? _lastRequest;
+    private int _violatedMask;
+    private long _outputBatch;
 
     /// <summary>Returns true if a request is for a lease that, measured from when the client sent it, has not ended.</summary>
     public Predicate<RequestId> IsLeaseRunning { get; init; } = _ => false;
 
     /// <summary>Gets the first invariant that was violated, or null if all invariants hold.</summary>
-    public StateInvariant? Broken { get; private set; }
+    public StateInvariant? FirstViolated { get; private set; }
 
     /// <summary>Returns true if the given invariant has not been violated so far.</summary>
-    public bool Holds(StateInvariant which) => (_broken >> (int)which & 1) == 0;
+    public bool Holds(StateInvariant invariant) => (_violatedMask >> (int)invariant & 1) == 0;
 
     /// <summary>
     /// Returns true if a record written by the request was ever sent to a replica. Otherwise the request cannot have taken
@@ -46,7 +46,7 @@ internal sealed class StateInvariants(Func<uint, Configuration> configurationOf)
     public bool HasWritten(RequestId request) => _written.Contains(request);
 
     /// <summary>Gets the details of the first violation, or null if all invariants hold.</summary>
-    public string? What { get; private set; }
+    public string? ViolationDetails { get; private set; }
 
     /// <summary>Allows ballot rounds up to the given value in every shard, because restoring a backup skips rounds.</summary>
     public void RaiseRounds(ulong round)
@@ -59,31 +59,31 @@ internal sealed class StateInvariants(Func<uint, Configuration> configurationOf)
     /// Marks the start of one output batch of a replica. Within a batch, responses are grouped by coordinator, so they are in
     /// processing order only per coordinator.
     /// </summary>
-    public void BeginOutput() => _output++;
+    public void BeginOutput() => _outputBatch++;
 
     /// <summary>Checks a message at the time it is sent.</summary>
-    public void Sent(object message)
+    public void OnMessageSent(object message)
     {
         switch (message)
         {
             case ReplicaRequest m:
-                if (m != _last)
-                    OnRequest(_last = m);
+                if (m != _lastRequest)
+                    OnRequest(_lastRequest = m);
                 break; // The same request object is sent to every member, so it is checked only once.
-            case ReplicaAnswer m:
-                OnAnswer(m);
+            case ReplicaResponse m:
+                OnResponse(m);
                 break;
             case ReplyBatch m:
                 foreach (var reply in m.Replies)
                     OnReply(reply);
                 break;
-            case WatchAnswer m:
+            case WatchResponse m:
                 foreach (var state in m.States)
                     OnWatched(state);
                 break;
             case AnnouncementBatch m:
-                foreach (var each in m.Announcements)
-                    OnChosen(each.Shard, each.Chosen);
+                foreach (var announcement in m.Announcements)
+                    OnChosen(announcement.Shard, announcement.Chosen);
                 break;
         }
     }
@@ -96,67 +96,67 @@ internal sealed class StateInvariants(Func<uint, Configuration> configurationOf)
     /// The bit mask of the members that have complete state, including members that are currently down.
     /// </param>
     /// <param name="votes">The votes of the latest configuration.</param>
-    /// <param name="held">A function that returns the stored version for a member, a shard and a key.</param>
-    public void CheckMemories(uint voters, Votes votes, Func<int, int, Key, EntryVersion> held)
+    /// <param name="getStoredVersion">A function that returns the stored version for a member, a shard and a key.</param>
+    public void CheckDurability(uint voters, Votes votes, Func<int, int, Key, EntryVersion> getStoredVersion)
     {
         for (var shard = 0; shard < _shards.Length; shard++)
         {
-            if (_shards[shard] is not { } seen)
+            if (_shards[shard] is not { } history)
                 continue;
-            foreach (var key in seen.Keys.Values)
+            foreach (var key in history.Keys.Values)
             {
-                if (key.Chosen is not [.., var newest] || newest.Version <= key.Dropped)
+                if (key.Chosen is not [.., var newest] || newest.Version <= key.PurgedVersion)
                     continue;
-                var lacking = 0u;
+                var missing = 0u;
                 for (var member = 0; member < votes.Members; member++)
                 {
-                    if ((voters >> member & 1) != 0 && held(member, shard, key.Key) < newest.Version)
-                        lacking |= 1u << member;
+                    if ((voters >> member & 1) != 0 && getStoredVersion(member, shard, key.Key) < newest.Version)
+                        missing |= 1u << member;
                 }
-                if (votes.IsQuorum(lacking))
-                    Break(StateInvariant.NothingChosenIsLost, $"chosen version {newest.Version} of key {key.Key} is missing on the quorum with member mask {lacking:b}");
+                if (votes.IsQuorum(missing))
+                    ReportViolation(StateInvariant.ChosenVersionsAreDurable, $"chosen version {newest.Version} of key {key.Key} is missing on the quorum with member mask {missing:b}");
             }
         }
     }
 
     private void OnRequest(ReplicaRequest request)
     {
-        if (!_questions.TryGetValue(request.Boot, out var rounds))
-            _questions.Add(request.Boot, rounds = []);
+        if (!_calls.TryGetValue(request.Boot, out var calls))
+            _calls.Add(request.Boot, calls = []);
         foreach (var item in request.Items)
         {
-            if (item.Ask == ReplicaAsk.Drop)
-                OnDrop(item, request.Epoch);
-            if (item.Round == 0)
+            if (item.Operation == ReplicaOperation.Purge)
+                OnPurge(item, request.Epoch);
+            if (item.CallId == 0)
                 continue;
-            var place = (int)item.Round;
-            while (rounds.Count <= place)
-                rounds.Add(null);
-            if (rounds[place] is not null)
+            var index = (int)item.CallId;
+            while (calls.Count <= index)
+                calls.Add(null);
+            if (calls[index] is not null)
                 continue; // The item is a retransmission.
             var shard = Shard(item.Shard);
-            var key = item.Key.Length == 0 ? null : shard.Of(item.Key);
-            rounds[place] = new Question(
+            var key = item.Key.Length == 0 ? null : shard.GetOrAddKey(item.Key);
+            calls[index] = new ObservedCall(
                 request.Epoch,
-                item.Ask,
+                item.Operation,
                 item.Ballot,
                 shard,
                 key,
-                item.Ask == ReplicaAsk.Accept ? Write(shard, key!, item.Record!) : null
+                item.Operation == ReplicaOperation.Accept ? TrackWrite(shard, key!, item.Record!) : null
             );
-            if (item.Ask == ReplicaAsk.Lookup)
-                key!.Lookups.Add(rounds[place]!);
-            if (item.Ask != ReplicaAsk.Read)
+            if (item.Operation == ReplicaOperation.Prepare)
+                key!.Prepares.Add(calls[index]!);
+            if (item.Operation != ReplicaOperation.Read)
                 CheckBallot(request, item.Ballot, shard);
         }
     }
 
-    private void CheckBallot(ReplicaRequest request, Ballot ballot, ShardSeen shard)
+    private void CheckBallot(ReplicaRequest request, Ballot ballot, ShardHistory shard)
     {
-        var fits = ballot.Epoch == request.Epoch && ballot.Node == request.From;
-        if (!fits || ballot.Round > shard.HighestRound + MostUnseen)
+        var isOwnBallot = ballot.Epoch == request.Epoch && ballot.Node == request.From;
+        if (!isOwnBallot || ballot.Round > shard.HighestRound + MaxSkippedRounds)
         {
-            Break(
+            ReportViolation(
                 StateInvariant.BallotsAreInBounds,
                 $"node {request.From} used ballot {ballot}; the highest earlier round was {shard.HighestRound}"
             );
@@ -164,168 +164,168 @@ internal sealed class StateInvariants(Func<uint, Configuration> configurationOf)
         shard.HighestRound = Math.Max(shard.HighestRound, ballot.Round);
     }
 
-    private Written Write(ShardSeen shard, KeySeen key, Record record)
+    private Written TrackWrite(ShardHistory shard, KeyHistory key, Record record)
     {
-        if (record.Writers is [.., var last])
+        if (record.RecentRequests is [.., var last])
         {
             _written.Add(last.Id);
-            var isExpiry = record.IsTombstone && !record.IsAsLeftBy(last);
-            if (isExpiry && IsLeaseRunning(record.Writers.LastOrDefault(w => w.Outcome == Outcome.Applied).Id))
-                Break(StateInvariant.LeasesLastTheirDuration, $"version {record.Version} expires the lease on key {key.Key} before its duration has elapsed");
+            var isExpiry = record.IsTombstone && !record.IsUnchangedSince(last);
+            if (isExpiry && IsLeaseRunning(record.RecentRequests.LastOrDefault(w => w.Outcome == Outcome.Applied).Id))
+                ReportViolation(StateInvariant.LeasesLastTheirDuration, $"version {record.Version} expires the lease on key {key.Key} before its duration has elapsed");
         }
         if (!shard.Written.TryGetValue(record.Version, out var written))
         {
-            if (shard.Nobodys.Contains(record.Version))
-                Break(StateInvariant.ChosenIsChosen, $"version {record.Version} was returned as a floor before it was written");
+            if (shard.ReservedVersions.Contains(record.Version))
+                ReportViolation(StateInvariant.ReportedVersionsAreChosen, $"version {record.Version} was returned as a floor before it was written");
             shard.Written.Add(record.Version, written = new Written(key, record));
         }
         else if (written.Record != record)
         {
-            Break(
+            ReportViolation(
                 StateInvariant.OneRecordPerVersion,
-                $"key {key.Key} has two records with the same version: {PacketText.Text(written.Record)} and {PacketText.Text(record)}"
+                $"key {key.Key} has two records with the same version: {PacketFormatter.Format(written.Record)} and {PacketFormatter.Format(record)}"
             );
         }
         return written;
     }
 
-    private void OnDrop(in ReplicaItem item, uint epoch)
+    private void OnPurge(in ReplicaItem item, uint epoch)
     {
         var (shard, version) = (Shard(item.Shard), item.Record!.Version);
         if (
             !shard.Written.TryGetValue(version, out var written)
-            || !AnswerCount.CanCount(written.AnswersIn(epoch), VotesOf(epoch), ofAll: true)
+            || !QuorumOracle.CanFormQuorum(written.GetAcks(epoch), VotesOf(epoch), requireAllMembers: true)
         )
         {
-            Break(StateInvariant.DroppedIsAcceptedByAll, $"tombstone {version} of key {item.Key} is purged before every member has accepted it");
+            ReportViolation(StateInvariant.PurgedTombstonesAreAcceptedByAll, $"tombstone {version} of key {item.Key} is purged before every member has accepted it");
         }
-        var key = shard.Of(item.Key);
-        (key.Dropped, key.DroppedIn) = (EntryVersion.Max(key.Dropped, version), Math.Max(key.DroppedIn, epoch));
+        var key = shard.GetOrAddKey(item.Key);
+        (key.PurgedVersion, key.PurgedInEpoch) = (EntryVersion.Max(key.PurgedVersion, version), Math.Max(key.PurgedInEpoch, epoch));
     }
 
-    private void OnAnswer(ReplicaAnswer answer)
+    private void OnResponse(ReplicaResponse response)
     {
-        if (!_questions.TryGetValue(answer.Boot, out var rounds))
+        if (!_calls.TryGetValue(response.Boot, out var calls))
             return;
-        var lives = _lives.Interned(answer.From, answer.Lives);
-        foreach (var item in answer.Items)
+        var crashVector = _crashVectors.Intern(response.From, response.CrashVector);
+        foreach (var item in response.Items)
         {
-            if (item.Verdict is not (ReplicaVerdict.Ok or ReplicaVerdict.Held) || rounds[(int)item.Round] is not { } question)
+            if (item.Status is not (ReplicaStatus.Ok or ReplicaStatus.RecordReturned) || calls[(int)item.CallId] is not { } call)
                 continue;
-            if (question.Ask != ReplicaAsk.Read)
-                CheckPromise(answer.From, lives[answer.From], question);
-            if (question.Written is { } written)
-                OnAccepted(written, question.Epoch, new MemberAnswer(answer.From, lives, default));
-            if (item.Verdict == ReplicaVerdict.Held)
-                OnHeld(answer.From, lives, question, item.Stored);
+            if (call.Operation != ReplicaOperation.Read)
+                CheckPromise(response.From, crashVector[response.From], call);
+            if (call.Written is { } written)
+                OnAccepted(written, call.Epoch, new MemberResponse(response.From, crashVector, default));
+            if (item.Status == ReplicaStatus.RecordReturned)
+                OnRecordReturned(response.From, crashVector, call, item.Stored);
         }
     }
 
-    private void CheckPromise(int member, long life, Question question)
+    private void CheckPromise(int member, long incarnation, ObservedCall call)
     {
-        ref var promised = ref question.Shard.Promised[member];
-        if (life > promised.Life)
-            promised = new Promise(life, _output, Ballot.None, Ballot.None, Ballot.None);
-        if (life < promised.Life)
+        ref var promised = ref call.Shard.Promised[member];
+        if (incarnation > promised.Incarnation)
+            promised = new Promise(incarnation, _outputBatch, Ballot.None, Ballot.None, Ballot.None);
+        if (incarnation < promised.Incarnation)
             return;
-        if (promised.Output != _output)
-            promised = promised with { Output = _output, Before = promised.Highest };
-        var isSameCoordinator = promised.Last.Node == question.Ballot.Node;
-        var answered = isSameCoordinator && promised.Last > promised.Before ? promised.Last : promised.Before;
-        if (question.Ballot < answered)
+        if (promised.OutputBatch != _outputBatch)
+            promised = promised with { OutputBatch = _outputBatch, HighestInEarlierBatches = promised.Highest };
+        var isSameCoordinator = promised.Last.Node == call.Ballot.Node;
+        var highestAcknowledged = isSameCoordinator && promised.Last > promised.HighestInEarlierBatches ? promised.Last : promised.HighestInEarlierBatches;
+        if (call.Ballot < highestAcknowledged)
         {
-            Break(
+            ReportViolation(
                 StateInvariant.PromisesAreKept,
-                $"member {member} acknowledged {question.Ask} for ballot {question.Ballot} after the higher ballot {answered}"
+                $"member {member} acknowledged {call.Operation} for ballot {call.Ballot} after the higher ballot {highestAcknowledged}"
             );
             return;
         }
-        promised = promised with { Last = question.Ballot };
-        if (question.Ballot > promised.Highest)
-            promised = promised with { Highest = question.Ballot };
+        promised = promised with { Last = call.Ballot };
+        if (call.Ballot > promised.Highest)
+            promised = promised with { Highest = call.Ballot };
     }
 
-    private void OnHeld(int member, Lives lives, Question question, in StoredRecord stored)
+    private void OnRecordReturned(int member, CrashVector crashVector, ObservedCall call, in StoredRecord stored)
     {
         var version = stored.Record.Version;
         if (!version.IsNone)
         {
-            if (!question.Shard.Written.TryGetValue(version, out var written))
+            if (!call.Shard.Written.TryGetValue(version, out var written))
             {
-                Break(
+                ReportViolation(
                     StateInvariant.OneRecordPerVersion,
-                    $"member {member} stores version {version} of key {question.Key!.Key}, which no owner wrote"
+                    $"member {member} stores version {version} of key {call.Key!.Key}, which no owner wrote"
                 );
                 return;
             }
-            if (!stored.Withheld && !written.IsSameAs(stored.Record))
+            if (!stored.IsValueOmitted && !written.IsSameAs(stored.Record))
             {
-                Break(
+                ReportViolation(
                     StateInvariant.OneRecordPerVersion,
-                    $"member {member} stores {PacketText.Text(stored.Record)}, but the owner wrote {PacketText.Text(written.Record)}"
+                    $"member {member} stores {PacketFormatter.Format(stored.Record)}, but the owner wrote {PacketFormatter.Format(written.Record)}"
                 );
             }
-            if (!stored.Heard)
-                OnAccepted(written, question.Epoch, new MemberAnswer(member, lives, default));
+            if (!stored.IsUnaccepted)
+                OnAccepted(written, call.Epoch, new MemberResponse(member, crashVector, default));
             // Ignore responses from epochs before the purge, because they can no longer count towards a quorum.
-            if (version < question.Key!.Dropped && question.Epoch >= question.Key.DroppedIn)
+            if (version < call.Key!.PurgedVersion && call.Epoch >= call.Key.PurgedInEpoch)
             {
-                Break(
-                    StateInvariant.NothingDroppedComesBack,
-                    $"member {member} stores version {version} of key {question.Key.Key}, although the newer tombstone {question.Key.Dropped} was purged"
+                ReportViolation(
+                    StateInvariant.PurgedKeysStayDeleted,
+                    $"member {member} stores version {version} of key {call.Key.Key}, although the newer tombstone {call.Key.PurgedVersion} was purged"
                 );
             }
         }
-        if (question.Ask != ReplicaAsk.Lookup)
+        if (call.Operation != ReplicaOperation.Prepare)
             return;
-        if (version.Ballot > question.Ballot)
+        if (version.Ballot > call.Ballot)
         {
-            Break(
+            ReportViolation(
                 StateInvariant.RecordsAreBelowPromises,
-                $"member {member} promised ballot {question.Ballot} but stores the higher version {version} of key {question.Key!.Key}"
+                $"member {member} promised ballot {call.Ballot} but stores the higher version {version} of key {call.Key!.Key}"
             );
         }
-        question.Answers.Add(new MemberAnswer(member, lives, version));
-        if (question.Key!.NewestChosenBelow(question.Ballot) is { } chosen)
-            CheckLookup(question, chosen);
+        call.Responses.Add(new MemberResponse(member, crashVector, version));
+        if (call.Key!.NewestChosenBelow(call.Ballot) is { } chosen)
+            CheckPrepare(call, chosen);
     }
 
     // Acknowledgements are counted per epoch. A record that a quorum of a later epoch stores is also chosen.
-    private void OnAccepted(Written written, uint epoch, in MemberAnswer answer)
+    private void OnAccepted(Written written, uint epoch, in MemberResponse response)
     {
-        var answers = written.AnswersIn(epoch);
-        if (!answers.Contains(answer))
-            answers.Add(answer);
-        if (written.IsChosen || !AnswerCount.CanCount(answers, VotesOf(epoch), ofAll: false))
+        var responses = written.GetAcks(epoch);
+        if (!responses.Contains(response))
+            responses.Add(response);
+        if (written.IsChosen || !QuorumOracle.CanFormQuorum(responses, VotesOf(epoch), requireAllMembers: false))
             return;
         written.IsChosen = true;
-        written.Key.Choose(written.Record);
-        foreach (var writer in written.Record.Writers)
+        written.Key.AddChosen(written.Record);
+        foreach (var dedupEntry in written.Record.RecentRequests)
         {
-            if (_decided.TryAdd(writer.Id, writer.Version) || _decided[writer.Id] == writer.Version)
+            if (_decided.TryAdd(dedupEntry.Id, dedupEntry.Version) || _decided[dedupEntry.Id] == dedupEntry.Version)
                 continue;
-            Break(
+            ReportViolation(
                 StateInvariant.RequestsAreDecidedOnce,
-                $"request {writer.Id} on key {written.Key.Key} was applied at both version {_decided[writer.Id]} and version {writer.Version}"
+                $"request {dedupEntry.Id} on key {written.Key.Key} was applied at both version {_decided[dedupEntry.Id]} and version {dedupEntry.Version}"
             );
         }
-        foreach (var lookup in written.Key.Lookups)
+        foreach (var prepare in written.Key.Prepares)
         {
-            if (lookup.Ballot > written.Record.Version.Ballot)
-                CheckLookup(lookup, written.Record);
+            if (prepare.Ballot > written.Record.Version.Ballot)
+                CheckPrepare(prepare, written.Record);
         }
     }
 
-    private void CheckLookup(Question lookup, Record chosen)
+    private void CheckPrepare(ObservedCall prepare, Record chosen)
     {
         if (
-            chosen.Version <= lookup.Key!.Dropped
-            || !AnswerCount.CanCount(lookup.Answers, VotesOf(lookup.Epoch), ofAll: false, below: chosen.Version)
+            chosen.Version <= prepare.Key!.PurgedVersion
+            || !QuorumOracle.CanFormQuorum(prepare.Responses, VotesOf(prepare.Epoch), requireAllMembers: false, versionBound: chosen.Version)
         )
             return;
-        Break(
-            StateInvariant.LookupsMissNothing,
-            $"a quorum of responses to the Prepare of key {lookup.Key.Key} with ballot {lookup.Ballot} misses the chosen version {chosen.Version}"
+        ReportViolation(
+            StateInvariant.PrepareFindsChosenVersions,
+            $"a quorum of responses to the Prepare of key {prepare.Key.Key} with ballot {prepare.Ballot} misses the chosen version {chosen.Version}"
         );
     }
 
@@ -334,8 +334,8 @@ internal sealed class StateInvariants(Func<uint, Configuration> configurationOf)
     private void OnReply(Reply reply)
     {
         var shard = Shard(reply.Shard);
-        if (reply.Status == ReplyStatus.OtherBallot && !shard.Written.ContainsKey(reply.Chosen))
-            shard.Nobodys.Add(reply.Chosen);
+        if (reply.Status == ReplyStatus.BallotMismatch && !shard.Written.ContainsKey(reply.Chosen))
+            shard.ReservedVersions.Add(reply.Chosen);
         else
             OnChosen(reply.Shard, reply.Chosen);
     }
@@ -345,12 +345,12 @@ internal sealed class StateInvariants(Func<uint, Configuration> configurationOf)
     private void OnWatched(WatchedState state)
     {
         var records = Shard(state.Key.Shard(_shards.Length)).Written.Values.Where(w => w.Key.Key == state.Key && w.IsDecided);
-        if (!state.Version.IsNone && !records.Any(w => IsTold(w.Record)))
-            Break(StateInvariant.ChosenIsChosen, $"a watcher received version {state.Version} of key {state.Key}, which is not chosen");
+        if (!state.Version.IsNone && !records.Any(w => MatchesNotification(w.Record)))
+            ReportViolation(StateInvariant.ReportedVersionsAreChosen, $"a watcher received version {state.Version} of key {state.Key}, which is not chosen");
 
-        bool IsTold(Record record) =>
-            state.IsThere
-                ? record.Visible == state.Version && (state.Value is null || state.Value.SequenceEqual(record.Value))
+        bool MatchesNotification(Record record) =>
+            state.Exists
+                ? record.VisibleVersion == state.Version && (state.Value is null || state.Value.SequenceEqual(record.Value))
                 : record.IsTombstone && record.Version == state.Version;
     }
 
@@ -359,23 +359,23 @@ internal sealed class StateInvariants(Func<uint, Configuration> configurationOf)
         if (version.IsNone || version.Sequence == 0)
             return;
         if (!Shard(shard).Written.TryGetValue(version, out var written) || !written.IsDecided)
-            Break(StateInvariant.ChosenIsChosen, $"version {version} in shard {shard} was reported as chosen but is not chosen");
+            ReportViolation(StateInvariant.ReportedVersionsAreChosen, $"version {version} in shard {shard} was reported as chosen but is not chosen");
     }
 
-    private void Break(StateInvariant which, string what)
+    private void ReportViolation(StateInvariant invariant, string details)
     {
-        _broken |= 1 << (int)which;
-        if (Broken is null)
-            (Broken, What) = (which, what);
+        _violatedMask |= 1 << (int)invariant;
+        if (FirstViolated is null)
+            (FirstViolated, ViolationDetails) = (invariant, details);
     }
 
-    private static ShardSeen NewShard() => new(Votes.MaxMembers);
+    private static ShardHistory NewShard() => new(Votes.MaxMembers);
 
-    private ShardSeen Shard(int shard) => _shards[shard] ??= NewShard();
+    private ShardHistory Shard(int shard) => _shards[shard] ??= NewShard();
 
     private Votes VotesOf(uint epoch) => configurationOf(epoch).Votes;
 
-    private sealed class ShardSeen(int members)
+    private sealed class ShardHistory(int members)
     {
         public ulong HighestRound;
 
@@ -386,15 +386,15 @@ internal sealed class StateInvariants(Func<uint, Configuration> configurationOf)
         /// <summary>
         /// Gets the versions that were returned as a floor without having been written. No record may use these versions.
         /// </summary>
-        public HashSet<EntryVersion> Nobodys { get; } = [];
+        public HashSet<EntryVersion> ReservedVersions { get; } = [];
 
-        public Dictionary<Key, KeySeen> Keys { get; } = [];
+        public Dictionary<Key, KeyHistory> Keys { get; } = [];
 
-        public KeySeen Of(Key key)
+        public KeyHistory GetOrAddKey(Key key)
         {
-            if (!Keys.TryGetValue(key, out var seen))
-                Keys.Add(key, seen = new KeySeen(key));
-            return seen;
+            if (!Keys.TryGetValue(key, out var history))
+                Keys.Add(key, history = new KeyHistory(key));
+            return history;
         }
     }
 
@@ -402,31 +402,31 @@ internal sealed class StateInvariants(Func<uint, Configuration> configurationOf)
     /// The ballots that a member has acknowledged in one shard. Output batches are tracked because responses to different
     /// coordinators within one batch are not in processing order.
     /// </summary>
-    /// <param name="Life">The incarnation of the member that sent the acknowledgements.</param>
-    /// <param name="Output">The number of the latest output batch that contained an acknowledgement.</param>
+    /// <param name="Incarnation">The incarnation of the member that sent the acknowledgements.</param>
+    /// <param name="OutputBatch">The number of the latest output batch that contained an acknowledgement.</param>
     /// <param name="Highest">The highest ballot that the member has acknowledged.</param>
-    /// <param name="Before">The highest ballot that the member acknowledged in earlier output batches.</param>
+    /// <param name="HighestInEarlierBatches">The highest ballot that the member acknowledged in earlier output batches.</param>
     /// <param name="Last">The ballot of the most recent acknowledgement.</param>
-    private readonly record struct Promise(long Life, long Output, Ballot Highest, Ballot Before, Ballot Last);
+    private readonly record struct Promise(long Incarnation, long OutputBatch, Ballot Highest, Ballot HighestInEarlierBatches, Ballot Last);
 
-    private sealed class KeySeen(Key key)
+    private sealed class KeyHistory(Key key)
     {
         public Key Key { get; } = key;
 
         /// <summary>Gets the latest chosen record of each ballot, in ascending ballot order.</summary>
         public List<Record> Chosen { get; } = [];
 
-        public List<Question> Lookups { get; } = [];
+        public List<ObservedCall> Prepares { get; } = [];
 
         /// <summary>
         /// Gets or sets the version of the key's latest purged tombstone. Replicas need not retain this version or any older one.
         /// </summary>
-        public EntryVersion Dropped { get; set; }
+        public EntryVersion PurgedVersion { get; set; }
 
         /// <summary>Gets or sets the epoch in which the key's latest tombstone was purged.</summary>
-        public uint DroppedIn { get; set; }
+        public uint PurgedInEpoch { get; set; }
 
-        public void Choose(Record record)
+        public void AddChosen(Record record)
         {
             var i = Chosen.Count;
             while (i > 0 && Chosen[i - 1].Version.Ballot > record.Version.Ballot)
@@ -449,13 +449,13 @@ internal sealed class StateInvariants(Func<uint, Configuration> configurationOf)
     }
 
     /// <summary>A record that a shard owner sent in an Accept request, together with its acknowledgements.</summary>
-    private sealed class Written(KeySeen key, Record record)
+    private sealed class Written(KeyHistory key, Record record)
     {
-        public KeySeen Key { get; } = key;
+        public KeyHistory Key { get; } = key;
 
         public Record Record { get; } = record;
 
-        private readonly List<(uint Epoch, List<MemberAnswer> Answers)> _answers = [];
+        private readonly List<(uint Epoch, List<MemberResponse> Responses)> _responses = [];
 
         public bool IsChosen { get; set; }
 
@@ -466,15 +466,15 @@ internal sealed class StateInvariants(Func<uint, Configuration> configurationOf)
         public bool IsDecided =>
             IsChosen || Key.Chosen.Exists(r => r.Version > Record.Version && r.Version.Ballot == Record.Version.Ballot);
 
-        public List<MemberAnswer> AnswersIn(uint epoch)
+        public List<MemberResponse> GetAcks(uint epoch)
         {
-            foreach (var each in _answers)
+            foreach (var announcement in _responses)
             {
-                if (each.Epoch == epoch)
-                    return each.Answers;
+                if (announcement.Epoch == epoch)
+                    return announcement.Responses;
             }
-            _answers.Add((epoch, []));
-            return _answers[^1].Answers;
+            _responses.Add((epoch, []));
+            return _responses[^1].Responses;
         }
 
         public bool IsSameAs(Record other) =>
@@ -482,8 +482,8 @@ internal sealed class StateInvariants(Func<uint, Configuration> configurationOf)
             || (Record.Modified == other.Modified && Record.Value.AsSpan().SequenceEqual(other.Value));
     }
 
-    private sealed record Question(uint Epoch, ReplicaAsk Ask, Ballot Ballot, ShardSeen Shard, KeySeen? Key, Written? Written)
+    private sealed record ObservedCall(uint Epoch, ReplicaOperation Operation, Ballot Ballot, ShardHistory Shard, KeyHistory? Key, Written? Written)
     {
-        public List<MemberAnswer> Answers { get; } = [];
+        public List<MemberResponse> Responses { get; } = [];
     }
 }

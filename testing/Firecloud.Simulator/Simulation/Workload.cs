@@ -7,84 +7,84 @@ using Firecloud.Protocol;
 
 namespace Firecloud.Simulator.Simulation;
 
-internal sealed class Workload(Simulation world)
+internal sealed class Workload(Simulation simulation)
 {
-    public const int Kinds = 8;
+    public const int OperationKindCount = 8;
     private const int ValueStep = 1000;
     private const int RoundsPerRestore = 1_000_000;
 
-    private readonly List<Asked> _asked = [];
+    private readonly List<ClientOperation> _operations = [];
     private readonly List<SimCall> _calls = [];
     private readonly List<byte[]> _values = [];
     private readonly List<EntryVersion> _versions = [];
-    private readonly SimRandom _random = world.Random;
-    private readonly int _weightOfAll = world.Options.Weights.Sum();
-    private int _lastPlace = -1;
-    private int _laterTries;
-    private int _toAsk;
-    private ulong _repeated;
+    private readonly SimRandom _random = simulation.Random;
+    private readonly int _totalWeight = simulation.Options.Weights.Sum();
+    private int _lastEndpoint = -1;
+    private int _pendingResubmissions;
+    private int _scheduledFinalOperations;
+    private ulong _sharedRequestCount;
     private ulong _highestRound;
     // The floor that the latest restore set at each endpoint.
-    private readonly EntryVersion[] _floors = new EntryVersion[Simulation.MaxPlaces];
+    private readonly EntryVersion[] _floors = new EntryVersion[Simulation.MaxEndpoints];
     private long _time;
 
-    public IReadOnlyList<Asked> Asked => _asked;
+    public IReadOnlyList<ClientOperation> Operations => _operations;
 
     /// <summary>
     /// Gets a value indicating whether all operations have been submitted and none is pending at a healthy endpoint.
     /// </summary>
-    public bool IsFinished => _toAsk == 0 && _laterTries == 0 && Unfinished is null;
+    public bool IsFinished => _scheduledFinalOperations == 0 && _pendingResubmissions == 0 && Unfinished is null;
 
     /// <summary>Gets a call that is still pending at a healthy endpoint, or null if there is none.</summary>
-    public SimCall? Unfinished => _calls.Find(c => !c.IsDone && Healthy[c.Place]);
+    public SimCall? Unfinished => _calls.Find(c => !c.IsDone && Healthy[c.Endpoint]);
 
     /// <summary>Gets, for each endpoint, whether it is healthy and must therefore complete its operations.</summary>
-    public bool[] Healthy { get; } = new bool[Simulation.MaxPlaces];
+    public bool[] Healthy { get; } = new bool[Simulation.MaxEndpoints];
 
-    public void Begin() => Next();
+    public void Start() => ScheduleNextCall();
 
     /// <summary>Submits the next random operation and schedules the following one.</summary>
     public void CallNext()
     {
-        if (ChoosePlace() is { } place)
-            Call(place);
-        Next();
+        if (ChooseEndpoint() is { } endpoint)
+            Call(endpoint);
+        ScheduleNextCall();
     }
 
     /// <summary>Submits an operation that was scheduled to verify liveness after the cluster healed.</summary>
-    public void Ask(Asked asked)
+    public void SubmitFinalOperation(ClientOperation clientOperation)
     {
-        _toAsk--;
-        if (!Healthy[asked.Place])
+        _scheduledFinalOperations--;
+        if (!Healthy[clientOperation.Endpoint])
             return; // The node has left the cluster since the operation was scheduled.
-        Submit(asked.At(_asked.Count), asked.Place, int.MaxValue / 2, null);
+        Submit(clientOperation.WithIndex(_operations.Count), clientOperation.Endpoint, int.MaxValue / 2, null);
     }
 
-    public void AskLater(long delay, int place, int key, bool put, bool mustBeDone = true)
+    public void ScheduleFinalOperation(long delay, int endpoint, int key, bool put, bool mustSucceed = true)
     {
-        AskLater(delay, place, world.Keys[key], put ? Operation.Put(NewValue()) : Operation.Get, mustBeDone, triesLeft: 5);
+        ScheduleFinalOperation(delay, endpoint, simulation.Keys[key], put ? Operation.Put(NewValue()) : Operation.Get, mustSucceed, triesLeft: 5);
     }
 
-    private void AskLater(long delay, int place, Key key, Operation operation, bool mustBeDone, int triesLeft)
+    private void ScheduleFinalOperation(long delay, int endpoint, Key key, Operation operation, bool mustSucceed, int triesLeft)
     {
-        _toAsk++;
-        var asked = new Asked(-1, place, key, operation) { MustBeDone = mustBeDone, TriesLeft = triesLeft };
-        world.After(delay, new SimEvent(EventKind.Ask, place, place, asked, -1));
+        _scheduledFinalOperations++;
+        var clientOperation = new ClientOperation(-1, endpoint, key, operation) { MustSucceed = mustSucceed, TriesLeft = triesLeft };
+        simulation.Schedule(delay, new SimEvent(EventKind.FinalOperation, endpoint, endpoint, clientOperation, -1));
     }
 
     /// <summary>Resubmits an operation that has no result yet at a random node, with the same request ID.</summary>
-    public void Repeat(Asked asked)
+    public void Resubmit(ClientOperation clientOperation)
     {
-        _laterTries--;
-        if (asked.HasReturned || ChooseNode() is not { } place)
+        _pendingResubmissions--;
+        if (clientOperation.HasReturned || ChooseNode() is not { } endpoint)
             return;
-        Submit(asked, place, Timeout(), asked.Repeated);
+        Submit(clientOperation, endpoint, NextTimeoutMs(), clientOperation.SharedRequest);
     }
 
     public void Cancel(SimCall call)
     {
-        if (!call.IsDone && world.Places[call.Place].IsUp)
-            world.Places[call.Place].Cancel(call);
+        if (!call.IsDone && simulation.Endpoints[call.Endpoint].IsUp)
+            simulation.Endpoints[call.Endpoint].Cancel(call);
     }
 
     /// <summary>
@@ -93,77 +93,77 @@ internal sealed class Workload(Simulation world)
     /// </summary>
     public void Restore()
     {
-        var place = world.Places[_random.Next(world.Places.Length)];
-        if (!place.IsUp)
+        var endpoint = simulation.Endpoints[_random.Next(simulation.Endpoints.Length)];
+        if (!endpoint.IsUp)
             return;
         var round = _highestRound += RoundsPerRestore;
-        world.Invariants?.RaiseRounds(round);
+        simulation.Invariants?.RaiseRounds(round);
         var floor = new EntryVersion(
             new Ballot(
-                world.Configuration.Epoch,
+                simulation.Configuration.Epoch,
                 round,
-                world.Configuration.Preferred(0, world.Configuration.Votes.AllMembers),
+                simulation.Configuration.GetPreferredOwner(0, simulation.Configuration.Votes.AllMembers),
                 1
             ),
             0
         );
-        place.Gateway!.RaiseFloors(floor);
-        _floors[place.Id] = floor;
+        endpoint.Gateway!.RaiseFloors(floor);
+        _floors[endpoint.Id] = floor;
     }
 
     /// <inheritdoc cref="StateInvariants.IsLeaseRunning"/>
     public bool IsLeaseRunning(RequestId request) =>
-        _asked.Exists(a =>
+        _operations.Exists(a =>
             a.Operation.IsLease
             && a.Ids.Contains(request)
-            && world.NowMs < (a.CalledAt >> SimHistory.MomentsBits) + a.Operation.ExpiresAt
+            && simulation.NowMs < (a.CalledAt >> SimHistory.SequenceBits) + a.Operation.ExpiresAt
         );
 
     /// <summary>Returns a call that is still in flight, or null if there is none.</summary>
-    public SimCall? AnyUnderWay() => _calls.Find(c => !c.IsDone);
+    public SimCall? FindInFlightCall() => _calls.Find(c => !c.IsDone);
 
     /// <summary>Discards the in-flight calls of a crashed endpoint, because they will never complete.</summary>
-    public void Forget(int place)
+    public void OnEndpointCrashed(int endpoint)
     {
-        _calls.RemoveAll(c => c.Place == place && !c.IsDone);
-        _floors[place] = EntryVersion.None;
+        _calls.RemoveAll(c => c.Endpoint == endpoint && !c.IsDone);
+        _floors[endpoint] = EntryVersion.None;
     }
 
     /// <summary>
     /// Handles the removal of a node from the cluster. Its pending operations are no longer required to complete.
     /// </summary>
-    public void Leave(int place)
+    public void OnNodeRemoved(int endpoint)
     {
-        Healthy[place] = false;
-        foreach (var asked in _asked.Where(a => a.Place == place && !a.HasReturned))
-            asked.AskedAgain = true;
-        Forget(place);
+        Healthy[endpoint] = false;
+        foreach (var clientOperation in _operations.Where(a => a.Endpoint == endpoint && !a.HasReturned))
+            clientOperation.WasReissued = true;
+        OnEndpointCrashed(endpoint);
     }
 
-    public void Completed(SimCall call, in OperationResult result)
+    public void OnCallCompleted(SimCall call, in OperationResult result)
     {
-        var asked = call.Asked;
-        if (asked.HasReturned)
+        var clientOperation = call.ClientOperation;
+        if (clientOperation.HasReturned)
             return;
         // A client that submits one request at several nodes accepts only a successful result, because another node may still
         // execute the request.
-        if (asked.Repeated is not null && result.Kind != ResultKind.Done)
+        if (clientOperation.SharedRequest is not null && result.Kind != ResultKind.Done)
             return;
-        (asked.Result, asked.ReturnedAt) = (result, Now());
-        if (IsWritten(asked) && result.Version < asked.Floor)
-            throw new InvariantViolationException($"{asked}: the write received version {result.Version}, which is not above its floor {asked.Floor}.");
+        (clientOperation.Result, clientOperation.ReturnedAt) = (result, NextTimestamp());
+        if (ReturnsWrittenVersion(clientOperation) && result.Version < clientOperation.Floor)
+            throw new InvariantViolationException($"{clientOperation}: the write received version {result.Version}, which is not above its floor {clientOperation.Floor}.");
         // Reissue the operation, because both results are legitimate even after the cluster has healed. If attempts time out
         // faster than a sync completes, their deduplication entries can be evicted, which makes the result unknown. Earlier
         // requests can also still fill a small admission limit.
         if (
-            asked is { MustBeDone: true, TriesLeft: > 0 }
+            clientOperation is { MustSucceed: true, TriesLeft: > 0 }
             && (result.Kind == ResultKind.Unknown || result.Reason == RefusalReason.Busy)
         )
         {
-            var triesLeft = result.Kind == ResultKind.Unknown ? asked.TriesLeft - 1 : asked.TriesLeft;
-            asked.AskedAgain = true;
-            var again = asked.Operation.IsGet ? asked.Operation : Operation.Put(NewValue());
-            AskLater(1 + _random.Next(400), asked.Place, asked.Key, again, mustBeDone: true, triesLeft);
+            var triesLeft = result.Kind == ResultKind.Unknown ? clientOperation.TriesLeft - 1 : clientOperation.TriesLeft;
+            clientOperation.WasReissued = true;
+            var reissued = clientOperation.Operation.IsGet ? clientOperation.Operation : Operation.Put(NewValue());
+            ScheduleFinalOperation(1 + _random.Next(400), clientOperation.Endpoint, clientOperation.Key, reissued, mustSucceed: true, triesLeft);
         }
         if (!result.Version.IsNone)
             _versions.Add(result.Version);
@@ -172,93 +172,93 @@ internal sealed class Workload(Simulation world)
     }
 
     // Returns true if the operation's result contains the version that the operation wrote.
-    private static bool IsWritten(Asked asked) =>
-        asked is { Operation.Kind: OperationKind.Put, Result: { Kind: ResultKind.Done, Version.IsNone: false }, Repeated: null };
+    private static bool ReturnsWrittenVersion(ClientOperation clientOperation) =>
+        clientOperation is { Operation.Kind: OperationKind.Put, Result: { Kind: ResultKind.Done, Version.IsNone: false }, SharedRequest: null };
 
-    private void Call(int place)
+    private void Call(int endpoint)
     {
-        var options = world.Options;
-        var key = world.Keys[_random.Chance(options.HotKeyShare) ? 0 : _random.Next(world.Keys.Length)];
-        var operation = Choose(place);
-        var repeats = place < world.Members && _random.Chance(options.Repeats);
-        var asked = new Asked(_asked.Count, place, key, operation);
-        if (repeats)
+        var options = simulation.Options;
+        var key = simulation.Keys[_random.Chance(options.HotKeyShare) ? 0 : _random.Next(simulation.Keys.Length)];
+        var operation = ChooseOperation(endpoint);
+        var resubmits = endpoint < simulation.NodeCount && _random.Chance(options.ResubmitRate);
+        var clientOperation = new ClientOperation(_operations.Count, endpoint, key, operation);
+        if (resubmits)
         {
-            var floor = _random.OneIn(2) ? EntryVersion.None : world.Places[place].Gateway!.Floor(key.Shard(options.Shards));
-            asked.Repeated = (new RequestId(0xC11E47, ++_repeated), floor);
+            var floor = _random.OneIn(2) ? EntryVersion.None : simulation.Endpoints[endpoint].Gateway!.GetFloor(key.Shard(options.Shards));
+            clientOperation.SharedRequest = (new RequestId(0xC11E47, ++_sharedRequestCount), floor);
             for (var tries = _random.Next(3); tries > 0; tries--)
             {
-                _laterTries++;
-                world.After(10 + _random.Next(400), new SimEvent(EventKind.Repeat, 0, place, asked, -1));
+                _pendingResubmissions++;
+                simulation.Schedule(10 + _random.Next(400), new SimEvent(EventKind.Resubmit, 0, endpoint, clientOperation, -1));
             }
         }
-        Submit(asked, place, Timeout(), asked.Repeated);
+        Submit(clientOperation, endpoint, NextTimeoutMs(), clientOperation.SharedRequest);
     }
 
-    private void Submit(Asked asked, int place, int timeout, (RequestId Id, EntryVersion Floor)? repeated)
+    private void Submit(ClientOperation clientOperation, int endpoint, int timeout, (RequestId Id, EntryVersion Floor)? sharedRequest)
     {
-        if (_asked.Count == asked.Number)
+        if (_operations.Count == clientOperation.Number)
         {
-            _asked.Add(asked);
-            asked.Floor = _floors[place];
-            asked.CalledAt = Now();
+            _operations.Add(clientOperation);
+            clientOperation.Floor = _floors[endpoint];
+            clientOperation.CalledAt = NextTimestamp();
         }
-        if (!world.Places[place].IsUp)
+        if (!simulation.Endpoints[endpoint].IsUp)
             return;
-        var call = new SimCall(world, asked, place, timeout) { Repeated = repeated };
+        var call = new SimCall(simulation, clientOperation, endpoint, timeout) { RetryOf = sharedRequest };
         _calls.Add(call);
-        asked.Goes(call);
-        world.Log?.Add($"{world.NowMs, 7} {asked} submitted at {place}");
-        world.Places[place].Submit(call);
+        clientOperation.AddSubmission(call);
+        simulation.Log?.Add($"{simulation.NowMs, 7} {clientOperation} submitted at {endpoint}");
+        simulation.Endpoints[endpoint].Submit(call);
     }
 
-    private void Next()
+    private void ScheduleNextCall()
     {
-        if (_asked.Count >= world.Options.Operations)
+        if (_operations.Count >= simulation.Options.Operations)
         {
-            world.After(_random.Next(world.Options.FaultEvery == 0 ? 100 : 1000), new SimEvent(EventKind.Heal, 0, 0, null, -1));
+            simulation.Schedule(_random.Next(simulation.Options.MeanFaultIntervalMs == 0 ? 100 : 1000), new SimEvent(EventKind.Heal, 0, 0, null, -1));
             return;
         }
-        var delay = _random.Next(2 * world.Options.CallEvery);
+        var delay = _random.Next(2 * simulation.Options.MeanCallIntervalMs);
         // Occasionally insert a long pause, so that delayed packets arrive between operations.
         if (_random.OneIn(30))
-            delay += _random.Next(world.Options.LateBy);
-        world.After(delay, new SimEvent(EventKind.Call, 0, 0, null, -1));
+            delay += _random.Next(simulation.Options.MaxExtraDelayMs);
+        simulation.Schedule(delay, new SimEvent(EventKind.Call, 0, 0, null, -1));
     }
 
-    private int Timeout() => world.Options.Timeout == 0 ? int.MaxValue / 2 : 1 + _random.Next(2 * world.Options.Timeout);
+    private int NextTimeoutMs() => simulation.Options.MeanTimeoutMs == 0 ? int.MaxValue / 2 : 1 + _random.Next(2 * simulation.Options.MeanTimeoutMs);
 
-    private int? ChoosePlace()
+    private int? ChooseEndpoint()
     {
-        if (_lastPlace >= 0 && world.Places[_lastPlace].IsUp && _random.Chance(world.Options.Loyalty))
-            return _lastPlace;
-        var place = _random.Next(world.Places.Length);
-        if (!world.Places[place].IsUp)
+        if (_lastEndpoint >= 0 && simulation.Endpoints[_lastEndpoint].IsUp && _random.Chance(simulation.Options.EndpointAffinity))
+            return _lastEndpoint;
+        var endpoint = _random.Next(simulation.Endpoints.Length);
+        if (!simulation.Endpoints[endpoint].IsUp)
             return null;
-        return _lastPlace = place;
+        return _lastEndpoint = endpoint;
     }
 
     private int? ChooseNode()
     {
-        var node = _random.Next(world.Members);
-        return world.Nodes[node].IsUp ? node : null;
+        var node = _random.Next(simulation.NodeCount);
+        return simulation.Nodes[node].IsUp ? node : null;
     }
 
     // Returns a strictly increasing history timestamp whose high bits are the virtual time.
-    private long Now() => _time = Math.Max(_time + 1, world.NowMs << SimHistory.MomentsBits);
+    private long NextTimestamp() => _time = Math.Max(_time + 1, simulation.NowMs << SimHistory.SequenceBits);
 
-    private Operation Choose(int place)
+    private Operation ChooseOperation(int endpoint)
     {
         // Always write a lease at an isolated node. This produces the most important case, in which the next owner finds a lease
         // that is not known to be chosen.
-        if (world.Options.Leasing > 0 && (world.Network.IsIsolated(place) || _random.Chance(world.Options.Leasing)))
+        if (simulation.Options.LeaseRate > 0 && (simulation.Network.IsIsolated(endpoint) || _random.Chance(simulation.Options.LeaseRate)))
             return ChooseLease();
-        if (_random.Chance(world.Options.Expiring))
+        if (_random.Chance(simulation.Options.ExpirationRate))
             return ChooseExpiring();
-        if (_random.Chance(world.Options.Updating))
+        if (_random.Chance(simulation.Options.UpdateRate))
             return ChooseUpdate();
-        var weights = world.Options.Weights;
-        var draw = _random.Next(_weightOfAll);
+        var weights = simulation.Options.Weights;
+        var draw = _random.Next(_totalWeight);
         var kind = 0;
         while (draw >= weights[kind])
             draw -= weights[kind++];
@@ -269,30 +269,30 @@ internal sealed class Workload(Simulation world)
             2 => Operation.Put(NewValue(), returnsOld: true),
             3 => Operation.Delete(),
             4 => Operation.Delete(returnsOld: true),
-            5 => Operation.CompareAndSet(_random.OneIn(4) ? null : OldValue(), _random.OneIn(8) ? null : NewValue()),
-            6 => Operation.CompareAndSet(OldVersion(), _random.OneIn(8) ? null : NewValue()),
+            5 => Operation.CompareAndSet(_random.OneIn(4) ? null : PickRecentValue(), _random.OneIn(8) ? null : NewValue()),
+            6 => Operation.CompareAndSet(PickRecentVersion(), _random.OneIn(8) ? null : NewValue()),
             _ => Operation.Increment(1 + _random.Next(9)),
         };
     }
 
     private Operation ChooseLease() =>
-        (_random.OneIn(4) ? LockOperations.Take(NewValue()) : Operation.Put(NewValue())) with
+        (_random.OneIn(4) ? LockOperations.Acquire(NewValue()) : Operation.Put(NewValue())) with
         {
-            ExpiresAt = _random.Next(world.Options.LifeTime / 2, world.Options.LifeTime),
+            ExpiresAt = _random.Next(simulation.Options.MaxTimeToLiveMs / 2, simulation.Options.MaxTimeToLiveMs),
             ExpiresFromNow = true,
             IsLease = true,
         };
 
     private Operation ChooseExpiring()
     {
-        var life = _random.Next(world.Options.LifeTime);
-        var at = world.WallMs + life;
+        var timeToLiveMs = _random.Next(simulation.Options.MaxTimeToLiveMs);
+        var expiresAt = simulation.WallMs + timeToLiveMs;
         return _random.Next(6) switch
         {
-            5 => Operation.Put(NewValue()) with { ExpiresAt = 1 + life, ExpiresFromNow = true, IsLease = _random.OneIn(2) },
-            0 or 1 => Operation.Put(NewValue()) with { ExpiresAt = at },
-            2 => Operation.Put(NewValue(), returnsOld: true) with { ExpiresAt = at },
-            3 => Operation.Of(
+            5 => Operation.Put(NewValue()) with { ExpiresAt = 1 + timeToLiveMs, ExpiresFromNow = true, IsLease = _random.OneIn(2) },
+            0 or 1 => Operation.Put(NewValue()) with { ExpiresAt = expiresAt },
+            2 => Operation.Put(NewValue(), returnsOld: true) with { ExpiresAt = expiresAt },
+            3 => Operation.FromUpdate(
                 new Update
                 {
                     If = UpdateCondition.Absent,
@@ -300,9 +300,9 @@ internal sealed class Workload(Simulation world)
                     Expiry = ExpiryRule.At,
                 },
                 NewValue(),
-                at
+                expiresAt
             ),
-            _ => Operation.Of(
+            _ => Operation.FromUpdate(
                 new Update
                 {
                     If = UpdateCondition.Present,
@@ -310,7 +310,7 @@ internal sealed class Workload(Simulation world)
                     Expiry = ExpiryRule.At,
                     ReturnsNew = true,
                 },
-                expiresAt: at
+                expiresAt: expiresAt
             ),
         };
     }
@@ -319,9 +319,9 @@ internal sealed class Workload(Simulation world)
     private Operation ChooseUpdate()
     {
         var digit = Encoding.ASCII.GetBytes($"{1 + _random.Next(9)}");
-        if (!world.Options.Appending)
+        if (!simulation.Options.UsesByteUpdates)
         {
-            return Operation.Of(
+            return Operation.FromUpdate(
                 new Update
                 {
                     If = UpdateCondition.None,
@@ -331,7 +331,7 @@ internal sealed class Workload(Simulation world)
                 digit
             );
         }
-        return Operation.Of(
+        return Operation.FromUpdate(
             _random.OneIn(2)
                 ? new Update
                 {
@@ -352,14 +352,14 @@ internal sealed class Workload(Simulation world)
 
     private byte[] NewValue()
     {
-        var value = Encoding.ASCII.GetBytes($"{(_values.Count + _asked.Count + 1) * ValueStep + _asked.Count}");
+        var value = Encoding.ASCII.GetBytes($"{(_values.Count + _operations.Count + 1) * ValueStep + _operations.Count}");
         _values.Add(value);
         return value;
     }
 
     // Picks one of the three most recent values, because those are the most likely to be the key's current value.
-    private byte[]? OldValue() => _values.Count == 0 ? null : _values[Math.Max(0, _values.Count - 1 - _random.Next(3))];
+    private byte[]? PickRecentValue() => _values.Count == 0 ? null : _values[Math.Max(0, _values.Count - 1 - _random.Next(3))];
 
-    private EntryVersion OldVersion() =>
+    private EntryVersion PickRecentVersion() =>
         _versions.Count == 0 ? EntryVersion.None : _versions[Math.Max(0, _versions.Count - 1 - _random.Next(3))];
 }

@@ -6,22 +6,22 @@
 // number, followed by the remaining non-zero words of the bit set.
 namespace Firecloud.Testing.Checker;
 
-internal sealed class ConfigurationSet(int certainCount, int maybeCount)
+internal sealed class ConfigurationSet(int certainCount, int indeterminateCount)
 {
     private readonly HashSet<ulong[]> _seen = new(WordsComparer.Instance);
     private readonly ulong[] _certain = new ulong[(certainCount >> 6) + 1];
-    private readonly ulong[] _maybe = new ulong[(maybeCount >> 6) + 1];
+    private readonly ulong[] _indeterminate = new ulong[(indeterminateCount >> 6) + 1];
     private readonly Dictionary<RegisterState, uint> _states = [];
 
     public int Count => _seen.Count;
 
     public bool IsCertainPlaced(int i) => (_certain[i >> 6] >> (i & 63) & 1) != 0;
 
-    public bool IsMaybePlaced(int i) => (_maybe[i >> 6] >> (i & 63) & 1) != 0;
+    public bool IsIndeterminatePlaced(int i) => (_indeterminate[i >> 6] >> (i & 63) & 1) != 0;
 
-    public void FlipCertain(int i) => _certain[i >> 6] ^= 1UL << (i & 63);
+    public void ToggleCertain(int i) => _certain[i >> 6] ^= 1UL << (i & 63);
 
-    public void FlipMaybe(int i) => _maybe[i >> 6] ^= 1UL << (i & 63);
+    public void ToggleIndeterminate(int i) => _indeterminate[i >> 6] ^= 1UL << (i & 63);
 
     /// <param name="firstMissing">The index of the first completed operation, in call order, that is not linearized yet.</param>
     /// <param name="state">The current register state.</param>
@@ -37,11 +37,11 @@ internal sealed class ConfigurationSet(int certainCount, int maybeCount)
         var to = _certain.Length;
         while (to > from && _certain[to - 1] == 0)
             to--;
-        var key = new ulong[2 + to - from + _maybe.Length];
+        var key = new ulong[2 + to - from + _indeterminate.Length];
         key[0] = (ulong)(uint)firstMissing << 32 | StateId(state);
         key[1] = pending < 0 ? 0 : (ulong)(uint)(pending + 1) << 32 | StateId(beforePending);
         _certain.AsSpan(from, to - from).CopyTo(key.AsSpan(2));
-        _maybe.CopyTo(key.AsSpan(2 + to - from));
+        _indeterminate.CopyTo(key.AsSpan(2 + to - from));
         return _seen.Add(key);
     }
 

@@ -17,89 +17,89 @@ namespace Firecloud.Testing.Checker;
 internal sealed class CounterexampleShrinker(IEnumerable<Operation> operations, CheckerOptions options)
 {
     // Limits the total shrinking time, because every attempt runs a separate search.
-    private readonly Stopwatch _watch = new();
+    private readonly Stopwatch _stopwatch = new();
 
     // Each attempt has a small step budget, so that one hard attempt cannot use up the time. An abandoned attempt only leaves the
     // counterexample larger.
-    private readonly CheckerOptions _attempt = options with { MaxSteps = options.MaxSteps / 200 };
+    private readonly CheckerOptions _attemptOptions = options with { MaxSteps = options.MaxSteps / 200 };
     private readonly Dictionary<(int Client, long Call), Operation> _original = operations
         .GroupBy(o => (o.Client, o.Call))
         .ToDictionary(g => g.Key, g => g.First());
-    private List<Operation> _left = [.. operations.OrderBy(o => o.Call)];
+    private List<Operation> _remaining = [.. operations.OrderBy(o => o.Call)];
 
-    public IReadOnlyList<Operation> Counterexample => _left;
+    public IReadOnlyList<Operation> Counterexample => _remaining;
 
     public void Run()
     {
-        _watch.Start();
-        Cut();
+        _stopwatch.Start();
+        TruncateHistory();
         KeepRelated();
-        Thin(RegisterModel.SurelyReads);
-        Thin(o => o.IsCertain);
-        Thin(RegisterModel.SurelyReads);
+        WeakenInGroups(RegisterModel.IsReadOnly);
+        WeakenInGroups(o => o.IsCertain);
+        WeakenInGroups(RegisterModel.IsReadOnly);
     }
 
     public string Describe()
     {
-        var search = new KeySearch(_left, options, new SearchBudget(options));
+        var search = new KeySearch(_remaining, options, new SearchBudget(options));
         search.Run();
         var numbers = new Dictionary<object, string>(ReferenceEqualityComparer.Instance);
-        foreach (var o in _left)
+        foreach (var o in _remaining)
             numbers.Add(o, $"#{numbers.Count + 1}");
-        var lines = _left.Select(o => $"  {numbers[o], -4} {Line(o)}");
-        var order = search.Longest.Count == 0 ? "nothing" : string.Join(" ", search.Longest.Select(o => numbers[o]));
+        var lines = _remaining.Select(o => $"  {numbers[o], -4} {FormatOperation(o)}");
+        var order = search.LongestOrder.Count == 0 ? "nothing" : string.Join(" ", search.LongestOrder.Select(o => numbers[o]));
         var value = HistoryText.Quote(search.ValueAfterLongest);
         return string.Join(
             Environment.NewLine,
             [
-                $"No linearization exists for these {_left.Count} operations:",
+                $"No linearization exists for these {_remaining.Count} operations:",
                 .. lines,
                 $"  The longest valid order is {order}, which leaves the value {value}. No remaining operation can follow it.",
             ]
         );
     }
 
-    private string Line(Operation o) =>
+    private string FormatOperation(Operation o) =>
         !o.IsCertain && _original[(o.Client, o.Call)] is { IsCertain: true } original
             ? $"{original} (this response is irrelevant to the violation)"
             : o.ToString();
 
     // Every prefix of a linearizable history is linearizable, so a binary search finds the shortest prefix that is not.
-    private void Cut()
+    private void TruncateHistory()
     {
-        var ends = _left.Where(o => o.IsCertain).Select(o => o.Return).Order().ToList();
+        var ends = _remaining.Where(o => o.IsCertain).Select(o => o.Return).Order().ToList();
         var (low, high) = (0, ends.Count - 1);
         while (low < high)
         {
             var middle = (low + high) / 2;
-            if (IsViolation(UpTo(ends[middle]), options))
+            if (IsViolation(GetPrefix(ends[middle]), options))
                 high = middle;
             else
                 low = middle + 1;
         }
-        var cut = UpTo(ends[high]);
+        var truncated = GetPrefix(ends[high]);
         // The result is verified, because the binary search treats an undecided check as linearizable.
-        if (IsViolation(cut, options))
-            _left = cut;
+        if (IsViolation(truncated, options))
+            _remaining = truncated;
     }
 
-    private List<Operation> UpTo(long end) =>
+    private List<Operation> GetPrefix(long end) =>
         [
-            .. _left
+            .. _remaining
                 .Where(o => o.Call <= end)
-                .Select(o => o.IsCertain && o.Return > end ? Unanswered(o) : o)
-                .Where(LinearizabilityChecker.Matters),
+                .Select(o => o.IsCertain && o.Return > end ? AsIndeterminate(o) : o)
+                .Where(LinearizabilityChecker.IsRelevant),
         ];
 
     // After truncation, the violation is near the end. Most violations involve only the last operations and the operations with
     // the same values.
     private void KeepRelated()
     {
-        var recent = _left.Where(o => o.IsCertain).OrderByDescending(o => o.Return).ToList();
+        var recent = _remaining.Where(o => o.IsCertain).OrderByDescending(o => o.Return).ToList();
         if (recent.Count == 0)
             return;
         var values = ValuesOf(recent[0]).ToHashSet();
-        for (var count = 1; count < recent.Count && _watch.Elapsed < options.MaxTime; count *= 2)
+        for (var count = 1; count < recent.Count && _stopwatch.Elapsed < options.MaxTime; count *= 2)
         {
             var kept = new HashSet<object>(recent.Take(count), ReferenceEqualityComparer.Instance);
             if (TryWeaken(o => !kept.Contains(o) && !ValuesOf(o).Any(values.Contains)))
@@ -109,19 +109,19 @@ internal sealed class CounterexampleShrinker(IEnumerable<Operation> operations, 
 
     private static IEnumerable<string> ValuesOf(Operation o)
     {
-        var number = o.Answer.Number?.ToString(System.Globalization.CultureInfo.InvariantCulture);
-        return new[] { o.Value, o.Expected, o.Answer.Value, number }.OfType<string>();
+        var number = o.Response.Number?.ToString(System.Globalization.CultureInfo.InvariantCulture);
+        return new[] { o.Value, o.Expected, o.Response.Value, number }.OfType<string>();
     }
 
     /// <summary>Weakens as many of the selected operations as possible, trying large groups first.</summary>
-    private void Thin(Func<Operation, bool> chosen)
+    private void WeakenInGroups(Func<Operation, bool> isSelected)
     {
-        for (var size = Math.Max(1, _left.Count / 2); size >= 1; size /= 2)
+        for (var size = Math.Max(1, _remaining.Count / 2); size >= 1; size /= 2)
         {
-            var open = _left.Where(chosen).ToList();
-            for (var i = 0; i < open.Count && _watch.Elapsed < options.MaxTime; i += size)
+            var candidates = _remaining.Where(isSelected).ToList();
+            for (var i = 0; i < candidates.Count && _stopwatch.Elapsed < options.MaxTime; i += size)
             {
-                var group = new HashSet<object>(open.Skip(i).Take(size), ReferenceEqualityComparer.Instance);
+                var group = new HashSet<object>(candidates.Skip(i).Take(size), ReferenceEqualityComparer.Instance);
                 TryWeaken(group.Contains);
             }
         }
@@ -131,61 +131,61 @@ internal sealed class CounterexampleShrinker(IEnumerable<Operation> operations, 
     /// Removes the selected reads and makes the selected writes indeterminate. The change is kept if the history is still not
     /// linearizable.
     /// </summary>
-    private bool TryWeaken(Func<Operation, bool> chosen)
+    private bool TryWeaken(Func<Operation, bool> isSelected)
     {
-        var weaker = _left
-            .Where(o => !(chosen(o) && RegisterModel.SurelyReads(o)))
-            .Select(o => chosen(o) && o.IsCertain ? Unanswered(o) : o)
+        var weaker = _remaining
+            .Where(o => !(isSelected(o) && RegisterModel.IsReadOnly(o)))
+            .Select(o => isSelected(o) && o.IsCertain ? AsIndeterminate(o) : o)
             .ToList();
-        weaker = WithoutUseless(weaker);
-        if (weaker.Count == 0 || !IsViolation(weaker, _attempt))
+        weaker = RemoveUnobservable(weaker);
+        if (weaker.Count == 0 || !IsViolation(weaker, _attemptOptions))
             return false;
-        _left = weaker;
+        _remaining = weaker;
         return true;
     }
 
-    private static bool IsViolation(List<Operation> part, CheckerOptions limits) =>
-        new KeySearch(part, limits, new SearchBudget(limits)).Run() == Verdict.Violation;
+    private static bool IsViolation(List<Operation> history, CheckerOptions limits) =>
+        new KeySearch(history, limits, new SearchBudget(limits)).Run() == Verdict.Violation;
 
-    private static Operation Unanswered(Operation o) => o with { Return = Operation.Never, Answer = Answer.Unknown };
+    private static Operation AsIndeterminate(Operation o) => o with { Return = Operation.Never, Response = Response.Unknown };
 
     // An indeterminate operation is useful only if an observing operation, or another useful indeterminate operation, can accept
     // its result (the dependency rule of KeySearch). Each observing operation needs at most one of several equivalent operations.
-    private static List<Operation> WithoutUseless(List<Operation> part)
+    private static List<Operation> RemoveUnobservable(List<Operation> history)
     {
-        var looking = part.Where(o => o.IsCertain && Looks(o)).ToList();
-        var maybe = part.Where(o => !o.IsCertain).ToList();
+        var observers = history.Where(o => o.IsCertain && ObservesValue(o)).ToList();
+        var indeterminate = history.Where(o => !o.IsCertain).ToList();
         var useful = new HashSet<object>(ReferenceEqualityComparer.Instance);
-        List<Operation> takers;
+        List<Operation> consumers;
         do
         {
-            takers = [.. looking, .. maybe.Where(useful.Contains)];
-            useful.UnionWith(maybe.Where(u => takers.Exists(t => CanTake(t, u))).ToList());
-        } while (looking.Count + useful.Count > takers.Count);
-        foreach (var equal in maybe.Where(o => !o.IsComputed).GroupBy(MaybeTwins.Effect))
+            consumers = [.. observers, .. indeterminate.Where(useful.Contains)];
+            useful.UnionWith(indeterminate.Where(u => consumers.Exists(t => CanObserve(t, u))).ToList());
+        } while (observers.Count + useful.Count > consumers.Count);
+        foreach (var equivalent in indeterminate.Where(o => !o.IsComputed).GroupBy(EquivalentOperations.GetEffect))
         {
-            foreach (var spare in equal.Skip(looking.Count))
-                useful.Remove(spare);
+            foreach (var redundant in equivalent.Skip(observers.Count))
+                useful.Remove(redundant);
         }
-        return part.Where(o => o.IsCertain || useful.Contains(o)).ToList();
+        return history.Where(o => o.IsCertain || useful.Contains(o)).ToList();
     }
 
-    private static bool CanTake(Operation taker, Operation maker)
+    private static bool CanObserve(Operation consumer, Operation producer)
     {
-        if (maker.IsComputed || (!taker.IsCertain && taker.IsComputed))
+        if (producer.IsComputed || (!consumer.IsCertain && consumer.IsComputed))
             return true;
-        var made = new RegisterState(maker.Value, default, Above: false);
-        return new RegisterModel(useVersions: false).TryStep(taker, made, out var next)
-            && (taker.IsCertain || (Looks(taker) && next != made));
+        var produced = new RegisterState(producer.Value, default, IsStrictlyAbove: false);
+        return new RegisterModel(useVersions: false).TryStep(consumer, produced, out var next)
+            && (consumer.IsCertain || (ObservesValue(consumer) && next != produced));
     }
 
-    private static bool Looks(Operation o) =>
+    private static bool ObservesValue(Operation o) =>
         o.Kind switch
         {
             OperationKind.Put => false,
-            OperationKind.PutReturningOld => o.IsCertain && o.Answer.ValueKnown,
-            OperationKind.Delete => o.IsCertain && o.Answer.Applied is not null,
-            OperationKind.DeleteReturningOld => o.IsCertain && (o.Answer.ValueKnown || o.Answer.Applied is not null),
+            OperationKind.PutReturningOld => o.IsCertain && o.Response.ValueKnown,
+            OperationKind.Delete => o.IsCertain && o.Response.Applied is not null,
+            OperationKind.DeleteReturningOld => o.IsCertain && (o.Response.ValueKnown || o.Response.Applied is not null),
             _ => true,
         };
 }

@@ -77,10 +77,10 @@ public enum Outcome
 /// <summary>
 /// The response that a client received. Use the factory methods, which set exactly the fields that each kind of response carries.
 /// </summary>
-public sealed record Answer
+public sealed record Response
 {
-    public static readonly Answer Unknown = new();
-    public static readonly Answer Refused = new() { Outcome = Outcome.Refused };
+    public static readonly Response Unknown = new();
+    public static readonly Response Refused = new() { Outcome = Outcome.Refused };
 
     public Outcome Outcome { get; init; }
 
@@ -104,7 +104,7 @@ public sealed record Answer
     /// </summary>
     public HistoryVersion? Version { get; init; }
 
-    public static Answer Got(string? value, HistoryVersion? version = null) =>
+    public static Response Read(string? value, HistoryVersion? version = null) =>
         new()
         {
             Outcome = Outcome.Done,
@@ -117,13 +117,13 @@ public sealed record Answer
     /// Creates a successful response without a value, as for a blind put, a delete, or a retry whose result is no longer
     /// retained.
     /// </summary>
-    public static Answer Written(HistoryVersion? version = null) => new() { Outcome = Outcome.Done, Version = version };
+    public static Response Written(HistoryVersion? version = null) => new() { Outcome = Outcome.Done, Version = version };
 
-    public static Answer WithOld(string? old, HistoryVersion? version = null) => Got(old, version);
+    public static Response WithPreviousValue(string? previousValue, HistoryVersion? version = null) => Read(previousValue, version);
 
-    public static Answer OldNotKnown(HistoryVersion? version = null) => Written(version);
+    public static Response PreviousValueUnknown(HistoryVersion? version = null) => Written(version);
 
-    public static Answer Deleted(bool existed, HistoryVersion? version = null) =>
+    public static Response Deleted(bool existed, HistoryVersion? version = null) =>
         new()
         {
             Outcome = Outcome.Done,
@@ -131,7 +131,7 @@ public sealed record Answer
             Version = version,
         };
 
-    public static Answer Swapped(HistoryVersion? version = null) =>
+    public static Response Swapped(HistoryVersion? version = null) =>
         new()
         {
             Outcome = Outcome.Done,
@@ -140,7 +140,7 @@ public sealed record Answer
         };
 
     /// <summary>Creates the response of a failed compare-and-set that does not report the current value.</summary>
-    public static Answer NotSwapped(HistoryVersion? version = null) =>
+    public static Response NotSwapped(HistoryVersion? version = null) =>
         new()
         {
             Outcome = Outcome.Done,
@@ -151,7 +151,7 @@ public sealed record Answer
     /// <summary>
     /// Creates the response of a failed compare-and-set that reports the current value, which is null if the key is absent.
     /// </summary>
-    public static Answer NotSwappedBecause(string? current, HistoryVersion? version = null) =>
+    public static Response NotSwappedWithCurrent(string? current, HistoryVersion? version = null) =>
         new()
         {
             Outcome = Outcome.Done,
@@ -161,7 +161,7 @@ public sealed record Answer
             Version = version,
         };
 
-    public static Answer Counted(long number, HistoryVersion? version = null) =>
+    public static Response Incremented(long number, HistoryVersion? version = null) =>
         new()
         {
             Outcome = Outcome.Done,
@@ -192,7 +192,7 @@ public sealed record Operation(int Client, string Key, OperationKind Kind)
     public long Delta { get; init; }
     public long Call { get; init; }
     public long Return { get; init; } = Never;
-    public Answer Answer { get; init; } = Answer.Unknown;
+    public Response Response { get; init; } = Response.Unknown;
 
     /// <summary>
     /// Gets a value indicating whether the operation definitely took effect between its call and its return. Otherwise it is
@@ -204,14 +204,14 @@ public sealed record Operation(int Client, string Key, OperationKind Kind)
     /// never wrong.
     /// </remarks>
     public bool IsCertain =>
-        Answer.Outcome == Outcome.Done
+        Response.Outcome == Outcome.Done
         && Return != Never
-        && !(Kind == OperationKind.CompareAndSetByVersion && Answer.Applied is null);
+        && !(Kind == OperationKind.CompareAndSetByVersion && Response.Applied is null);
 
     /// <summary>
     /// Gets the version that the response reported, or null if the response has no version that constrains the order.
     /// </summary>
-    public HistoryVersion? NamedVersion => IsCertain && Answer.Version is { } version && version != default ? version : null;
+    public HistoryVersion? ReportedVersion => IsCertain && Response.Version is { } version && version != default ? version : null;
 
     public static Operation Get(int client, string key) => new(client, key, OperationKind.Get);
 
@@ -234,14 +234,14 @@ public sealed record Operation(int Client, string Key, OperationKind Kind)
         new(client, key, OperationKind.Increment) { Delta = delta };
 
     /// <summary>Returns a copy of the operation with the given times and response, for hand-written histories.</summary>
-    public Operation At(long call, long @return, Answer answer) => this with { Call = call, Return = @return, Answer = answer };
+    public Operation At(long call, long @return, Response response) => this with { Call = call, Return = @return, Response = response };
 
     /// <summary>Gets a value indicating whether the operation computes its new value from the current value.</summary>
     public bool IsComputed => Kind is OperationKind.Increment or OperationKind.Append or OperationKind.SetRange;
 
     public override string ToString()
     {
-        var until = Return == Never ? "never" : Return.ToString(System.Globalization.CultureInfo.InvariantCulture);
-        return $"client {Client} [{Call} .. {until}] {HistoryText.Request(this)} -> {HistoryText.Reply(this)}";
+        var returnTime = Return == Never ? "never" : Return.ToString(System.Globalization.CultureInfo.InvariantCulture);
+        return $"client {Client} [{Call} .. {returnTime}] {HistoryText.FormatRequest(this)} -> {HistoryText.FormatResponse(this)}";
     }
 }

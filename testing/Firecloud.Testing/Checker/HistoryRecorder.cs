@@ -21,17 +21,17 @@ public sealed class HistoryRecorder
 
         internal Operation Operation => Volatile.Read(ref _operation);
 
-        internal void Finish(long time, Answer answer)
+        internal void Finish(long time, Response response)
         {
-            var open = Operation;
-            var closed = open with { Return = time, Answer = answer };
+            var pending = Operation;
+            var completed = pending with { Return = time, Response = response };
             // A second response is rejected, because it would silently replace the response that the client saw first.
             if (
-                open.Return != Operation.Never
-                || !ReferenceEquals(Interlocked.CompareExchange(ref _operation, closed, open), open)
+                pending.Return != Operation.Never
+                || !ReferenceEquals(Interlocked.CompareExchange(ref _operation, completed, pending), pending)
             )
             {
-                throw new InvalidOperationException($"The operation {Operation} received a second response: {answer}");
+                throw new InvalidOperationException($"The operation {Operation} received a second response: {response}");
             }
         }
     }
@@ -48,18 +48,18 @@ public sealed class HistoryRecorder
     public Token Call(Operation request)
     {
         ArgumentNullException.ThrowIfNull(request);
-        var open = request with { Call = Interlocked.Increment(ref _time), Return = Operation.Never, Answer = Answer.Unknown };
-        var token = new Token(open);
+        var pending = request with { Call = Interlocked.Increment(ref _time), Return = Operation.Never, Response = Response.Unknown };
+        var token = new Token(pending);
         _tokens.Enqueue(token);
         return token;
     }
 
     /// <exception cref="InvalidOperationException">A response was already recorded for this call.</exception>
-    public void Return(Token token, Answer answer)
+    public void Return(Token token, Response response)
     {
         ArgumentNullException.ThrowIfNull(token);
-        ArgumentNullException.ThrowIfNull(answer);
-        token.Finish(Interlocked.Increment(ref _time), answer);
+        ArgumentNullException.ThrowIfNull(response);
+        token.Finish(Interlocked.Increment(ref _time), response);
     }
 
     /// <summary>

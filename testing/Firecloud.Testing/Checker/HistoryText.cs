@@ -3,7 +3,7 @@ namespace Firecloud.Testing.Checker;
 
 internal static class HistoryText
 {
-    public static string Request(Operation o) =>
+    public static string FormatRequest(Operation o) =>
         o.Kind switch
         {
             OperationKind.Get => $"get {o.Key}",
@@ -22,23 +22,23 @@ internal static class HistoryText
             _ => throw new ArgumentOutOfRangeException(nameof(o), o.Kind, "The checker does not support this operation kind."),
         };
 
-    public static string Reply(Operation o)
+    public static string FormatResponse(Operation o)
     {
-        if (o.Answer.Outcome == Outcome.Refused)
+        if (o.Response.Outcome == Outcome.Refused)
             return "refused";
-        if (o.Answer.Outcome == Outcome.Unknown)
+        if (o.Response.Outcome == Outcome.Unknown)
             return o.Return == Operation.Never ? "no response" : "unknown";
-        var text = o.Answer.Applied switch
+        var text = o.Response.Applied switch
         {
             true => "yes",
             false => "no",
-            null => o.Answer.ValueKnown || o.Answer.Number is not null ? "" : "done",
+            null => o.Response.ValueKnown || o.Response.Number is not null ? "" : "done",
         };
-        if (o.Answer.ValueKnown)
-            text += (text.Length > 0 ? ", " : "") + Quote(o.Answer.Value);
-        if (o.Answer.Number is { } number)
+        if (o.Response.ValueKnown)
+            text += (text.Length > 0 ? ", " : "") + Quote(o.Response.Value);
+        if (o.Response.Number is { } number)
             text += number;
-        return o.Answer.Version is { } version ? $"{text} @{version}" : text;
+        return o.Response.Version is { } version ? $"{text} @{version}" : text;
     }
 
     public static string Quote(string? value) => value is null ? "absent" : $"\"{value}\"";

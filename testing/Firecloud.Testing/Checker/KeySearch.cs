@@ -29,11 +29,11 @@ internal sealed class KeySearch
     private const int None = -1;
 
     // Id is an index into _certain, or _certain.Count plus an index into _indeterminate.
-    private readonly record struct Frame(int Id, RegisterState State, int Pending, RegisterState BeforePending, bool Only);
+    private readonly record struct Frame(int Id, RegisterState State, int Pending, RegisterState BeforePending, bool IsForced);
 
     private readonly List<Operation> _certain;
-    private readonly List<Operation> _maybe;
-    private readonly int[] _twin;
+    private readonly List<Operation> _indeterminate;
+    private readonly int[] _previousEquivalent;
     private readonly RegisterModel _model;
     private readonly EventList _events;
     private readonly VersionRanks _ranks;
@@ -43,7 +43,7 @@ internal sealed class KeySearch
     private RegisterState _state;
     private RegisterState _beforePending;
     private int _pending = None;
-    private int _left;
+    private int _remainingCertain;
 
     /// <param name="operations">The operations on one key, excluding refused operations and gets without a response.</param>
     /// <param name="options">The options that select the version checks and pruning rules.</param>
@@ -52,31 +52,31 @@ internal sealed class KeySearch
     {
         var all = operations.OrderBy(o => o.Call).ToList();
         _certain = all.Where(o => o.IsCertain).ToList();
-        _maybe = all.Where(o => !o.IsCertain).ToList();
-        _twin = MaybeTwins.Find(all, _maybe);
+        _indeterminate = all.Where(o => !o.IsCertain).ToList();
+        _previousEquivalent = EquivalentOperations.Find(all, _indeterminate);
         _model = new RegisterModel(options.UseVersions);
         _events = new EventList(_certain);
         _ranks = new VersionRanks(_certain, options.UseVersions && options.PruneByVersions);
-        _configurations = new ConfigurationSet(_certain.Count, _maybe.Count);
+        _configurations = new ConfigurationSet(_certain.Count, _indeterminate.Count);
         _budget = budget;
-        _left = _certain.Count;
+        _remainingCertain = _certain.Count;
     }
 
     /// <summary>Gets the longest valid order found, which shows where a violation occurs.</summary>
-    public IReadOnlyList<Operation> Longest { get; private set; } = [];
+    public IReadOnlyList<Operation> LongestOrder { get; private set; } = [];
     public string? ValueAfterLongest { get; private set; }
-    public int Configurations => _configurations.Count;
+    public int ConfigurationCount => _configurations.Count;
 
     public Verdict Run()
     {
         var cursor = Fresh;
-        while (_left > 0)
+        while (_remainingCertain > 0)
         {
-            if (_budget.IsSpent)
+            if (_budget.IsExhausted)
                 return Verdict.Undecided;
             if (TryAdvance(cursor))
                 cursor = Fresh;
-            else if (!TryStepBack(out cursor))
+            else if (!TryBacktrack(out cursor))
                 return Verdict.Violation;
         }
         return Verdict.Ok;
@@ -87,88 +87,88 @@ internal sealed class KeySearch
     {
         if (cursor == Fresh)
         {
-            var free = FindFree();
-            if (free != None)
-                return TryPlace(free, only: true);
+            var read = FindPlaceableRead();
+            if (read != None)
+                return TryLinearize(read, isForced: true);
             cursor = _events.First;
         }
-        var maybe = 0;
+        var indeterminateIndex = 0;
         if (cursor < Fresh)
         {
-            maybe = -2 - cursor;
+            indeterminateIndex = -2 - cursor;
             cursor = _events.First;
             while (_events.IsCall(cursor))
                 cursor = _events.Next(cursor);
         }
         for (; _events.IsCall(cursor); cursor = _events.Next(cursor))
         {
-            if (TryPlace(EventList.OperationAt(cursor), only: false))
+            if (TryLinearize(EventList.OperationAt(cursor), isForced: false))
                 return true;
         }
         var firstReturn = _events.Time(cursor);
-        for (; maybe < _maybe.Count && _maybe[maybe].Call <= firstReturn; maybe++)
+        for (; indeterminateIndex < _indeterminate.Count && _indeterminate[indeterminateIndex].Call <= firstReturn; indeterminateIndex++)
         {
-            if (TryPlace(_certain.Count + maybe, only: false))
+            if (TryLinearize(_certain.Count + indeterminateIndex, isForced: false))
                 return true;
         }
         return false;
     }
 
-    private int FindFree()
+    private int FindPlaceableRead()
     {
         for (var node = _events.First; _events.IsCall(node); node = _events.Next(node))
         {
             var id = EventList.OperationAt(node);
-            if (RegisterModel.SurelyReads(_certain[id]) && Fits(id, out var next) && next == _state)
+            if (RegisterModel.IsReadOnly(_certain[id]) && CanLinearize(id, out var next) && next == _state)
                 return id;
         }
         return None;
     }
 
-    private bool Fits(int id, out RegisterState next)
+    private bool CanLinearize(int id, out RegisterState next)
     {
         next = _state;
         _budget.Spend();
         if (id < _certain.Count)
         {
-            return _ranks.MayComeNext(id) && _model.TryStep(_certain[id], _state, out next) && NeedsPending(_certain[id], next);
+            return _ranks.CanPlaceNext(id) && _model.TryStep(_certain[id], _state, out next) && DependsOnPending(_certain[id], next);
         }
-        var maybe = id - _certain.Count;
-        if (_configurations.IsMaybePlaced(maybe))
+        var indeterminateIndex = id - _certain.Count;
+        if (_configurations.IsIndeterminatePlaced(indeterminateIndex))
             return false;
-        if (_twin[maybe] != None && !_configurations.IsMaybePlaced(_twin[maybe]))
+        if (_previousEquivalent[indeterminateIndex] != None && !_configurations.IsIndeterminatePlaced(_previousEquivalent[indeterminateIndex]))
             return false;
-        _model.TryStep(_maybe[maybe], _state, out next);
-        return next.Value != _state.Value && NeedsPending(_maybe[maybe], next);
+        _model.TryStep(_indeterminate[indeterminateIndex], _state, out next);
+        return next.Value != _state.Value && DependsOnPending(_indeterminate[indeterminateIndex], next);
     }
 
     /// <summary>
     /// Returns true unless the previous step was an indeterminate operation that this operation could do equally well without.
     /// </summary>
-    private bool NeedsPending(Operation o, RegisterState next)
+    private bool DependsOnPending(Operation o, RegisterState next)
     {
-        if (_pending == None || !_model.TryStep(o, _beforePending, out var without))
+        if (_pending == None || !_model.TryStep(o, _beforePending, out var stateWithoutPending))
             return true;
-        if (without.Allows(next))
+        if (stateWithoutPending.Allows(next))
             return false;
         if (!o.IsCertain)
             return true;
-        _model.TryStep(_maybe[_pending], without, out var swapped);
+        _model.TryStep(_indeterminate[_pending], stateWithoutPending, out var swapped);
         return !swapped.Allows(next);
     }
 
-    private bool TryPlace(int id, bool only)
+    private bool TryLinearize(int id, bool isForced)
     {
-        if (!Fits(id, out var next))
+        if (!CanLinearize(id, out var next))
             return false;
-        _path.Push(new Frame(id, _state, _pending, _beforePending, only));
+        _path.Push(new Frame(id, _state, _pending, _beforePending, isForced));
         (_pending, _beforePending) = id < _certain.Count ? (None, default) : (id - _certain.Count, _state);
         _state = next;
-        Flip(id, placing: true);
-        var firstMissing = _left == 0 ? _certain.Count : EventList.OperationAt(_events.First);
+        TogglePlacement(id, placing: true);
+        var firstMissing = _remainingCertain == 0 ? _certain.Count : EventList.OperationAt(_events.First);
         if (_configurations.Add(firstMissing, _state, _pending, _beforePending))
         {
-            if (_path.Count > Longest.Count)
+            if (_path.Count > LongestOrder.Count)
                 RememberLongest();
             return true;
         }
@@ -176,13 +176,13 @@ internal sealed class KeySearch
         return false;
     }
 
-    private bool TryStepBack(out int cursor)
+    private bool TryBacktrack(out int cursor)
     {
         cursor = Fresh;
         while (_path.Count > 0)
         {
             var frame = Undo();
-            if (frame.Only)
+            if (frame.IsForced)
                 continue;
             cursor = frame.Id < _certain.Count ? _events.Next(EventList.CallOf(frame.Id)) : -2 - (frame.Id - _certain.Count + 1);
             return true;
@@ -194,19 +194,19 @@ internal sealed class KeySearch
     {
         var frame = _path.Pop();
         (_state, _pending, _beforePending) = (frame.State, frame.Pending, frame.BeforePending);
-        Flip(frame.Id, placing: false);
+        TogglePlacement(frame.Id, placing: false);
         return frame;
     }
 
-    private void Flip(int id, bool placing)
+    private void TogglePlacement(int id, bool placing)
     {
         if (id >= _certain.Count)
         {
-            _configurations.FlipMaybe(id - _certain.Count);
+            _configurations.ToggleIndeterminate(id - _certain.Count);
             return;
         }
-        _configurations.FlipCertain(id);
-        _left += placing ? -1 : 1;
+        _configurations.ToggleCertain(id);
+        _remainingCertain += placing ? -1 : 1;
         if (placing)
         {
             _events.Lift(id);
@@ -221,7 +221,7 @@ internal sealed class KeySearch
 
     private void RememberLongest()
     {
-        Longest = [.. _path.Reverse().Select(f => f.Id < _certain.Count ? _certain[f.Id] : _maybe[f.Id - _certain.Count])];
+        LongestOrder = [.. _path.Reverse().Select(f => f.Id < _certain.Count ? _certain[f.Id] : _indeterminate[f.Id - _certain.Count])];
         ValueAfterLongest = _state.Value;
     }
 }

@@ -74,13 +74,13 @@ public static class LinearizabilityChecker
         ArgumentNullException.ThrowIfNull(history);
         options ??= CheckerOptions.Default;
         var all = history.ToList();
-        if (all.Find(o => o.Return < o.Call) is { } wrong)
+        if (all.Find(o => o.Return < o.Call) is { } invalid)
         {
-            throw new ArgumentException($"An operation returns before it is called: {wrong}", nameof(history));
+            throw new ArgumentException($"An operation returns before it is called: {invalid}", nameof(history));
         }
         var steps = 0L;
         CheckResult? undecided = null;
-        foreach (var key in all.Where(Matters).GroupBy(o => o.Key))
+        foreach (var key in all.Where(IsRelevant).GroupBy(o => o.Key))
         {
             var result = CheckKey(key.Key, key.ToList(), options);
             steps += result.Steps;
@@ -100,8 +100,8 @@ public static class LinearizabilityChecker
     /// <summary>
     /// Returns false for operations that cannot affect the verdict, namely refused operations and gets without a response.
     /// </summary>
-    internal static bool Matters(Operation o) =>
-        o.Answer.Outcome != Outcome.Refused && (o.IsCertain || o.Kind != OperationKind.Get);
+    internal static bool IsRelevant(Operation o) =>
+        o.Response.Outcome != Outcome.Refused && (o.IsCertain || o.Kind != OperationKind.Get);
 
     private static CheckResult CheckKey(string key, List<Operation> operations, CheckerOptions options)
     {
@@ -119,8 +119,8 @@ public static class LinearizabilityChecker
                 [],
                 budget.Steps,
                 $"Undecided: key {key}, {size}, overlapping at most "
-                    + $"{HistorySize.Overlap(operations)}. Stopped after {budget.Steps} steps, "
-                    + $"{search.Configurations} configurations, {budget.Elapsed.TotalSeconds:f1} s;"
+                    + $"{HistorySize.MaxConcurrency(operations)}. Stopped after {budget.Steps} steps, "
+                    + $"{search.ConfigurationCount} configurations, {budget.Elapsed.TotalSeconds:f1} s;"
                     + " use fewer clients per key, shorter histories or higher limits."
             );
         }
@@ -135,36 +135,36 @@ public static class LinearizabilityChecker
 /// <summary>Counts the steps of a search and enforces its step and time limits.</summary>
 internal sealed class SearchBudget(CheckerOptions options)
 {
-    private readonly Stopwatch _watch = Stopwatch.StartNew();
-    private bool _late;
+    private readonly Stopwatch _stopwatch = Stopwatch.StartNew();
+    private bool _isTimedOut;
 
     public long Steps { get; private set; }
 
-    public TimeSpan Elapsed => _watch.Elapsed;
+    public TimeSpan Elapsed => _stopwatch.Elapsed;
 
-    public bool IsSpent => _late || Steps >= options.MaxSteps;
+    public bool IsExhausted => _isTimedOut || Steps >= options.MaxSteps;
 
     public void Spend()
     {
         Steps++;
         // The clock is read only every 4,096 steps, because reading it costs more than a step.
         if ((Steps & 0xFFF) == 0)
-            _late = _watch.Elapsed > options.MaxTime;
+            _isTimedOut = _stopwatch.Elapsed > options.MaxTime;
     }
 }
 
 internal static class HistorySize
 {
     /// <summary>Returns the maximum number of completed operations that were in flight concurrently.</summary>
-    public static int Overlap(IEnumerable<Operation> operations)
+    public static int MaxConcurrency(IEnumerable<Operation> operations)
     {
-        var (now, most) = (0, 0);
+        var (inFlight, maxInFlight) = (0, 0);
         var changes = operations.Where(o => o.IsCertain).SelectMany(o => new[] { (o.Call, 1), (o.Return, -1) });
         foreach (var (_, change) in changes.OrderBy(c => c.Item1).ThenByDescending(c => c.Item2))
         {
-            now += change;
-            most = Math.Max(most, now);
+            inFlight += change;
+            maxInFlight = Math.Max(maxInFlight, inFlight);
         }
-        return most;
+        return maxInFlight;
     }
 }

@@ -20,15 +20,15 @@ using System.Globalization;
 namespace Firecloud.Testing.Checker;
 
 /// <param name="Value">The key's value, or null if the key is absent.</param>
-/// <param name="Low">The lower bound of the key's version, or the default value if no version has been reported yet.</param>
-/// <param name="Above">True if the version is strictly greater than <paramref name="Low"/>.</param>
-internal readonly record struct RegisterState(string? Value, HistoryVersion Low, bool Above)
+/// <param name="MinVersion">The lower bound of the key's version, or the default value if no version has been reported yet.</param>
+/// <param name="IsStrictlyAbove">True if the version is strictly greater than <paramref name="MinVersion"/>.</param>
+internal readonly record struct RegisterState(string? Value, HistoryVersion MinVersion, bool IsStrictlyAbove)
 {
-    public bool CanBeAt(HistoryVersion version) => Above ? version > Low : version >= Low;
+    public bool CanBeAt(HistoryVersion version) => IsStrictlyAbove ? version > MinVersion : version >= MinVersion;
 
     /// <summary>Returns true if every operation that is valid in <paramref name="other"/> is also valid in this state.</summary>
     public bool Allows(RegisterState other) =>
-        Value == other.Value && (Low < other.Low || (Low == other.Low && (!Above || other.Above)));
+        Value == other.Value && (MinVersion < other.MinVersion || (MinVersion == other.MinVersion && (!IsStrictlyAbove || other.IsStrictlyAbove)));
 }
 
 /// <param name="useVersions">
@@ -39,7 +39,7 @@ internal sealed class RegisterModel(bool useVersions)
     /// <summary>
     /// In tests with expiration, the increments of a written value stay below the next multiple of this number.
     /// </summary>
-    public const long CountedUpTo = 1000;
+    public const long CounterRange = 1000;
 
     /// <summary>Returns true if the operation is valid in the given state, and computes the next state.</summary>
     /// <remarks>An indeterminate operation is always valid. If it has no effect, the state is unchanged.</remarks>
@@ -48,15 +48,15 @@ internal sealed class RegisterModel(bool useVersions)
         next = state;
         if (o.Kind == OperationKind.CompareAndSetByVersion)
             return TryCompareVersion(o, state, out next);
-        if (!TryValue(o, state.Value, out var value, out var wrote))
+        if (!TryApplyValue(o, state.Value, out var value, out var wrote))
             return false;
-        return TryVersion(o, state, value, wrote, out next);
+        return TryApplyVersion(o, state, value, wrote, out next);
     }
 
     /// <summary>
     /// Returns true if the operation writes in every state, so that its version is higher than all earlier versions.
     /// </summary>
-    public static bool SurelyWrites(Operation o) =>
+    public static bool AlwaysWrites(Operation o) =>
         o.Kind switch
         {
             OperationKind.Put
@@ -65,60 +65,60 @@ internal sealed class RegisterModel(bool useVersions)
             or OperationKind.Append
             or OperationKind.SetRange => true,
             OperationKind.CompareAndSet or OperationKind.CompareAndSetByVersion or OperationKind.Delete or OperationKind.Touch =>
-                o.Answer.Applied == true,
-            OperationKind.DeleteReturningOld => o.Answer is { ValueKnown: true, Value: not null },
+                o.Response.Applied == true,
+            OperationKind.DeleteReturningOld => o.Response is { ValueKnown: true, Value: not null },
             _ => false,
         };
 
     /// <summary>
     /// Returns true if the operation has no effect in any state, so that removing it cannot make a history non-linearizable.
     /// </summary>
-    public static bool SurelyReads(Operation o) =>
+    public static bool IsReadOnly(Operation o) =>
         o.Kind switch
         {
             OperationKind.Get => true,
             OperationKind.CompareAndSet or OperationKind.CompareAndSetByVersion or OperationKind.Delete or OperationKind.Touch =>
-                o.Answer.Applied == false,
-            OperationKind.DeleteReturningOld => o.Answer is { ValueKnown: true, Value: null },
+                o.Response.Applied == false,
+            OperationKind.DeleteReturningOld => o.Response is { ValueKnown: true, Value: null },
             _ => false,
         };
 
-    private static bool TryValue(Operation o, string? now, out string? value, out bool wrote)
+    private static bool TryApplyValue(Operation o, string? current, out string? value, out bool wrote)
     {
-        (value, wrote) = (now, false);
-        var answer = o.Answer;
-        var seen = !o.IsCertain || !answer.ValueKnown || answer.Value == now;
-        var told = o.IsCertain ? answer.Applied : null;
+        (value, wrote) = (current, false);
+        var response = o.Response;
+        var valueMatches = !o.IsCertain || !response.ValueKnown || response.Value == current;
+        var reportedApplied = o.IsCertain ? response.Applied : null;
         switch (o.Kind)
         {
             case OperationKind.Get:
-                return seen;
+                return valueMatches;
             case OperationKind.Put or OperationKind.PutReturningOld:
                 (value, wrote) = (o.Value, true);
-                return seen;
+                return valueMatches;
             case OperationKind.Delete or OperationKind.DeleteReturningOld:
-                (value, wrote) = (null, now is not null);
-                return seen && (told is null || told == wrote);
+                (value, wrote) = (null, current is not null);
+                return valueMatches && (reportedApplied is null || reportedApplied == wrote);
             case OperationKind.CompareAndSet:
-                wrote = now == o.Expected;
-                value = wrote ? o.Value : now;
+                wrote = current == o.Expected;
+                value = wrote ? o.Value : current;
                 // Only a failed compare-and-set reports the current value, because success implies that the value was the
                 // expected one.
-                return (told is null || told == wrote) && (wrote || seen);
+                return (reportedApplied is null || reportedApplied == wrote) && (wrote || valueMatches);
             case OperationKind.Increment:
-                return TryIncrement(o, now, ref value, ref wrote);
+                return TryIncrement(o, current, ref value, ref wrote);
             case OperationKind.Append or OperationKind.SetRange:
                 (value, wrote) = (
-                    o.Kind == OperationKind.Append ? now + o.Value : Overwritten(now ?? "", (int)o.Delta, o.Value!),
+                    o.Kind == OperationKind.Append ? current + o.Value : OverwriteRange(current ?? "", (int)o.Delta, o.Value!),
                     true
                 );
                 // The response contains the new value.
-                return !o.IsCertain || !answer.ValueKnown || answer.Value == value;
+                return !o.IsCertain || !response.ValueKnown || response.Value == value;
             case OperationKind.Touch:
-                wrote = now is not null;
-                return seen && (told is null || told == wrote);
+                wrote = current is not null;
+                return valueMatches && (reportedApplied is null || reportedApplied == wrote);
             case OperationKind.Expire:
-                wrote = now is not null && (o.Expected is null || o.Expected == now || IsCountedFrom(o.Expected, now));
+                wrote = current is not null && (o.Expected is null || o.Expected == current || IsIncrementOf(o.Expected, current));
                 if (wrote)
                     value = null;
                 return true;
@@ -127,76 +127,76 @@ internal sealed class RegisterModel(bool useVersions)
         }
     }
 
-    private static string Overwritten(string old, int start, string part)
+    private static string OverwriteRange(string old, int start, string part)
     {
         var before = old.PadRight(start, '\0')[..start];
         return before + part + (old.Length > start + part.Length ? old[(start + part.Length)..] : "");
     }
 
-    private static bool TryIncrement(Operation o, string? now, ref string? value, ref bool wrote)
+    private static bool TryIncrement(Operation o, string? current, ref string? value, ref bool wrote)
     {
         // The store rejects an increment of a non-numeric value and an increment that overflows, so neither can have completed
         // successfully.
-        if (!TryNumber(now, out var old) || WouldOverflow(old, o.Delta))
+        if (!TryParseNumber(current, out var old) || WouldOverflow(old, o.Delta))
             return !o.IsCertain;
-        (value, wrote) = (Text(old + o.Delta), true);
-        return !o.IsCertain || o.Answer.Number is not { } number || number == old + o.Delta;
+        (value, wrote) = (FormatNumber(old + o.Delta), true);
+        return !o.IsCertain || o.Response.Number is not { } number || number == old + o.Delta;
     }
 
     /// <summary>
     /// Returns true if the current value can result from incrementing the first value. Written values are at least
-    /// <see cref="CountedUpTo"/> apart.
+    /// <see cref="CounterRange"/> apart.
     /// </summary>
-    private static bool IsCountedFrom(string first, string now) =>
-        TryNumber(first, out var from) && TryNumber(now, out var to) && to / CountedUpTo == from / CountedUpTo;
+    private static bool IsIncrementOf(string first, string current) =>
+        TryParseNumber(first, out var from) && TryParseNumber(current, out var to) && to / CounterRange == from / CounterRange;
 
     private static bool WouldOverflow(long a, long b) => b > 0 ? a > long.MaxValue - b : a < long.MinValue - b;
 
-    private static bool TryNumber(string? text, out long number)
+    private static bool TryParseNumber(string? text, out long number)
     {
         number = 0;
         return text is null || long.TryParse(text, NumberStyles.AllowLeadingSign, CultureInfo.InvariantCulture, out number);
     }
 
-    private static string Text(long number) => number.ToString(CultureInfo.InvariantCulture);
+    private static string FormatNumber(long number) => number.ToString(CultureInfo.InvariantCulture);
 
-    private bool TryVersion(Operation o, RegisterState state, string? value, bool wrote, out RegisterState next)
+    private bool TryApplyVersion(Operation o, RegisterState state, string? value, bool wrote, out RegisterState next)
     {
         next = state with { Value = value };
         if (!useVersions)
             return true;
-        if (o.NamedVersion is { } version)
+        if (o.ReportedVersion is { } version)
         {
-            next = new RegisterState(value, version, Above: false);
-            return wrote ? version > state.Low : state.CanBeAt(version);
+            next = new RegisterState(value, version, IsStrictlyAbove: false);
+            return wrote ? version > state.MinVersion : state.CanBeAt(version);
         }
         // The bound is not made strict before any version has been reported, which keeps the number of distinct states small.
-        if (wrote && state.Low != default)
-            next = next with { Above = true };
+        if (wrote && state.MinVersion != default)
+            next = next with { IsStrictlyAbove = true };
         return true;
     }
 
     private bool TryCompareVersion(Operation o, RegisterState state, out RegisterState next)
     {
         next = state;
-        var (absent, can) = (o.ExpectedVersion is null, CanMatch(o, state));
+        var (expectsAbsent, canMatch) = (o.ExpectedVersion is null, CanMatch(o, state));
         if (!o.IsCertain)
         {
-            if (!can)
+            if (!canMatch)
                 return true;
         }
-        else if (o.Answer.Applied == false)
+        else if (o.Response.Applied == false)
         {
-            return TryCompareVersionNo(o, state, out next);
+            return TryFailedCompareVersion(o, state, out next);
         }
-        else if (!can)
+        else if (!canMatch)
         {
             return false;
         }
-        if (!useVersions || absent)
-            return TryVersion(o, state, o.Value, wrote: true, out next);
-        var matched = new RegisterState(state.Value, o.ExpectedVersion!.Value, Above: false);
-        return TryVersion(o, matched, o.Value, wrote: true, out next);
+        if (!useVersions || expectsAbsent)
+            return TryApplyVersion(o, state, o.Value, wrote: true, out next);
+        var matched = new RegisterState(state.Value, o.ExpectedVersion!.Value, IsStrictlyAbove: false);
+        return TryApplyVersion(o, matched, o.Value, wrote: true, out next);
     }
 
     private bool CanMatch(Operation o, RegisterState state)
@@ -206,22 +206,22 @@ internal sealed class RegisterModel(bool useVersions)
         return !useVersions || state.CanBeAt(expected);
     }
 
-    private bool TryCompareVersionNo(Operation o, RegisterState state, out RegisterState next)
+    private bool TryFailedCompareVersion(Operation o, RegisterState state, out RegisterState next)
     {
         next = state;
-        if (o.Answer.ValueKnown && o.Answer.Value != state.Value)
+        if (o.Response.ValueKnown && o.Response.Value != state.Value)
             return false;
         if (o.ExpectedVersion is not { } expected)
         {
-            return state.Value is not null && TryVersion(o, state, state.Value, wrote: false, out next);
+            return state.Value is not null && TryApplyVersion(o, state, state.Value, wrote: false, out next);
         }
         if (!useVersions)
             return true;
-        if (o.NamedVersion == expected)
+        if (o.ReportedVersion == expected)
             return false;
         // The version differs from the expected version. If the expected version was the lower bound, the version must now be
         // strictly greater.
-        var moved = state.Low == expected && state.Low != default ? state with { Above = true } : state;
-        return TryVersion(o, moved, state.Value, wrote: false, out next);
+        var advanced = state.MinVersion == expected && state.MinVersion != default ? state with { IsStrictlyAbove = true } : state;
+        return TryApplyVersion(o, advanced, state.Value, wrote: false, out next);
     }
 }

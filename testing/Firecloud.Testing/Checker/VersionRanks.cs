@@ -10,8 +10,8 @@ internal sealed class VersionRanks
 {
     private const int Unranked = -1;
     private readonly int[] _rank; // The rank of each operation.
-    private readonly int[] _missing; // For each rank, the number of operations that are not placed yet.
-    private int _lowest; // The lowest rank that has unplaced operations.
+    private readonly int[] _unplacedCounts; // For each rank, the number of operations that are not placed yet.
+    private int _lowestOpenRank; // The lowest rank that has unplaced operations.
 
     public VersionRanks(IReadOnlyList<Operation> operations, bool enabled)
     {
@@ -19,30 +19,30 @@ internal sealed class VersionRanks
         Array.Fill(_rank, Unranked);
         var groups = Enumerable
             .Range(0, enabled ? operations.Count : 0)
-            .Where(i => operations[i].NamedVersion is not null)
-            .GroupBy(i => (Version: operations[i].NamedVersion!.Value, Order: RegisterModel.SurelyWrites(operations[i]) ? 0 : 1))
+            .Where(i => operations[i].ReportedVersion is not null)
+            .GroupBy(i => (Version: operations[i].ReportedVersion!.Value, Order: RegisterModel.AlwaysWrites(operations[i]) ? 0 : 1))
             .OrderBy(g => g.Key.Version)
             .ThenBy(g => g.Key.Order)
             .ToList();
-        _missing = new int[groups.Count];
+        _unplacedCounts = new int[groups.Count];
         for (var rank = 0; rank < groups.Count; rank++)
         {
             foreach (var i in groups[rank])
                 _rank[i] = rank;
-            _missing[rank] = groups[rank].Count();
+            _unplacedCounts[rank] = groups[rank].Count();
         }
     }
 
-    public bool MayComeNext(int operation) => _rank[operation] == Unranked || _rank[operation] == _lowest;
+    public bool CanPlaceNext(int operation) => _rank[operation] == Unranked || _rank[operation] == _lowestOpenRank;
 
     public void Place(int operation)
     {
         var rank = _rank[operation];
         if (rank == Unranked)
             return;
-        _missing[rank]--;
-        while (_lowest < _missing.Length && _missing[_lowest] == 0)
-            _lowest++;
+        _unplacedCounts[rank]--;
+        while (_lowestOpenRank < _unplacedCounts.Length && _unplacedCounts[_lowestOpenRank] == 0)
+            _lowestOpenRank++;
     }
 
     public void Unplace(int operation)
@@ -50,7 +50,7 @@ internal sealed class VersionRanks
         var rank = _rank[operation];
         if (rank == Unranked)
             return;
-        _missing[rank]++;
-        _lowest = Math.Min(_lowest, rank);
+        _unplacedCounts[rank]++;
+        _lowestOpenRank = Math.Min(_lowestOpenRank, rank);
     }
 }

@@ -17,50 +17,50 @@ namespace Firecloud.Testing.Checker;
 /// <param name="Key">The key that changed, or null for a gap event.</param>
 /// <param name="Value">The key's value, or null if the key is absent.</param>
 /// <param name="Version">The version of the value.</param>
-public sealed record Told(long At, string? Key, string? Value = null, HistoryVersion Version = default);
+public sealed record WatchObservation(long At, string? Key, string? Value = null, HistoryVersion Version = default);
 
 public static class WatchChecker
 {
     /// <summary>Returns a description of each violation. The result is empty if the watcher's events are correct.</summary>
     /// <param name="history">The operations of all clients that wrote the keys.</param>
-    /// <param name="told">The events that the watcher received, in order.</param>
-    /// <param name="there">The final values of the keys that exist at the end of the test.</param>
+    /// <param name="observations">The events that the watcher received, in order.</param>
+    /// <param name="finalValues">The final values of the keys that exist at the end of the test.</param>
     public static IEnumerable<string> Check(
         IReadOnlyList<Operation> history,
-        IReadOnlyList<Told> told,
-        IReadOnlyDictionary<string, string> there
-    ) => Unchosen(history, told).Concat(OutOfOrder(history, told)).Concat(Missed(told, there));
+        IReadOnlyList<WatchObservation> observations,
+        IReadOnlyDictionary<string, string> finalValues
+    ) => FindUnchosenValues(history, observations).Concat(FindOrderViolations(history, observations)).Concat(FindMissedChanges(observations, finalValues));
 
     /// <inheritdoc cref="Check"/>
-    public static IEnumerable<string> Missed(IReadOnlyList<Told> told, IReadOnlyDictionary<string, string> there)
+    public static IEnumerable<string> FindMissedChanges(IReadOnlyList<WatchObservation> observations, IReadOnlyDictionary<string, string> finalValues)
     {
-        var known = told.Reverse()
+        var known = observations.Reverse()
             .TakeWhile(t => t.Key is not null)
             .DistinctBy(t => t.Key)
             .ToDictionary(t => t.Key!, t => t.Value);
-        return from key in known.Keys.Union(there.Keys)
-            let his = known.GetValueOrDefault(key)
-            where his != there.GetValueOrDefault(key)
-            select $"missed: the watcher last saw {key} as {his ?? "absent"}, but it is {there.GetValueOrDefault(key, "absent")}";
+        return from key in known.Keys.Union(finalValues.Keys)
+            let observed = known.GetValueOrDefault(key)
+            where observed != finalValues.GetValueOrDefault(key)
+            select $"missed: the watcher last saw {key} as {observed ?? "absent"}, but it is {finalValues.GetValueOrDefault(key, "absent")}";
     }
 
-    private static IEnumerable<string> Unchosen(IReadOnlyList<Operation> history, IReadOnlyList<Told> told)
+    private static IEnumerable<string> FindUnchosenValues(IReadOnlyList<Operation> history, IReadOnlyList<WatchObservation> observations)
     {
-        var gets = told.Where(t => t.Value is not null)
+        var gets = observations.Where(t => t.Value is not null)
             .DistinctBy(t => t with { At = 0 })
-            .Select(t => Operation.Get(-1, t.Key!).At(0, t.At, Answer.Got(t.Value, t.Version)));
+            .Select(t => Operation.Get(-1, t.Key!).At(0, t.At, Response.Read(t.Value, t.Version)));
         if (LinearizabilityChecker.Check([.. gets, .. history]) is { IsOk: false } check)
             yield return $"not chosen: {check}";
     }
 
-    private static IEnumerable<string> OutOfOrder(IReadOnlyList<Operation> history, IReadOnlyList<Told> told)
+    private static IEnumerable<string> FindOrderViolations(IReadOnlyList<Operation> history, IReadOnlyList<WatchObservation> observations)
     {
         var deletes = history
-            .Where(o => o.Kind == OperationKind.Delete && o.Answer.Outcome != Outcome.Refused)
+            .Where(o => o.Kind == OperationKind.Delete && o.Response.Outcome != Outcome.Refused)
             .ToLookup(o => o.Key);
-        foreach (var states in told.Where(t => t.Key is not null).GroupBy(t => t.Key!))
+        foreach (var states in observations.Where(t => t.Key is not null).GroupBy(t => t.Key!))
         {
-            var (last, isRemoved) = (default(Told), false);
+            var (last, isRemoved) = (default(WatchObservation), false);
             foreach (var state in states)
             {
                 if (state.Value is null && last is not null && !deletes[states.Key].Any(d => d.Call < state.At))

@@ -33,7 +33,7 @@ internal sealed class CheckedLoad
     private readonly Func<int, CancellationToken, Task> _runClient;
     private Task[] _running = [];
     private long _operations;
-    private double _longest;
+    private double _longestMs;
     private volatile bool _isBursting;
 
     /// <summary>Creates a load that connects its own clients.</summary>
@@ -80,13 +80,13 @@ internal sealed class CheckedLoad
     public IReadOnlyList<Operation> History => _recorder.ToHistory();
 
     /// <summary>Runs the clients until the fault injection completes, and fails if the history is not linearizable.</summary>
-    public async Task<LoadResult> RunAsync(Func<Task> faults)
+    public async Task<LoadResult> RunAsync(Func<Task> injectFaults)
     {
         using var stop = new CancellationTokenSource();
         _running = [.. Enumerable.Range(0, _clientCount).Select(i => Task.Run(() => _runClient(i, stop.Token)))];
         try
         {
-            await faults();
+            await injectFaults();
         }
         finally
         {
@@ -96,8 +96,8 @@ internal sealed class CheckedLoad
         var history = History;
         var result = LinearizabilityChecker.Check(history);
         Assert.True(result.IsOk, $"seed {_seed}\n{result}");
-        int Count(Outcome outcome) => history.Count(o => o.Answer.Outcome == outcome);
-        return new LoadResult(Count(Outcome.Done), Count(Outcome.Refused), Count(Outcome.Unknown), _longest);
+        int Count(Outcome outcome) => history.Count(o => o.Response.Outcome == outcome);
+        return new LoadResult(Count(Outcome.Done), Count(Outcome.Refused), Count(Outcome.Unknown), _longestMs);
     }
 
     /// <summary>Runs at least the given number of operations without think time. Call it during <see cref="RunAsync"/>.</summary>
@@ -135,7 +135,7 @@ internal sealed class CheckedLoad
             await RunOneAsync(client, number, key, value, random);
             Interlocked.Increment(ref _operations);
             lock (_recorder)
-                _longest = Math.Max(_longest, clock.Elapsed.TotalMilliseconds);
+                _longestMs = Math.Max(_longestMs, clock.Elapsed.TotalMilliseconds);
             if (!_isBursting)
                 await Task.Delay(ThinkTime, CancellationToken.None);
         }
@@ -149,45 +149,45 @@ internal sealed class CheckedLoad
                 var get = _recorder.Call(Operation.Get(number, key));
                 _recorder.Return(
                     get,
-                    AnswerOf(await client.GetAsync(key), e => Answer.Got(e?.Text, e is null ? null : VersionOf(e.Version)))
+                    ToResponse(await client.GetAsync(key), e => Response.Read(e?.Text, e is null ? null : ToHistoryVersion(e.Version)))
                 );
                 break;
             case < 6:
                 var put = _recorder.Call(Operation.Put(number, key, value));
-                _recorder.Return(put, AnswerOf(await client.PutAsync(key, value), v => Answer.Written(VersionOf(v))));
+                _recorder.Return(put, ToResponse(await client.PutAsync(key, value), v => Response.Written(ToHistoryVersion(v))));
                 break;
             case 6:
-                var swap = _recorder.Call(Operation.PutReturningOld(number, key, value));
-                _recorder.Return(swap, AnswerOf(await client.PutReturningOldAsync(key, value), OldOf));
+                var getAndPut = _recorder.Call(Operation.PutReturningOld(number, key, value));
+                _recorder.Return(getAndPut, ToResponse(await client.GetAndPutAsync(key, value), FromReplaceResult));
                 break;
             case 7:
                 var delete = _recorder.Call(Operation.Delete(number, key));
-                _recorder.Return(delete, AnswerOf(await client.DeleteAsync(key), _ => Answer.Written()));
+                _recorder.Return(delete, ToResponse(await client.DeleteAsync(key), _ => Response.Written()));
                 break;
             case 8:
                 var expected = (await client.GetAsync(key)) is Done<Entry?> { Value: { } entry } ? entry.Text : null;
                 var cas = _recorder.Call(Operation.CompareAndSet(number, key, expected, value));
                 _recorder.Return(
                     cas,
-                    AnswerOf(
+                    ToResponse(
                         await client.CompareAndSetAsync(
                             key,
                             expected is null ? default(StoreValue?) : StoreValue.FromString(expected),
                             StoreValue.FromString(value)
                         ),
-                        s => s.Swapped ? Answer.Swapped(VersionOf(s.Version)) : Answer.NotSwapped()
+                        s => s.Swapped ? Response.Swapped(ToHistoryVersion(s.Version)) : Response.NotSwapped()
                     )
                 );
                 break;
             case 9:
-                var take = _recorder.Call(Operation.DeleteReturningOld(number, key));
-                var taken = await client.DeleteReturningOldAsync(key);
-                _recorder.Return(take, AnswerOf(taken, r => OldOf(r) with { Version = null }));
+                var getAndDelete = _recorder.Call(Operation.DeleteReturningOld(number, key));
+                var deleted = await client.GetAndDeleteAsync(key);
+                _recorder.Return(getAndDelete, ToResponse(deleted, r => FromReplaceResult(r) with { Version = null }));
                 break;
             case 10:
                 var known = (await client.GetAsync(key)) is Done<Entry?> { Value: { } read } ? read.Version : default;
-                var casByVersion = _recorder.Call(Operation.CompareAndSetByVersion(number, key, VersionOf(known), value));
-                _recorder.Return(casByVersion, AnswerOf(await client.CompareAndSetAsync(key, known, value), SwapOf));
+                var casByVersion = _recorder.Call(Operation.CompareAndSetByVersion(number, key, ToHistoryVersion(known), value));
+                _recorder.Return(casByVersion, ToResponse(await client.CompareAndSetAsync(key, known, value), FromCompareAndSetResult));
                 break;
             default:
                 var counter = string.Create(
@@ -195,33 +195,33 @@ internal sealed class CheckedLoad
                     $"{_prefix}counter{random.Next(Math.Max(3, _keys / 10))}"
                 );
                 var add = _recorder.Call(Operation.Increment(number, counter, 1));
-                _recorder.Return(add, AnswerOf(await client.IncrementAsync(counter), n => Answer.Counted(n)));
+                _recorder.Return(add, ToResponse(await client.IncrementAsync(counter), n => Response.Incremented(n)));
                 break;
         }
     }
 
-    private static Answer OldOf(Replaced replaced)
+    private static Response FromReplaceResult(ReplaceResult replaced)
     {
-        var version = VersionOf(replaced.Version);
-        if (!replaced.OldKnown)
-            return Answer.OldNotKnown(version);
-        return Answer.WithOld(replaced.Old is { } old ? System.Text.Encoding.UTF8.GetString(old.Span) : null, version);
+        var version = ToHistoryVersion(replaced.Version);
+        if (!replaced.IsPreviousValueKnown)
+            return Response.PreviousValueUnknown(version);
+        return Response.WithPreviousValue(replaced.PreviousValue is { } old ? System.Text.Encoding.UTF8.GetString(old.Span) : null, version);
     }
 
-    private static Answer SwapOf(Swap swap) =>
-        swap.Swapped ? Answer.Swapped(VersionOf(swap.Version))
-        : swap.Current is { } current ? Answer.NotSwappedBecause(current.Text, VersionOf(current.Version))
-        : Answer.NotSwapped();
+    private static Response FromCompareAndSetResult(CompareAndSetResult swap) =>
+        swap.Swapped ? Response.Swapped(ToHistoryVersion(swap.Version))
+        : swap.Current is { } current ? Response.NotSwappedWithCurrent(current.Text, ToHistoryVersion(current.Version))
+        : Response.NotSwapped();
 
-    private static Answer AnswerOf<T>(Answer<T> answer, Func<T, Answer> done) =>
-        answer switch
+    private static Response ToResponse<T>(FirecloudResult<T> response, Func<T, Response> done) =>
+        response switch
         {
             Done<T> result => done(result.Value),
-            Refused<T> => Answer.Refused,
-            _ => Answer.Unknown,
+            Refused<T> => Response.Refused,
+            _ => Response.Unknown,
         };
 
-    private static HistoryVersion? VersionOf(Firecloud.Protocol.EntryVersion version) =>
+    private static HistoryVersion? ToHistoryVersion(Firecloud.Protocol.EntryVersion version) =>
         version.IsNone
             ? null
             : new HistoryVersion(

@@ -10,8 +10,8 @@ internal sealed class RespClient : IAsyncDisposable
     private readonly TcpClient _tcp;
     private readonly Stream _stream;
     private readonly byte[] _buffer = new byte[16 << 10];
-    private int _read;
-    private int _filled;
+    private int _readPosition;
+    private int _bufferedLength;
 
     private RespClient(TcpClient tcp, Stream stream) => (_tcp, _stream) = (tcp, stream);
 
@@ -20,13 +20,13 @@ internal sealed class RespClient : IAsyncDisposable
     /// <summary>Connects to a RESP server.</summary>
     /// <param name="host">The server's host name or IP address.</param>
     /// <param name="port">The server's TCP port.</param>
-    /// <param name="wrap">A function that wraps the stream in TLS, or null for a plain connection.</param>
+    /// <param name="wrapStream">A function that wraps the stream in TLS, or null for a plain connection.</param>
     /// <param name="cancellationToken">A token that cancels the connection attempt.</param>
     /// <exception cref="SocketException">No server is listening on the port.</exception>
     public static async Task<RespClient> ConnectAsync(
         string host,
         int port,
-        Func<Stream, Task<Stream>>? wrap = null,
+        Func<Stream, Task<Stream>>? wrapStream = null,
         CancellationToken cancellationToken = default
     )
     {
@@ -34,7 +34,7 @@ internal sealed class RespClient : IAsyncDisposable
         try
         {
             await tcp.ConnectAsync(host, port, cancellationToken);
-            return new RespClient(tcp, wrap is null ? tcp.GetStream() : await wrap(tcp.GetStream()));
+            return new RespClient(tcp, wrapStream is null ? tcp.GetStream() : await wrapStream(tcp.GetStream()));
         }
         catch
         {
@@ -44,35 +44,35 @@ internal sealed class RespClient : IAsyncDisposable
     }
 
     /// <summary>Sends one command to a local server over a new connection and returns the reply.</summary>
-    public static async Task<RespReply> AskOnceAsync(int port, params string[] words)
+    public static async Task<RespReply> ExecuteOnceAsync(int port, params string[] arguments)
     {
-        using var late = new CancellationTokenSource(TimeSpan.FromSeconds(10));
-        await using var client = await ConnectAsync("127.0.0.1", port, cancellationToken: late.Token);
-        return await client.AskAsync(words, late.Token);
+        using var timeout = new CancellationTokenSource(TimeSpan.FromSeconds(10));
+        await using var client = await ConnectAsync("127.0.0.1", port, cancellationToken: timeout.Token);
+        return await client.ExecuteAsync(arguments, timeout.Token);
     }
 
     /// <summary>Encodes a command as a RESP array of bulk strings.</summary>
-    public static byte[] Bytes(params byte[][] words)
+    public static byte[] EncodeCommand(params byte[][] arguments)
     {
         using var bytes = new MemoryStream();
-        bytes.Write(Encoding.ASCII.GetBytes($"*{words.Length}\r\n"));
-        foreach (var word in words)
+        bytes.Write(Encoding.ASCII.GetBytes($"*{arguments.Length}\r\n"));
+        foreach (var argument in arguments)
         {
-            bytes.Write(Encoding.ASCII.GetBytes($"${word.Length}\r\n"));
-            bytes.Write(word);
+            bytes.Write(Encoding.ASCII.GetBytes($"${argument.Length}\r\n"));
+            bytes.Write(argument);
             bytes.Write("\r\n"u8);
         }
         return bytes.ToArray();
     }
 
-    /// <inheritdoc cref="Bytes(byte[][])"/>
-    public static byte[] Bytes(params string[] words) => Bytes([.. words.Select(Encoding.UTF8.GetBytes)]);
+    /// <inheritdoc cref="EncodeCommand(byte[][])"/>
+    public static byte[] EncodeCommand(params string[] arguments) => EncodeCommand([.. arguments.Select(Encoding.UTF8.GetBytes)]);
 
     /// <summary>Sends a command and reads its reply.</summary>
     /// <exception cref="IOException">The server closed the connection.</exception>
-    public async Task<RespReply> AskAsync(string[] words, CancellationToken cancellationToken)
+    public async Task<RespReply> ExecuteAsync(string[] arguments, CancellationToken cancellationToken)
     {
-        await SendAsync(Bytes(words), cancellationToken);
+        await SendAsync(EncodeCommand(arguments), cancellationToken);
         return await ReadAsync(cancellationToken) ?? throw new IOException("The server closed the connection.");
     }
 
@@ -87,7 +87,7 @@ internal sealed class RespClient : IAsyncDisposable
     /// <exception cref="IOException">The connection failed.</exception>
     public async ValueTask<RespReply?> ReadAsync(CancellationToken cancellationToken)
     {
-        if (await LineAsync(cancellationToken) is not { Length: > 0 } line)
+        if (await ReadLineAsync(cancellationToken) is not { Length: > 0 } line)
             return null;
         var (kind, rest) = (line[0], line[1..]);
         switch (kind)
@@ -99,13 +99,13 @@ internal sealed class RespClient : IAsyncDisposable
             case '$' or '*' when rest == "-1":
                 return new RespReply(kind, null, []);
             case '$':
-                return new RespReply(kind, await BulkAsync(Number(rest), cancellationToken), []);
+                return new RespReply(kind, await ReadBulkAsync(ParseLength(rest), cancellationToken), []);
             case '=':
-                return new RespReply(kind, (await BulkAsync(Number(rest), cancellationToken))[4..], []);
+                return new RespReply(kind, (await ReadBulkAsync(ParseLength(rest), cancellationToken))[4..], []);
             case '*' or '~' or '>':
-                return new RespReply(kind, [], await ManyAsync(Number(rest), cancellationToken));
+                return new RespReply(kind, [], await ReadItemsAsync(ParseLength(rest), cancellationToken));
             case '%':
-                return new RespReply(kind, [], await ManyAsync(2 * Number(rest), cancellationToken));
+                return new RespReply(kind, [], await ReadItemsAsync(2 * ParseLength(rest), cancellationToken));
             default:
                 throw new FormatException($"The line '{line}' is not the start of a RESP reply.");
         }
@@ -117,7 +117,7 @@ internal sealed class RespClient : IAsyncDisposable
         _tcp.Dispose();
     }
 
-    private async ValueTask<RespReply[]> ManyAsync(int count, CancellationToken cancellationToken)
+    private async ValueTask<RespReply[]> ReadItemsAsync(int count, CancellationToken cancellationToken)
     {
         var items = new RespReply[count];
         for (var i = 0; i < count; i++)
@@ -125,26 +125,26 @@ internal sealed class RespClient : IAsyncDisposable
         return items;
     }
 
-    private async ValueTask<byte[]> BulkAsync(int length, CancellationToken cancellationToken)
+    private async ValueTask<byte[]> ReadBulkAsync(int length, CancellationToken cancellationToken)
     {
         var bytes = new byte[length + 2];
-        for (var done = 0; done < bytes.Length; )
+        for (var copied = 0; copied < bytes.Length; )
         {
-            if (_read == _filled && !await FillAsync(cancellationToken))
+            if (_readPosition == _bufferedLength && !await FillAsync(cancellationToken))
                 throw new EndOfStreamException("The connection closed in the middle of a reply.");
-            var part = Math.Min(_filled - _read, bytes.Length - done);
-            _buffer.AsSpan(_read, part).CopyTo(bytes.AsSpan(done));
-            (_read, done) = (_read + part, done + part);
+            var chunkLength = Math.Min(_bufferedLength - _readPosition, bytes.Length - copied);
+            _buffer.AsSpan(_readPosition, chunkLength).CopyTo(bytes.AsSpan(copied));
+            (_readPosition, copied) = (_readPosition + chunkLength, copied + chunkLength);
         }
         return bytes[..^2];
     }
 
-    private async ValueTask<string> LineAsync(CancellationToken cancellationToken)
+    private async ValueTask<string> ReadLineAsync(CancellationToken cancellationToken)
     {
         var line = new List<byte>();
-        while (_read < _filled || await FillAsync(cancellationToken))
+        while (_readPosition < _bufferedLength || await FillAsync(cancellationToken))
         {
-            var next = _buffer[_read++];
+            var next = _buffer[_readPosition++];
             if (next == '\n')
                 return Encoding.UTF8.GetString([.. line]).TrimEnd('\r');
             line.Add(next);
@@ -154,9 +154,9 @@ internal sealed class RespClient : IAsyncDisposable
 
     private async ValueTask<bool> FillAsync(CancellationToken cancellationToken)
     {
-        (_read, _filled) = (0, await _stream.ReadAsync(_buffer, cancellationToken));
-        return _filled > 0;
+        (_readPosition, _bufferedLength) = (0, await _stream.ReadAsync(_buffer, cancellationToken));
+        return _bufferedLength > 0;
     }
 
-    private static int Number(string text) => int.Parse(text, CultureInfo.InvariantCulture);
+    private static int ParseLength(string text) => int.Parse(text, CultureInfo.InvariantCulture);
 }

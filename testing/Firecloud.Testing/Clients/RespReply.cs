@@ -11,7 +11,7 @@ internal sealed record RespReply(char Kind, byte[]? Bytes, IReadOnlyList<RespRep
 {
     public bool IsError => Kind == '-';
 
-    public bool IsNothing => Bytes is null && Kind is '_' or '$' or '*';
+    public bool IsNull => Bytes is null && Kind is '_' or '$' or '*';
 
     public string Text => Encoding.UTF8.GetString(Bytes ?? []);
 
@@ -23,24 +23,24 @@ internal sealed record RespReply(char Kind, byte[]? Bytes, IReadOnlyList<RespRep
     public override string ToString() =>
         Kind switch
         {
-            _ when IsNothing => "nil",
-            '$' or '=' => Quoted(Bytes!),
+            _ when IsNull => "nil",
+            '$' or '=' => Quote(Bytes!),
             '*' or '~' or '>' => $"[{string.Join(", ", Items)}]",
             '%' => $"{{{string.Join(", ", Items.Chunk(2).Select(p => $"{p[0]}: {p[1]}"))}}}",
             _ => $"{Kind}{Text}",
         };
 
-    private static string Quoted(byte[] bytes)
+    private static string Quote(byte[] bytes)
     {
         var text = new StringBuilder("\"");
-        foreach (var each in bytes)
+        foreach (var value in bytes)
         {
-            if (each is (byte)'"' or (byte)'\\')
-                text.Append('\\').Append((char)each);
-            else if (each is >= 0x20 and < 0x7f)
-                text.Append((char)each);
+            if (value is (byte)'"' or (byte)'\\')
+                text.Append('\\').Append((char)value);
+            else if (value is >= 0x20 and < 0x7f)
+                text.Append((char)value);
             else
-                text.Append(CultureInfo.InvariantCulture, $"\\x{each:x2}");
+                text.Append(CultureInfo.InvariantCulture, $"\\x{value:x2}");
         }
         return text.Append('"').ToString();
     }

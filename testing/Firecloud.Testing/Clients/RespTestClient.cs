@@ -8,38 +8,38 @@ namespace Firecloud.Testing;
 /// </summary>
 internal sealed class RespTestClient : IAsyncDisposable
 {
-    private static readonly TimeSpan Patience = TimeSpan.FromSeconds(60);
+    private static readonly TimeSpan ReadTimeout = TimeSpan.FromSeconds(60);
 
     private readonly RespClient _client;
 
     private RespTestClient(RespClient client) => _client = client;
 
-    public static async Task<RespTestClient> ConnectAsync(int port, int protocol = 2, Func<Stream, Task<Stream>>? wrap = null)
+    public static async Task<RespTestClient> ConnectAsync(int port, int protocol = 2, Func<Stream, Task<Stream>>? wrapStream = null)
     {
-        var client = new RespTestClient(await RespClient.ConnectAsync("127.0.0.1", port, wrap));
+        var client = new RespTestClient(await RespClient.ConnectAsync("127.0.0.1", port, wrapStream));
         if (protocol == 3)
-            await client.AskAsync("HELLO", "3");
+            await client.ExecuteAsync("HELLO", "3");
         return client;
     }
 
     public Socket Socket => _client.Socket;
 
-    public Task<string> AskAsync(params string[] words) => AskAsync([.. words.Select(System.Text.Encoding.UTF8.GetBytes)]);
+    public Task<string> ExecuteAsync(params string[] arguments) => ExecuteAsync([.. arguments.Select(System.Text.Encoding.UTF8.GetBytes)]);
 
-    public async Task<string> AskAsync(byte[][] words)
+    public async Task<string> ExecuteAsync(byte[][] arguments)
     {
-        await SendAsync(RespClient.Bytes(words));
+        await SendAsync(RespClient.EncodeCommand(arguments));
         return await ReadAsync() ?? throw new IOException("The server closed the connection.");
     }
 
     /// <summary>Sends several commands in one write and then reads one reply for each command.</summary>
     public async Task<string[]> PipelineAsync(params string[][] commands)
     {
-        await SendAsync([.. commands.SelectMany(c => RespClient.Bytes(c))]);
-        var answers = new List<string>();
+        await SendAsync([.. commands.SelectMany(c => RespClient.EncodeCommand(c))]);
+        var replies = new List<string>();
         foreach (var _ in commands)
-            answers.Add(await ReadAsync() ?? "closed");
-        return [.. answers];
+            replies.Add(await ReadAsync() ?? "closed");
+        return [.. replies];
     }
 
     public Task SendAsync(byte[] bytes) => _client.SendAsync(bytes, CancellationToken.None);
@@ -47,10 +47,10 @@ internal sealed class RespTestClient : IAsyncDisposable
     /// <summary>Reads the next reply as text, or returns null if the server has closed the connection.</summary>
     public async Task<string?> ReadAsync()
     {
-        using var late = new CancellationTokenSource(Patience);
+        using var timeout = new CancellationTokenSource(ReadTimeout);
         try
         {
-            return (await _client.ReadAsync(late.Token))?.ToString();
+            return (await _client.ReadAsync(timeout.Token))?.ToString();
         }
         catch (IOException)
         {

@@ -23,17 +23,17 @@ internal static class FreePorts
     private static int _block = Random.Shared.Next(BlockCount);
     private static int _offset = BlockSize;
 
-    public static int[] Tcp(int count) => Take(count, SocketType.Stream);
+    public static int[] Tcp(int count) => Allocate(count, SocketType.Stream);
 
-    public static int[] Udp(int count) => Take(count, SocketType.Dgram);
+    public static int[] Udp(int count) => Allocate(count, SocketType.Dgram);
 
-    private static int[] Take(int count, SocketType type)
+    private static int[] Allocate(int count, SocketType type)
     {
         lock (Gate)
-            return [.. Enumerable.Range(0, count).Select(_ => Next(type))];
+            return [.. Enumerable.Range(0, count).Select(_ => NextFreePort(type))];
     }
 
-    private static int Next(SocketType type)
+    private static int NextFreePort(SocketType type)
     {
         while (true)
         {

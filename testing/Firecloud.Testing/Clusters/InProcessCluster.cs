@@ -15,20 +15,20 @@ namespace Firecloud.Testing;
 /// <summary>A cluster whose nodes all run in the test process.</summary>
 internal sealed partial class InProcessCluster : IAsyncDisposable
 {
-    private static readonly TimeSpan Patience = TimeSpan.FromSeconds(60);
+    private static readonly TimeSpan DefaultTimeout = TimeSpan.FromSeconds(60);
 
     private readonly string _host;
     private readonly string _settings;
-    private readonly string? _folder;
-    private bool _ownsFolder;
+    private readonly string? _directory;
+    private bool _ownsDirectory;
     private TimeProvider _time = TimeProvider.System;
     private readonly ActorSystem?[] _systems;
 
-    private InProcessCluster(int[] votes, string settings, string? folder, string host, int spares)
+    private InProcessCluster(int[] votes, string settings, string? directory, string host, int spares)
     {
         Count = votes.Length;
-        (_host, _folder) = (host, folder);
-        var onDisk = folder is not null;
+        (_host, _directory) = (host, directory);
+        var onDisk = directory is not null;
         Ports = FreePorts.Udp(votes.Length + spares);
         _systems = new ActorSystem?[votes.Length + spares];
         _settings = $$"""
@@ -37,7 +37,7 @@ internal sealed partial class InProcessCluster : IAsyncDisposable
               votes = [{{string.Join(", ", votes)}}]
               storage {
                 kind = {{(onDisk ? "disk" : "memory")}}
-                data-dir = "{{_folder}}/node-{node}/store"
+                data-dir = "{{_directory}}/node-{node}/store"
                 block-cache = 4 MiB
                 write-buffer = 4 MiB
               }
@@ -61,7 +61,7 @@ internal sealed partial class InProcessCluster : IAsyncDisposable
     /// <param name="votes">The votes of each member.</param>
     /// <param name="settings">Additional HOCON settings.</param>
     /// <param name="onDisk">Whether the nodes store their records in a temporary directory.</param>
-    /// <param name="folder">The parent of the data directories node-0, node-1 and so on. It is not deleted.</param>
+    /// <param name="directory">The parent of the data directories node-0, node-1 and so on. It is not deleted.</param>
     /// <param name="host">The host name in the members' addresses.</param>
     /// <param name="spares">The number of spare nodes that may become members.</param>
     /// <param name="time">The clock of all nodes, or null for the system clock.</param>
@@ -69,15 +69,15 @@ internal sealed partial class InProcessCluster : IAsyncDisposable
         int[]? votes = null,
         string settings = "",
         bool onDisk = false,
-        string? folder = null,
+        string? directory = null,
         string host = "127.0.0.1",
         int spares = 0,
         TimeProvider? time = null
     )
     {
         if (onDisk)
-            folder = Directory.CreateTempSubdirectory("firecloud-").FullName;
-        var cluster = new InProcessCluster(votes ?? [2, 1, 1, 1], settings, folder, host, spares) { _ownsFolder = onDisk };
+            directory = Directory.CreateTempSubdirectory("firecloud-").FullName;
+        var cluster = new InProcessCluster(votes ?? [2, 1, 1, 1], settings, directory, host, spares) { _ownsDirectory = onDisk };
         cluster._time = time ?? TimeProvider.System;
         try
         {
@@ -100,19 +100,19 @@ internal sealed partial class InProcessCluster : IAsyncDisposable
 
     public bool IsUp(int node) => _systems[node] is not null;
 
-    public IEnumerable<int> Up => Enumerable.Range(0, _systems.Length).Where(IsUp);
+    public IEnumerable<int> RunningNodes => Enumerable.Range(0, _systems.Length).Where(IsUp);
 
     /// <summary>Returns the data directory of a node.</summary>
-    public string FolderOf(int node) => Path.Combine(_folder!, $"node-{node}", "store");
+    public string GetDataDirectory(int node) => Path.Combine(_directory!, $"node-{node}", "store");
 
     /// <summary>Deletes the data directory of a stopped node, which simulates a disk replacement.</summary>
-    public void Wipe(int node) => Directory.Delete(FolderOf(node), recursive: true);
+    public void Wipe(int node) => Directory.Delete(GetDataDirectory(node), recursive: true);
 
     /// <param name="node">The index of the node to start.</param>
-    /// <param name="changed">HOCON settings that override the cluster's settings for this node.</param>
-    public FirecloudNode StartNode(int node, string changed = "")
+    /// <param name="overrides">HOCON settings that override the cluster's settings for this node.</param>
+    public FirecloudNode StartNode(int node, string overrides = "")
     {
-        var config = ConfigurationFactory.ParseString(_settings + $"\nfirecloud.node = {node}\n{changed}\n");
+        var config = ConfigurationFactory.ParseString(_settings + $"\nfirecloud.node = {node}\n{overrides}\n");
         var system = AkkaOverUdp.CreateSystem("firecloud", FirecloudNode.SystemConfig(config));
         ((SleepingScheduler)system.Scheduler).Time = _time;
         _systems[node] = system;
@@ -120,29 +120,29 @@ internal sealed partial class InProcessCluster : IAsyncDisposable
     }
 
     /// <summary>Returns the address of a node as <c>host:port</c>.</summary>
-    public string NameOf(int node) => $"{_host}:{Ports[node]}";
+    public string GetEndpoint(int node) => $"{_host}:{Ports[node]}";
 
     /// <summary>
     /// Starts a spare node as an operator would, with the cluster's settings and its own address in the given member slot.
     /// </summary>
     /// <param name="node">The index of the spare node.</param>
-    /// <param name="place">The member slot that the spare node will occupy.</param>
-    /// <param name="folderOf">
+    /// <param name="slot">The member slot that the spare node will occupy.</param>
+    /// <param name="dataDirectoryOf">
     /// The node whose data directory the spare takes over, or null for a new machine with an empty directory.
     /// </param>
-    public FirecloudNode StartSpare(int node, int place, int? folderOf = null)
+    public FirecloudNode StartSpare(int node, int slot, int? dataDirectoryOf = null)
     {
-        var members = Enumerable.Range(0, Math.Max(Count, place + 1)).Select(i => NameOf(i == place ? node : i)).ToArray();
+        var members = Enumerable.Range(0, Math.Max(Count, slot + 1)).Select(i => GetEndpoint(i == slot ? node : i)).ToArray();
         // A node that takes over an existing data directory keeps the original vote settings.
-        var votes = folderOf is null ? $"firecloud.votes = [{string.Join(", ", Enumerable.Repeat(1, members.Length))}]" : "";
-        var folder = _folder is null ? "" : $"firecloud.storage.data-dir = \"{FolderOf(folderOf ?? node)}\"";
+        var votes = dataDirectoryOf is null ? $"firecloud.votes = [{string.Join(", ", Enumerable.Repeat(1, members.Length))}]" : "";
+        var directory = _directory is null ? "" : $"firecloud.storage.data-dir = \"{GetDataDirectory(dataDirectoryOf ?? node)}\"";
         return StartNode(
             node,
             $"""
-            firecloud.node = {place}
+            firecloud.node = {slot}
             firecloud.members = [{string.Join(", ", members.Select(m => $"\"{m}\""))}]
             {votes}
-            {folder}
+            {directory}
             """
         );
     }
@@ -158,45 +158,45 @@ internal sealed partial class InProcessCluster : IAsyncDisposable
     }
 
     /// <summary>Partitions two groups of nodes from each other in both directions, or heals that partition.</summary>
-    public async Task CutAsync(int[] left, int[] right, bool heal = false)
+    public async Task PartitionAsync(int[] left, int[] right, bool heal = false)
     {
         foreach (var (a, b) in left.SelectMany(l => right.Select(r => (l, r))))
         {
-            await FaultAsync(a, b, heal ? null : LinkFault.Cut);
-            await FaultAsync(b, a, heal ? null : LinkFault.Cut);
+            await SetLinkFaultAsync(a, b, heal ? null : LinkFault.Partition);
+            await SetLinkFaultAsync(b, a, heal ? null : LinkFault.Partition);
         }
     }
 
-    public Task FaultAsync(int at, int peer, LinkFault? fault) =>
-        UdpTransport.Manage(System(at), new SetLinkFault(AddressOf(peer), fault));
+    public Task SetLinkFaultAsync(int node, int peer, LinkFault? fault) =>
+        UdpTransport.Manage(System(node), new SetLinkFault(AddressOf(peer), fault));
 
     /// <summary>
-    /// Waits until a node's status meets a condition. If <paramref name="left"/> is given, the timeout restarts whenever that
+    /// Waits until a node's status meets a condition. If <paramref name="remainingWork"/> is given, the timeout restarts whenever that
     /// measure of remaining work decreases.
     /// </summary>
-    public async Task UntilAsync(int node, Func<NodeStatus, bool> condition, Func<NodeStatus, long>? left = null)
+    public async Task UntilAsync(int node, Func<NodeStatus, bool> condition, Func<NodeStatus, long>? remainingWork = null)
     {
         var start = DateTime.UtcNow;
-        var end = start + Patience;
-        var atLast = end + 4 * Patience; // This deadline applies even if the remaining work keeps decreasing.
-        var least = long.MaxValue;
+        var deadline = start + DefaultTimeout;
+        var hardDeadline = deadline + 4 * DefaultTimeout; // This deadline applies even if the remaining work keeps decreasing.
+        var minRemaining = long.MaxValue;
         NodeStatus? last = null;
-        while (DateTime.UtcNow < end && DateTime.UtcNow < atLast)
+        while (DateTime.UtcNow < deadline && DateTime.UtcNow < hardDeadline)
         {
-            last = await Node(node).StatusAsync(Patience);
+            last = await Node(node).StatusAsync(DefaultTimeout);
             if (condition(last))
                 return;
-            if (left is not null && left(last) < least)
-                (least, end) = (left(last), DateTime.UtcNow + Patience);
+            if (remainingWork is not null && remainingWork(last) < minRemaining)
+                (minRemaining, deadline) = (remainingWork(last), DateTime.UtcNow + DefaultTimeout);
             await Polling.DelayAsync(DateTime.UtcNow - start);
         }
         Assert.Fail($"Node {node} did not reach the expected state: {Encoding.UTF8.GetString(last!.ToJson())}");
     }
 
     /// <summary>Waits until every running node reports the given nodes as unreachable.</summary>
-    public async Task UntilSeenAsync(params int[] down)
+    public async Task UntilUnreachableAsync(params int[] down)
     {
-        foreach (var node in Up.ToArray())
+        foreach (var node in RunningNodes.ToArray())
         {
             await UntilAsync(node, s => down.All(d => d == node || !s.Members[d].Reachable));
         }
@@ -212,10 +212,10 @@ internal sealed partial class InProcessCluster : IAsyncDisposable
     /// <summary>Submits a membership command to a node and waits until the node has installed the committed command.</summary>
     public async Task BeginMemberChangeAsync(int node, MemberRequest command)
     {
-        var before = await Node(node).StatusAsync(Patience);
-        var deadline = DateTime.UtcNow + Patience;
+        var before = await Node(node).StatusAsync(DefaultTimeout);
+        var deadline = DateTime.UtcNow + DefaultTimeout;
         // A node refuses a command while it suspects a member that the change needs, which can happen on a busy machine.
-        while (await Node(node).OrderAsync(command, Patience) is { Done: false, IsUnknown: false } refusal)
+        while (await Node(node).ExecuteMembershipCommandAsync(command, DefaultTimeout) is { Done: false, IsUnknown: false } refusal)
         {
             Assert.True(DateTime.UtcNow < deadline, refusal.Message);
             await Task.Delay(50);
@@ -238,11 +238,11 @@ internal sealed partial class InProcessCluster : IAsyncDisposable
 
     public async ValueTask DisposeAsync()
     {
-        await Task.WhenAll(Up.ToArray().Select(CrashAsync));
+        await Task.WhenAll(RunningNodes.ToArray().Select(CrashAsync));
         // A node that is removed from the cluster sets the exit code of the process, which is the test host here.
         Environment.ExitCode = 0;
-        if (_ownsFolder)
-            Directory.Delete(_folder!, recursive: true);
+        if (_ownsDirectory)
+            Directory.Delete(_directory!, recursive: true);
     }
 
     private Address AddressOf(int node) => new("akka.udp", "firecloud", _host, Ports[node]);

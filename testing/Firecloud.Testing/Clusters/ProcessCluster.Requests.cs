@@ -14,7 +14,7 @@ internal sealed partial class ProcessCluster
     private static int _lastId;
 
     /// <summary>Runs one CLI command against this cluster.</summary>
-    public Task<Finished> RunAsync(params string[] arguments)
+    public Task<ProcessResult> RunAsync(params string[] arguments)
     {
         var info = Command.Host(arguments);
         info.Environment["FIRECLOUD_NODES"] = string.Join(' ', Addresses);
@@ -26,9 +26,9 @@ internal sealed partial class ProcessCluster
     /// <summary>Waits until the status of a node meets a condition.</summary>
     /// <exception cref="InvalidOperationException">The node has exited.</exception>
     /// <exception cref="TimeoutException">The timeout expired. The message contains the logs of all nodes.</exception>
-    public async Task UntilAsync(int node, Func<NodeStatus, bool> condition, TimeSpan? patience = null)
+    public async Task UntilAsync(int node, Func<NodeStatus, bool> condition, TimeSpan? maxWait = null)
     {
-        var timeout = patience ?? DefaultTimeout;
+        var timeout = maxWait ?? DefaultTimeout;
         var last = "";
         for (var clock = Stopwatch.StartNew(); clock.Elapsed < timeout; await Polling.DelayAsync(clock.Elapsed))
         {
@@ -49,21 +49,21 @@ internal sealed partial class ProcessCluster
     }
 
     /// <summary>Waits until every running node reports the given nodes as unreachable.</summary>
-    public async Task UntilSilentAsync(params int[] silent)
+    public async Task UntilUnreachableAsync(params int[] unreachable)
     {
-        foreach (var node in Up.ToArray())
-            await UntilAsync(node, s => silent.All(i => !s.Members[i].Reachable));
+        foreach (var node in RunningNodes.ToArray())
+            await UntilAsync(node, s => unreachable.All(i => !s.Members[i].Reachable));
     }
 
     /// <summary>Sends one text datagram to a node and returns the response, or null after the timeout.</summary>
-    public async Task<string?> TextAsync(int node, byte[] text, int timeoutMs = 5000)
+    public async Task<string?> SendTextAsync(int node, byte[] text, int timeoutMs = 5000)
     {
         using var socket = new UdpClient(AddressFamily.InterNetwork);
         await socket.SendAsync(text, "127.0.0.1", Ports[node]);
-        using var late = new CancellationTokenSource(timeoutMs);
+        using var timeout = new CancellationTokenSource(timeoutMs);
         try
         {
-            return Encoding.UTF8.GetString((await socket.ReceiveAsync(late.Token)).Buffer);
+            return Encoding.UTF8.GetString((await socket.ReceiveAsync(timeout.Token)).Buffer);
         }
         catch (OperationCanceledException)
         {
@@ -75,10 +75,10 @@ internal sealed partial class ProcessCluster
     public async Task PutAtAsync(int node, string key, string value)
     {
         var id = Interlocked.Increment(ref _lastId);
-        using var asker = new TextAsker();
+        using var client = new TextProtocolClient();
         Assert.StartsWith(
             $"OK [{id}] [",
-            await asker.AskAsync(Ports[node], $"PUT [{key}] [{value}] [{id}]"),
+            await client.RequestAsync(Ports[node], $"PUT [{key}] [{value}] [{id}]"),
             StringComparison.Ordinal
         );
     }
@@ -87,7 +87,7 @@ internal sealed partial class ProcessCluster
     public async Task AssertAtAsync(int node, string key, string value)
     {
         var id = Interlocked.Increment(ref _lastId);
-        using var asker = new TextAsker();
-        Assert.Equal($"OK [{id}] [{value}]", await asker.AskAsync(Ports[node], $"GET [{key}] [{id}]"));
+        using var client = new TextProtocolClient();
+        Assert.Equal($"OK [{id}] [{value}]", await client.RequestAsync(Ports[node], $"GET [{key}] [{id}]"));
     }
 }

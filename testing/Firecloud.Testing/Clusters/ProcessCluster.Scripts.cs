@@ -44,7 +44,7 @@ internal sealed partial class ProcessCluster
         info.Environment["FIRECLOUD_SERVERS"] = string.Join(' ', Addresses);
         info.Environment["FIRECLOUD_VOTES"] = "";
         info.Environment["FIRECLOUD_RESP_PORTS"] = string.Join(' ', _options.RespPorts!);
-        info.Environment["FIRECLOUD_STATE"] = Folder;
+        info.Environment["FIRECLOUD_STATE"] = RootDirectory;
         info.Environment["FIRECLOUD_SETTINGS"] = "";
         return info;
     }

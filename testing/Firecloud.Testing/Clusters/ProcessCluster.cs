@@ -15,7 +15,7 @@ internal sealed partial class ProcessCluster : IAsyncDisposable
     private static readonly TimeSpan DefaultTimeout = TimeSpan.FromMinutes(2);
 
     private readonly ProcessClusterOptions _options;
-    private readonly WorkFolder? _temporaryFolder;
+    private readonly WorkDirectory? _temporaryDirectory;
     private readonly ConcurrentDictionary<int, ServerProcess> _nodes = [];
     private FirecloudClient? _client;
     private int _spares;
@@ -24,8 +24,8 @@ internal sealed partial class ProcessCluster : IAsyncDisposable
     {
         _options = options;
         Addresses = [.. options.Addresses ?? FreePorts.Udp(options.Votes.Count).Select(Loopback)];
-        _temporaryFolder = options.Folder is null ? new WorkFolder() : null;
-        Folder = options.Folder ?? _temporaryFolder!.Path;
+        _temporaryDirectory = options.RootDirectory is null ? new WorkDirectory() : null;
+        RootDirectory = options.RootDirectory ?? _temporaryDirectory!.Path;
     }
 
     /// <summary>The number of members, without spares.</summary>
@@ -38,14 +38,14 @@ internal sealed partial class ProcessCluster : IAsyncDisposable
     public int[] Ports => [.. Addresses.Select(a => int.Parse(a[(a.LastIndexOf(':') + 1)..], CultureInfo.InvariantCulture))];
 
     /// <summary>The directory that contains the configuration files and the data directories.</summary>
-    public string Folder { get; }
+    public string RootDirectory { get; }
 
     /// <summary>The client that <see cref="UntilReadyAsync"/> connected to all members.</summary>
     public FirecloudClient Client =>
         _client ?? throw new InvalidOperationException($"The client is not connected. Call {nameof(UntilReadyAsync)} first.");
 
     /// <summary>The members whose process is running.</summary>
-    public IEnumerable<int> Up => Enumerable.Range(0, Count).Where(i => _nodes.TryGetValue(i, out var node) && node.IsRunning);
+    public IEnumerable<int> RunningNodes => Enumerable.Range(0, Count).Where(i => _nodes.TryGetValue(i, out var node) && node.IsRunning);
 
     /// <summary>The output of the latest process of every node.</summary>
     public string Logs =>
@@ -88,7 +88,7 @@ internal sealed partial class ProcessCluster : IAsyncDisposable
 
     /// <summary>Starts four nodes with the positional arguments of the original program instead of configuration files.</summary>
     /// <param name="order">For each member, the rank of its port among the four ports.</param>
-    public static Task<ProcessCluster> StartOriginalAsync(params int[] order)
+    public static Task<ProcessCluster> StartWithLegacyArgumentsAsync(params int[] order)
     {
         int[] ports = [.. FreePorts.Udp(order.Length).Order()];
         string[] addresses = [.. order.Select(rank => Loopback(ports[rank]))];
@@ -97,7 +97,7 @@ internal sealed partial class ProcessCluster : IAsyncDisposable
             new ProcessClusterOptions
             {
                 Addresses = addresses,
-                WrapCommand = (node, _) => Command.Host([$"{node}", .. addresses, "--data", cluster!.FolderOf(node)]),
+                WrapCommand = (node, _) => Command.Host([$"{node}", .. addresses, "--data", cluster!.GetDataDirectory(node)]),
             }
         );
         return cluster.StartAllAsync();
@@ -107,10 +107,10 @@ internal sealed partial class ProcessCluster : IAsyncDisposable
     public ServerProcess Node(int node) => _nodes[node];
 
     /// <summary>Returns the data directory of a node. Its parent belongs to that node alone and can be a mount point.</summary>
-    public string FolderOf(int node) => Path.Combine(Folder, $"node-{node}", "data");
+    public string GetDataDirectory(int node) => Path.Combine(RootDirectory, $"node-{node}", "data");
 
     /// <summary>Returns the path of a node's configuration file.</summary>
-    public string ConfigFile(int node) => Path.Combine(Folder, $"node-{node}.conf");
+    public string ConfigFile(int node) => Path.Combine(RootDirectory, $"node-{node}.conf");
 
     /// <summary>Starts a node that is not running, without waiting for it.</summary>
     /// <param name="node">The index of the node to start.</param>
@@ -126,7 +126,7 @@ internal sealed partial class ProcessCluster : IAsyncDisposable
     {
         if (_nodes.TryGetValue(node, out var previous) && previous.IsRunning)
             throw new InvalidOperationException($"Node {node} is still running. Kill it first, or call {nameof(RestartAsync)}.");
-        var command = _options.WrapCommand(node, Command.Of(dll ?? _options.HostDll, "--config", ConfigFile(node)));
+        var command = _options.WrapCommand(node, Command.Dotnet(dll ?? _options.HostDll, "--config", ConfigFile(node)));
         if (heapLimit > 0)
             command.Environment["DOTNET_GCHeapHardLimit"] = $"0x{heapLimit:X}";
         return _nodes[node] = ServerProcess.Start(command.WithEnvironment(environment ?? []));
@@ -192,7 +192,7 @@ internal sealed partial class ProcessCluster : IAsyncDisposable
         {
             await KillAllAsync();
             await KillLaunchedNodesAsync();
-            _temporaryFolder?.Dispose();
+            _temporaryDirectory?.Dispose();
         }
     }
 
@@ -259,7 +259,7 @@ internal sealed partial class ProcessCluster : IAsyncDisposable
               members = [{{string.Join(", ", members.Select(member => $"\"{member}\""))}}]
               votes = [{{string.Join(", ", votes)}}]
               storage.kind = {{(_options.OnDisk ? "disk" : "memory")}}
-              storage.data-dir = "{{FolderOf(node)}}"
+              storage.data-dir = "{{GetDataDirectory(node)}}"
               resp.listen = "{{(respPort is null ? "" : $"{host}:{respPort}")}}"
             }
             {{_options.Settings}}

@@ -21,7 +21,7 @@ internal sealed record ProcessClusterOptions
     public IReadOnlyList<int>? RespPorts { get; init; }
 
     /// <summary>The directory for configuration and data, which the caller deletes. Null selects a temporary one.</summary>
-    public string? Folder { get; init; }
+    public string? RootDirectory { get; init; }
 
     /// <summary>The build of Firecloud.Host that the nodes run.</summary>
     public string HostDll { get; init; } = Command.HostDll;

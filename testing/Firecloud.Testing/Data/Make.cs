@@ -34,27 +34,27 @@ internal static class Make
     public static Operation Put(string value) => Operation.Put(Bytes(value));
 
     /// <summary>Stores a record and raises the shard's promised ballot to the record's ballot, as a replica does.</summary>
-    public static void Keep(this IRecordStore store, int shard, Key key, StoredRecord stored)
+    public static void StoreRecord(this IRecordStore store, int shard, Key key, StoredRecord stored)
     {
         store.RaisePromised(shard, stored.Record.Version.Ballot);
-        store.Replace(shard, key, store.GetFacts(shard, key), stored);
+        store.Replace(shard, key, store.GetMetadata(shard, key), stored);
     }
 
     /// <summary>Removes a tombstone from the store.</summary>
-    public static void Remove(this IRecordStore store, int shard, Key key) =>
-        store.Replace(shard, key, store.GetFacts(shard, key), StoredRecord.None);
+    public static void RemoveTombstone(this IRecordStore store, int shard, Key key) =>
+        store.Replace(shard, key, store.GetMetadata(shard, key), StoredRecord.None);
 
     public static Request Request(
         ulong number,
         Operation operation,
-        Ballot named = default,
+        Ballot firstAttemptBallot = default,
         int attempt = 1,
         EntryVersion floor = default,
         RequestMode mode = RequestMode.Any,
         Key? key = null
-    ) => new(Id(number), key ?? Key, operation, attempt, named, floor, mode);
+    ) => new(Id(number), key ?? Key, operation, attempt, firstAttemptBallot, floor, mode);
 
     /// <summary>Creates the record that a shard owner's blind put would write.</summary>
-    public static Record Written(EntryVersion version, string? value, ulong number = 900) =>
-        Record.Blind(version, Id(number), Decision.Write(value is null ? null : Bytes(value), 0, false));
+    public static Record BlindWriteRecord(EntryVersion version, string? value, ulong number = 900) =>
+        Record.ForBlindWrite(version, Id(number), Decision.Write(value is null ? null : Bytes(value), 0, false));
 }

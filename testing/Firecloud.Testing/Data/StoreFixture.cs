@@ -14,18 +14,18 @@ internal sealed class StoreFixture : IDisposable
     public const int Members = 4;
 
     private readonly string _root = Directory.CreateTempSubdirectory("firecloud-store-").FullName;
-    private readonly List<IOpenStore> _open = [];
+    private readonly List<IOpenStore> _openStores = [];
     private int _copies;
 
-    public StoreFixture() => Folder = Path.Combine(_root, "store");
+    public StoreFixture() => DataDirectory = Path.Combine(_root, "store");
 
     /// <summary>Gets the directory in which the next store is opened.</summary>
-    public string Folder { get; private set; }
+    public string DataDirectory { get; private set; }
 
     public RocksStoreOptions Options =>
         new()
         {
-            Folder = Folder,
+            DataDirectory = DataDirectory,
             Member = 1,
             Votes = [2, 1, 1, 1],
             Shards = Shards,
@@ -45,7 +45,7 @@ internal sealed class StoreFixture : IDisposable
     public RocksRecordStore Open(RocksStoreOptions? options = null)
     {
         var store = new RocksRecordStore(options ?? Options);
-        _open.Add(store);
+        _openStores.Add(store);
         return store;
     }
 
@@ -56,8 +56,8 @@ internal sealed class StoreFixture : IDisposable
     {
         string copy;
         do copy = Path.Combine(_root, $"copy{++_copies}");
-        while (!TryCopy(Folder, copy));
-        Folder = copy;
+        while (!TryCopy(DataDirectory, copy));
+        DataDirectory = copy;
     }
 
     // Returns false if the file list changed during the copy. A background compaction creates and deletes files, which would make
@@ -66,13 +66,13 @@ internal sealed class StoreFixture : IDisposable
     {
         Directory.CreateDirectory(to);
         // The sync marker is copied first, so that it never refers to a batch that is missing from the copied log.
-        var files = Listed();
+        var files = ListFiles();
         try
         {
             foreach (var file in files)
             {
                 // The LOCK file is skipped, because closing any descriptor of it releases the POSIX lock that this process holds.
-                if (Path.GetFileName(file) is not ("LOCK" or DiskSpace.Name))
+                if (Path.GetFileName(file) is not ("LOCK" or DiskSpace.ReserveFileName))
                     File.Copy(file, Path.Combine(to, Path.GetFileName(file)));
             }
         }
@@ -80,32 +80,32 @@ internal sealed class StoreFixture : IDisposable
         {
             return false;
         }
-        return files.SequenceEqual(Listed());
+        return files.SequenceEqual(ListFiles());
 
-        List<string> Listed() =>
+        List<string> ListFiles() =>
             [
                 .. Directory
                     .GetFiles(from)
-                    .OrderBy(f => Path.GetFileName(f) != SyncedMark.Name)
+                    .OrderBy(f => Path.GetFileName(f) != SyncMarker.FileName)
                     .ThenBy(f => f, StringComparer.Ordinal),
             ];
     }
 
     /// <summary>Switches back to the original data directory.</summary>
-    public void Back() => Folder = Path.Combine(_root, "store");
+    public void UseOriginalDirectory() => DataDirectory = Path.Combine(_root, "store");
 
     /// <summary>Modifies the database directly, bypassing the record store. RocksDB's own checksums remain valid.</summary>
-    public void Change(Action<RocksDb> change)
+    public void ModifyDatabase(Action<RocksDb> modify)
     {
-        using var db = RocksDb.Open(new DbOptions(), Folder);
-        change(db);
+        using var db = RocksDb.Open(new DbOptions(), DataDirectory);
+        modify(db);
     }
 
-    public string[] Files(string pattern) => Directory.GetFiles(Folder, pattern);
+    public string[] Files(string pattern) => Directory.GetFiles(DataDirectory, pattern);
 
     public void Dispose()
     {
-        foreach (var store in _open)
+        foreach (var store in _openStores)
             store.Dispose();
         Directory.Delete(_root, recursive: true);
     }
@@ -114,19 +114,19 @@ internal sealed class StoreFixture : IDisposable
 
     public static int ShardOf(Key key) => key.Shard(Shards);
 
-    public static void Put(IRecordStore store, Key key, Record record, bool heard = false) =>
-        store.Keep(ShardOf(key), key, new StoredRecord(record, heard));
+    public static void Put(IRecordStore store, Key key, Record record, bool isUnaccepted = false) =>
+        store.StoreRecord(ShardOf(key), key, new StoredRecord(record, isUnaccepted));
 
-    public static Record Value(ulong sequence, string? value) => Make.Written(Make.Version(1, sequence), value);
+    public static Record Value(ulong sequence, string? value) => Make.BlindWriteRecord(Make.Version(1, sequence), value);
 
     /// <summary>Creates a record with a random combination of optional fields.</summary>
-    public static StoredRecord Any(Random random, EntryVersion version)
+    public static StoredRecord RandomRecord(Random random, EntryVersion version)
     {
-        var value = random.Next(3) == 0 ? null : Bytes(random);
-        var keeps = random.Next(2) == 0;
+        var value = random.Next(3) == 0 ? null : RandomBytes(random);
+        var keepsPrevious = random.Next(2) == 0;
         var writers = Enumerable
-            .Range(0, random.Next(Record.WritersKept + 1))
-            .Select(i => new Writer(
+            .Range(0, random.Next(Record.MaxRecentRequests + 1))
+            .Select(i => new DedupEntry(
                 new RequestId((ulong)random.NextInt64(), (ulong)i),
                 random.Next(2) == 0 ? version : Make.Version(1, (ulong)i + 1, node: 3),
                 (Outcome)random.Next(1, 4),
@@ -139,10 +139,10 @@ internal sealed class StoreFixture : IDisposable
                 Modified = random.Next(2) == 0 ? version : Make.Version(1, 1),
                 Value = value,
                 ExpiresAt = random.Next(2) == 0 ? 0 : random.NextInt64(),
-                Writers = [.. writers],
-                Forgotten = random.Next(2) == 0 ? EntryVersion.None : Make.Version(1, 7),
-                KeepsPrevious = keeps,
-                Previous = keeps && random.Next(2) == 0 ? Bytes(random) : null,
+                RecentRequests = [.. writers],
+                DedupWatermark = random.Next(2) == 0 ? EntryVersion.None : Make.Version(1, 7),
+                KeepsPrevious = keepsPrevious,
+                Previous = keepsPrevious && random.Next(2) == 0 ? RandomBytes(random) : null,
             },
             random.Next(2) == 0
         );
@@ -150,39 +150,39 @@ internal sealed class StoreFixture : IDisposable
 
     public static void AssertSame(IRecordStore expected, IOpenStore actual)
     {
-        Assert.Equal(Enumerable.Range(0, Shards).Sum(shard => expected.Keys(shard).Count), actual.Count);
-        Assert.Equal(expected.Lives, actual.Lives);
+        Assert.Equal(Enumerable.Range(0, Shards).Sum(shard => expected.GetKeys(shard).Count), actual.Count);
+        Assert.Equal(expected.CrashVector, actual.CrashVector);
         for (var shard = 0; shard < Shards; shard++)
         {
             Assert.Equal(expected.GetPromised(shard), actual.GetPromised(shard));
-            Assert.Equal(expected.GetDropped(shard), actual.GetDropped(shard));
-            Assert.Equal(Sorted(expected.Keys(shard)), Sorted(actual.Keys(shard)));
-            for (var leaf = 0; leaf < HashTree.Leaves; leaf++)
+            Assert.Equal(expected.GetPurgeWatermark(shard), actual.GetPurgeWatermark(shard));
+            Assert.Equal(Sorted(expected.GetKeys(shard)), Sorted(actual.GetKeys(shard)));
+            for (var leaf = 0; leaf < MerkleTree.LeafCount; leaf++)
             {
-                Assert.Equal(expected.LeafHash(shard, leaf), actual.LeafHash(shard, leaf));
-                Assert.Equal(Sorted(expected.Keys(shard, leaf)), Sorted(actual.Keys(shard, leaf)));
+                Assert.Equal(expected.GetLeafHash(shard, leaf), actual.GetLeafHash(shard, leaf));
+                Assert.Equal(Sorted(expected.GetKeys(shard, leaf)), Sorted(actual.GetKeys(shard, leaf)));
             }
-            foreach (var key in expected.Keys(shard))
+            foreach (var key in expected.GetKeys(shard))
                 AssertSame(expected.Get(shard, key), actual.Get(shard, key));
         }
-        Assert.Equal(expected.Tombstones(int.MaxValue).ToHashSet(), actual.Tombstones(int.MaxValue).ToHashSet());
+        Assert.Equal(expected.GetTombstones(int.MaxValue).ToHashSet(), actual.GetTombstones(int.MaxValue).ToHashSet());
         foreach (var until in new[] { long.MaxValue / 3, long.MaxValue / 2, long.MaxValue })
         {
-            Assert.Equal(Sorted(expected.Expired(until, int.MaxValue)), Sorted(actual.Expired(until, int.MaxValue)));
+            Assert.Equal(Sorted(expected.GetExpiredKeys(until, int.MaxValue)), Sorted(actual.GetExpiredKeys(until, int.MaxValue)));
         }
     }
 
     public static void AssertSame(StoredRecord expected, StoredRecord actual)
     {
         var (e, a) = (expected.Record, actual.Record);
-        Assert.Equal((expected.Heard, e.Version, e.Modified, e.ExpiresAt), (actual.Heard, a.Version, a.Modified, a.ExpiresAt));
-        Assert.Equal((e.Forgotten, e.KeepsPrevious), (a.Forgotten, a.KeepsPrevious));
+        Assert.Equal((expected.IsUnaccepted, e.Version, e.Modified, e.ExpiresAt), (actual.IsUnaccepted, a.Version, a.Modified, a.ExpiresAt));
+        Assert.Equal((e.DedupWatermark, e.KeepsPrevious), (a.DedupWatermark, a.KeepsPrevious));
         Assert.Equal(e.Value, a.Value);
         Assert.Equal(e.Previous, a.Previous);
-        Assert.Equal(e.Writers, a.Writers);
+        Assert.Equal(e.RecentRequests, a.RecentRequests);
     }
 
-    private static byte[] Bytes(Random random)
+    private static byte[] RandomBytes(Random random)
     {
         var bytes = new byte[random.Next(40)];
         random.NextBytes(bytes);

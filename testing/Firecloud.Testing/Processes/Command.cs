@@ -9,7 +9,7 @@ namespace Firecloud.Testing;
 /// <param name="ExitCode">The exit code of the process.</param>
 /// <param name="Output">The text that the process wrote to standard output.</param>
 /// <param name="Errors">The text that the process wrote to standard error.</param>
-internal sealed record Finished(int ExitCode, string Output, string Errors)
+internal sealed record ProcessResult(int ExitCode, string Output, string Errors)
 {
     /// <summary>Returns the exit code and both output streams, for use in assertion messages.</summary>
     public override string ToString() => $"exit code {ExitCode}\n{Output}{Errors}";
@@ -28,10 +28,10 @@ internal static class Command
     public static string Root { get; } = FindRoot();
 
     /// <summary>Creates a command that runs Firecloud.Host with the given arguments.</summary>
-    public static ProcessStartInfo Host(params string[] arguments) => Of(HostDll, arguments);
+    public static ProcessStartInfo Host(params string[] arguments) => Dotnet(HostDll, arguments);
 
     /// <summary>Creates a command that runs a .NET assembly with the given arguments.</summary>
-    public static ProcessStartInfo Of(string dll, params string[] arguments) => Program("dotnet", [dll, .. arguments]);
+    public static ProcessStartInfo Dotnet(string dll, params string[] arguments) => Program("dotnet", [dll, .. arguments]);
 
     public static ProcessStartInfo Program(string name, params string[] arguments) =>
         new(name, arguments)
@@ -51,7 +51,7 @@ internal static class Command
     public static string? Find(string program) =>
         $"{Environment.GetEnvironmentVariable("PATH")}:/usr/sbin:/sbin:{Environment.GetEnvironmentVariable("HOME")}/.dotnet/tools"
             .Split(':')
-            .Select(folder => Path.Combine(folder, program))
+            .Select(directory => Path.Combine(directory, program))
             .FirstOrDefault(File.Exists);
 
     /// <summary>Adds variables to the environment of a command and returns that command.</summary>
@@ -65,13 +65,13 @@ internal static class Command
     /// <summary>Runs a command to completion and captures its output.</summary>
     /// <param name="info">The command to run.</param>
     /// <param name="input">The text to write to the command's standard input.</param>
-    /// <param name="patience">The timeout after which the process tree is killed. The default is two minutes.</param>
+    /// <param name="maxDuration">The timeout after which the process tree is killed. The default is two minutes.</param>
     /// <exception cref="SetupException">The program is not installed.</exception>
     /// <exception cref="TimeoutException">The timeout expired. The message contains the output so far.</exception>
-    public static async Task<Finished> RunAsync(ProcessStartInfo info, string input = "", TimeSpan? patience = null)
+    public static async Task<ProcessResult> RunAsync(ProcessStartInfo info, string input = "", TimeSpan? maxDuration = null)
     {
         var (output, errors) = (new StringBuilder(), new StringBuilder());
-        var timeout = patience ?? DefaultTimeout;
+        var timeout = maxDuration ?? DefaultTimeout;
         using var expired = new CancellationTokenSource(timeout);
         try
         {
@@ -82,7 +82,7 @@ internal static class Command
                 PipeTarget.ToStringBuilder(errors, Encoding.UTF8),
                 kill: expired.Token
             );
-            return new Finished(result.ExitCode, output.ToString(), errors.ToString());
+            return new ProcessResult(result.ExitCode, output.ToString(), errors.ToString());
         }
         catch (OperationCanceledException)
         {
@@ -92,7 +92,7 @@ internal static class Command
     }
 
     /// <summary>Runs a command to completion for a caller that cannot await, such as a constructor.</summary>
-    public static Finished Run(ProcessStartInfo info) => Task.Run(() => RunAsync(info)).GetAwaiter().GetResult();
+    public static ProcessResult Run(ProcessStartInfo info) => Task.Run(() => RunAsync(info)).GetAwaiter().GetResult();
 
     /// <summary>Starts a command. The task completes when the process has exited and its output has been read.</summary>
     /// <exception cref="SetupException">The program is not installed.</exception>
@@ -129,9 +129,9 @@ internal static class Command
 
     private static string FindRoot()
     {
-        var folder = AppContext.BaseDirectory;
-        while (!File.Exists(Path.Combine(folder, "Firecloud.sln")))
-            folder = Path.GetDirectoryName(folder)!;
-        return folder;
+        var directory = AppContext.BaseDirectory;
+        while (!File.Exists(Path.Combine(directory, "Firecloud.sln")))
+            directory = Path.GetDirectoryName(directory)!;
+        return directory;
     }
 }

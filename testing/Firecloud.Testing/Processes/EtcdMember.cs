@@ -11,17 +11,17 @@ internal sealed record EtcdMember(int Number, string PeerUrl, string ClientUrl)
     public string Name => string.Create(CultureInfo.InvariantCulture, $"m{Number}");
 
     /// <summary>Returns the command-line arguments that start this etcd member.</summary>
-    /// <param name="group">All members of the etcd cluster.</param>
-    /// <param name="folder">The member's data directory.</param>
-    /// <param name="more">Additional command-line arguments.</param>
-    public string[] Arguments(IEnumerable<EtcdMember> group, string folder, params string[] more) =>
+    /// <param name="members">All members of the etcd cluster.</param>
+    /// <param name="directory">The member's data directory.</param>
+    /// <param name="extraArguments">Additional command-line arguments.</param>
+    public string[] Arguments(IEnumerable<EtcdMember> members, string directory, params string[] extraArguments) =>
         [
             "--name",
             Name,
             "--data-dir",
-            folder,
+            directory,
             "--initial-cluster",
-            string.Join(',', group.Select(m => $"{m.Name}={m.PeerUrl}")),
+            string.Join(',', members.Select(m => $"{m.Name}={m.PeerUrl}")),
             "--listen-peer-urls",
             PeerUrl,
             "--initial-advertise-peer-urls",
@@ -30,6 +30,6 @@ internal sealed record EtcdMember(int Number, string PeerUrl, string ClientUrl)
             ClientUrl,
             "--advertise-client-urls",
             ClientUrl,
-            .. more,
+            .. extraArguments,
         ];
 }

@@ -12,8 +12,8 @@ namespace Firecloud.Testing;
 /// </summary>
 internal sealed class ServerProcess : IAsyncDisposable
 {
-    private const int MostLines = 100_000;
-    private const int LastLines = 30;
+    private const int MaxLines = 100_000;
+    private const int TailLineCount = 30;
     // This is USER_HZ, which has the same value on all supported Linux systems.
     private const double TicksPerSecond = 100;
 
@@ -21,14 +21,14 @@ internal sealed class ServerProcess : IAsyncDisposable
     private static readonly ConcurrentDictionary<ServerProcess, bool> Running = [];
     private static readonly List<PosixSignalRegistration> Signals = [];
 
-    static ServerProcess() => AppDomain.CurrentDomain.ProcessExit += (_, _) => End();
+    static ServerProcess() => AppDomain.CurrentDomain.ProcessExit += (_, _) => CleanUpAll();
 
     private readonly Queue<string> _lines = [];
     private Process? _process;
 
     private ServerProcess(ProcessStartInfo info)
     {
-        var log = PipeTarget.ToDelegate(Keep, Encoding.UTF8);
+        var log = PipeTarget.ToDelegate(AppendLogLine, Encoding.UTF8);
         var execution = Command.Execute(info, PipeSource.Null, log, log, process => _process = process);
         Id = execution.ProcessId;
         Exited = execution.Task;
@@ -59,12 +59,12 @@ internal sealed class ServerProcess : IAsyncDisposable
     }
 
     /// <summary>Gets the last 30 lines of the server's output.</summary>
-    public string LastWords
+    public string LogTail
     {
         get
         {
             lock (_lines)
-                return string.Join('\n', _lines.TakeLast(LastLines));
+                return string.Join('\n', _lines.TakeLast(TailLineCount));
         }
     }
 
@@ -76,7 +76,7 @@ internal sealed class ServerProcess : IAsyncDisposable
             var stat = File.ReadAllText($"/proc/{Id}/stat");
             // Skip the process name, which may contain spaces and parentheses.
             var fields = stat[(stat.LastIndexOf(')') + 2)..].Split(' ');
-            return (Number(fields[11]) + Number(fields[12])) / TicksPerSecond;
+            return (ParseNumber(fields[11]) + ParseNumber(fields[12])) / TicksPerSecond;
         }
     }
 
@@ -86,7 +86,7 @@ internal sealed class ServerProcess : IAsyncDisposable
         get
         {
             var line = File.ReadLines($"/proc/{Id}/status").First(l => l.StartsWith("VmRSS:", StringComparison.Ordinal));
-            return 1024 * Number(line.Split(' ', StringSplitOptions.RemoveEmptyEntries)[1]);
+            return 1024 * ParseNumber(line.Split(' ', StringSplitOptions.RemoveEmptyEntries)[1]);
         }
     }
 
@@ -99,7 +99,7 @@ internal sealed class ServerProcess : IAsyncDisposable
     public static ServerProcess Start(ProcessStartInfo info) => new(info);
 
     /// <summary>Makes SIGINT, SIGTERM and SIGHUP exit the current process normally, so that the servers are killed too.</summary>
-    public static void EndAllAtSignals()
+    public static void KillAllOnSignals()
     {
         foreach (var signal in (PosixSignal[])[PosixSignal.SIGINT, PosixSignal.SIGTERM, PosixSignal.SIGHUP])
         {
@@ -124,19 +124,19 @@ internal sealed class ServerProcess : IAsyncDisposable
     public async Task KillAsync()
     {
         Kill();
-        await EndedAsync();
+        await WaitForExitAsync();
     }
 
     /// <summary>Waits until the server has exited.</summary>
     /// <exception cref="TimeoutException">The server did not exit within one minute.</exception>
-    public Task EndedAsync() => Exited.WaitAsync(ExitTimeout);
+    public Task WaitForExitAsync() => Exited.WaitAsync(ExitTimeout);
 
     /// <summary>Sends SIGTERM to the server and waits until it has exited.</summary>
     /// <returns>The exit code and the time that the server took to exit.</returns>
-    public Task<(int ExitCode, TimeSpan Took)> TerminateAsync() => EndAsync("TERM");
+    public Task<(int ExitCode, TimeSpan Elapsed)> TerminateAsync() => SignalAndWaitAsync("TERM");
 
     /// <summary>Sends a signal, named without the SIG prefix, and waits until the server has exited.</summary>
-    public async Task<(int ExitCode, TimeSpan Took)> EndAsync(string signal)
+    public async Task<(int ExitCode, TimeSpan Elapsed)> SignalAndWaitAsync(string signal)
     {
         var clock = Stopwatch.StartNew();
         await Command.RunAsync(Command.Program("kill", $"-{signal}", Id.ToString(CultureInfo.InvariantCulture)));
@@ -160,23 +160,23 @@ internal sealed class ServerProcess : IAsyncDisposable
         }
     }
 
-    private static void End()
+    private static void CleanUpAll()
     {
         CleaningUp?.Invoke();
         var servers = Running.Keys;
         foreach (var server in servers)
             server.Kill();
         Task.WaitAll([.. servers.Select(server => server.Exited)], TimeSpan.FromSeconds(10));
-        WorkFolder.RemoveAll();
+        WorkDirectory.RemoveAll();
     }
 
-    private static long Number(string text) => long.Parse(text, CultureInfo.InvariantCulture);
+    private static long ParseNumber(string text) => long.Parse(text, CultureInfo.InvariantCulture);
 
-    private void Keep(string line)
+    private void AppendLogLine(string line)
     {
         lock (_lines)
         {
-            if (_lines.Count == MostLines)
+            if (_lines.Count == MaxLines)
                 _lines.Dequeue();
             _lines.Enqueue(line);
         }

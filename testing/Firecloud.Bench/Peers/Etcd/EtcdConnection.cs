@@ -12,7 +12,7 @@ internal sealed class EtcdConnection(CallInvoker invoker, Dataset data) : IConne
     // The constructors that take a connection string add retries and load balancing, which would distort the measurement.
     private readonly EtcdClient _client = new(invoker);
 
-    public void Begin(Call call) => _ = RunAsync(call);
+    public void Send(Call call) => _ = RunAsync(call);
 
     public ValueTask DisposeAsync()
     {
@@ -45,7 +45,7 @@ internal sealed class EtcdConnection(CallInvoker invoker, Dataset data) : IConne
         {
             done = false; // The caller counts the failure, and the load continues.
         }
-        call.End(done);
+        call.Complete(done);
     }
 
     private PutRequest Put(ByteString key, Call call) =>

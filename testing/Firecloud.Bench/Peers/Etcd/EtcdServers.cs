@@ -7,10 +7,10 @@ using Grpc.Net.Client;
 namespace Firecloud.Bench.Peers.Etcd;
 
 /// <summary>Runs a three-member etcd cluster with default settings and accesses it over gRPC.</summary>
-internal sealed class EtcdServers : IPeer
+internal sealed class EtcdServers : IBenchmarkStore
 {
     private const int Members = 3;
-    private const int MostChannels = 12;
+    private const int MaxChannels = 12;
 
     private readonly List<ServerProcess> _servers = [];
     private readonly List<GrpcChannel> _channels = [];
@@ -20,7 +20,7 @@ internal sealed class EtcdServers : IPeer
 
     public IReadOnlyList<ServerProcess> Servers => _servers;
 
-    public static async Task<EtcdServers> StartAsync(string folder)
+    public static async Task<EtcdServers> StartAsync(string directory)
     {
         var etcd = new EtcdServers { _ports = FreePorts.Tcp(Members) };
         EtcdMember[] members = [.. FreePorts.Tcp(Members).Select((port, i) => new EtcdMember(i, Url(port), Url(etcd._ports[i])))];
@@ -31,7 +31,7 @@ internal sealed class EtcdServers : IPeer
                 // Raise the backend quota, because the growth benchmark would exceed the default of 2 GiB.
                 var arguments = member.Arguments(
                     members,
-                    Path.Combine(folder, member.Name),
+                    Path.Combine(directory, member.Name),
                     "--logger",
                     "zap",
                     "--log-level",
@@ -41,7 +41,7 @@ internal sealed class EtcdServers : IPeer
                 );
                 etcd._servers.Add(ServerProcess.Start(Command.Program("etcd", arguments)));
             }
-            await Patience.UntilAsync("etcd", etcd._servers, etcd.IsReadyAsync);
+            await Readiness.WaitAsync("etcd", etcd._servers, etcd.IsReadyAsync);
             return etcd;
         }
         catch
@@ -57,7 +57,7 @@ internal sealed class EtcdServers : IPeer
     /// </summary>
     public Task<IReadOnlyList<IConnection>> ConnectAsync(int connections, Dataset data)
     {
-        while (_channels.Count < Math.Min(connections, MostChannels))
+        while (_channels.Count < Math.Min(connections, MaxChannels))
             _channels.Add(Channel(_channels.Count));
         return Task.FromResult<IReadOnlyList<IConnection>>([
             .. Enumerable

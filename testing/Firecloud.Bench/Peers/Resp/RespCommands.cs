@@ -4,7 +4,7 @@ using Firecloud.Bench.Load;
 namespace Firecloud.Bench.Peers.Resp;
 
 /// <summary>The command that a server uses for compare-and-set.</summary>
-internal enum RespSwap
+internal enum RespCompareAndSetMode
 {
     /// <summary>SET with the IFEQ option, which Valkey and Firecloud support.</summary>
     IfEqual,
@@ -14,9 +14,9 @@ internal enum RespSwap
 }
 
 /// <summary>The differences between Redis protocol servers that affect the benchmark commands.</summary>
-/// <param name="Swap">The command to use for compare-and-set.</param>
+/// <param name="CompareAndSetMode">The command to use for compare-and-set.</param>
 /// <param name="Replicas">The number of replicas to WAIT for after each write, or 0 to send no WAIT command.</param>
-internal readonly record struct RespDialect(RespSwap Swap, int Replicas);
+internal readonly record struct RespDialect(RespCompareAndSetMode CompareAndSetMode, int Replicas);
 
 /// <summary>A buffer of encoded commands that have not been sent yet.</summary>
 internal sealed class RespCommands(RespDialect dialect, Dataset data)
@@ -36,76 +36,76 @@ internal sealed class RespCommands(RespDialect dialect, Dataset data)
         switch (call.Kind)
         {
             case Kind.Get:
-                Text("*2\r\n$3\r\nGET\r\n"u8);
-                Key(call.Key);
+                WriteRaw("*2\r\n$3\r\nGET\r\n"u8);
+                WriteKey(call.Key);
                 return;
             case Kind.Put:
-                Text("*3\r\n$3\r\nSET\r\n"u8);
-                Key(call.Key);
-                Argument(value);
+                WriteRaw("*3\r\n$3\r\nSET\r\n"u8);
+                WriteKey(call.Key);
+                WriteArgument(value);
                 break;
-            case Kind.CompareAndSet when dialect.Swap == RespSwap.IfEqual:
-                Text("*5\r\n$3\r\nSET\r\n"u8);
-                Key(call.Key);
-                Argument(value);
-                Argument("IFEQ"u8);
-                Argument(value);
+            case Kind.CompareAndSet when dialect.CompareAndSetMode == RespCompareAndSetMode.IfEqual:
+                WriteRaw("*5\r\n$3\r\nSET\r\n"u8);
+                WriteKey(call.Key);
+                WriteArgument(value);
+                WriteArgument("IFEQ"u8);
+                WriteArgument(value);
                 break;
             default:
-                Text("*6\r\n$4\r\nEVAL\r\n"u8);
-                Argument(
+                WriteRaw("*6\r\n$4\r\nEVAL\r\n"u8);
+                WriteArgument(
                     "if redis.call('GET', KEYS[1]) == ARGV[1] then return redis.call('SET', KEYS[1], ARGV[2]) end return false"u8
                 );
-                Argument("1"u8);
-                Key(call.Key);
-                Argument(value);
-                Argument(value);
+                WriteArgument("1"u8);
+                WriteKey(call.Key);
+                WriteArgument(value);
+                WriteArgument(value);
                 break;
         }
         if (dialect.Replicas == 0)
             return;
-        Text("*3\r\n$4\r\nWAIT\r\n"u8);
-        Number('$', 1);
-        Number(dialect.Replicas);
-        Argument("10000"u8);
+        WriteRaw("*3\r\n$4\r\nWAIT\r\n"u8);
+        WriteNumber('$', 1);
+        WriteNumber(dialect.Replicas);
+        WriteArgument("10000"u8);
     }
 
-    private void Key(int key)
+    private void WriteKey(int key)
     {
-        Number('$', Dataset.KeyLength);
-        data.WriteKey(key, Room(Dataset.KeyLength + 2));
+        WriteNumber('$', Dataset.KeyLength);
+        data.WriteKey(key, GetSpan(Dataset.KeyLength + 2));
         _count += Dataset.KeyLength;
-        Text("\r\n"u8);
+        WriteRaw("\r\n"u8);
     }
 
-    private void Argument(ReadOnlySpan<byte> argument)
+    private void WriteArgument(ReadOnlySpan<byte> argument)
     {
-        Number('$', argument.Length);
-        Text(argument);
-        Text("\r\n"u8);
+        WriteNumber('$', argument.Length);
+        WriteRaw(argument);
+        WriteRaw("\r\n"u8);
     }
 
-    private void Number(char type, int number)
+    private void WriteNumber(char type, int number)
     {
-        Room(16)[0] = (byte)type;
+        GetSpan(16)[0] = (byte)type;
         _count++;
-        Number(number);
+        WriteNumber(number);
     }
 
-    private void Number(int number)
+    private void WriteNumber(int number)
     {
-        Utf8Formatter.TryFormat(number, Room(16), out var written);
+        Utf8Formatter.TryFormat(number, GetSpan(16), out var written);
         _count += written;
-        Text("\r\n"u8);
+        WriteRaw("\r\n"u8);
     }
 
-    private void Text(ReadOnlySpan<byte> text)
+    private void WriteRaw(ReadOnlySpan<byte> text)
     {
-        text.CopyTo(Room(text.Length));
+        text.CopyTo(GetSpan(text.Length));
         _count += text.Length;
     }
 
-    private Span<byte> Room(int bytes)
+    private Span<byte> GetSpan(int bytes)
     {
         if (_bytes.Length - _count < bytes)
             Array.Resize(ref _bytes, Math.Max(2 * _bytes.Length, _count + bytes));
@@ -117,13 +117,13 @@ internal sealed class RespCommands(RespDialect dialect, Dataset data)
 /// <param name="Type">The RESP type prefix: '+', '-', ':' or '$'.</param>
 /// <param name="Number">The value of an integer reply, the length of a bulk string (-1 for null), or 0 for other types.</param>
 /// <param name="Length">The total size of the encoded reply, in bytes.</param>
-internal readonly record struct ReplyHead(char Type, long Number, int Length);
+internal readonly record struct ReplyHeader(char Type, long Number, int Length);
 
 /// <summary>Parses RESP2 replies other than arrays.</summary>
 internal static class RespReplies
 {
     /// <summary>Parses the reply at the start of the buffer. Returns false if the reply is incomplete.</summary>
-    public static bool TryRead(ReadOnlySpan<byte> bytes, out ReplyHead reply)
+    public static bool TryRead(ReadOnlySpan<byte> bytes, out ReplyHeader reply)
     {
         reply = default;
         var end = bytes.IndexOf((byte)'\n');
@@ -134,7 +134,7 @@ internal static class RespReplies
         if ((type is ':' or '$') && !Utf8Parser.TryParse(bytes[1..(end - 1)], out number, out _))
             type = '?'; // Mark the reply as malformed, so that the call fails.
         var length = end + 1 + (type == '$' && number >= 0 ? (int)number + 2 : 0);
-        reply = new ReplyHead(type, number, length);
+        reply = new ReplyHeader(type, number, length);
         return bytes.Length >= length;
     }
 }

@@ -15,21 +15,21 @@ internal sealed class RespConnection : IConnection
     private readonly Socket _socket = new(AddressFamily.InterNetwork, SocketType.Stream, ProtocolType.Tcp) { NoDelay = true };
     private readonly RespCommands _commands;
     private readonly RespDialect _dialect;
-    private readonly int _bytes;
+    private readonly int _valueBytes;
     private readonly Lock _lock = new();
-    private readonly Queue<Call> _underWay = [];
-    private readonly List<(Call Call, bool Done)> _ended = [];
-    private byte[] _in = new byte[16 << 10];
-    private int _inCount;
+    private readonly Queue<Call> _inFlight = [];
+    private readonly List<(Call Call, bool Done)> _completed = [];
+    private byte[] _receiveBuffer = new byte[16 << 10];
+    private int _receivedBytes;
     private int _sent;
-    private bool _wantsRoom;
+    private bool _waitsForWritable;
     private int _repliesLeft;
-    private bool _good = true;
+    private bool _callSucceeded = true;
     private bool _broken;
 
     public RespConnection(RespLoop loop, int port, RespDialect dialect, Dataset data)
     {
-        (_loop, _dialect, _bytes, _commands) = (loop, dialect, data.Bytes, new RespCommands(dialect, data));
+        (_loop, _dialect, _valueBytes, _commands) = (loop, dialect, data.Bytes, new RespCommands(dialect, data));
         _repliesLeft = 0;
         _socket.Connect(new IPEndPoint(IPAddress.Loopback, port));
         _socket.Blocking = false;
@@ -38,7 +38,7 @@ internal sealed class RespConnection : IConnection
 
     public int Handle => (int)_socket.Handle;
 
-    public void Begin(Call call)
+    public void Send(Call call)
     {
         bool broken;
         lock (_lock)
@@ -47,82 +47,82 @@ internal sealed class RespConnection : IConnection
             if (!broken)
             {
                 _commands.Write(call);
-                _underWay.Enqueue(call);
+                _inFlight.Enqueue(call);
                 if (!_loop.IsCurrent)
                     Flush();
             }
         }
         if (broken)
-            call.End(done: false);
+            call.Complete(succeeded: false);
     }
 
     /// <summary>Handles the epoll events of this connection. This method runs on the event loop thread.</summary>
-    public void Ready(uint events)
+    public void OnEvents(uint events)
     {
         const uint errors = 0x018;
         lock (_lock)
         {
             if ((events & ~4u) != 0 && (!Receive() || (events & errors) != 0))
-                Break();
+                FailConnection();
         }
-        foreach (var (call, done) in _ended)
-            call.End(done);
-        _ended.Clear();
+        foreach (var (call, done) in _completed)
+            call.Complete(done);
+        _completed.Clear();
         lock (_lock)
             Flush();
     }
 
     public ValueTask DisposeAsync()
     {
-        _loop.Forget(this);
+        _loop.Unregister(this);
         _socket.Dispose();
         return ValueTask.CompletedTask;
     }
 
     private bool Receive()
     {
-        var count = _socket.Receive(_in.AsSpan(_inCount), SocketFlags.None, out var error);
+        var count = _socket.Receive(_receiveBuffer.AsSpan(_receivedBytes), SocketFlags.None, out var error);
         if (error == SocketError.WouldBlock)
             return true;
         if (error != SocketError.Success || count == 0)
             return false;
-        _inCount += count;
-        var at = 0;
-        while (RespReplies.TryRead(_in.AsSpan(at, _inCount - at), out var reply))
+        _receivedBytes += count;
+        var offset = 0;
+        while (RespReplies.TryRead(_receiveBuffer.AsSpan(offset, _receivedBytes - offset), out var reply))
         {
-            at += reply.Length;
-            if (_underWay.Count == 0)
+            offset += reply.Length;
+            if (_inFlight.Count == 0)
                 return false;
             if (reply.Type == '-')
-                _underWay.Peek().Why = Encoding.UTF8.GetString(_in, at - reply.Length, reply.Length).Trim();
-            Take(reply);
+                _inFlight.Peek().FailureReason = Encoding.UTF8.GetString(_receiveBuffer, offset - reply.Length, reply.Length).Trim();
+            ProcessReply(reply);
         }
-        if (at > 0)
-            _in.AsSpan(at, _inCount - at).CopyTo(_in);
-        _inCount -= at;
-        if (_inCount == _in.Length)
-            Array.Resize(ref _in, 2 * _in.Length);
+        if (offset > 0)
+            _receiveBuffer.AsSpan(offset, _receivedBytes - offset).CopyTo(_receiveBuffer);
+        _receivedBytes -= offset;
+        if (_receivedBytes == _receiveBuffer.Length)
+            Array.Resize(ref _receiveBuffer, 2 * _receiveBuffer.Length);
         return true;
     }
 
     // Matches a reply to the oldest in-flight call. A write that is followed by WAIT has a second reply, which contains the
     // number of replicas.
-    private void Take(in ReplyHead reply)
+    private void ProcessReply(in ReplyHeader reply)
     {
-        var call = _underWay.Peek();
+        var call = _inFlight.Peek();
         if (_repliesLeft == 0)
         {
-            (_repliesLeft, _good) = (call.Kind == Kind.Get || _dialect.Replicas == 0 ? 1 : 2, true);
-            _good &= call.Kind == Kind.Get ? reply.Type == '$' && reply.Number == _bytes : reply.Type == '+';
+            (_repliesLeft, _callSucceeded) = (call.Kind == Kind.Get || _dialect.Replicas == 0 ? 1 : 2, true);
+            _callSucceeded &= call.Kind == Kind.Get ? reply.Type == '$' && reply.Number == _valueBytes : reply.Type == '+';
         }
         else
         {
-            _good &= reply.Type == ':' && reply.Number >= _dialect.Replicas;
+            _callSucceeded &= reply.Type == ':' && reply.Number >= _dialect.Replicas;
         }
         if (--_repliesLeft > 0)
             return;
-        _underWay.Dequeue();
-        _ended.Add((call, _good));
+        _inFlight.Dequeue();
+        _completed.Add((call, _callSucceeded));
     }
 
     private void Flush()
@@ -132,7 +132,7 @@ internal sealed class RespConnection : IConnection
             _sent += _socket.Send(_commands.Bytes[_sent..], SocketFlags.None, out var error);
             if (error == SocketError.WouldBlock)
             {
-                Want(true);
+                SetWriteInterest(true);
                 return;
             }
             if (error != SocketError.Success)
@@ -140,22 +140,22 @@ internal sealed class RespConnection : IConnection
         }
         _commands.Clear();
         _sent = 0;
-        Want(false);
+        SetWriteInterest(false);
     }
 
-    private void Want(bool room)
+    private void SetWriteInterest(bool enabled)
     {
-        if (room == _wantsRoom || _broken)
+        if (enabled == _waitsForWritable || _broken)
             return;
-        _wantsRoom = room;
-        _loop.WantRoom(this, room);
+        _waitsForWritable = enabled;
+        _loop.SetWriteInterest(this, enabled);
     }
 
-    private void Break()
+    private void FailConnection()
     {
         _broken = true;
-        _loop.Forget(this);
-        while (_underWay.TryDequeue(out var call))
-            _ended.Add((call, false));
+        _loop.Unregister(this);
+        while (_inFlight.TryDequeue(out var call))
+            _completed.Add((call, false));
     }
 }

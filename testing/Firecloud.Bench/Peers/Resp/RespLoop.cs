@@ -12,12 +12,12 @@ namespace Firecloud.Bench.Peers.Resp;
 /// </summary>
 internal sealed class RespLoop : IDisposable
 {
-    private const int Add = 1;
-    private const int Change = 3;
-    private const int WakeMs = 100;
-    private const int MostEvents = 512;
-    private const uint In = 0x001;
-    private const uint Out = 0x004;
+    private const int EpollCtlAdd = 1;
+    private const int EpollCtlMod = 3;
+    private const int PollTimeoutMs = 100;
+    private const int MaxEvents = 512;
+    private const uint EpollIn = 0x001;
+    private const uint EpollOut = 0x004;
 
     // struct epoll_event is packed only on x86-64.
     private static readonly int EventSize = RuntimeInformation.ProcessArchitecture == Architecture.X64 ? 12 : 16;
@@ -45,13 +45,13 @@ internal sealed class RespLoop : IDisposable
     public void Register(RespConnection connection)
     {
         _connections[connection.Handle] = connection;
-        Set(Add, connection, In);
+        Set(EpollCtlAdd, connection, EpollIn);
     }
 
-    public void Forget(RespConnection connection) => _connections.TryRemove(connection.Handle, out _);
+    public void Unregister(RespConnection connection) => _connections.TryRemove(connection.Handle, out _);
 
     /// <summary>Enables or disables the notification that a connection's socket is writable.</summary>
-    public void WantRoom(RespConnection connection, bool want) => Set(Change, connection, want ? In | Out : In);
+    public void SetWriteInterest(RespConnection connection, bool enabled) => Set(EpollCtlMod, connection, enabled ? EpollIn | EpollOut : EpollIn);
 
     public void Dispose()
     {
@@ -64,27 +64,27 @@ internal sealed class RespLoop : IDisposable
 
     private void Run()
     {
-        var events = new byte[MostEvents * EventSize];
+        var events = new byte[MaxEvents * EventSize];
         while (!_stopped)
         {
-            var count = Wait(_epoll, events, MostEvents, WakeMs);
+            var count = Wait(_epoll, events, MaxEvents, PollTimeoutMs);
             for (var i = 0; i < count; i++)
             {
-                var one = events.AsSpan(i * EventSize, EventSize);
-                var handle = BinaryPrimitives.ReadInt32LittleEndian(one[(EventSize - 8)..]);
+                var epollEvent = events.AsSpan(i * EventSize, EventSize);
+                var handle = BinaryPrimitives.ReadInt32LittleEndian(epollEvent[(EventSize - 8)..]);
                 if (_connections.TryGetValue(handle, out var connection))
-                    connection.Ready(BinaryPrimitives.ReadUInt32LittleEndian(one));
+                    connection.OnEvents(BinaryPrimitives.ReadUInt32LittleEndian(epollEvent));
             }
         }
     }
 
-    private void Set(int what, RespConnection connection, uint events)
+    private void Set(int operation, RespConnection connection, uint events)
     {
         Span<byte> bytes = stackalloc byte[16];
-        var one = bytes[..EventSize];
-        BinaryPrimitives.WriteUInt32LittleEndian(one, events);
-        BinaryPrimitives.WriteInt64LittleEndian(one[(EventSize - 8)..], connection.Handle);
-        if (Control(_epoll, what, connection.Handle, ref MemoryMarshal.GetReference(bytes)) < 0)
+        var epollEvent = bytes[..EventSize];
+        BinaryPrimitives.WriteUInt32LittleEndian(epollEvent, events);
+        BinaryPrimitives.WriteInt64LittleEndian(epollEvent[(EventSize - 8)..], connection.Handle);
+        if (Control(_epoll, operation, connection.Handle, ref MemoryMarshal.GetReference(bytes)) < 0)
             throw new Win32Exception();
     }
 
@@ -93,7 +93,7 @@ internal sealed class RespLoop : IDisposable
     private static extern int Create(int flags);
 
     [DllImport("libc", EntryPoint = "epoll_ctl", SetLastError = true)]
-    private static extern int Control(int epoll, int what, int handle, ref byte one);
+    private static extern int Control(int epoll, int operation, int handle, ref byte epollEvent);
 
     [DllImport("libc", EntryPoint = "epoll_wait", SetLastError = true)]
     private static extern int Wait(int epoll, [Out] byte[] events, int count, int timeoutMs);

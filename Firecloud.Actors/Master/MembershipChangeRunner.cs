@@ -1,0 +1,163 @@
+// This class hosts the Reconfigurator state machine. The class sends the Reconfigurator's reads and writes to the local gateway,
+// its scan requests to the replicas, and each chosen configuration to all members.
+using Akka.Actor;
+using Firecloud.Actors.Shared;
+using Firecloud.Protocol;
+using Firecloud.Protocol.Wire;
+using Firecloud.Transport;
+using Firecloud.Transport.Logs;
+using Firecloud.Transport.Timing;
+
+namespace Firecloud.Actors.Master;
+
+/// <summary>
+/// Carries out membership changes when this node is responsible for them. This class runs inside <see cref="MasterActor"/> and is
+/// not thread-safe.
+/// </summary>
+/// <param name="node">The initial node context.</param>
+/// <param name="self">The hosting actor, which receives operation results as <see cref="OperationCompleted"/> messages.</param>
+internal sealed class MembershipChangeRunner(NodeContext node, IActorRef self)
+{
+    private readonly Reconfigurator _reconfigurator = new(node.Self, node.Record);
+    private NodeContext _node = node;
+    private uint _healthyMembers;
+    private ConfigurationRecord? _lastBroadcast;
+
+    // Prefer the configuration that was just chosen, because the local replica may not have installed it yet.
+    private ConfigurationRecord LatestRecord => _reconfigurator.PendingUpdate ?? _node.Record;
+
+    private long NowMs => _node.Time.MonotonicMs();
+
+    /// <summary>Gets a value indicating whether a membership change is in progress on any node.</summary>
+    public bool IsInProgress => LatestRecord.IsChangeInProgress;
+
+    /// <summary>Gets a human-readable description of the membership change in progress, or null if there is none.</summary>
+    public string? Progress =>
+        !IsInProgress ? null
+        : _reconfigurator.ReReplication is { } reReplication ? $"re-replicating all keys to a quorum of the new configuration, {100 * reReplication.Progress:0} %"
+        : LatestRecord.Goal is { } goal ? $"changing the membership to {MemberChange.FormatMembers(goal)}"
+        : "re-replicating all keys to a quorum of the new configuration";
+
+    /// <summary>Updates the state after the local node has installed a new configuration.</summary>
+    public void OnConfigurationInstalled(ConfigurationInstalled installed)
+    {
+        _node = _node.WithConfiguration(installed.Record);
+        _reconfigurator.OnConfigurationInstalled(installed.Record);
+        OnTick(_healthyMembers);
+    }
+
+    /// <summary>Advances the timers of the reconfiguration and sends any resulting messages.</summary>
+    /// <param name="healthyMembers">A bit mask of the members that are responsive and can vote. Bit i represents member i.</param>
+    public void OnTick(uint healthyMembers)
+    {
+        _healthyMembers = healthyMembers;
+        _reconfigurator.OnTick(NowMs, healthyMembers);
+        SendPending();
+    }
+
+    /// <summary>Passes the result of a read or write to the reconfiguration state machine.</summary>
+    public void OnOperationCompleted(OperationCompleted completed)
+    {
+        completed.Pending.Complete(completed.Result);
+        SendPending();
+    }
+
+    /// <summary>Passes a page of keys from a member's replica to the re-replication.</summary>
+    public void OnPage(ScanResponse page)
+    {
+        _reconfigurator.OnPage(page);
+        SendPending();
+    }
+
+    private static AdminReply NoQuorum { get; } =
+        new(false, "The membership could not be read from a quorum. Run 'firecloud status' to see which members are reachable. Nothing was changed.")
+        {
+            IsRetryable = true,
+        };
+
+    /// <summary>Executes a membership command from an operator.</summary>
+    /// <param name="request">The membership command to execute.</param>
+    /// <param name="onReply">A callback that receives the reply to the command.</param>
+    public void Execute(MemberRequest request, Action<AdminReply> onReply)
+    {
+        if (ValidateAddress(request) is { } error)
+        {
+            onReply(new AdminReply(false, error));
+            return;
+        }
+        PlannedChange? planned = null;
+        _reconfigurator.ProposeChange(
+            latest =>
+            {
+                planned = Plan(latest, request);
+                return request.IsDryRun ? null : planned.Value.Record;
+            },
+            isDecided => onReply(planned?.ToReply(request.IsDryRun, isDecided) ?? NoQuorum)
+        );
+        SendPending();
+    }
+
+    // Planning throws ArgumentException if the request would produce an invalid configuration. Because planning has no side
+    // effects, it is safe to catch the exception and refuse the request instead of letting the exception stop the node.
+    private PlannedChange Plan(ConfigurationRecord record, MemberRequest request)
+    {
+        try
+        {
+            return MemberChange.Plan(record, request, _healthyMembers);
+        }
+        catch (ArgumentException e)
+        {
+            return new PlannedChange(null, $"The resulting configuration would be invalid. {e.Message} Nothing was changed.");
+        }
+    }
+
+    // Rejects an address that is not in canonical form. Member addresses are compared and printed as text, so two spellings of
+    // one address would be treated as two different members.
+    private static string? ValidateAddress(MemberRequest request) =>
+        request.Command is MembershipCommand.Add or MembershipCommand.Replace or MembershipCommand.Move && !HostPort.IsCanonical(request.Address)
+            ? $"'{Escaping.Line(request.Address)}' is not a valid address. Write host:port, with a host name or an IPv4 address "
+                + "and a port from 1 to 65535 without leading zeros. Nothing was changed."
+            : null;
+
+    private void SendPending()
+    {
+        // Loop because a request can complete synchronously and produce further requests.
+        while (_reconfigurator.Requests.Count > 0)
+        {
+            var requests = _reconfigurator.Requests.ToArray();
+            _reconfigurator.Requests.Clear();
+            foreach (var operation in requests)
+                _node.Peers[_node.Self].Coordinator.Tell(new ReconfigurationRequest(operation, self) { MinFloor = operation.MinFloor }, ActorRefs.NoSender);
+        }
+        if (_reconfigurator.ReReplication is { } reReplication)
+        {
+            foreach (var (member, request) in reReplication.ScanRequests)
+                _node.Peers[member].Scans.Tell(_node.Encode(request), self);
+            reReplication.ScanRequests.Clear();
+        }
+        if (_reconfigurator.PendingUpdate is { } chosen)
+            Broadcast(chosen);
+    }
+
+    // Sends a newly chosen configuration to the local replica, which installs it, and to all other members. A member that misses
+    // the message detects the new configuration through heartbeats.
+    private void Broadcast(ConfigurationRecord chosen)
+    {
+        if (!chosen.IsNewerThan(_lastBroadcast))
+            return;
+        _lastBroadcast = chosen;
+        _node.Peers[_node.Self].Replica.Tell(new ConfigurationUpdate(chosen), ActorRefs.NoSender);
+        var frame = _node.Encode(new ConfigurationUpdate(chosen));
+        foreach (var peer in _node.Others)
+            peer.Membership.Tell(frame, ActorRefs.NoSender);
+    }
+
+    /// <summary>Carries the result of a reconfiguration read or write back to the hosting actor.</summary>
+    internal sealed record OperationCompleted(PendingRequest Pending, OperationResult Result);
+
+    private sealed class ReconfigurationRequest(PendingRequest pending, IActorRef self)
+        : PendingRequest(pending.Key, pending.Operation, pending.TimeoutMs)
+    {
+        public override void Complete(in OperationResult result) => self.Tell(new OperationCompleted(pending, result), ActorRefs.NoSender);
+    }
+}

@@ -1,0 +1,44 @@
+using Akka.Actor;
+using Firecloud.Actors.Shared;
+using Firecloud.Protocol.Wire;
+using Firecloud.Transport;
+
+namespace Firecloud.Actors.Node;
+
+/// <summary>
+/// Receives all messages from remote clients and forwards each permitted message kind to the actor that handles it.
+/// </summary>
+/// <remarks>
+/// The transport's client-paths setting prevents a peer that authenticated with the client secret from reaching any other actor.
+/// Replication messages and admin commands therefore require the members' secret.
+/// </remarks>
+internal sealed class ClientRouterActor(
+    IActorRef coordinator,
+    IActorRef master,
+    IActorRef keys,
+    IActorRef watch,
+    NodeCounters counters
+) : UntypedActor
+{
+    protected override void OnReceive(object message)
+    {
+        switch (message is Frame frame ? Codec.PeekKind(frame.Bytes.Span) : 0)
+        {
+            case MessageKind.Requests:
+                coordinator.Forward(message);
+                break;
+            case MessageKind.StatusRequest or MessageKind.ConfigurationRequest:
+                master.Forward(message);
+                break;
+            case MessageKind.KeysRequest:
+                keys.Forward(message);
+                break;
+            case MessageKind.WatchRequest:
+                watch.Forward(message);
+                break;
+            default:
+                counters.CountBadFrame();
+                break;
+        }
+    }
+}

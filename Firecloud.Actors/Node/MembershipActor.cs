@@ -1,0 +1,392 @@
+// This actor hosts the ClusterBootstrap and ReachabilityView state machines. The actor also joins Akka.Cluster, whose membership
+// is advisory only (see docs/architecture.md).
+using Akka.Actor;
+using Akka.Cluster;
+using Akka.Event;
+using Firecloud.Actors.Settings;
+using Firecloud.Actors.Shared;
+using Firecloud.Protocol;
+using Firecloud.Protocol.Wire;
+using Firecloud.Transport;
+using Firecloud.Transport.Timing;
+
+namespace Firecloud.Actors.Node;
+
+/// <summary>
+/// Exchanges heartbeats with the other members, tracks which members are reachable and can vote, and publishes that view to the
+/// node's other actors.
+/// </summary>
+internal sealed class MembershipActor : UntypedActor, IWithTimers
+{
+    /// <summary>
+    /// The heartbeat interval, in milliseconds, that applies while all members are reachable and voting and no member has written
+    /// new data.
+    /// </summary>
+    private const int IdleHeartbeatIntervalMs = 1000;
+
+    private NodeContext _node;
+    // This ID is used only if this node bootstraps the cluster.
+    private readonly ulong _newClusterId = (ulong)Random.Shared.NextInt64(1, long.MaxValue);
+    private ClusterBootstrap _bootstrap;
+    private readonly ILoggingAdapter _log = Context.GetLogger();
+    private readonly Dictionary<Address, int> _memberByAddress = [];
+    private readonly WarmingUpMembers _warmingUpMembers = new();
+    private ReachabilityView _reachability;
+    private long _lastHeartbeatMs;
+    private uint _immediateHeartbeatsSent;
+    // These are the store watermarks that were sent with the previous heartbeat.
+    private IReadOnlyList<StoreWatermark> _lastSentWatermarks = [];
+    private Protocol.Heartbeat?[] _lastHeartbeats; // Holds the most recent heartbeat from each member, by member index.
+    private MembershipViewChanged? _lastView;
+    // False if the view must be published again because the local actors have discarded their copy.
+    private bool _isViewPublished = true;
+    private bool _hasJoinedAkkaCluster;
+
+    public MembershipActor(NodeContext node, StoreOpened store)
+    {
+        _node = node;
+        (_reachability, _lastHeartbeats) = CreateReachabilityState();
+        _bootstrap = CreateBootstrap(store);
+    }
+
+    public ITimerScheduler Timers { get; set; } = null!;
+
+    private long NowMs => _node.Time.MonotonicMs();
+
+    protected override void PreStart()
+    {
+        Context.System.EventStream.Subscribe(Self, typeof(PeerReachable));
+        Context.System.EventStream.Subscribe(Self, typeof(PeerUnreachable));
+        Context.System.EventStream.Subscribe(Self, typeof(PeerSuspected));
+        IndexMembers();
+        Timers.StartPeriodicTimer(Tick.Instance, Tick.Instance, TimeSpan.Zero, TimeSpan.FromMilliseconds(_node.Settings.HeartbeatIntervalMs));
+    }
+
+    protected override void OnReceive(object message)
+    {
+        switch (message)
+        {
+            case Tick:
+                SendHeartbeatsIfDue();
+                ResetUnresponsiveSessions();
+                break;
+            case Frame frame:
+                OnFrame(frame);
+                break;
+            case ConfigurationInstalled installed:
+                OnConfigurationInstalled(installed);
+                break;
+            case RecoveryProgress progress:
+                _bootstrap.OnRecoveryProgress(progress.Progress);
+                break;
+            case StoreOpened opened:
+                _bootstrap = CreateBootstrap(opened);
+                break;
+            case ClusterIdentitySynced:
+                _bootstrap.OnIdentitySynced();
+                break;
+            case StoreFailed failed:
+                _bootstrap.OnStoreFailed(failed.Reason);
+                break;
+            case DiskSpaceChanged disk:
+                _bootstrap.SetDiskFull(disk.IsFull);
+                break; // The other members learn of the change from the next heartbeat response.
+            case AdminRequest { Command: AdminCommand.Bootstrap }:
+                Sender.Tell(Bootstrap(), Self);
+                break;
+            case PeerReachable peer:
+                OnReachabilityChanged(peer.Peer, true);
+                break;
+            case PeerUnreachable peer:
+                OnReachabilityChanged(peer.Peer, false);
+                break;
+            case PeerSuspected peer:
+                OnSuspicion(peer);
+                break;
+            default:
+                Unhandled(message);
+                break;
+        }
+        Publish();
+    }
+
+    private (ReachabilityView View, Protocol.Heartbeat?[] Heartbeats) CreateReachabilityState() =>
+        (
+            new ReachabilityView(_node.Configuration.Members.Count, _node.Self, _node.Settings.UnresponsiveTimeoutMs),
+            new Protocol.Heartbeat?[_node.Configuration.Members.Count]
+        );
+
+    private void IndexMembers()
+    {
+        _memberByAddress.Clear();
+        for (var i = 0; i < _node.Peers.Count; i++)
+        {
+            if (_node.Peers[i] == Peer.Vacant)
+                continue;
+            var address = _node.Peers[i].Membership.Path.Address;
+            _memberByAddress[address] = i;
+            // The transport reports each session only once. A new reachability view must therefore be initialized with the
+            // existing sessions, or a session with an unresponsive member would never be reset.
+            if (PeerDirectory.For(Context.System).IsReachable(address))
+                _reachability.SetLinkState(i, true);
+        }
+    }
+
+    // A new epoch resets the reachability view, because a member that responded in the previous epoch may not have installed the
+    // new configuration yet.
+    private void OnConfigurationInstalled(ConfigurationInstalled installed)
+    {
+        var (previous, bootstrap) = (_node.Configuration, _bootstrap);
+        var isNewEpoch = installed.Record.Configuration.Epoch != previous.Epoch;
+        _node = _node.WithConfiguration(installed.Record);
+        _isViewPublished = false;
+        if (!isNewEpoch)
+            return;
+        _lastView = null;
+        _log.Info("F201 The cluster configuration has changed: {Configuration}", _node.Configuration);
+        (_reachability, _lastHeartbeats) = CreateReachabilityState();
+        _immediateHeartbeatsSent = 0;
+        IndexMembers();
+        _bootstrap = CreateBootstrap(installed.Store);
+        var unchangedMembers = 0u;
+        for (var i = 0; i < Math.Min(previous.Members.Count, _node.Configuration.Members.Count); i++)
+            unchangedMembers |= _node.Configuration.Members[i].HasSameStore(previous.Members[i]) ? 1u << i : 0;
+        _bootstrap.InheritFrom(bootstrap, unchangedMembers);
+        _lastHeartbeatMs = 0;
+        SendHeartbeatsIfDue();
+    }
+
+    private ClusterBootstrap CreateBootstrap(StoreOpened store)
+    {
+        var bootstrap = new ClusterBootstrap(
+            _node.Self,
+            store.Identity,
+            store.EmptyReason,
+            NodeSettings.Fingerprint(_node.Configuration),
+            _node.Configuration.Votes,
+            _newClusterId,
+            store.SyncedBatch,
+            store.CrashVector
+        )
+        {
+            HasMembershipChanged = _node.Configuration.Epoch > Configuration.FirstEpoch,
+        };
+        _node.Counters.StoreWatermarks = bootstrap.Watermarks;
+        return bootstrap;
+    }
+
+    // Heartbeats carry the store watermarks, which stale-store detection depends on. A watermark that has advanced is therefore
+    // sent on the next tick, even if the cluster is otherwise idle.
+    private void SendHeartbeatsIfDue()
+    {
+        var watermarks = _bootstrap.CreateHeartbeat().StoreWatermarks;
+        var areAllMembersVoting = (_reachability.Reachable & _bootstrap.VotingMembers) == _node.Configuration.Votes.AllMembers;
+        if (areAllMembersVoting && NowMs - _lastHeartbeatMs < IdleHeartbeatIntervalMs && watermarks.SequenceEqual(_lastSentWatermarks))
+            return;
+        (_lastSentWatermarks, _lastHeartbeatMs) = (watermarks, NowMs);
+        for (var member = 0; member < _node.Peers.Count; member++)
+        {
+            if (member != _node.Self && _node.Peers[member] != Peer.Vacant)
+                SendHeartbeat(member);
+        }
+    }
+
+    private void SendHeartbeat(int member)
+    {
+        _node.Peers[member].Membership.Tell(_node.EncodeWithoutClusterId(_bootstrap.CreateHeartbeat()), Self);
+        _reachability.OnRequestSent(member, NowMs);
+    }
+
+    // Sends an immediate heartbeat to an unreachable member whose heartbeat has arrived, because the member may have only just
+    // installed the current epoch. This happens once per member and epoch, so that two members cannot trigger each other
+    // indefinitely.
+    private void SendImmediateHeartbeatOnce(int member)
+    {
+        if (((_reachability.Reachable | _immediateHeartbeatsSent) >> member & 1) != 0)
+            return;
+        _immediateHeartbeatsSent |= 1u << member;
+        SendHeartbeat(member);
+    }
+
+    private void RespondToHeartbeat(Protocol.Heartbeat heartbeat)
+    {
+        _lastHeartbeats[heartbeat.From] = heartbeat;
+        _node.Peers[heartbeat.From].Membership.Tell(_node.EncodeWithoutClusterId(_bootstrap.OnHeartbeat(heartbeat)), ActorRefs.NoSender);
+    }
+
+    // Handles a frame from a different epoch. A sender with an older epoch receives the local configuration, and a sender with a
+    // newer epoch is asked for its configuration.
+    private void OnEpochMismatch(Frame frame)
+    {
+        if (Sender.IsNobody())
+            return;
+        object response =
+            Codec.PeekEpoch(frame.Bytes.Span) < _node.Configuration.Epoch
+                ? new ConfigurationUpdate(_node.Record)
+                : new ConfigurationUpdateRequest(_node.Configuration.Epoch, _node.Record.Revision);
+        // The frame carries the cluster ID, so that nodes of another cluster ignore it.
+        Sender.Tell(_node.Encode(response), Self);
+    }
+
+    private void OnFrame(Frame frame)
+    {
+        if (_node.IsFromOtherEpoch(frame))
+        {
+            OnEpochMismatch(frame);
+            return;
+        }
+        if (!_node.TryDecode(frame, out var message))
+        {
+            _node.Counters.CountBadFrame();
+            return;
+        }
+        switch (message)
+        {
+            case ConfigurationUpdate update:
+                var isMember = update.Record.Configuration.IsInSlot(_node.Settings.Address, _node.Self);
+                _bootstrap.ForeignClusterMembers = isMember ? null : MemberChange.FormatMembers(update.Record.Configuration);
+                Context.Parent.Tell(message, Self);
+                break;
+            case ConfigurationUpdateRequest request when _node.Record.IsNewerThan(request.Epoch, request.Revision):
+                Sender.Tell(_node.Encode(new ConfigurationUpdate(_node.Record)), Self);
+                break;
+            case ConfigurationUpdateRequest:
+                break;
+            case Protocol.Heartbeat heartbeat when heartbeat.From != _node.Self:
+                RespondToHeartbeat(heartbeat);
+                SendImmediateHeartbeatOnce(heartbeat.From);
+                break;
+            case HeartbeatResponse response when response.From != _node.Self:
+                _reachability.OnResponseReceived(response.From);
+                _bootstrap.OnHeartbeatResponse(response);
+                if (_bootstrap.StaleStoreReason is not { } reason)
+                    break;
+                _node.Peers[_node.Self].Replica.Tell(new StaleStoreDetected(_bootstrap.StoreId, reason), Self);
+                break;
+            default:
+                _node.Counters.CountBadFrame();
+                break;
+        }
+    }
+
+    private void ResetUnresponsiveSessions()
+    {
+        var unresponsive = _reachability.TakeUnresponsive(NowMs);
+        for (var member = 0; member < _node.Peers.Count; member++)
+        {
+            if ((unresponsive >> member & 1) == 0)
+                continue;
+            _log.Warning("F202 {Member} does not respond to heartbeats although its datagrams arrive. Resetting the session.", _node.GetMemberAddress(member));
+            _ = UdpTransport.Manage(Context.System, new RenewSession(_node.Peers[member].Membership.Path.Address));
+        }
+    }
+
+    private AdminReply Bootstrap()
+    {
+        var reason = _bootstrap.TryBootstrap();
+        return reason is null
+            ? new AdminReply(true, "The cluster was bootstrapped with the reachable members. The other members will join when they start.")
+            : new AdminReply(false, reason);
+    }
+
+    private void OnReachabilityChanged(Address address, bool reachable)
+    {
+        if (!_memberByAddress.TryGetValue(address, out var member) || member == _node.Self)
+            return;
+        _reachability.SetLinkState(member, reachable);
+        // Send another heartbeat on the next tick, because the first one may arrive before the receiving actor has started.
+        _lastHeartbeatMs = 0;
+        if (reachable)
+            SendHeartbeat(member);
+    }
+
+    private void OnSuspicion(PeerSuspected peer)
+    {
+        if (!_memberByAddress.TryGetValue(peer.Peer, out var member) || member == _node.Self)
+            return;
+        _reachability.SetSuspected(member, peer.Suspected);
+    }
+
+    private void Publish()
+    {
+        var reason = _bootstrap.GetNotVotingReason(_node.GetMemberAddress);
+        var usable = _reachability.Reachable & _bootstrap.VotingMembers;
+        var view = new MembershipViewChanged(
+            _reachability.Reachable,
+            _reachability.Suspected,
+            _bootstrap.VotingMembers,
+            _bootstrap.State,
+            _bootstrap.ClusterId,
+            _bootstrap.DiskFullMembers,
+            _bootstrap.StoreId,
+            _bootstrap.InitialStoreIds,
+            reason,
+            _node.Configuration.Epoch
+        )
+        {
+            WarmingUp = _warmingUpMembers.Update(usable, _reachability.Suspected, _node.Configuration.Votes, NowMs),
+        };
+        if (view == _lastView && _isViewPublished)
+            return;
+        _isViewPublished = true;
+        if (view.State == NodeState.Voting && _lastView?.State is not NodeState.Voting)
+        {
+            // Respond to the most recent heartbeats again, so that the other members learn immediately that this node can vote.
+            foreach (var heartbeat in _lastHeartbeats)
+                if (heartbeat is not null)
+                    RespondToHeartbeat(heartbeat);
+        }
+        LogViewChanges(view);
+        _node.ClusterId = view.ClusterId;
+        _lastView = view;
+        var localPeer = _node.Peers[_node.Self];
+        localPeer.Replica.Tell(view, Self);
+        localPeer.Coordinator.Tell(view, Self);
+        Context.Parent.Tell(view, Self);
+        if (_bootstrap.State != NodeState.Waiting && _node.Settings.JoinsCluster)
+            JoinAkkaCluster(view);
+    }
+
+    private void LogViewChanges(MembershipViewChanged view)
+    {
+        if (view.State != _lastView?.State)
+        {
+            if (view.State == NodeState.Voting)
+                _log.Info("F203 This node is a voting member of cluster {ClusterId:x}.", view.ClusterId);
+            else if (view.State == NodeState.Joining)
+                _log.Info("F204 This node is an initial member of cluster {ClusterId:x}.", view.ClusterId);
+            else
+                _log.Warning("F205 {Reason}", view.NotVotingReason);
+        }
+        var changed = (_lastView?.Reachable ?? 1u << _node.Self) ^ view.Reachable;
+        for (var i = 0; i < _node.Peers.Count; i++)
+        {
+            if ((changed >> i & 1) == 0)
+                continue;
+            var votes = _node.Configuration.Votes;
+            var reachableVotes = votes.CountVotes(view.Usable);
+            var reachability = (view.Reachable >> i & 1) != 0 ? "reachable" : "unreachable";
+            _log.Info("F206 {Member} is {Reachability}. Reachable votes: {ReachableVotes}, required: {RequiredVotes}.", _node.GetMemberAddress(i), reachability, reachableVotes, votes.Quorum);
+        }
+    }
+
+    // Only the bootstrap node (member 0) may create a new Akka cluster, either during bootstrap or after all nodes have
+    // restarted. After a restart, the bootstrap node waits for a quorum and contacts the other members first, because an isolated
+    // first seed node would create a second cluster. All other nodes keep trying to join an existing cluster.
+    private void JoinAkkaCluster(MembershipViewChanged view)
+    {
+        if (_hasJoinedAkkaCluster)
+            return;
+        var others = _node.Others.Select(p => p.Membership.Path.Address);
+        var cluster = Cluster.Get(Context.System);
+        if (_node.Self != 0 || view.State == NodeState.Recovering)
+            cluster.JoinSeedNodes(others);
+        else if (view.State == NodeState.Joining)
+            cluster.Join(cluster.SelfAddress);
+        else if (!_node.Configuration.Votes.IsQuorum(view.Usable))
+            return;
+        else
+            cluster.JoinSeedNodes([cluster.SelfAddress, .. others]);
+        _hasJoinedAkkaCluster = true;
+    }
+}

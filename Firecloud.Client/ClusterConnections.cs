@@ -1,0 +1,91 @@
+using Akka.Actor;
+using Firecloud.Protocol;
+using Firecloud.Transport;
+
+namespace Firecloud.Client;
+
+/// <summary>A connection to a node that runs in the same actor system as the client.</summary>
+internal sealed class LocalConnection(ActorSystem system, ILocalGateway node) : IClusterConnection
+{
+    public Task<ActorSystem> SystemTask { get; } = Task.FromResult(system);
+
+    public void Submit(PendingRequest request)
+    {
+        if (ValidateOrRefuse(request))
+            node.Submit(request);
+    }
+
+    public void Submit(IReadOnlyList<PendingRequest> requests) => node.Submit(requests.Where(ValidateOrRefuse).ToArray());
+
+    public void Cancel(PendingRequest request) => node.Cancel(request);
+
+    public Membership Membership => Membership.From([node.Address, .. node.Configuration.Members], node.Limits);
+
+    public void RaiseFloors(EntryVersion floor) => node.RaiseFloors(floor);
+
+    public Task WaitUntilConnectedAsync(TimeSpan timeout, CancellationToken cancellationToken) => Task.CompletedTask;
+
+    public ValueTask DisposeAsync() => ValueTask.CompletedTask;
+
+    private bool ValidateOrRefuse(PendingRequest request)
+    {
+        var error = node.Limits.Validate(request.Key, request.Operation.Value?.Length ?? 0);
+        if (error is not null)
+            request.Complete(OperationResult.Refused(RefusalReason.BadRequest, error));
+        return error is null;
+    }
+}
+
+/// <summary>A connection to remote nodes, which sends all requests through a <see cref="ClientActor"/>.</summary>
+internal sealed class RemoteConnection : IClusterConnection
+{
+    private readonly IActorRef _actor;
+    private readonly TaskCompletionSource _connected = new(TaskCreationOptions.RunContinuationsAsynchronously);
+    private readonly IReadOnlyList<Member> _nodes;
+    private volatile Membership _membership;
+
+    public RemoteConnection(ActorSystem system, IReadOnlyList<Member> nodes, FirecloudClientOptions options)
+    {
+        (_nodes, SystemTask) = (nodes, Task.FromResult(system));
+        var limits = FirecloudClientOptions.GatewayLimits with { QuorumGraceMs = (int)options.QuorumGrace.TotalMilliseconds };
+        _membership = Membership.From(nodes);
+        Action<Membership> publish = membership => _membership = membership;
+        _actor = system.ActorOf(
+            Props
+                .Create(() => new ClientActor(nodes, options.NodeSystemName, limits, _connected, publish))
+                .WithDispatcher(FrameFastPath.InlineDispatcherId)
+        );
+    }
+
+    public Task<ActorSystem> SystemTask { get; }
+
+    public void Submit(PendingRequest request) => _actor.Tell(request, ActorRefs.NoSender);
+
+    public void Submit(IReadOnlyList<PendingRequest> requests) => _actor.Tell(requests, ActorRefs.NoSender);
+
+    public void Cancel(PendingRequest request) => _actor.Tell(new CancelRequest(request), ActorRefs.NoSender);
+
+    public Membership Membership => _membership;
+
+    public void RaiseFloors(EntryVersion floor) => _actor.Tell(new RaiseFloors(floor), ActorRefs.NoSender);
+
+    public async Task WaitUntilConnectedAsync(TimeSpan timeout, CancellationToken cancellationToken)
+    {
+        try
+        {
+            await _connected.Task.WaitAsync(timeout, cancellationToken).ConfigureAwait(false);
+        }
+        catch (TimeoutException)
+        {
+            throw CreateConnectTimeoutError(_nodes, timeout);
+        }
+    }
+
+    public static FirecloudException CreateConnectTimeoutError(IReadOnlyList<Member> nodes, TimeSpan timeout) =>
+        new(
+            $"None of the nodes {string.Join(", ", nodes)} responded within {timeout.TotalMilliseconds:0} ms. "
+                + "Check that the nodes are running, that the addresses match the nodes' settings exactly, that UDP traffic is not blocked, and that the client uses the correct secret."
+        );
+
+    public async ValueTask DisposeAsync() => await _actor.GracefulStop(TimeSpan.FromSeconds(2)).ConfigureAwait(false);
+}

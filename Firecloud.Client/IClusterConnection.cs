@@ -1,0 +1,32 @@
+using Akka.Actor;
+using Firecloud.Protocol;
+
+namespace Firecloud.Client;
+
+/// <summary>
+/// A connection through which a client submits operations, either to a node in the same actor system or to remote nodes.
+/// </summary>
+internal interface IClusterConnection : IAsyncDisposable
+{
+    /// <summary>
+    /// Gets a task that completes with the actor system that communicates with the nodes, as soon as that system has been
+    /// created.
+    /// </summary>
+    Task<ActorSystem> SystemTask { get; }
+
+    void Submit(PendingRequest request);
+
+    /// <summary>Submits several requests in one message. The caller must not modify the list afterwards.</summary>
+    void Submit(IReadOnlyList<PendingRequest> requests);
+
+    void Cancel(PendingRequest request);
+
+    /// <summary>Gets the nodes that the client currently knows.</summary>
+    Membership Membership { get; }
+
+    /// <summary>Ensures that all writes submitted after this call get versions higher than the given version.</summary>
+    void RaiseFloors(EntryVersion floor);
+
+    /// <summary>Waits until operations can be sent, and throws if no node responds within the timeout.</summary>
+    Task WaitUntilConnectedAsync(TimeSpan timeout, CancellationToken cancellationToken);
+}

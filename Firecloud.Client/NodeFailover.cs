@@ -1,0 +1,85 @@
+using Firecloud.Protocol;
+using Firecloud.Protocol.Wire;
+
+namespace Firecloud.Client;
+
+/// <summary>
+/// Sends requests that any node can serve, such as key listings and watch polls. Requests go to the same node until that node
+/// fails, and then fail over to another node.
+/// </summary>
+/// <param name="client">The client that sends the requests.</param>
+/// <param name="attemptTimeout">The time to wait for one node before trying the next node.</param>
+internal sealed class NodeFailover(FirecloudClient client, TimeSpan attemptTimeout)
+{
+    private static readonly TimeSpan RetryDelay = TimeSpan.FromMilliseconds(200);
+
+    // The nodes that have failed during the current pass over the members.
+    private readonly HashSet<string> _failedNodes = [];
+    private string? _node;
+
+    /// <summary>The reason why the last attempt failed, or an empty string after a success.</summary>
+    public string LastError { get; private set; } = "";
+
+    /// <summary>Sends a request, and retries at other nodes until a node returns a response of the expected type.</summary>
+    /// <param name="request">The request to send.</param>
+    /// <param name="timeout">The total time after which no further attempt is started.</param>
+    /// <param name="stop">A token that cancels the request.</param>
+    /// <exception cref="FirecloudException">No node served the request in time, or the client was closed.</exception>
+    public async Task<T> RequestAsync<T>(object request, TimeSpan timeout, CancellationToken stop)
+    {
+        var clock = System.Diagnostics.Stopwatch.StartNew();
+        while (client.IsOpen)
+        {
+            try
+            {
+                _node ??= await SelectNodeAsync(request, stop).ConfigureAwait(false);
+                var responseTask = request is WatchRequest watch
+                    ? client.Watches.RequestAsync(_node, watch, attemptTimeout, stop)
+                    : client.Nodes.RequestAsync(_node, ActorNames.Clients, request, attemptTimeout, stop);
+                var response = await responseTask.ConfigureAwait(false);
+                if (response is T expected)
+                {
+                    (LastError, client.Nodes.PreferredNode) = ("", _node);
+                    _failedNodes.Clear();
+                    return expected;
+                }
+                LastError = $"{_node}: {(response as AdminReply)?.Message ?? "Unexpected response; check the node's version."}";
+            }
+            catch (Exception e) when (e is FirecloudException || !(client.IsOpen || stop.IsCancellationRequested))
+            {
+                LastError = e.Message;
+            }
+            if (clock.Elapsed > timeout)
+                throw new FirecloudException($"No node could serve the request. {LastError}");
+            await SkipNodeAsync(stop).ConfigureAwait(false);
+        }
+        throw new FirecloudException("The client was closed.");
+    }
+
+    // Selects the node for the next attempt. The member list is read again each time, so that a long-running watch follows
+    // membership changes.
+    private async Task<string> SelectNodeAsync(object request, CancellationToken stop)
+    {
+        var (nodes, limits) = await client.Nodes.GetMembershipAsync(attemptTimeout, stop).ConfigureAwait(false);
+        if (request is WatchRequest { Prefix.Length: var length } && limits is { MaxKeyBytes: var max } && length > max)
+            throw new ArgumentException($"The key or prefix has {length} bytes; keys have at most {max}.");
+        var preferred = client.Nodes.PreferredNode;
+        return nodes.OrderBy(_failedNodes.Contains).ThenBy(n => n != preferred).First();
+    }
+
+    private async Task SkipNodeAsync(CancellationToken stop)
+    {
+        var failed = _node;
+        _node = null;
+        if (failed is not null)
+        {
+            _failedNodes.Add(failed);
+            if (client.Nodes.PreferredNode == failed)
+                client.Nodes.PreferredNode = null;
+            if (!_failedNodes.IsSupersetOf(client.Nodes.Contacts))
+                return;
+        }
+        _failedNodes.Clear();
+        await Task.Delay(RetryDelay, stop).ConfigureAwait(false);
+    }
+}

@@ -1,0 +1,48 @@
+using System.Net;
+using System.Net.Sockets;
+using Microsoft.Extensions.Logging;
+
+namespace Firecloud.Host.Commands;
+
+/// <summary>
+/// Waits for host name resolution at startup, because a machine that is booting may start its services before its own name
+/// resolves.
+/// </summary>
+internal static class HostNameResolution
+{
+    private static readonly TimeSpan ResolveTimeout = TimeSpan.FromSeconds(20);
+    private static readonly TimeSpan RetryInterval = TimeSpan.FromSeconds(1);
+
+    /// <summary>
+    /// Waits up to 20 s for a host name to resolve to an IPv4 address. This method does not throw on timeout, because the
+    /// transport reports the error when it binds.
+    /// </summary>
+    /// <param name="host">The host name or IP address to resolve.</param>
+    /// <param name="log">The logger that receives a warning if the first attempt fails.</param>
+    /// <param name="cancellationToken">A token that cancels the wait.</param>
+    public static async Task WaitUntilResolvableAsync(string host, ILogger log, CancellationToken cancellationToken)
+    {
+        for (var waited = TimeSpan.Zero; waited < ResolveTimeout && !cancellationToken.IsCancellationRequested; waited += RetryInterval)
+        {
+            try
+            {
+                if ((await Dns.GetHostAddressesAsync(host, AddressFamily.InterNetwork, cancellationToken)).Length > 0)
+                    return;
+            }
+            catch (SocketException e)
+            {
+                if (waited == TimeSpan.Zero)
+                {
+                    log.LogWarning(
+                        324,
+                        "Cannot resolve the host name {Host} ({Reason}). Retrying for up to {Seconds} s.",
+                        host,
+                        e.Message,
+                        ResolveTimeout.TotalSeconds
+                    );
+                }
+            }
+            await Task.Delay(RetryInterval, cancellationToken).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        }
+    }
+}

@@ -1,0 +1,54 @@
+using System.Globalization;
+using System.Net.Sockets;
+using Akka.Actor;
+using Microsoft.Extensions.Hosting;
+using Microsoft.Extensions.Hosting.Systemd;
+
+namespace Firecloud.Host.Commands;
+
+/// <summary>
+/// Sends the readiness notification (Type=notify) and periodic watchdog notifications (WatchdogSec) to systemd. If the node's
+/// actors stop responding, the notifications stop and systemd restarts the node. A node that only lacks a quorum still responds.
+/// </summary>
+/// <param name="node">The node service, which the host starts before this service.</param>
+internal sealed class SystemdNotificationService(NodeService node) : BackgroundService
+{
+    private static readonly ServiceState WatchdogKeepAlive = new("WATCHDOG=1");
+
+    protected override async Task ExecuteAsync(CancellationToken stoppingToken)
+    {
+        var systemd = new SystemdNotifier();
+        if (!systemd.IsEnabled)
+            return;
+        TryNotify(systemd, ServiceState.Ready);
+        if (!long.TryParse(Environment.GetEnvironmentVariable("WATCHDOG_USEC"), CultureInfo.InvariantCulture, out var watchdogMicros))
+            return;
+        var interval = TimeSpan.FromMicroseconds(watchdogMicros / 3.0);
+        while (!stoppingToken.IsCancellationRequested)
+        {
+            try
+            {
+                await node.Node!.StatusAsync(interval);
+                TryNotify(systemd, WatchdogKeepAlive);
+            }
+            catch (AskTimeoutException)
+            {
+                continue; // Skip the delay, because the timeout already took one interval.
+            }
+            await Task.Delay(interval, stoppingToken).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        }
+    }
+
+    private static void TryNotify(SystemdNotifier systemd, ServiceState state)
+    {
+        try
+        {
+            systemd.Notify(state);
+        }
+        catch (SocketException)
+        {
+            // The process has run out of file descriptors, or systemd is not listening on the socket. Ignore the error, because
+            // the next notification may succeed.
+        }
+    }
+}

@@ -1,0 +1,49 @@
+using Firecloud.Actors.Node;
+using Firecloud.Host.Kv739;
+using Firecloud.Protocol;
+
+namespace Firecloud.Host.Commands;
+
+/// <summary>
+/// Warms up a node by sending it one request of each kind before the node reports that it is serving. The first requests take up
+/// to 100 ms because their code runs for the first time, which exceeds the timeout of some clients.
+/// </summary>
+internal static class WarmUp
+{
+    private const int TimeoutMs = 2000;
+    private const long TimeToLiveMs = 1000;
+
+    /// <summary>
+    /// Runs the warm-up requests. A request is retried while the node has no quorum or is not ready; any other result, including
+    /// a refusal, is final.
+    /// </summary>
+    public static async Task RunAsync(FirecloudNode node)
+    {
+        node.IsWarmingUp = true;
+        var key = ReservedKeys.Create($"first {node.Settings.Self}");
+        var value = "1"u8.ToArray();
+        Operation[] operations =
+        [
+            Operation.FromUpdate(Kv739Server.CreateClaim, value, TimeToLiveMs) with
+            {
+                ExpiresFromNow = true,
+            },
+            Operation.Put(value, returnsOld: true),
+            Operation.Get,
+            Operation.Delete(returnsOld: false),
+        ];
+        foreach (var operation in operations)
+        {
+            while (await SubmitAsync(node, key, operation) is { Reason: RefusalReason.NoQuorum or RefusalReason.NotReady })
+                await Task.Delay(100);
+        }
+        node.IsWarmingUp = false;
+    }
+
+    private static Task<OperationResult> SubmitAsync(FirecloudNode node, Key key, Operation operation)
+    {
+        var call = new PendingCall(key, operation, TimeoutMs);
+        node.Submit(call);
+        return call.Task;
+    }
+}

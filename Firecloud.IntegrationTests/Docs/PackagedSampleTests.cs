@@ -1,0 +1,206 @@
+// Tests the NuGet packages as a new user would use them: the README example in a new project, the samples, and the .NET tool. The
+// projects are built outside the repository, so the repository's build settings do not apply.
+using System.Diagnostics;
+using System.Runtime.InteropServices;
+using System.Text.RegularExpressions;
+using Firecloud.IntegrationTests.Processes;
+using Xunit;
+
+namespace Firecloud.IntegrationTests.Docs;
+
+/// <summary>
+/// A fixture that packs the current build and copies the samples next to the packages in a temporary directory.
+/// </summary>
+public sealed class PackedSamples : IAsyncLifetime
+{
+    private const string Configuration =
+#if DEBUG
+        "Debug";
+#else
+        "Release";
+#endif
+
+    public string Folder { get; } = Directory.CreateTempSubdirectory("firecloud-samples-").FullName;
+
+    public async Task InitializeAsync()
+    {
+        foreach (var file in Directory.GetFiles(Path.Combine(Command.Root, "samples"), "*", SearchOption.AllDirectories))
+        {
+            var path = Path.GetRelativePath(Path.Combine(Command.Root, "samples"), file);
+            if (path.Split('/').Any(part => part is "bin" or "obj" or "packages"))
+                continue;
+            Directory.CreateDirectory(Path.GetDirectoryName(Path.Combine(Folder, path))!);
+            File.Copy(file, Path.Combine(Folder, path));
+        }
+        // Delete cached Firecloud packages, because those of an earlier build have the same version and NuGet would prefer them.
+        var packageCache = (await RunAsync(Command.Root, "nuget", "locals", "global-packages", "--list")).Output.Split(": ")[1].Trim();
+        foreach (var old in Directory.GetDirectories(packageCache, "firecloud*"))
+            Directory.Delete(old, recursive: true);
+        var packages = Path.Combine(Folder, "packages");
+        var packed = await DotnetSdk.RunInRepositoryAsync(
+            Command.Program("dotnet", "pack", "Firecloud.sln", "--no-build", "-c", Configuration, "-o", packages, "--nologo")
+        );
+        Assert.True(packed.ExitCode == 0, $"{packed}");
+    }
+
+    public Task DisposeAsync()
+    {
+        Directory.Delete(Folder, recursive: true);
+        return Task.CompletedTask;
+    }
+
+    /// <summary>Builds a sample and returns the path of its assembly.</summary>
+    public async Task<string> BuildAsync(string sample)
+    {
+        var directory = Path.Combine(Folder, sample);
+        var built = await RunAsync(directory, "build", "--nologo", "-o", "out", "-warnaserror:MSB3277");
+        Assert.True(built.ExitCode == 0, $"{built}");
+        return Path.Combine(directory, "out", $"{sample}.dll");
+    }
+
+    public static ProcessStartInfo Dotnet(string directory, params string[] arguments)
+    {
+        var info = Command.Program("dotnet", arguments);
+        info.WorkingDirectory = directory;
+        return info;
+    }
+
+    internal static Task<ProcessResult> RunAsync(string directory, params string[] arguments) =>
+        DotnetSdk.RunAsync(Dotnet(directory, arguments));
+}
+
+public sealed partial class PackagedSampleTests(SharedCluster shared, PackedSamples samples)
+    : IClassFixture<SharedCluster>,
+        IClassFixture<PackedSamples>
+{
+    private readonly string _node = shared.Cluster.Addresses[0];
+
+    [Fact]
+    public async Task Readme_example_runs_from_the_package_and_reports_a_missing_dependency()
+    {
+        var sample = CSharpCodeBlock().Match(await File.ReadAllTextAsync(Path.Combine(Command.Root, "README.md"))).Groups[1].Value;
+        var nodes = shared.Cluster.Addresses;
+        sample = sample
+            .Replace("127.0.0.1:8808", nodes[0], StringComparison.Ordinal)
+            .Replace("127.0.0.1:8811", nodes[3], StringComparison.Ordinal);
+        Assert.Contains($"[\"{nodes[0]}\", \"{nodes[3]}\"]", sample, StringComparison.Ordinal);
+        var created = await PackedSamples.RunAsync(samples.Folder, "new", "console", "-o", "readme", "--no-restore");
+        Assert.True(created.ExitCode == 0, $"{created}");
+        var directory = Path.Combine(samples.Folder, "readme");
+        var added = await PackedSamples.RunAsync(directory, "add", "package", "Firecloud.Client");
+        Assert.True(added.ExitCode == 0, $"{added}");
+        await File.WriteAllTextAsync(Path.Combine(directory, "Program.cs"), sample);
+
+        var program = await samples.BuildAsync("readme");
+        var run = await PackedSamples.RunAsync(directory, program);
+        Assert.True(run.ExitCode == 0, $"{run}");
+        Assert.Matches(@"^hello, version 1\.\S+\s+visit \d+\s+$", run.Output);
+
+        // With deps.json, the .NET host would detect the missing assembly before Firecloud does.
+        File.Delete(Path.ChangeExtension(program, ".deps.json"));
+        File.Delete(Path.Combine(directory, "out", "Google.Protobuf.dll"));
+        var broken = await PackedSamples.RunAsync(directory, program);
+        Assert.NotEqual(0, broken.ExitCode);
+        Assert.Contains("The installation is incomplete: Firecloud.Transport", broken.Errors, StringComparison.Ordinal);
+        Assert.Contains("requires Google.Protobuf 3.", broken.Errors, StringComparison.Ordinal);
+    }
+
+    [Fact]
+    public async Task Console_sample_runs_and_its_assemblies_stay_below_10_MB()
+    {
+        var program = await samples.BuildAsync("console");
+        var bytes = new DirectoryInfo(Path.GetDirectoryName(program)!).EnumerateFiles("*.dll").Sum(file => file.Length);
+        Assert.InRange(bytes, 1, 10_000_000); // Limits the size that the client library adds to an application.
+        AssertConsoleSampleOutput(await PackedSamples.RunAsync(samples.Folder, program, _node));
+    }
+
+    // Trimming without dynamic code has the same restrictions as Native AOT and builds faster. The build still takes about a
+    // minute, so the default test run relies on the trimming and AOT analyzers of the solution build.
+    [Fact, Trait("Category", "Soak")]
+    public async Task Console_sample_runs_when_it_is_trimmed()
+    {
+        var published = await PackedSamples.RunAsync(
+            Path.Combine(samples.Folder, "console"),
+            [
+                .. (string[])["publish", "--nologo", "-r", RuntimeInformation.RuntimeIdentifier],
+                .. (string[])["--self-contained", "-o", "trimmed", "-p:PublishTrimmed=true", "-p:DynamicCodeSupport=false"],
+            ]
+        );
+        Assert.True(published.ExitCode == 0, $"{published}");
+        // Firecloud assemblies must cause no trimming warnings.
+        Assert.DoesNotContain("'Firecloud.", published.Output, StringComparison.Ordinal);
+        AssertConsoleSampleOutput(
+            await Command.RunAsync(Command.Program(Path.Combine(samples.Folder, "console", "trimmed", "console"), _node))
+        );
+    }
+
+    private static void AssertConsoleSampleOutput(ProcessResult run)
+    {
+        Assert.True(run.ExitCode == 0, $"{run}");
+        Assert.Matches(@"^hello\s+run \d\s+acquired the lock with fencing token \w{58}\s+found key greeting\s+$", run.Output);
+    }
+
+    [Fact]
+    public async Task Web_sample_serves_its_health_counter_and_cache_endpoints()
+    {
+        // Reset the counter, because the README example increments the same key.
+        Assert.True((await shared.Cluster.Client.DeleteAsync("visits")).IsDone);
+        var url = $"http://127.0.0.1:{FreePorts.Tcp(1)[0]}";
+        await using var app = ServerProcess.Start(
+            PackedSamples.Dotnet(
+                Path.Combine(samples.Folder, "web"),
+                await samples.BuildAsync("web"),
+                "--urls",
+                url,
+                "--Firecloud:Nodes:0",
+                _node
+            )
+        );
+        await WaitForLogAsync(app, "Application started");
+        using var browser = new HttpClient();
+        Assert.Equal("Healthy", await browser.GetStringAsync($"{url}/health"));
+        Assert.Equal("1", await browser.GetStringAsync($"{url}/visits"));
+        Assert.Equal(await browser.GetStringAsync($"{url}/time"), await browser.GetStringAsync($"{url}/time"));
+    }
+
+    [Fact]
+    public async Task Cluster_sample_starts_its_Akka_cluster_singleton()
+    {
+        var port = $"{FreePorts.Tcp(1)[0]}";
+        var info = PackedSamples.Dotnet(samples.Folder, await samples.BuildAsync("cluster"), port);
+        info.Environment["FIRECLOUD_NODE"] = _node;
+        await using var app = ServerProcess.Start(info);
+        await WaitForLogAsync(app, "The Clock singleton started on this instance: app, akka://app/user/clock");
+    }
+
+    [Fact]
+    public async Task Dotnet_tool_installs_and_runs_a_node_and_a_client_command()
+    {
+        var source = Path.Combine(samples.Folder, "packages");
+        var installed = await PackedSamples.RunAsync(
+            samples.Folder,
+            ["tool", "install", "firecloud", "--tool-path", "tools", "--add-source", source]
+        );
+        Assert.True(installed.ExitCode == 0, $"{installed}");
+        var firecloud = Path.Combine(samples.Folder, "tools", "firecloud");
+        var address = $"127.0.0.1:{FreePorts.Udp(1)[0]}";
+        await using var node = ServerProcess.Start(Command.Program(firecloud, "0", address, "--memory"));
+        await WaitForLogAsync(node, "This node is an initial member");
+        var put = Command.Program(firecloud, "put", "greeting", "hello");
+        put.Environment["FIRECLOUD_NODES"] = address;
+        Assert.Equal(0, (await Command.RunAsync(put)).ExitCode);
+    }
+
+    private static async Task WaitForLogAsync(ServerProcess process, string expectedText)
+    {
+        var clock = Stopwatch.StartNew();
+        while (!process.Log.Contains(expectedText, StringComparison.Ordinal))
+        {
+            Assert.True(process.IsRunning && clock.Elapsed < TimeSpan.FromSeconds(60), process.Log);
+            await Task.Delay(50);
+        }
+    }
+
+    [GeneratedRegex("```csharp\n(.*?)```", RegexOptions.Singleline)]
+    private static partial Regex CSharpCodeBlock();
+}

@@ -1,0 +1,104 @@
+using System.Text;
+using Firecloud.Client;
+using Xunit;
+
+namespace Firecloud.IntegrationTests.Processes;
+
+/// <summary>
+/// Checks that the output and exit code of a CLI command reflect its outcome, including with binary data and when the output
+/// cannot be written.
+/// </summary>
+public sealed class CliResultTests(InProcessNode node) : IClassFixture<InProcessNode>
+{
+    [Fact]
+    public async Task Command_exits_6_when_its_result_cannot_be_written_to_standard_output()
+    {
+        Assert.True((await node.Client.PutAsync("there", new string('x', 200_000))).IsDone);
+        await AssertOutputFailureAsync("get there > /dev/full");
+        await AssertOutputFailureAsync("incr counted > /dev/full");
+        Assert.Equal("1", (await node.Client.GetAsync("counted")).Result!.Text);
+        await AssertOutputFailureAsync("export - | head -c 1000 > /dev/null; exit ${PIPESTATUS[0]}");
+        // A refused command keeps exit code 3 even if its output fails, because that code already means that nothing was changed.
+        var refused = await RunInShellAsync("get there --node 127.0.0.1:1 --timeout 100 --json > /dev/full");
+        Assert.True(refused.ExitCode == 3, $"{refused}");
+    }
+
+    [Fact]
+    public async Task Put_and_get_round_trip_binary_data_and_reject_arguments_that_are_not_UTF8()
+    {
+        const string Bytes = "printf '\\xff\\x00\\n\\xfe'";
+        var done = await RunInShellAsync($"put binary --stdin < <({Bytes}) && cmp <({Bytes}) <(dotnet $HOST get binary --raw)");
+        Assert.True(done.ExitCode == 0, $"{done}");
+        Assert.Contains(
+            "\"valueBase64\":\"/wAK/g==\"",
+            (await node.RunAsync("get", "binary", "--json")).Output,
+            StringComparison.Ordinal
+        );
+        Assert.Equal("done\n", (await node.RunAsync("put", "/w==", "value", "--key-base64")).Output);
+        Assert.Equal("value", (await node.Client.GetAsync(new byte[] { 0xFF })).Result!.Text);
+        var invalidUtf8 = await RunInShellAsync("put broken $'\\xff'");
+        Assert.True(
+            invalidUtf8.ExitCode == 2
+                && invalidUtf8.Errors.Contains("is not valid UTF-8. Use --stdin for a binary value", StringComparison.Ordinal),
+            $"{invalidUtf8}"
+        );
+        Assert.Null((await node.Client.GetAsync("broken")).Result);
+    }
+
+    [Theory]
+    [InlineData("@/etc/hostname")]
+    [InlineData("--help", "--")]
+    [InlineData("[suggest]")]
+    [InlineData("")]
+    public async Task Put_stores_a_value_literally_even_if_it_looks_like_an_option_or_directive(string value, params string[] leadingArguments)
+    {
+        var put = await node.RunAsync(["put", .. leadingArguments, "as it is", value]);
+        Assert.True(put.ExitCode == 0, $"{put}");
+        Assert.Equal(value, (await node.Client.GetAsync("as it is")).Result!.Text);
+    }
+
+    [Fact]
+    public async Task Scan_lists_keys_and_ttl_prints_the_remaining_time()
+    {
+        var client = node.Client;
+        await client.PutAsync("list 1", "one", Expiry.After(TimeSpan.FromHours(1)));
+        await client.PutAsync("list 2", "two");
+        Assert.Equal(["list 1\tone", "list 2\ttwo"], SortedLines(await node.RunAsync("scan", "list", "--values")));
+        Assert.Equal(["list 1", "list 2"], SortedLines(await node.RunAsync("scan", "list")));
+        Assert.Matches("^3[45]\\d\\d(\\.\\d+)?\n$", (await node.RunAsync("ttl", "list 1")).Output);
+        Assert.Equal("never\n", (await node.RunAsync("ttl", "list 2")).Output);
+        Assert.Equal(1, (await node.RunAsync("ttl", "list 3")).ExitCode);
+    }
+
+    [Fact]
+    public async Task Load_prints_throughput_and_latency_and_rejects_a_zero_duration()
+    {
+        var run = await node.RunAsync("load", "--seconds", "1", "--callers", "4");
+        Assert.True(run.ExitCode == 0, $"{run}");
+        Assert.Matches(@"^put  [\d,]+ requests/s  p50 [\d.]+ ms, p99 .*\nget  [\d,]+ requests/s", run.Output);
+        var invalid = await node.RunAsync("load", "--seconds", "0");
+        Assert.Equal(
+            (2, "--seconds 0 is out of range. Specify 1 to 3600."),
+            (invalid.ExitCode, invalid.Errors.Split('\n')[0].Replace("firecloud: ", ""))
+        );
+    }
+
+    private static IEnumerable<string> SortedLines(ProcessResult finished) =>
+        finished.Output.Split('\n', StringSplitOptions.RemoveEmptyEntries).Order();
+
+    private async Task AssertOutputFailureAsync(string command)
+    {
+        var finished = await RunInShellAsync(command);
+        Assert.True(finished.ExitCode == 6, $"{command}: {finished}");
+        Assert.Contains("Failed to write the complete result to standard output", finished.Errors, StringComparison.Ordinal);
+    }
+
+    private Task<ProcessResult> RunInShellAsync(string command)
+    {
+        var info = Command.Program("bash", "-c", $"dotnet $HOST {command}");
+        info.StandardOutputEncoding = Encoding.UTF8;
+        info.Environment["HOST"] = Command.HostDll;
+        info.Environment["FIRECLOUD_NODES"] = node.Address;
+        return Command.RunAsync(info);
+    }
+}

@@ -1,0 +1,45 @@
+using Xunit;
+using Xunit.Abstractions;
+
+namespace Firecloud.IntegrationTests.Processes;
+
+/// <summary>Kills node processes with SIGKILL and restarts them one at a time while clients keep sending requests.</summary>
+[Collection(nameof(SharedCluster))]
+public sealed class RollingRestartTests(SharedCluster shared, ITestOutputHelper output)
+{
+    [Fact]
+    public Task Cluster_keeps_serving_while_the_master_is_killed_and_restarted() => RunAsync(victims: [0], clients: 2);
+
+    [Fact]
+    [Trait("Category", "Soak")]
+    public Task Cluster_keeps_serving_while_each_node_is_killed_and_restarted_in_turn() => RunAsync(victims: [0, 1, 2, 3], clients: 8);
+
+    private async Task RunAsync(int[] victims, int clients)
+    {
+        var cluster = await shared.HealthyAsync();
+        var seed = Random.Shared.Next();
+        output.WriteLine($"seed {seed}");
+        var load = new CheckedLoad(cluster.Addresses, keys: 2000, seed, clients, prefix: shared.NewKeyPrefix());
+        var result = await load.RunAsync(async () =>
+        {
+            foreach (var victim in victims)
+            {
+                await Poll.UntilOperationsAsync(load, 200);
+                await cluster.Node(victim).KillAsync();
+                await Poll.UntilOperationsAsync(load, 200);
+                await cluster.RestartAsync(victim);
+                foreach (var liveNode in cluster.RunningNodes.ToArray())
+                    await cluster.UntilAsync(liveNode, s => s.Members.All(m => m is { Reachable: true, Voting: true }));
+            }
+        });
+        output.WriteLine($"{result}");
+        Assert.Equal(0, result.Refused);
+        // A few unknown outcomes are allowed. If a write was in flight at a killed node and its key was written several times
+        // since, its deduplication entry is gone. See the deduplication watermark rule in docs/protocol.md.
+        Assert.True(result.Unknown <= 4, $"{result}");
+        foreach (var liveNode in cluster.RunningNodes.ToArray())
+        {
+            await cluster.UntilAsync(liveNode, s => s.Members.All(m => m.DifferingShards == 0) && s.Counters["divergent"] == 0);
+        }
+    }
+}

@@ -1,0 +1,48 @@
+using System.Net.Sockets;
+using System.Text;
+using Firecloud.IntegrationTests.Resp;
+using Xunit;
+
+namespace Firecloud.IntegrationTests.Processes;
+
+/// <summary>Tests running a node as a systemd service.</summary>
+public sealed class SystemdServiceTests : IDisposable
+{
+    private readonly string _directory = Directory.CreateTempSubdirectory("firecloud-service-").FullName;
+
+    public void Dispose() => Directory.Delete(_directory, recursive: true);
+
+    [Fact]
+    public async Task Node_sends_ready_and_watchdog_notifications_to_systemd()
+    {
+        using var systemd = new Socket(AddressFamily.Unix, SocketType.Dgram, ProtocolType.Unspecified);
+        systemd.Bind(new UnixDomainSocketEndPoint(Path.Combine(_directory, "notify")));
+        var info = Command.Host("0", $"127.0.0.1:{FreePorts.Udp(1)[0]}", "--memory");
+        info.Environment["NOTIFY_SOCKET"] = Path.Combine(_directory, "notify");
+        info.Environment["WATCHDOG_USEC"] = "300000";
+        await using var node = ServerProcess.Start(info);
+        var buffer = new byte[100];
+        foreach (var expected in new[] { "READY=1", "WATCHDOG=1", "WATCHDOG=1" })
+        {
+            var length = await systemd.ReceiveAsync(buffer).WaitAsync(TimeSpan.FromSeconds(30));
+            Assert.Equal(expected, Encoding.ASCII.GetString(buffer, 0, length));
+        }
+    }
+
+    [SystemdFact]
+    public async Task Service_file_passes_systemd_analyze_verify()
+    {
+        var text = await File.ReadAllTextAsync(Path.Combine(Command.Root, "deploy", "firecloud.service"));
+        var file = Path.Combine(_directory, "firecloud.service");
+        await File.WriteAllTextAsync(file, text.Replace("/opt/firecloud/Firecloud.Host", "/bin/true", StringComparison.Ordinal));
+        var run = await Command.RunAsync(Command.Program("systemd-analyze", "verify", "--man=no", file));
+        Assert.True(run is { ExitCode: 0, Errors: "" }, $"{run}");
+    }
+
+    /// <summary>Marks a test that needs systemd-analyze, which is part of the systemd package.</summary>
+    [AttributeUsage(AttributeTargets.Method)]
+    private sealed class SystemdFactAttribute : FactAttribute
+    {
+        public SystemdFactAttribute() => Skip = Programs.GetFailureReason("systemd-analyze", "--version");
+    }
+}

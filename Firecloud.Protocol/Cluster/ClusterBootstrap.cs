@@ -1,0 +1,417 @@
+// Bootstraps a cluster from empty nodes exactly once, and detects stale stores (see bootstrap and stale-store detection in
+// docs/protocol.md).
+//
+// A new cluster starts only when all configured members are reachable and empty. Member 0, the bootstrap node, makes that
+// decision alone and records the store ID of every member. A store ID is a random number that is generated when a store is
+// created. A member whose store ID is in this initial list may vote once its store has synced the cluster identity. Any other
+// member has lost the state that it voted with and must recover first. A member that has lost a store blocks the automatic
+// bootstrap, because the loss of all stores would otherwise look like a new cluster. An operator must then run the bootstrap
+// command.
+//
+// A store that already belongs to a cluster may vote when the members that form a quorum with it have responded, and none of them
+// knows a newer batch of this store or a later incarnation of this member. Otherwise the store is a stale copy that has lost
+// promises. If such evidence arrives while the member is voting, two processes are using the same store identity, and both stop
+// voting.
+//
+// The inputs are heartbeats, heartbeat responses and store events, which may be delayed, duplicated or lost. The class performs
+// no I/O and uses no clock or random source.
+namespace Firecloud.Protocol;
+
+/// <summary>The state of a node with respect to cluster membership and voting.</summary>
+internal enum NodeState
+{
+    /// <summary>The store is empty, and the node does not know a cluster yet.</summary>
+    Waiting,
+
+    /// <summary>
+    /// The store is complete, and the node is checking with the other members that the store is not a stale copy.
+    /// </summary>
+    VerifyingStore,
+
+    /// <summary>
+    /// The node is an initial member and is waiting for its store to sync the cluster identity, after which the store is
+    /// complete.
+    /// </summary>
+    Joining,
+
+    /// <summary>The node is a voting member of the cluster.</summary>
+    Voting,
+
+    /// <summary>
+    /// The node has lost the state of an earlier incarnation and must not vote until it has recovered from the other members.
+    /// </summary>
+    Recovering,
+
+    /// <summary>The store has failed. Its contents are uncertain, so the node does not vote until it is restarted.</summary>
+    StoreFailed,
+}
+
+/// <summary>The state machine with which a node joins or bootstraps its cluster and verifies that its store is current.</summary>
+internal sealed class ClusterBootstrap
+{
+    private const int BootstrapNode = 0;
+
+    private readonly int _self;
+    private readonly ulong _storeId;
+    private readonly bool _replacesLostStore;
+    private readonly Func<ulong> _getSyncedBatch;
+    private readonly Func<CrashVector> _getCrashVector;
+    private readonly StoreWatermark[] _watermarks;
+    private ulong _batchAtStart;
+    private readonly ulong _fingerprint;
+    private readonly int _memberCount;
+    private readonly Votes _votes;
+    private readonly ulong _newClusterId;
+    private readonly string _emptyStoreReason;
+    private readonly ulong[] _storeIds;
+    private readonly bool[] _isEmpty;
+    private uint _responded;
+    private uint _membersWithLostStore;
+    private uint _voting;
+    private uint _mismatchedMembers;
+    private uint _diskFullMembers;
+    private string? _progress;
+    private string? _failure;
+    private string? _staleStoreReason; // This reason applies only if the store turns out to belong to the cluster.
+    private bool _isDuplicateProcessDetected;
+
+    /// <param name="self">The member index of the local node.</param>
+    /// <param name="identity">The identity of the local store.</param>
+    /// <param name="emptyStoreReason">
+    /// A human-readable reason why the store started empty, as a clause that can follow "this node".
+    /// </param>
+    /// <param name="fingerprint">The hash of the configured members, votes and shard count.</param>
+    /// <param name="votes">The votes of each member.</param>
+    /// <param name="newClusterId">
+    /// A random non-zero number that becomes the cluster ID if this node bootstraps the cluster.
+    /// </param>
+    /// <param name="getSyncedBatch">A function that returns the number of the newest batch that the local store has synced.</param>
+    /// <param name="getCrashVector">A function that returns the local crash vector. See <see cref="IRecordStore.CrashVector"/>.</param>
+    public ClusterBootstrap(
+        int self,
+        StoreIdentity identity,
+        string emptyStoreReason,
+        ulong fingerprint,
+        Votes votes,
+        ulong newClusterId,
+        Func<ulong> getSyncedBatch,
+        Func<CrashVector> getCrashVector
+    )
+    {
+        (_self, _storeId, _replacesLostStore, _getSyncedBatch, _getCrashVector) = (self, identity.Id, identity.ReplacesLostStore, getSyncedBatch, getCrashVector);
+        (_emptyStoreReason, _fingerprint, _votes, _newClusterId) = (emptyStoreReason, fingerprint, votes, newClusterId);
+        _memberCount = votes.Members;
+        _batchAtStart = getSyncedBatch();
+        (_storeIds, _isEmpty, _watermarks) = (new ulong[_memberCount], new bool[_memberCount], new StoreWatermark[_memberCount]);
+        if (identity.IsComplete)
+        {
+            (ClusterId, InitialStoreIds, State) = (identity.ClusterId, identity.InitialStoreIds, NodeState.VerifyingStore);
+            TryStartVoting();
+        }
+        else if (_memberCount == 1)
+        {
+            TryBootstrapAutomatically();
+        }
+    }
+
+    /// <summary>Carries over the store watermarks and the verification state from the previous epoch.</summary>
+    /// <param name="previous">The local node's bootstrap state in the previous epoch.</param>
+    /// <param name="unchangedSlots">A bit mask of the member slots whose occupant has not changed. Bit i represents member i.</param>
+    public void InheritFrom(ClusterBootstrap previous, uint unchangedSlots)
+    {
+        for (var i = 0; i < Math.Min(_memberCount, previous._memberCount); i++)
+        {
+            if ((unchangedSlots >> i & 1) != 0)
+                _watermarks[i] = previous._watermarks[i];
+        }
+        if (previous._storeId != _storeId)
+            return;
+        _batchAtStart = previous._batchAtStart;
+        _isDuplicateProcessDetected = previous._isDuplicateProcessDetected;
+        if (previous.State == NodeState.StoreFailed)
+            OnStoreFailed(previous._failure!);
+        else if (previous.State == NodeState.Voting && State == NodeState.VerifyingStore)
+            State = NodeState.Voting; // The other members have already confirmed that this store is current.
+    }
+
+    /// <summary>
+    /// Gets or sets the member list of a responding cluster that does not include this node, or null if no such cluster has
+    /// responded.
+    /// </summary>
+    public string? ForeignClusterMembers { get; set; }
+
+    /// <summary>Gets a value indicating whether the cluster's membership has changed since the bootstrap.</summary>
+    public bool HasMembershipChanged { get; init; }
+
+    /// <summary>Gets the ID of the local store.</summary>
+    public ulong StoreId => _storeId;
+
+    public NodeState State { get; private set; } = NodeState.Waiting;
+
+    public ulong ClusterId { get; private set; }
+
+    public IReadOnlyList<ulong> InitialStoreIds { get; private set; } = [];
+
+    /// <summary>Gets the highest synced batch number that this node knows for each member's store, indexed by member.</summary>
+    public IReadOnlyList<StoreWatermark> Watermarks => _watermarks;
+
+    /// <summary>
+    /// Gets the human-readable reason why the local store is a stale copy, or null if there is no such evidence. A stale store
+    /// must not be used.
+    /// </summary>
+    public string? StaleStoreReason { get; private set; }
+
+    /// <summary>
+    /// Gets a bit mask of the members that last reported that they vote, including the local node. Bit i represents member i.
+    /// </summary>
+    public uint VotingMembers => State == NodeState.Voting ? _voting | 1u << _self : _voting & ~(1u << _self);
+
+    /// <summary>
+    /// Gets a bit mask of the members that belong to another cluster or are configured with different members, votes or shards.
+    /// </summary>
+    public uint MismatchedMembers => _mismatchedMembers;
+
+    /// <summary>Gets a bit mask of the members that last reported a full disk, including the local node.</summary>
+    public uint DiskFullMembers => _diskFullMembers;
+
+    /// <summary>Records whether the local disk is too full to accept new values.</summary>
+    public void SetDiskFull(bool isFull) => _diskFullMembers = isFull ? _diskFullMembers | 1u << _self : _diskFullMembers & ~(1u << _self);
+
+    /// <summary>Records the progress or the completion of the replica's recovery.</summary>
+    /// <param name="progress">A human-readable description of the progress, or null if the recovery is complete.</param>
+    public void OnRecoveryProgress(string? progress)
+    {
+        _progress = progress;
+        if (progress is null && State == NodeState.Recovering)
+            State = NodeState.Voting;
+    }
+
+    /// <summary>Handles the notification that the store of this initial member has synced the cluster identity.</summary>
+    public void OnIdentitySynced()
+    {
+        if (State != NodeState.Joining)
+            return;
+        State = NodeState.VerifyingStore;
+        TryStartVoting();
+    }
+
+    /// <summary>Stops the node from voting because its store has failed.</summary>
+    /// <param name="reason">A human-readable description of the failure.</param>
+    public void OnStoreFailed(string reason) => (State, _failure) = (NodeState.StoreFailed, reason);
+
+    /// <summary>
+    /// Bootstraps a cluster without waiting for the missing members. The operator thereby asserts that those members hold no data
+    /// of an earlier cluster.
+    /// </summary>
+    /// <returns>Null on success, otherwise an error message.</returns>
+    public string? TryBootstrap()
+    {
+        if (State != NodeState.Waiting)
+            return "This node already belongs to a cluster. Nothing was changed.";
+        _storeIds[_self] = _storeId;
+        Join(_newClusterId, [.. _storeIds]);
+        return null;
+    }
+
+    /// <summary>Creates the heartbeat to send to the other members.</summary>
+    public Heartbeat CreateHeartbeat()
+    {
+        _watermarks[_self] = new StoreWatermark(_storeId, _isDuplicateProcessDetected ? StoreWatermark.UsedConcurrently : ReportedBatch);
+        return new Heartbeat(_self, _storeId, _fingerprint) { StoreWatermarks = [.. _watermarks] };
+    }
+
+    public HeartbeatResponse OnHeartbeat(Heartbeat heartbeat)
+    {
+        if (heartbeat.Fingerprint != _fingerprint)
+            _mismatchedMembers |= 1u << heartbeat.From;
+        else
+            MergeWatermarks(heartbeat);
+        return new HeartbeatResponse(
+            _self,
+            _storeId,
+            heartbeat.StoreId,
+            _fingerprint,
+            ClusterId,
+            InitialStoreIds,
+            State == NodeState.Voting,
+            (_diskFullMembers >> _self & 1) != 0
+        )
+        {
+            ReplacesLostStore = _replacesLostStore && ClusterId == 0,
+            NewestBatch = _watermarks[heartbeat.From].StoreId == heartbeat.StoreId ? _watermarks[heartbeat.From].Batch : 0,
+            Incarnation = _getCrashVector()[heartbeat.From],
+        };
+    }
+
+    /// <summary>Processes a member's heartbeat response.</summary>
+    /// <param name="response">The heartbeat response.</param>
+    public void OnHeartbeatResponse(HeartbeatResponse response)
+    {
+        if (response.RequesterStoreId != _storeId || response.From == _self)
+            return;
+        var member = 1u << response.From;
+        var isCompatible =
+            response.Fingerprint == _fingerprint
+            && (response.ClusterId == 0 || ClusterId == 0 || response.ClusterId == ClusterId)
+            && (response.ClusterId == 0 || HasMembershipChanged || response.InitialStoreIds.Count == _memberCount);
+        _mismatchedMembers = isCompatible ? _mismatchedMembers & ~member : _mismatchedMembers | member;
+        _voting = isCompatible && response.CanVote ? _voting | member : _voting & ~member;
+        if (!isCompatible)
+            return;
+        _diskFullMembers = response.IsDiskFull ? _diskFullMembers | member : _diskFullMembers & ~member;
+        _storeIds[response.From] = response.StoreId;
+        _isEmpty[response.From] = response.ClusterId == 0;
+        _membersWithLostStore = response.ReplacesLostStore ? _membersWithLostStore | member : _membersWithLostStore & ~member;
+        _responded |= member;
+        CheckStoreFreshness(response);
+        TryStartVoting();
+        if (State != NodeState.Waiting)
+            return;
+        if (response.ClusterId != 0)
+            Join(response.ClusterId, response.InitialStoreIds);
+        else if (_self == BootstrapNode)
+            TryBootstrapAutomatically();
+    }
+
+    /// <summary>
+    /// Returns a human-readable reason why this node does not vote or why other members are misconfigured, or null if there is no
+    /// problem.
+    /// </summary>
+    /// <param name="getMemberName">A function that returns the display name of a member index.</param>
+    public string? GetNotVotingReason(Func<int, string> getMemberName) =>
+        State switch
+        {
+            NodeState.StoreFailed => $"This node has stopped voting: {_failure} It forwards requests to the other members. "
+            + "Fix the reported problem, then restart the node.",
+            NodeState.Recovering => $"This node has lost its state (it {_emptyStoreReason}), so it does not vote until it has recovered. "
+            + "It forwards requests to the other members. "
+                + _progress,
+            NodeState.Joining => "The store is saving the identity of the newly bootstrapped cluster.",
+            NodeState.VerifyingStore => DescribeMismatches(getMemberName) ?? DescribeStoreVerification(getMemberName),
+            _ => DescribeMismatches(getMemberName) ?? (State == NodeState.Voting ? null : DescribeBootstrapWait(getMemberName)),
+        };
+
+    // The indexes of the member slots that are not vacant.
+    private IEnumerable<int> OccupiedSlots => Enumerable.Range(0, _memberCount).Where(i => (_votes.AllMembers >> i & 1) != 0);
+
+    private string? DescribeMismatches(Func<int, string> getMemberName)
+    {
+        var mismatched = OccupiedSlots.Where(i => (_mismatchedMembers >> i & 1) != 0).Select(getMemberName).ToList();
+        return mismatched.Count == 0
+            ? null
+            : $"{string.Join(", ", mismatched)} started with different members, votes or shards, or in a different cluster. Use the same settings on every node"
+                + (ClusterId == 0 ? "." : $", or check each node's data directory. This node belongs to cluster {ClusterId:x}.");
+    }
+
+    private string DescribeStoreVerification(Func<int, string> getMemberName) =>
+        $"This node will vote when members with {_votes.Quorum} votes, including its own, have confirmed that its store is current. "
+        + $"No response from: {string.Join(", ", OccupiedSlots.Where(i => i != _self && (_responded >> i & 1) == 0).Select(getMemberName))}.";
+
+    private string DescribeLostStores(Func<int, string> getMemberName)
+    {
+        var lost = OccupiedSlots.Where(i => i != _self && (_membersWithLostStore >> i & 1) != 0).Select(getMemberName).ToList();
+        if (_replacesLostStore)
+            lost.Insert(0, $"this node (it {_emptyStoreReason})");
+        return $"A new cluster will not start automatically, because {string.Join(", ", lost)} lost the data of an earlier cluster. "
+            + "Start the members that still have their data, so that the others can recover from them. To discard all data and start an empty cluster, run 'firecloud bootstrap'.";
+    }
+
+    private string DescribeBootstrapWait(Func<int, string> getMemberName)
+    {
+        if (ForeignClusterMembers is not null)
+        {
+            return $"This node is not a member of the responding cluster ({ForeignClusterMembers}). It waits until it is added with 'firecloud member add', 'replace' or 'address'. "
+                + "Its member slot in that cluster must match the setting firecloud.node.";
+        }
+        if (_replacesLostStore || _membersWithLostStore != 0)
+            return DescribeLostStores(getMemberName);
+        var missing = OccupiedSlots.Where(i => i != _self && !_isEmpty[i]).Select(getMemberName).ToList();
+        return missing.Count > 0
+            ? $"A new cluster starts when all members are reachable. Waiting for {string.Join(", ", missing)}."
+            : $"Waiting for {getMemberName(BootstrapNode)} to bootstrap the cluster.";
+    }
+
+    // A stale store that is detected before the node votes is harmless, because it is moved aside and the member recovers. If the
+    // node is already voting, no restart can explain the evidence, so another process must be running as this member. Neither
+    // copy holds all promises, so this node stops voting and uses its heartbeats to stop the other process too.
+    private void CheckStoreFreshness(HeartbeatResponse response)
+    {
+        if (State is NodeState.Recovering or NodeState.StoreFailed || GetStaleStoreReason(response) is not { } reason)
+            return;
+        if (State != NodeState.Voting)
+        {
+            _staleStoreReason ??= $"The store is a stale copy: {reason}";
+            if (State != NodeState.Waiting)
+                (State, StaleStoreReason) = (NodeState.Recovering, _staleStoreReason);
+            return;
+        }
+        _isDuplicateProcessDetected = true;
+        OnStoreFailed(
+            "another process is running as this member at the same address, or this machine was rolled back while it was running. "
+                + $"The store is stale: {reason} Make sure that only one machine has this address, then restart the node there. It will recover from the other members."
+        );
+    }
+
+    // Until the node votes, it reports the batch number from startup, so that later writes such as a new epoch cannot hide that
+    // the store is stale.
+    private ulong ReportedBatch => State == NodeState.Voting ? _getSyncedBatch() : _batchAtStart;
+
+    // A batch number is reported only after its sync, and a synced batch is never rolled back. A store with a lower number than
+    // another member has seen is therefore stale.
+    private string? GetStaleStoreReason(HeartbeatResponse response)
+    {
+        var (synced, incarnation) = (ReportedBatch, _getCrashVector()[_self]);
+        if (response.Incarnation > incarnation)
+            return $"this member has recovered since the store was last used (the store has incarnation {incarnation}, but member {response.From} knows incarnation {response.Incarnation}).";
+        if (response.NewestBatch == StoreWatermark.UsedConcurrently)
+            return $"member {response.From} reports that two processes used the store concurrently.";
+        return response.NewestBatch > synced
+            ? $"its last batch is {synced}, but member {response.From} has seen batch {response.NewestBatch}."
+            : null;
+    }
+
+    private void TryStartVoting()
+    {
+        if (State == NodeState.VerifyingStore && _votes.IsQuorum(_responded | 1u << _self))
+            State = NodeState.Voting;
+    }
+
+    // Only a member's own heartbeat can replace its known store ID. A watermark relayed by another member can only fill an empty
+    // entry or raise the batch number.
+    private void MergeWatermarks(Heartbeat heartbeat)
+    {
+        for (var i = 0; i < Math.Min(heartbeat.StoreWatermarks.Count, _memberCount); i++)
+        {
+            var (known, reported) = (_watermarks[i], heartbeat.StoreWatermarks[i]);
+            if (i == _self || reported.StoreId == 0)
+                continue;
+            if (known.StoreId == reported.StoreId ? reported.Batch > known.Batch : known.StoreId == 0 || i == heartbeat.From)
+                _watermarks[i] = reported;
+        }
+    }
+
+    private void TryBootstrapAutomatically()
+    {
+        if (_replacesLostStore || _membersWithLostStore != 0)
+            return;
+        for (var i = 0; i < _memberCount; i++)
+        {
+            if (i != _self && !_isEmpty[i])
+                return;
+        }
+        _storeIds[_self] = _storeId;
+        Join(_newClusterId, [.. _storeIds]);
+    }
+
+    private void Join(ulong clusterId, IReadOnlyList<ulong> initialStoreIds)
+    {
+        ClusterId = clusterId;
+        InitialStoreIds = initialStoreIds;
+        var isInitialMember = _self < initialStoreIds.Count && initialStoreIds[_self] == _storeId;
+        // A copy of the store from before the bootstrap has an ID in the initial list, but it is empty and has lost all later
+        // state.
+        if (isInitialMember)
+            StaleStoreReason = _staleStoreReason;
+        State = isInitialMember && StaleStoreReason is null ? NodeState.Joining : NodeState.Recovering;
+    }
+}

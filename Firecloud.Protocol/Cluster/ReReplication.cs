@@ -1,0 +1,101 @@
+// Copies every value that was chosen in an earlier epoch to a quorum of the current epoch (see reconfiguration in
+// docs/protocol.md). The keys of all voting members are scanned without their values. If no quorum has accepted the newest
+// version of a key, the key is read from its owner. That read is sufficient, because an owner completes a get only after a quorum
+// of the current epoch has accepted the newest version.
+//
+// Pages and responses may be delayed, duplicated or lost, so OnTick retries requests. Pages from another epoch are ignored,
+// because a member that has not installed the current epoch may still accept writes of the previous one.
+namespace Firecloud.Protocol;
+
+/// <summary>Re-replicates all keys to a quorum of one epoch.</summary>
+/// <param name="configuration">The configuration of the epoch in which every key must be chosen.</param>
+/// <param name="rules">The protocol rules, which tests can override. Null selects the production rules.</param>
+internal sealed class ReReplication(Configuration configuration, Rules? rules = null)
+{
+    private const int MaxConcurrentGets = 64;
+    private const int GetTimeoutMs = 5000;
+    private const int RetryIntervalMs = 500;
+
+    private readonly Scan _scan = new(configuration, rules);
+    private readonly long[] _requestSentMs = new long[configuration.Members.Count];
+    private readonly ulong[] _nonces = new ulong[configuration.Members.Count];
+    private readonly Queue<Key> _keysToRead = new();
+    private ulong _lastNonce;
+    private int _getsInFlight;
+
+    /// <summary>Gets the scan requests that the caller must send to the members' replicas.</summary>
+    public List<(int Member, ScanRequest Request)> ScanRequests { get; } = [];
+
+    /// <summary>Gets the read requests that the caller must submit to the local gateway.</summary>
+    public List<PendingRequest> Gets { get; } = [];
+
+    /// <summary>Gets a value indicating whether every key is chosen in the current epoch.</summary>
+    public bool IsDone => _scan.IsDone && _keysToRead.Count == 0 && _getsInFlight == 0;
+
+    /// <summary>Gets the completed fraction of the re-replication, from 0 to 1.</summary>
+    public double Progress => _scan.Progress;
+
+    /// <summary>Updates the set of scanned members and retries scan requests that have timed out.</summary>
+    /// <param name="nowMs">The current time of a monotonic clock, in milliseconds.</param>
+    /// <param name="activeMembers">A bit mask of the reachable voting members. Bit i represents member i.</param>
+    public void OnTick(long nowMs, uint activeMembers)
+    {
+        for (var member = 0; member < _requestSentMs.Length; member++)
+        {
+            var (isParticipating, isActive) = ((_scan.Members >> member & 1) != 0, (activeMembers >> member & 1) != 0);
+            if (isActive && !isParticipating)
+                _scan.AddMember(member);
+            else if (!isActive && isParticipating)
+                _scan.RemoveMember(member);
+            if (_nonces[member] != 0 && nowMs - _requestSentMs[member] >= RetryIntervalMs)
+                _nonces[member] = 0;
+        }
+        Advance(nowMs);
+    }
+
+    /// <summary>Processes a scan page from a member.</summary>
+    public void OnPage(ScanResponse page, long nowMs)
+    {
+        if (page.Nonce != _nonces[page.From] || page.Nonce == 0)
+            return;
+        _nonces[page.From] = 0;
+        _scan.AddPage(page);
+        Advance(nowMs);
+    }
+
+    private void Advance(long nowMs)
+    {
+        while (_keysToRead.Count < MaxConcurrentGets && _scan.TakeKeys(MaxConcurrentGets) is { Count: > 0 } found)
+        {
+            foreach (var key in found)
+            {
+                if (!key.IsDecided) // Deleted keys are included, because another member may still have the old value.
+                    _keysToRead.Enqueue(key.Key);
+            }
+        }
+        while (_getsInFlight < MaxConcurrentGets && _keysToRead.TryDequeue(out var key))
+        {
+            _getsInFlight++;
+            Gets.Add(new ReReplicationGet(this, key));
+        }
+        for (var member = 0; member < _nonces.Length && _keysToRead.Count < MaxConcurrentGets; member++)
+        {
+            if (_nonces[member] != 0 || !_scan.NeedsPage(member))
+                continue;
+            (_nonces[member], _requestSentMs[member]) = (++_lastNonce, nowMs);
+            ScanRequests.Add((member, new ScanRequest(configuration.Epoch, _lastNonce, _scan.GetNextPosition(member), WithValues: false)));
+        }
+    }
+
+    private void OnGetCompleted(Key key, in OperationResult result)
+    {
+        _getsInFlight--;
+        if (result.Kind != ResultKind.Done)
+            _keysToRead.Enqueue(key);
+    }
+
+    private sealed class ReReplicationGet(ReReplication reReplication, Key key) : PendingRequest(key, Operation.Get, GetTimeoutMs)
+    {
+        public override void Complete(in OperationResult result) => reReplication.OnGetCompleted(Key, result);
+    }
+}

@@ -1,0 +1,100 @@
+// Tracks which members a node or client can reach. It combines the transport's link events with the members' heartbeat responses.
+//
+// The class performs no I/O and reads no clock. The membership actor and the client's actor supply its inputs.
+namespace Firecloud.Protocol;
+
+/// <summary>
+/// The reachability of the cluster's members as seen by one node or client. In every bit mask, bit i represents member i.
+/// </summary>
+/// <param name="memberCount">The number of member slots.</param>
+/// <param name="self">The member index of the local node, or -1 for a client.</param>
+/// <param name="timeoutMs">
+/// The time without a response, in milliseconds, after which a member counts as unresponsive even though its link is up.
+/// </param>
+internal sealed class ReachabilityView(int memberCount, int self, int timeoutMs)
+{
+    private const long NoPendingRequest = long.MaxValue;
+
+    // For each member, the send time of the oldest request that has no response yet.
+    private readonly long[] _oldestPendingRequestMs = [.. Enumerable.Repeat(NoPendingRequest, memberCount)];
+    private readonly uint _self = self < 0 ? 0 : 1u << self;
+    private uint _linksUp; // The members whose link is up.
+    private uint _linksDown; // The members whose link is down. A member in neither mask has no known link state yet.
+    private uint _responding;
+    private uint _suspected;
+
+    /// <summary>Gets a bit mask of the members that respond, including the local node.</summary>
+    public uint Reachable => _responding | _self;
+
+    /// <summary>
+    /// Gets a bit mask of the reachable members that have been silent recently. Requests prefer other members, but suspected
+    /// members still count towards a quorum.
+    /// </summary>
+    public uint Suspected => _suspected & _responding;
+
+    /// <summary>Returns true if the member responds to requests.</summary>
+    public bool IsReachable(int member) => (Reachable >> member & 1) != 0;
+
+    /// <summary>Records that the transport's link to a member is up (a new or resumed session) or down.</summary>
+    /// <remarks>
+    /// A working link does not make a member reachable, because the Akka association over the link may not exist yet. Only a
+    /// response does.
+    /// </remarks>
+    public void SetLinkState(int member, bool isUp)
+    {
+        var bit = 1u << member;
+        _suspected &= ~bit;
+        // Earlier requests may never have been sent, so no response is expected for them.
+        _oldestPendingRequestMs[member] = NoPendingRequest;
+        (_linksUp, _linksDown) = isUp ? (_linksUp | bit, _linksDown & ~bit) : (_linksUp & ~bit, _linksDown | bit);
+        _responding &= ~_linksDown;
+    }
+
+    /// <summary>Records whether the transport suspects a member because no round trip has completed recently.</summary>
+    public void SetSuspected(int member, bool suspected) =>
+        _suspected = suspected ? _suspected | 1u << member : _suspected & ~(1u << member);
+
+    /// <summary>
+    /// Records that a member was sent a request to which it should respond immediately. The response timeout runs only while such
+    /// a request is pending.
+    /// </summary>
+    public void OnRequestSent(int member, long nowMs) => _oldestPendingRequestMs[member] = Math.Min(_oldestPendingRequestMs[member], nowMs);
+
+    /// <summary>Records a response from a member, which proves that the link works in both directions.</summary>
+    /// <returns>
+    /// False if the transport has already declared the link down, so that new messages would be dropped. The caller must send
+    /// another request when the link is up again.
+    /// </returns>
+    public bool OnResponseReceived(int member)
+    {
+        var bit = 1u << member;
+        if ((_linksDown & bit) != 0)
+            return false;
+        _oldestPendingRequestMs[member] = NoPendingRequest;
+        (_linksUp, _responding) = (_linksUp | bit, _responding | bit);
+        return true;
+    }
+
+    /// <summary>
+    /// Returns a bit mask of the members whose link is up but that do not respond, which indicates a stale Akka association.
+    /// These members become unreachable, and the caller must reset their sessions. A member is returned again only after another
+    /// timeout.
+    /// </summary>
+    public uint TakeUnresponsive(long nowMs)
+    {
+        var unresponsive = 0u;
+        for (var member = 0; member < _oldestPendingRequestMs.Length; member++)
+        {
+            var isUnresponsive = (_linksUp >> member & 1) != 0 && _oldestPendingRequestMs[member] <= nowMs - GetTimeoutMs(member);
+            if (!isUnresponsive)
+                continue;
+            unresponsive |= 1u << member;
+            _oldestPendingRequestMs[member] = NoPendingRequest;
+        }
+        _responding &= ~unresponsive;
+        return unresponsive;
+    }
+
+    // The two ends of a link use different timeouts, so that they do not reconnect at the same moment again.
+    private int GetTimeoutMs(int member) => self > member ? timeoutMs + timeoutMs / 2 : timeoutMs;
+}

@@ -1,0 +1,208 @@
+// Carries out the membership change that an operator has requested (see reconfiguration in docs/protocol.md). Every node has a
+// reconfigurator, but only the one on the preferred member makes changes. If that member fails, the next preferred member
+// continues from the stored configuration record.
+//
+// Each step reads the record, plans the next configuration, and replaces the record with a compare-and-set on its version, so
+// that two concurrent reconfigurators are safe. The write uses a ballot of the epoch that the step follows. Its success proves
+// that a quorum has installed that epoch, so nothing can be chosen in an earlier epoch any more.
+//
+// Only chosen records are published, that is, the result of a get or of a successful compare-and-set.
+using Firecloud.Protocol.Wire;
+
+namespace Firecloud.Protocol;
+
+/// <summary>Changes the cluster's membership and votes, one step at a time.</summary>
+/// <param name="self">The member slot of the local node.</param>
+/// <param name="record">The configuration record that the local node has installed.</param>
+/// <param name="rules">The protocol rules, which tests can override. Null selects the production rules.</param>
+internal sealed class Reconfigurator(int self, ConfigurationRecord record, Rules? rules = null)
+{
+    private const int RequestTimeoutMs = 2000;
+    // The polling interval when no membership change is known to be in progress.
+    private const int IdlePollIntervalMs = 10_000;
+    // The polling interval while another node carries out a change, because this node may miss the completion notification.
+    private const int FollowerPollIntervalMs = 2_000;
+
+    private readonly Rules _rules = rules ?? Rules.Protocol;
+    private ConfigurationRecord _record = record;
+    private ReReplication? _reReplication;
+    private uint _activeMembers;
+    private long _nowMs;
+    private long _lastPollMs = long.MinValue / 2;
+    private bool _isRequestInFlight;
+
+    /// <summary>Gets the requests that the hosting actor must submit to the local gateway.</summary>
+    public List<PendingRequest> Requests { get; } = [];
+
+    /// <summary>Gets the scan requests that the hosting actor must send to the members' replicas.</summary>
+    public IReadOnlyList<(int Member, ScanRequest Request)> ScanRequests => _reReplication?.ScanRequests ?? [];
+
+    /// <summary>
+    /// Gets the newest committed configuration record that the local node has not installed yet, or null if there is none.
+    /// </summary>
+    public ConfigurationRecord? PendingUpdate { get; private set; }
+
+    /// <summary>Gets the re-replication in progress, for status reporting, or null if none is running.</summary>
+    public ReReplication? ReReplication => _reReplication;
+
+    /// <summary>
+    /// Gets the interval between reads of the configuration record during a membership change, in milliseconds.
+    /// </summary>
+    public int PollIntervalMs { get; init; } = 50;
+
+    private bool IsPreferredMember => _record.Configuration.GetPreferredOwner(0, _activeMembers) == self;
+
+    /// <summary>Handles the installation of a configuration record on the local node.</summary>
+    public void OnConfigurationInstalled(ConfigurationRecord installed)
+    {
+        if (!installed.IsNewerThan(_record))
+            return;
+        if (installed.Configuration.Epoch != _record.Configuration.Epoch)
+            _reReplication = null;
+        _record = installed;
+        _lastPollMs = long.MinValue / 2;
+        if (PendingUpdate is not null && !PendingUpdate.IsNewerThan(installed))
+            PendingUpdate = null;
+    }
+
+    /// <summary>Polls the configuration record when a poll is due, and advances a running re-replication.</summary>
+    /// <param name="nowMs">The current time of a monotonic clock, in milliseconds.</param>
+    /// <param name="activeMembers">
+    /// A bit mask of the reachable voting members, including the local node. Bit i represents member i.
+    /// </param>
+    public void OnTick(long nowMs, uint activeMembers)
+    {
+        (_nowMs, _activeMembers) = (nowMs, activeMembers);
+        if (!IsPreferredMember)
+        {
+            _reReplication = null;
+            if (!_isRequestInFlight && _record.IsChangeInProgress && nowMs - _lastPollMs >= FollowerPollIntervalMs)
+                PollConfiguration();
+            return;
+        }
+        if (_reReplication is not null)
+        {
+            _reReplication.OnTick(nowMs, activeMembers);
+            CollectRequests(_reReplication);
+        }
+        if (!_isRequestInFlight && nowMs - _lastPollMs >= (_record.IsChangeInProgress ? PollIntervalMs : IdlePollIntervalMs))
+            PollConfiguration();
+    }
+
+    /// <summary>Passes a scan page to the running re-replication.</summary>
+    public void OnPage(ScanResponse page)
+    {
+        if (_reReplication is null)
+            return;
+        _reReplication.OnPage(page, _nowMs);
+        CollectRequests(_reReplication);
+    }
+
+    /// <summary>
+    /// Commits an operator's membership command to the configuration record. The preferred member then carries out the change.
+    /// </summary>
+    /// <param name="change">
+    /// A function that computes the next record from the latest committed record, or returns null to reject the command.
+    /// </param>
+    /// <param name="onCompleted">
+    /// A callback that receives true if the change was committed, false if nothing was changed, or null if the outcome is
+    /// unknown.
+    /// </param>
+    public void ProposeChange(Func<ConfigurationRecord, ConfigurationRecord?> change, Action<bool?> onCompleted) =>
+        ReadConfiguration(
+            (newest, version) =>
+            {
+                if (newest is null || change(newest) is not { } next)
+                    onCompleted(false);
+                else
+                    CommitRecord(newest, version, next, onCompleted);
+            }
+        );
+
+    private void PollConfiguration()
+    {
+        (_isRequestInFlight, _lastPollMs) = (true, _nowMs);
+        ReadConfiguration(
+            (newest, version) =>
+            {
+                _isRequestInFlight = false;
+                if (newest is not null && !PublishIfNewer(newest) && IsPreferredMember)
+                    ExecuteNextStep(newest, version);
+            }
+        );
+    }
+
+    // A newer committed record must be installed locally before the next step is planned, because each step is committed in the
+    // epoch that it follows.
+    private bool PublishIfNewer(ConfigurationRecord newest)
+    {
+        if (!newest.IsNewerThan(_record))
+            return false;
+        if (newest.IsNewerThan(PendingUpdate))
+            PendingUpdate = newest;
+        return true;
+    }
+
+    private void ExecuteNextStep(ConfigurationRecord newest, EntryVersion version)
+    {
+        var step = ConfigurationPlan.PlanNextStep(newest, _activeMembers, _rules);
+        if (step.RequiresReReplication && _reReplication is null)
+        {
+            _reReplication = new ReReplication(newest.Configuration, _rules);
+            _reReplication.OnTick(_nowMs, _activeMembers);
+            CollectRequests(_reReplication);
+        }
+        var next =
+            step.RequiresReReplication && _reReplication!.IsDone ? newest with { Unsettled = [], Revision = newest.Revision + 1 } : step.Record;
+        if (next is null)
+            return;
+        _isRequestInFlight = true;
+        CommitRecord(newest, version, next, _ => (_isRequestInFlight, _reReplication) = (false, null));
+    }
+
+    private void CollectRequests(ReReplication reReplication)
+    {
+        Requests.AddRange(reReplication.Gets);
+        reReplication.Gets.Clear();
+    }
+
+    // The installed record is used if it is newer than the stored record or if none is stored. No record is stored before the
+    // first membership change, and a forced recovery starts an epoch that was never committed.
+    private void ReadConfiguration(Action<ConfigurationRecord?, EntryVersion> onCompleted) => SubmitRequest(Operation.Get, default, result =>
+        {
+            if (result.Kind != ResultKind.Done)
+                onCompleted(null, default);
+            else
+                onCompleted(SelectNewestRecord(result.Value), result.Version);
+        });
+
+    private ConfigurationRecord SelectNewestRecord(byte[]? storedBytes) =>
+        storedBytes is not null && ConfigurationCodec.Decode(storedBytes) is var record && !_record.IsNewerThan(record) ? record : _record;
+
+    private void CommitRecord(ConfigurationRecord current, EntryVersion version, ConfigurationRecord next, Action<bool?> onCompleted)
+    {
+        // The write must not use a ballot of an earlier epoch, because a quorum that has not installed the current epoch could
+        // then keep choosing values in the earlier epoch.
+        var minVersion = new EntryVersion(new Ballot(current.Configuration.Epoch, 0, 0, 0), 0);
+        SubmitRequest(Operation.CompareAndSet(version, ConfigurationCodec.Encode(next)), minVersion, result =>
+        {
+            var isCommitted = result is { Kind: ResultKind.Done, Outcome: Outcome.Applied };
+            if (isCommitted)
+                PublishIfNewer(next);
+            onCompleted(
+                isCommitted ? true
+                : result.Kind == ResultKind.Unknown ? null
+                : false
+            );
+        });
+    }
+
+    private void SubmitRequest(Operation operation, EntryVersion minVersion, Action<OperationResult> onCompleted) =>
+        Requests.Add(new ConfigurationKeyRequest(operation, onCompleted) { MinFloor = minVersion });
+
+    private sealed class ConfigurationKeyRequest(Operation operation, Action<OperationResult> onCompleted)
+        : PendingRequest(ConfigurationRecord.Key, operation, RequestTimeoutMs)
+    {
+        public override void Complete(in OperationResult result) => onCompleted(result);
+    }
+}

@@ -1,0 +1,44 @@
+namespace Firecloud.Protocol;
+
+/// <summary>
+/// Tracks the members that have only just become available. A new process is slow while the JIT compiler warms up, so the current
+/// owners keep its shards for a short time. The result is a hint, and safety does not depend on it.
+/// </summary>
+internal sealed class WarmingUpMembers
+{
+    /// <summary>The duration for which a member counts as warming up, in milliseconds.</summary>
+    public const int WarmUpMs = 2000;
+
+    private readonly long[] _availableSinceMs = new long[Votes.MaxMembers];
+    private uint _available;
+    private uint _warmingUp;
+
+    /// <summary>
+    /// Updates and returns the bit mask of the members that are warming up. A member is not included if the other members had no
+    /// quorum without it when it arrived, for example after a full cluster start.
+    /// </summary>
+    /// <param name="usable">A bit mask of the reachable voting members. Bit i represents member i.</param>
+    /// <param name="suspected">A bit mask of the usable members that have been silent recently.</param>
+    /// <param name="votes">The votes of each member.</param>
+    /// <param name="nowMs">The current time of a monotonic clock, in milliseconds.</param>
+    public uint Update(uint usable, uint suspected, Votes votes, long nowMs)
+    {
+        var (arrived, warmedUp) = (usable & ~_available, 0u);
+        for (var i = 0; i < _availableSinceMs.Length; i++)
+        {
+            if ((arrived >> i & 1) != 0)
+                _availableSinceMs[i] = nowMs;
+            if ((usable >> i & 1) != 0 && nowMs - _availableSinceMs[i] >= WarmUpMs)
+                warmedUp |= 1u << i;
+        }
+        if (votes.IsQuorum(warmedUp))
+            _warmingUp |= arrived;
+        _warmingUp &= usable & ~warmedUp;
+        // The warm-up ends permanently once these members are needed for a quorum, because moving shards back and forth costs
+        // more than a slow owner.
+        if (!votes.IsQuorum(usable & ~suspected & ~_warmingUp))
+            _warmingUp = 0;
+        _available = usable;
+        return _warmingUp;
+    }
+}

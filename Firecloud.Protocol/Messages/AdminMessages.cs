@@ -1,0 +1,81 @@
+namespace Firecloud.Protocol.Wire;
+
+/// <summary>Specifies an administrative command. Values may only be appended, because they are part of the wire format.</summary>
+internal enum AdminCommand : byte
+{
+    /// <summary>
+    /// Completes recovery from the members that respond, even though no quorum has its state. Data may be lost.
+    /// </summary>
+    ForceRecovery = 1,
+
+    /// <summary>Bootstraps the cluster with the reachable members, even though some members are missing.</summary>
+    Bootstrap = 2,
+}
+
+/// <summary>An administrative command that an operator sends to one node.</summary>
+/// <param name="Command">The command to execute.</param>
+internal sealed record AdminRequest(AdminCommand Command);
+
+/// <summary>The result of an administrative or membership command.</summary>
+/// <param name="Done">True if the command was executed.</param>
+/// <param name="Message">A human-readable description of the result.</param>
+internal sealed record AdminReply(bool Done, string Message)
+{
+    /// <summary>True if the command may have taken effect although <see cref="Done"/> is false.</summary>
+    public bool IsUnknown { get; init; }
+
+    /// <summary>True if the command was refused only because the node had no quorum, so that a retry may succeed.</summary>
+    public bool IsRetryable { get; init; }
+
+    /// <summary>
+    /// The membership record that the command committed, which includes the target membership. Null if the command committed no
+    /// record.
+    /// </summary>
+    public ConfigurationRecord? Committed { get; init; }
+}
+
+/// <summary>Requests the status of a node.</summary>
+internal sealed record StatusRequest;
+
+/// <summary>The response to a <see cref="StatusRequest"/>.</summary>
+/// <param name="Json">The node's status as UTF-8 JSON, in the format that docs/reference.md describes.</param>
+internal sealed record StatusReply(byte[] Json);
+
+/// <summary>A client's request for the cluster configuration.</summary>
+internal sealed record ConfigurationRequest;
+
+/// <summary>The cluster configuration that a node returns to a client.</summary>
+/// <param name="From">The responder's member index.</param>
+/// <param name="Epoch">The configuration's epoch.</param>
+/// <param name="Shards">The number of shards.</param>
+/// <param name="Members">
+/// The address of each member as host:port. A vacant slot has the placeholder address from <see cref="GetVacantSlotAddress"/>.
+/// </param>
+/// <param name="Votes">The number of votes of each member.</param>
+/// <param name="MaxKeyBytes">The maximum key length, in bytes.</param>
+/// <param name="MaxValueBytes">The maximum value length, in bytes.</param>
+/// <param name="Ready">
+/// True if the responder can vote. Clients prefer such members to members that are starting or recovering.
+/// </param>
+internal sealed record ConfigurationReply(
+    int From,
+    uint Epoch,
+    int Shards,
+    IReadOnlyList<string> Members,
+    IReadOnlyList<int> Votes,
+    int MaxKeyBytes,
+    int MaxValueBytes,
+    bool Ready
+)
+{
+    private const string PlaceholderHost = "0.0.0.0";
+
+    /// <summary>
+    /// Returns the placeholder address of a vacant member slot. Clients that do not support vacant slots treat it as an
+    /// unreachable member without votes.
+    /// </summary>
+    public static string GetVacantSlotAddress(int slot) => $"{PlaceholderHost}:{slot + 1}";
+
+    /// <summary>Returns true if the host is the placeholder for a vacant member slot.</summary>
+    public static bool IsVacant(string host) => host == PlaceholderHost;
+}

@@ -1,0 +1,89 @@
+// Anti-entropy messages. A replica compares its Merkle trees with those of another replica, fetches the records that it lacks,
+// and asks shard owners to rewrite records that it cannot copy (see "Anti-entropy" in docs/protocol.md).
+//
+// The encoders are in Wire/. Fields may only be appended, to keep the wire format compatible.
+namespace Firecloud.Protocol;
+
+/// <summary>Starts an anti-entropy comparison by sending the Merkle root hashes of all shards to another replica.</summary>
+/// <param name="From">The member index of the requesting replica.</param>
+/// <param name="Nonce">The ID of this comparison, which the responses echo.</param>
+/// <param name="Hashes">The Merkle root hashes, indexed by shard.</param>
+internal sealed record TreeRequest(int From, ulong Nonce, IReadOnlyList<ulong> Hashes);
+
+/// <summary>The leaf hashes of one shard's Merkle tree.</summary>
+/// <param name="Shard">The shard index.</param>
+/// <param name="Hashes">The hashes, indexed by leaf.</param>
+internal readonly record struct ShardLeaves(int Shard, IReadOnlyList<ulong> Hashes);
+
+/// <summary>Reports how many shards differ between two replicas, and contains the leaf hashes of some of those shards.</summary>
+/// <param name="From">The member index of the responding replica.</param>
+/// <param name="Nonce">The nonce of the request.</param>
+/// <param name="DifferingShardCount">The number of shards whose root hashes differ.</param>
+/// <param name="Shards">The leaf hashes of a limited number of the differing shards.</param>
+internal sealed record TreeResponse(int From, ulong Nonce, int DifferingShardCount, IReadOnlyList<ShardLeaves> Shards);
+
+/// <summary>Requests the keys and versions that a replica stores in the given Merkle tree leaves.</summary>
+/// <param name="From">The member index of the requesting replica.</param>
+/// <param name="Nonce">The ID of the anti-entropy comparison.</param>
+/// <param name="Leaves">The requested leaves, as pairs of shard index and leaf index.</param>
+internal sealed record VersionsRequest(int From, ulong Nonce, IReadOnlyList<(int Shard, int Leaf)> Leaves);
+
+/// <summary>A key with the version and the digest of its record.</summary>
+/// <param name="Key">The key of the record.</param>
+/// <param name="Version">The version of the record.</param>
+/// <param name="Digest">A hash of the record's version and value.</param>
+internal readonly record struct KeyVersion(Key Key, EntryVersion Version, ulong Digest);
+
+/// <summary>
+/// Contains the versions of as many requested leaves as fit into one message. A leaf that is too large for one message is
+/// returned in parts.
+/// </summary>
+/// <param name="From">The member index of the responding replica.</param>
+/// <param name="Nonce">The nonce of the request.</param>
+/// <param name="Versions">The stored keys with their versions.</param>
+internal sealed record VersionsResponse(int From, ulong Nonce, IReadOnlyList<KeyVersion> Versions);
+
+/// <summary>Requests the records of the given keys from another replica.</summary>
+/// <param name="From">The member index of the requesting replica.</param>
+/// <param name="Nonce">The ID of the anti-entropy comparison.</param>
+/// <param name="Keys">The keys whose records are requested.</param>
+internal sealed record RecordsRequest(int From, ulong Nonce, IReadOnlyList<Key> Keys);
+
+/// <summary>Contains as many of the requested records as fit into one message.</summary>
+/// <param name="From">The member index of the responding replica.</param>
+/// <param name="Nonce">The nonce of the request.</param>
+/// <param name="Records">
+/// The requested records. The receiver marks them as unaccepted, because they did not arrive in an Accept request.
+/// </param>
+internal sealed record RecordsResponse(int From, ulong Nonce, IReadOnlyList<KeyedRecord> Records);
+
+/// <summary>
+/// Asks a shard owner to rewrite the latest record of each listed key under a new version. Replicas send this request.
+/// </summary>
+/// <param name="From">The member index of the requesting replica.</param>
+/// <param name="TooOld">
+/// The keys that the replica lacks but cannot copy, because their versions are not above its purge watermark.
+/// </param>
+/// <param name="Tombstones">
+/// The keys whose tombstones the replica still stores, although they are old enough to have been purged.
+/// </param>
+internal sealed record RefreshRequest(int From, IReadOnlyList<Key> TooOld, IReadOnlyList<Key> Tombstones)
+{
+    /// <summary>
+    /// Gets the keys whose values expired some time ago according to the replica's clock. The owner checks each expiration
+    /// against its own clock.
+    /// </summary>
+    public IReadOnlyList<Key> Expired { get; init; } = [];
+
+    /// <summary>Splits the request into one request per shard owner. Keys without a reachable owner are omitted.</summary>
+    /// <param name="ownerOf">A function that returns the member index of a key's owner, or -1 if no owner is reachable.</param>
+    internal IEnumerable<(int Owner, RefreshRequest Request)> SplitByOwner(Func<Key, int> ownerOf)
+    {
+        foreach (var owner in TooOld.Concat(Tombstones).Concat(Expired).Select(ownerOf).Where(o => o >= 0).Distinct())
+        {
+            yield return (owner, new RefreshRequest(From, FilterByOwner(TooOld), FilterByOwner(Tombstones)) { Expired = FilterByOwner(Expired) });
+
+            Key[] FilterByOwner(IReadOnlyList<Key> keys) => [.. keys.Where(k => ownerOf(k) == owner)];
+        }
+    }
+}

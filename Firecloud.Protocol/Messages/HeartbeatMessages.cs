@@ -1,0 +1,67 @@
+namespace Firecloud.Protocol;
+
+/// <summary>A heartbeat that each member sends to the other members, both during and after cluster bootstrap.</summary>
+/// <param name="From">The sender's member index.</param>
+/// <param name="StoreId">
+/// The ID of the sender's store. The ID also serves as the nonce that the <see cref="HeartbeatResponse"/> echoes.
+/// </param>
+/// <param name="Fingerprint">
+/// A hash of the members, votes and shard count, which detects nodes with incompatible settings.
+/// </param>
+internal sealed record Heartbeat(int From, ulong StoreId, ulong Fingerprint)
+{
+    /// <summary>Gets the latest synced batch of each member's store that the sender knows of, indexed by member.</summary>
+    public IReadOnlyList<StoreWatermark> StoreWatermarks { get; init; } = [];
+}
+
+/// <summary>Identifies the latest write batch that a member's store is known to have synced.</summary>
+/// <param name="StoreId">The ID of the store, or 0 if the store is unknown.</param>
+/// <param name="Batch">
+/// The number of the latest synced batch. A batch number is published only after the sync, so a store with a lower number is
+/// stale.
+/// </param>
+internal readonly record struct StoreWatermark(ulong StoreId, ulong Batch)
+{
+    /// <summary>
+    /// The batch number that marks a store that two processes have used concurrently. The value exceeds every real batch number,
+    /// so that both copies are detected as stale.
+    /// </summary>
+    public const ulong UsedConcurrently = ulong.MaxValue;
+}
+
+/// <summary>The response to a <see cref="Heartbeat"/>.</summary>
+/// <param name="From">The responder's member index.</param>
+/// <param name="StoreId">The ID of the responder's store.</param>
+/// <param name="RequesterStoreId">The store ID from the heartbeat that this message responds to.</param>
+/// <param name="Fingerprint">A hash of the responder's members, votes and shard count.</param>
+/// <param name="ClusterId">The ID of the responder's cluster, or 0 if the responder has not joined a cluster.</param>
+/// <param name="InitialStoreIds">
+/// The IDs of the stores with which the cluster was bootstrapped, indexed by member. Empty while <see cref="ClusterId"/> is 0.
+/// </param>
+/// <param name="CanVote">True if the responder can vote, or false while it is starting or recovering.</param>
+/// <param name="IsDiskFull">True if the responder's disk has no space for new values.</param>
+internal sealed record HeartbeatResponse(
+    int From,
+    ulong StoreId,
+    ulong RequesterStoreId,
+    ulong Fingerprint,
+    ulong ClusterId,
+    IReadOnlyList<ulong> InitialStoreIds,
+    bool CanVote,
+    bool IsDiskFull
+)
+{
+    /// <summary>
+    /// Gets the latest batch number of the store <see cref="RequesterStoreId"/> that the responder knows of, or 0 if it knows of none.
+    /// </summary>
+    public ulong NewestBatch { get; init; }
+
+    /// <summary>Gets the requester's incarnation number as the responder knows it (see <see cref="CrashVector"/>).</summary>
+    public long Incarnation { get; init; }
+
+    /// <summary>
+    /// Gets a value indicating whether the responder's store replaces a store that was lost. Such a member takes part in a
+    /// cluster bootstrap only on an explicit operator command.
+    /// </summary>
+    public bool ReplacesLostStore { get; init; }
+}

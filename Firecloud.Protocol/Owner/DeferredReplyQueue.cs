@@ -1,0 +1,86 @@
+namespace Firecloud.Protocol;
+
+/// <summary>
+/// Defers a shard's replies to requests that write nothing. Each reply waits until the version that it returns is chosen, and
+/// until a Confirm call that was sent after the request arrived has succeeded.
+/// </summary>
+internal sealed class DeferredReplyQueue(ProposerContext context, ShardOwner owner)
+{
+    private ConfirmCall? _unsentConfirm;
+
+    /// <summary>Queues a reply and sends it as soon as it is safe to do so.</summary>
+    /// <param name="state">The state of the key, whose latest record the reply is based on.</param>
+    /// <param name="pendingOperation">The request that the reply belongs to.</param>
+    /// <param name="reply">The reply to send.</param>
+    /// <param name="confirmed">True if a call that was sent after the request arrived has already confirmed the ballot.</param>
+    public void Add(KeyState state, PendingOperation pendingOperation, Reply reply, bool confirmed)
+    {
+        confirmed |= !context.Rules.NeedsConfirm;
+        var deferred = new DeferredReply(pendingOperation, state, state.Latest!, reply) { IsConfirmed = confirmed };
+        state.DeferredReplies.Add(deferred);
+        if (confirmed)
+        {
+            SendReady(state);
+            return;
+        }
+        _unsentConfirm ??= context.Calls.ConfirmAtFlush(owner, this);
+        _unsentConfirm.DeferredReplies.Add(deferred);
+    }
+
+    /// <summary>
+    /// Returns the Confirm call that is about to be sent and closes it to further replies. A get that arrives later needs a new
+    /// Confirm call.
+    /// </summary>
+    public ConfirmCall? SealConfirm()
+    {
+        var call = _unsentConfirm;
+        if (context.Rules.SealsConfirms)
+            _unsentConfirm = null;
+        return call;
+    }
+
+    public void OnConfirmed(ConfirmCall call)
+    {
+        call.IsDone = true;
+        for (var i = 0; i < call.DeferredReplies.Count; i++)
+            call.DeferredReplies[i].IsConfirmed = true;
+        for (var i = 0; i < call.DeferredReplies.Count; i++)
+            SendReady(call.DeferredReplies[i].State);
+    }
+
+    /// <summary>Sends those deferred replies of a key that are now both confirmed and chosen.</summary>
+    public void SendReady(KeyState state)
+    {
+        var remaining = 0;
+        for (var i = 0; i < state.DeferredReplies.Count; i++)
+        {
+            var deferred = state.DeferredReplies[i];
+            var ready = deferred.IsConfirmed && context.Rules.IsChosen(deferred.Record, state);
+            if (ready)
+                context.Outbox.Reply(deferred.PendingOperation.Origin, deferred.Reply);
+            else
+                state.DeferredReplies[remaining++] = deferred;
+        }
+        state.DeferredReplies.Truncate(remaining);
+    }
+
+    /// <summary>Discards the unsent Confirm call after the ballot has been lost.</summary>
+    public void Clear() => _unsentConfirm = null;
+}
+
+/// <summary>
+/// A reply to a request that writes nothing. The reply is deferred until its version is chosen and the owner's ballot has been
+/// confirmed.
+/// </summary>
+internal sealed class DeferredReply(PendingOperation pendingOperation, KeyState state, Record record, Reply reply)
+{
+    public PendingOperation PendingOperation { get; } = pendingOperation;
+
+    public KeyState State { get; } = state;
+
+    public Record Record { get; } = record;
+
+    public Reply Reply { get; } = reply;
+
+    public bool IsConfirmed { get; set; }
+}

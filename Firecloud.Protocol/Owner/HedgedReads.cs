@@ -1,0 +1,126 @@
+// Calls that write no record (Prepare, Read and Confirm) are first sent to a minimal quorum, which saves work on the other
+// members. The remaining members are queried when a response is late, when the responses are inconclusive, or when a member is
+// suspected. See hedged requests in Dean and Barroso, "The Tail at Scale", CACM 2013.
+//
+// Safety does not depend on hedging, because skipping a member is equivalent to losing the messages to that member.
+namespace Firecloud.Protocol;
+
+/// <summary>Batches and hedges a coordinator's Prepare, Read and Confirm calls.</summary>
+/// <param name="calls">The table of in-flight calls, which is used to skip calls that have been abandoned.</param>
+/// <param name="votes">The votes of the members.</param>
+/// <param name="self">The index of the local member.</param>
+/// <param name="limits">The limits that specify the hedging delay and the batch window size.</param>
+/// <param name="outbox">The outbox for hedged requests to individual members.</param>
+internal sealed class HedgedReads(QuorumCallTable calls, Votes votes, int self, ProposerLimits limits, ProposerOutbox outbox)
+{
+    private readonly NearestQuorum _nearest = new(votes, self);
+    private readonly List<QuorumCall> _unsent = [];
+    private readonly Queue<Batch> _inFlight = new(); // Contains only the batches that were not sent to all members.
+
+    /// <summary>
+    /// Gets the batch window for reads. It is separate from the window for writes, so that gets do not wait for the disk syncs of
+    /// puts.
+    /// </summary>
+    public BatchWindow Window { get; } = new(limits.MaxBatches);
+
+    /// <summary>Gets a value indicating whether any calls are waiting to be sent.</summary>
+    public bool HasUnsent => _unsent.Count > 0;
+
+    /// <summary>
+    /// Gets a value indicating whether any batch was sent to only a quorum and must soon be checked for late responses.
+    /// </summary>
+    public bool MayNeedHedging => _inFlight.Count > 0;
+
+    public void Add(QuorumCall call) => _unsent.Add(call);
+
+    /// <summary>
+    /// Removes the unsent calls and returns them with their recipients. Returns no items if too many batches are already in
+    /// flight.
+    /// </summary>
+    /// <param name="nowMs">The current monotonic time, in milliseconds.</param>
+    /// <param name="responsive">
+    /// The members that are reachable and not suspected, as a bit mask in which bit i represents member i.
+    /// </param>
+    public (uint Members, ReplicaItem[] Items) TakeBatch(long nowMs, uint responsive)
+    {
+        if (_unsent.Count == 0 || !Window.IsOpen)
+            return (0, []);
+        QuorumCall[] batchCalls = [.. _unsent.Where(calls.Contains)];
+        _unsent.Clear();
+        if (batchCalls.Length == 0)
+            return (0, []);
+        var members = limits.HedgeAfterMs == 0 ? votes.AllMembers : _nearest.SelectNext(responsive);
+        foreach (var call in batchCalls)
+            (call.Recipients, call.SentMs) = (members, nowMs);
+        if (members != votes.AllMembers)
+            _inFlight.Enqueue(new Batch(batchCalls, members, nowMs));
+        Window.OnSent(batchCalls[0].Id, nowMs);
+        return (members, Array.ConvertAll(batchCalls, r => r.Item));
+    }
+
+    /// <summary>Records the latency of a member's response to a batch, unless the batch was hedged.</summary>
+    /// <param name="call">Any call from the batch.</param>
+    /// <param name="member">The index of the responding member.</param>
+    /// <param name="nowMs">The current monotonic time, in milliseconds.</param>
+    public void OnResponse(QuorumCall call, int member, long nowMs)
+    {
+        if (!call.IsHedged)
+            _nearest.RecordLatency(member, nowMs - call.SentMs);
+    }
+
+    /// <summary>Sends the batches whose responses are unusually late to the remaining members.</summary>
+    public void HedgeOverdue(long nowMs)
+    {
+        while (_inFlight.TryPeek(out var oldest))
+        {
+            var waitedMs = nowMs - oldest.SentMs;
+            if (waitedMs < limits.HedgeAfterMs || waitedMs < _nearest.GetHedgeDelayMs(oldest.Members))
+                return;
+            _inFlight.Dequeue();
+            Hedge(oldest, waitedMs);
+        }
+    }
+
+    /// <summary>Sends all in-flight batches to the remaining members, because an original recipient may have failed.</summary>
+    public void Hedge()
+    {
+        while (_inFlight.TryDequeue(out var batch))
+            Hedge(batch, 0);
+    }
+
+    /// <summary>Sends a call to all members that have not received it yet.</summary>
+    /// <returns>False if the call had already been sent to every member.</returns>
+    public bool Hedge(QuorumCall call)
+    {
+        var others = votes.AllMembers & ~call.Recipients;
+        if (others == 0)
+            return false;
+        (call.Recipients, call.IsHedged) = (votes.AllMembers, true);
+        for (var i = 0; i < votes.Members; i++)
+        {
+            if ((others >> i & 1) != 0)
+                outbox.ToMember[i].Add(call.Item);
+        }
+        return true;
+    }
+
+    private void Hedge(in Batch batch, long waitedMs)
+    {
+        var unresponsive = 0u;
+        foreach (var call in batch.Calls)
+        {
+            if (call.IsDone || call.IsHedged || !calls.Contains(call))
+                continue;
+            unresponsive |= call.Recipients & ~call.Tally.Responded;
+            Hedge(call);
+        }
+        for (var i = 0; waitedMs > 0 && i < votes.Members; i++)
+        {
+            // The actual latency is not known yet but exceeds the time waited so far, so record a pessimistic estimate.
+            if ((unresponsive >> i & 1) != 0)
+                _nearest.RecordLatency(i, 3 * waitedMs);
+        }
+    }
+
+    private readonly record struct Batch(QuorumCall[] Calls, uint Members, long SentMs);
+}

@@ -1,0 +1,212 @@
+// The quorum call types. A quorum call is one operation that a coordinator sends to the replicas, together with the responses
+// received so far.
+namespace Firecloud.Protocol;
+
+/// <summary>A client request that a coordinator is executing.</summary>
+/// <param name="Request">The request from the gateway.</param>
+/// <param name="Origin">The opaque destination of the reply.</param>
+/// <param name="IsFirstAttempt">
+/// True for a first attempt that executes under the ballot that it specified. Only such an attempt may be a blind write, and its
+/// failed condition does not need to be stored.
+/// </param>
+internal readonly record struct PendingOperation(Request Request, object Origin, bool IsFirstAttempt);
+
+/// <summary>One operation that a coordinator sends to the replicas and that completes when a quorum has responded.</summary>
+internal abstract class QuorumCall(ulong id, int shard, ShardOwner? owner, long startedMs)
+{
+    public Tally Tally;
+
+    public ulong Id { get; } = id;
+
+    public int Shard { get; } = shard;
+
+    /// <summary>Gets the shard owner under whose ballot the call is made, or null for a quorum read.</summary>
+    public ShardOwner? Owner { get; } = owner;
+
+    /// <summary>Gets or sets the monotonic time at which the call was last sent, in milliseconds.</summary>
+    public long SentMs { get; set; } = startedMs;
+
+    public bool IsDone { get; set; }
+
+    /// <summary>Gets or sets the members to which the call was sent, as a bit mask in which bit i represents member i.</summary>
+    public uint Recipients { get; set; } = ~0u;
+
+    /// <summary>
+    /// Gets or sets a value indicating whether the call was sent to the remaining members, because the initial quorum was late or
+    /// inconclusive.
+    /// </summary>
+    public bool IsHedged { get; set; }
+
+    /// <summary>
+    /// Gets or sets the approximate memory usage that <see cref="QuorumCallTable"/> attributes to this call, in bytes.
+    /// </summary>
+    public long SizeInBytes { get; set; }
+
+    /// <summary>
+    /// Gets or sets the adjacent call in the linked list of the same owner's calls, which <see cref="QuorumCallTable"/> maintains.
+    /// </summary>
+    public QuorumCall? Previous { get; set; }
+
+    /// <inheritdoc cref="Previous"/>
+    public QuorumCall? Next { get; set; }
+
+    /// <summary>Gets the operation that is sent or retransmitted to the replicas.</summary>
+    public abstract ReplicaItem Item { get; }
+}
+
+/// <summary>A quorum call that asks the replicas to accept one record (Paxos phase 2).</summary>
+internal sealed class AcceptCall(
+    ulong id,
+    ShardOwner owner,
+    KeyState state,
+    Record record,
+    PendingOperation? pendingOperation,
+    Decision decision,
+    long startedMs
+) : QuorumCall(id, owner.Shard, owner, startedMs)
+{
+    public KeyState State { get; } = state;
+
+    public Record Record { get; } = record;
+
+    /// <summary>Gets the client request that caused the write, or null for an internal write by the owner.</summary>
+    public PendingOperation? PendingOperation { get; } = pendingOperation;
+
+    public Decision Decision { get; } = decision;
+
+    /// <summary>
+    /// Gets or sets a value indicating whether the call is chosen and is kept only for retransmission to members that have not
+    /// responded.
+    /// </summary>
+    public bool IsInBacklog { get; set; }
+
+    /// <summary>
+    /// Gets or sets a value indicating whether the record is a tombstone that every member has accepted and that is waiting to be
+    /// purged.
+    /// </summary>
+    public bool AwaitsPurge { get; set; }
+
+    public override ReplicaItem Item => new(ReplicaOperation.Accept, Id, Shard, Record.Version.Ballot, State.Key, Record);
+}
+
+/// <summary>
+/// A quorum call that verifies that the owner's ballot is still current. One call serves all gets that arrived before it was
+/// sent.
+/// </summary>
+internal sealed class ConfirmCall(ulong id, ShardOwner owner, Ballot ballot, long startedMs)
+    : QuorumCall(id, owner.Shard, owner, startedMs)
+{
+    public SmallList<DeferredReply> DeferredReplies;
+
+    public override ReplicaItem Item => new(ReplicaOperation.Confirm, Id, Shard, ballot, default, null);
+}
+
+/// <summary>
+/// A Prepare call or a quorum read for one key, together with the latest response of each member. The call is a quorum read if it
+/// has no ballot.
+/// </summary>
+internal sealed class RecordCall(ulong id, int shard, ShardOwner? owner, Ballot ballot, Key key, int memberCount, long startedMs)
+    : QuorumCall(id, shard, owner, startedMs)
+{
+    private readonly (StoredRecord Stored, EntryVersion PurgeWatermark)[] _responses = new (StoredRecord, EntryVersion)[memberCount];
+
+    public Key Key { get; } = key;
+
+    /// <summary>Gets or sets the request that caused this Prepare call, or null if there is none.</summary>
+    public Request? Initiator { get; set; }
+
+    /// <summary>Gets the client request that this quorum read serves.</summary>
+    public PendingOperation ReadOperation { get; init; }
+
+    /// <summary>
+    /// Gets a value indicating whether a member omitted the value from its response because the value is large.
+    /// </summary>
+    public bool HasOmittedValue { get; private set; }
+
+    public override ReplicaItem Item =>
+        new(ballot.IsNone ? ReplicaOperation.Read : ReplicaOperation.Prepare, Id, Shard, ballot, Key, null);
+
+    public void Add(int member, CrashVector crashVector, in ReplicaResponseItem response)
+    {
+        Tally.Add(member, crashVector);
+        _responses[member] = (response.Stored, response.PurgeWatermark);
+        HasOmittedValue |= response.Stored.IsValueOmitted;
+    }
+
+    /// <summary>
+    /// Returns the latest record among the counted responses, even if that record is unaccepted. Among equal versions, a response
+    /// that includes the value is preferred.
+    /// </summary>
+    public StoredRecord GetNewest(Votes votes, Rules rules)
+    {
+        var newest = StoredRecord.None;
+        var usableMembers = rules.GetUsableResponders(Tally.GetCountedMembers(votes, rules), Tally.Responded);
+        for (var i = 0; i < _responses.Length; i++)
+        {
+            if ((usableMembers >> i & 1) == 0)
+                continue;
+            var order = _responses[i].Stored.Record.Version.CompareTo(newest.Record.Version);
+            if (order > 0 || (order == 0 && newest.IsValueOmitted))
+                newest = _responses[i].Stored;
+        }
+        return newest;
+    }
+
+    /// <summary>Returns the highest purge watermark among the counted responses.</summary>
+    public EntryVersion PurgeWatermark(Votes votes, Rules rules)
+    {
+        var watermark = EntryVersion.None;
+        var usableMembers = rules.GetUsableResponders(Tally.GetCountedMembers(votes, rules), Tally.Responded);
+        for (var i = 0; i < _responses.Length; i++)
+        {
+            if ((usableMembers >> i & 1) != 0)
+                watermark = EntryVersion.Max(watermark, _responses[i].PurgeWatermark);
+        }
+        return watermark;
+    }
+
+    /// <summary>Creates the reply to the get that this quorum read serves.</summary>
+    /// <param name="newest">The record to return to the client.</param>
+    public Reply CreateReply(Record newest) =>
+        new()
+        {
+            Id = ReadOperation.Request.Id,
+            Attempt = ReadOperation.Request.Attempt,
+            Status = ReplyStatus.Done,
+            Shard = Shard,
+            Chosen = newest.Version,
+            Outcome = Outcome.Applied,
+            VisibleVersion = newest.VisibleVersion,
+            Value = newest.Value,
+            ValueKnown = true,
+            ExpiresAt = ReadOperation.Request.Operation.ReturnsExpiry ? newest.EffectiveExpiresAt : 0,
+            LeaseMs = ReadOperation.Request.Operation.ReturnsExpiry ? newest.LeaseMs : 0,
+        };
+
+    /// <summary>Returns the members that responded with a version older than <paramref name="newest"/>.</summary>
+    public IEnumerable<int> GetStaleMembers(EntryVersion newest)
+    {
+        for (var i = 0; i < _responses.Length; i++)
+        {
+            if ((Tally.Responded >> i & 1) != 0 && _responses[i].Stored.Record.Version < newest)
+                yield return i;
+        }
+    }
+
+    /// <summary>
+    /// Returns true if the counted members that have accepted this version form a quorum, which proves that the version is
+    /// chosen. Unaccepted copies do not count.
+    /// </summary>
+    public bool IsAcceptedByQuorum(Votes votes, EntryVersion version, Rules rules)
+    {
+        var acceptors = 0u;
+        for (var i = 0; i < _responses.Length; i++)
+        {
+            var responded = (Tally.Responded >> i & 1) != 0;
+            var stored = _responses[i].Stored;
+            if (responded && rules.CountsAsAccepted(stored) && stored.Record.Version == version)
+                acceptors |= 1u << i;
+        }
+        return Tally.IsQuorum(votes, acceptors, rules);
+    }
+}

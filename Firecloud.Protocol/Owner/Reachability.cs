@@ -1,0 +1,80 @@
+namespace Firecloud.Protocol;
+
+/// <summary>
+/// A coordinator's view of which members are reachable. The view is a routing hint, and safety does not depend on it.
+/// </summary>
+/// <param name="configuration">The current cluster configuration.</param>
+/// <param name="self">The index of the local member.</param>
+internal sealed class Reachability(Configuration configuration, int self)
+{
+    /// <summary>
+    /// Gets the reachable members including the local member, as a bit mask in which bit i represents member i.
+    /// </summary>
+    public uint Members { get; private set; } = configuration.Votes.AllMembers;
+
+    /// <summary>
+    /// Gets the bit mask of the reachable members that are not suspected. Shard owners are selected from these members.
+    /// </summary>
+    public uint Responsive { get; private set; } = configuration.Votes.AllMembers;
+
+    /// <summary>Gets or sets the bit mask of the members whose disks have no space for new values.</summary>
+    public uint DiskFullMembers { get; set; }
+
+    public int Votes => configuration.Votes.CountVotes(Members);
+
+    public int VotesWithDiskSpace => configuration.Votes.CountVotes(Members & ~DiskFullMembers);
+
+    /// <summary>
+    /// Gets a value indicating whether the reachable, unsuspected members form a quorum. Without a quorum, no new call is
+    /// started, because it could only raise the replicas' promised ballots.
+    /// </summary>
+    public bool HasQuorum => configuration.Votes.IsQuorum(Responsive);
+
+    /// <summary>Gets a value indicating whether the reachable members with free disk space form a quorum.</summary>
+    public bool HasDiskSpace => configuration.Votes.IsQuorum(Members & ~DiskFullMembers);
+
+    public bool AreAllReachable => Members == configuration.Votes.AllMembers;
+
+    /// <summary>Updates the sets of reachable and suspected members.</summary>
+    /// <param name="members">The bit mask of the reachable members.</param>
+    /// <param name="suspected">
+    /// The bit mask of the reachable members that have recently stopped responding. See <see cref="Coordinator.SetReachable"/>.
+    /// </param>
+    /// <returns>The bit mask of the members that have become reachable.</returns>
+    public uint Update(uint members, uint suspected)
+    {
+        var reconnected = members & ~Members;
+        (Members, Responsive) = (members, members & (~suspected | 1u << self));
+        return reconnected;
+    }
+
+    /// <summary>Returns true if this node owns the shard or is its preferred owner.</summary>
+    public bool IsCurrentOrPreferredOwner(ShardOwner owner) => owner.IsOwner || configuration.GetPreferredOwner(owner.Shard, Responsive) == self;
+
+    /// <summary>
+    /// Returns true if this node may reclaim an unowned shard. The node must be the last known owner and the preferred owner, a
+    /// quorum must be responsive, and no disk may be full.
+    /// </summary>
+    public bool CanReclaim(ShardOwner owner) =>
+        !owner.HighestSeen.IsNone && owner.HighestSeen.Node == self && IsCurrentOrPreferredOwner(owner) && HasQuorum && DiskFullMembers == 0;
+
+    /// <summary>
+    /// Returns true if a request should be redirected, because a responsive member with a better rank owns the shard or is
+    /// expected to take it. Redirecting avoids dueling proposers.
+    /// </summary>
+    /// <param name="owner">This node's state for the shard.</param>
+    /// <param name="request">The request to route.</param>
+    /// <param name="requestedBallot">
+    /// A ballot from the request. If it is higher than every locally known ballot, it determines the current owner.
+    /// </param>
+    public bool ShouldRedirect(ShardOwner owner, Request request, Ballot requestedBallot = default)
+    {
+        var highest = requestedBallot > owner.HighestSeen ? requestedBallot : owner.HighestSeen;
+        var ownerIndex = configuration.GetOwner(owner.Shard, highest, Responsive);
+        return ownerIndex >= 0
+            && ownerIndex != self
+            && (request.Mode & RequestMode.MustOwn) == 0
+            && (Responsive >> ownerIndex & 1) != 0
+            && configuration.Rank(owner.Shard, ownerIndex) < configuration.Rank(owner.Shard, self);
+    }
+}

@@ -1,0 +1,61 @@
+// A shard owner purges a tombstone after every member has accepted it and a delay has passed (see "Tombstone purging" in
+// docs/protocol.md).
+//
+// The delay is needed because purging also discards the tombstone's deduplication list. A request in that shard that was in
+// flight at the time could then end as unknown when it is retried. After the delay, such retries have normally completed.
+namespace Firecloud.Protocol;
+
+/// <summary>Queues the tombstones that every member has accepted, and purges them after a delay.</summary>
+internal sealed class TombstonePurger(ProposerContext context)
+{
+    private readonly Queue<(AcceptCall Call, long DueMs)> _pending = new();
+    private readonly int _delayMs = context.Limits.TombstonePurgeDelayMs;
+    private readonly int _maxCount = context.Limits.MaxRetransmitBacklog;
+    // A tombstone can be large, because it may retain the previous value.
+    private readonly long _maxBytes = context.Limits.MaxMemoryBytes / 8;
+    private long _bytes;
+
+    public int PendingCount => _pending.Count;
+
+    /// <summary>
+    /// Handles a replica's response to the Accept of a chosen tombstone. The purge is scheduled once every member has accepted
+    /// the tombstone.
+    /// </summary>
+    public void OnResponse(AcceptCall call)
+    {
+        var votes = context.Configuration.Votes;
+        if (call.AwaitsPurge || !context.Rules.CanPurge(votes, call.Tally.GetCountedMembers(votes, context.Rules)))
+            return;
+        call.AwaitsPurge = true;
+        _pending.Enqueue((call, context.NowMs + _delayMs));
+        _bytes += call.Record.SizeInBytes;
+        while (_pending.Count > 0 && (_delayMs == 0 || _pending.Count > _maxCount || _bytes > _maxBytes))
+            PurgeOldest();
+    }
+
+    /// <summary>
+    /// Purges the tombstones that are due. Purging pauses while any member is unreachable, because that member would miss the
+    /// Purge request.
+    /// </summary>
+    public void OnTick()
+    {
+        if (!context.Reachability.AreAllReachable)
+            return;
+        while (_pending.TryPeek(out var oldest) && oldest.DueMs <= context.NowMs)
+            PurgeOldest();
+    }
+
+    // Removes the oldest tombstone from the queue, and purges it if it is still the latest record of its key.
+    private void PurgeOldest()
+    {
+        var call = _pending.Dequeue().Call;
+        _bytes -= call.Record.SizeInBytes;
+        call.AwaitsPurge = false;
+        call.State.Release(call);
+        if (!call.Owner!.TryReleaseTombstone(call))
+            return;
+        context.Outbox.ToAll.Add(
+            new ReplicaItem(ReplicaOperation.Purge, 0, call.Shard, call.Record.Version.Ballot, call.State.Key, call.Record)
+        );
+    }
+}

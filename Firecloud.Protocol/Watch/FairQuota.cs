@@ -1,0 +1,54 @@
+namespace Firecloud.Protocol;
+
+/// <summary>
+/// Divides a fixed number of slots fairly among clients, without preemption. A client gets another slot only while it holds fewer
+/// slots than are free, which limits it to half of the capacity. All clients on one machine together get at most seven eighths.
+/// </summary>
+/// <param name="capacity">The total number of slots.</param>
+/// <remarks>The algorithm is the dynamic threshold scheme of Choudhury and Hahne (1998).</remarks>
+internal sealed class FairQuota(int capacity)
+{
+    // The clients on one machine may hold up to this multiple of the number of free slots.
+    private const int MachineFactor = 7;
+
+    private readonly Dictionary<Requester, int> _byClient = [];
+    private readonly Dictionary<string, int> _byMachine = [];
+    private int _used;
+
+    private int Free => capacity - _used;
+
+    /// <summary>Returns an error message if the client cannot get another slot, or null if it can.</summary>
+    /// <param name="client">The client that requests a slot.</param>
+    /// <param name="resourceName">The plural name of the limited resource, for the error message.</param>
+    public string? GetRejectionReason(Requester client, string resourceName)
+    {
+        var (clientCount, machineCount) = (_byClient.GetValueOrDefault(client), _byMachine.GetValueOrDefault(client.Host ?? ""));
+        return clientCount < Free && machineCount < MachineFactor * Free
+            ? null
+            : $"This client already has {clientCount} {resourceName} on this node, and its machine has {machineCount}. The remaining {Free} of {capacity} are reserved for "
+                + "other clients. Use another node, or watch a common prefix.";
+    }
+
+    /// <summary>Returns the number of additional slots that a client could get, ignoring the per-machine limit.</summary>
+    public int RemainingFor(Requester client) => Math.Max(0, (Free - _byClient.GetValueOrDefault(client) + 1) / 2);
+
+    public void Acquire(Requester client) => Adjust(client, 1);
+
+    public void Release(Requester client) => Adjust(client, -1);
+
+    private void Adjust(Requester client, int delta)
+    {
+        _used += delta;
+        Adjust(_byClient, client, delta);
+        Adjust(_byMachine, client.Host ?? "", delta);
+    }
+
+    private static void Adjust<T>(Dictionary<T, int> counts, T client, int delta)
+        where T : notnull
+    {
+        var newCount = counts[client] = counts.GetValueOrDefault(client) + delta;
+        Invariant.That(newCount >= 0);
+        if (newCount == 0)
+            counts.Remove(client);
+    }
+}

@@ -1,0 +1,125 @@
+// The encoded deduplication list of a record, which identifies the last requests that wrote the key (see the deduplication list
+// rule in docs/protocol.md). Only shard owners decode the list. Replicas validate the bytes once and then copy them.
+//
+// The encoding is part of both docs/wire-format.md and docs/storage-format.md, so any change requires a new version of both
+// formats.
+namespace Firecloud.Protocol;
+
+/// <summary>
+/// An immutable encoding of a record's deduplication watermark and its most recent deduplication entries. The default value has
+/// no watermark and no entries.
+/// </summary>
+/// <remarks>
+/// An entry's ballot is omitted if it equals the record's ballot, which is the common case. The caller therefore supplies the
+/// record's ballot when unpacking.
+/// </remarks>
+internal readonly struct PackedDedupList
+{
+    private const byte UsesRecordBallot = 0x80;
+
+    [ThreadStatic]
+    private static ByteWriter? _scratch;
+
+    // The first byte is not part of the encoding. It holds the highest member index in the list, so that WriteTo can check bounds
+    // without unpacking.
+    private readonly byte[]? _bytes;
+
+    private PackedDedupList(int highestMember, ReadOnlySpan<byte> packed) =>
+        _bytes = packed.SequenceEqual(EmptyEncoding) ? null : [(byte)highestMember, .. packed];
+
+    public int Length => Packed.Length;
+
+    /// <summary>
+    /// Gets the deduplication watermark, which is the highest version whose request ID was evicted from the list.
+    /// </summary>
+    public EntryVersion DedupWatermark => Reader.ReadVersion();
+
+    private static ReadOnlySpan<byte> EmptyEncoding => [0, 0];
+
+    private ReadOnlySpan<byte> Packed => _bytes is null ? EmptyEncoding : _bytes.AsSpan(1);
+
+    private ByteReader Reader => new(Packed, Votes.MaxMembers, 0);
+
+    /// <summary>Encodes a deduplication watermark and a list of deduplication entries.</summary>
+    /// <param name="ballot">The ballot of the record that the list belongs to.</param>
+    /// <param name="dedupWatermark">The deduplication watermark. See <see cref="DedupWatermark"/>.</param>
+    /// <param name="entries">
+    /// The deduplication entries, oldest first. At most <see cref="Record.MaxRecentRequests"/> entries are allowed.
+    /// </param>
+    public static PackedDedupList Pack(Ballot ballot, EntryVersion dedupWatermark, ReadOnlySpan<DedupEntry> entries)
+    {
+        Invariant.That(entries.Length <= Record.MaxRecentRequests);
+        var (bytes, highest) = (_scratch ??= new ByteWriter(Votes.MaxMembers, 0), dedupWatermark.Ballot.Node);
+        bytes.Reset();
+        bytes.WriteVersion(dedupWatermark);
+        bytes.WriteByte((byte)entries.Length);
+        foreach (ref readonly var entry in entries)
+        {
+            var usesRecordBallot = entry.Version.Ballot == ballot;
+            bytes.WriteByte((byte)((byte)entry.Outcome | (usesRecordBallot ? UsesRecordBallot : 0)));
+            bytes.WriteRequestId(entry.Id);
+            if (usesRecordBallot)
+                bytes.WriteVarint(entry.Version.Sequence);
+            else
+                bytes.WriteVersion(entry.Version);
+            bytes.WriteSigned(entry.Number);
+            highest = Math.Max(highest, usesRecordBallot ? 0 : entry.Version.Ballot.Node);
+        }
+        return new PackedDedupList(highest, bytes.WrittenSpan);
+    }
+
+    /// <summary>Validates and copies the bytes that <see cref="WriteTo"/> wrote.</summary>
+    /// <exception cref="MalformedBytesException">The bytes are not a valid deduplication list.</exception>
+    public static PackedDedupList Read(ref ByteReader reader)
+    {
+        var all = reader.Remaining;
+        var highest = reader.ReadVersion().Ballot.Node;
+        var count = reader.ReadByte();
+        if (count > Record.MaxRecentRequests)
+            throw new MalformedBytesException($"The deduplication list has {count} entries, but the limit is {Record.MaxRecentRequests}.");
+        for (var i = 0; i < count; i++)
+            highest = Math.Max(highest, ReadEntry(ref reader, Ballot.None).Version.Ballot.Node);
+        return new PackedDedupList(highest, all[..^reader.Remaining.Length]);
+    }
+
+    public void WriteTo(ByteWriter writer)
+    {
+        Invariant.That(_bytes is null || _bytes[0] < writer.MemberCount);
+        writer.WriteRaw(Packed);
+    }
+
+    /// <summary>Decodes the deduplication entries, oldest first.</summary>
+    /// <param name="ballot">The ballot of the record that the list belongs to.</param>
+    /// <param name="buffer">A buffer with space for <see cref="Record.MaxRecentRequests"/> entries.</param>
+    /// <returns>The part of the buffer that contains the entries.</returns>
+    public Span<DedupEntry> Unpack(Ballot ballot, Span<DedupEntry> buffer)
+    {
+        var reader = Reader;
+        reader.ReadVersion();
+        var entries = buffer[..reader.ReadByte()];
+        foreach (ref var entry in entries)
+            entry = ReadEntry(ref reader, ballot);
+        return entries;
+    }
+
+    /// <summary>Decodes the deduplication entry and returns true if the list contains exactly one entry.</summary>
+    public bool TryUnpackSingle(Ballot ballot, out DedupEntry entry)
+    {
+        var reader = Reader;
+        reader.ReadVersion();
+        var isSingle = reader.ReadByte() == 1;
+        entry = isSingle ? ReadEntry(ref reader, ballot) : default;
+        return isSingle;
+    }
+
+    private static DedupEntry ReadEntry(ref ByteReader reader, in Ballot ballot)
+    {
+        var header = reader.ReadByte();
+        var outcome = (Outcome)(header & ~UsesRecordBallot);
+        if (outcome is < Outcome.Applied or > Outcome.TooLarge)
+            throw new MalformedBytesException($"A deduplication entry has the unknown outcome {(byte)outcome}.");
+        var id = reader.ReadRequestId();
+        var version = (header & UsesRecordBallot) != 0 ? new EntryVersion(ballot, reader.ReadVarint()) : reader.ReadVersion();
+        return new DedupEntry(id, version, outcome, reader.ReadSigned());
+    }
+}

@@ -1,0 +1,116 @@
+// Verifies that client features use the members that the client has discovered, and that the client reports stalled watches.
+using System.Diagnostics;
+using Firecloud.Client;
+using Firecloud.Client.Backup;
+using Firecloud.Protocol.Wire;
+using Microsoft.Extensions.Configuration;
+using Microsoft.Extensions.DependencyInjection;
+using Microsoft.Extensions.Diagnostics.HealthChecks;
+using Xunit;
+
+namespace Firecloud.Tests.Client;
+
+public sealed class MemberDiscoveryTests
+{
+    private static readonly TimeSpan Timeout = TimeSpan.FromSeconds(20);
+
+    [Fact]
+    public async Task Scans_watches_and_exports_work_after_the_only_seed_node_has_crashed()
+    {
+        await using var cluster = await InProcessCluster.StartAsync([1, 1, 1]);
+        await using var client = await FirecloudClient.ConnectAsync(cluster.GetEndpoint(0));
+        await client.PutAsync("config:a", "1");
+        var configuration = new ConfigurationBuilder().AddFirecloud(o => o.Nodes.Add(cluster.GetEndpoint(0))).Build();
+        using var provider = (IDisposable)configuration;
+        await cluster.CrashAsync(0);
+        Assert.True((await client.PutAsync("config:a", "2", timeout: Timeout)).IsDone);
+        using var cancellation = new CancellationTokenSource(Timeout);
+        using var lines = new MemoryStream();
+        var keys = client.KeysAsync("", cancellation.Token).ToListAsync(cancellation.Token).AsTask();
+        var watched = client.WatchAsync("", null, cancellation.Token).FirstAsync(cancellation.Token).AsTask();
+        Assert.Equal(1, await FirecloudLines.ExportAsync(client, lines));
+        Assert.Equal("config:a", Assert.Single(await keys).Text);
+        Assert.Equal("2", (await watched).Entry!.Text);
+        await WaitUntilAsync(() => Task.FromResult(configuration["a"] == "2"));
+    }
+
+    [Fact]
+    public async Task Idle_client_discovers_an_added_member()
+    {
+        await using var cluster = await InProcessCluster.StartAsync([1, 1, 1], spares: 1);
+        await using var client = await FirecloudClient.ConnectAsync(cluster.GetEndpoint(0));
+        await using var local = FirecloudClient.For(cluster.System(1));
+        cluster.StartSpare(3, slot: 3);
+        await cluster.ChangeMembersAsync(0, new MemberRequest(MembershipCommand.Add, "", cluster.GetEndpoint(3), 1));
+        foreach (var each in new[] { client, local })
+            await WaitUntilAsync(() => Task.FromResult(each.Nodes.Contacts.Contains(cluster.GetEndpoint(3))));
+    }
+
+    [Fact]
+    public async Task Client_logs_a_refused_watch_and_reports_degraded_health_until_the_watch_ends()
+    {
+        await using var cluster = await InProcessCluster.StartAsync([1]);
+        var logged = new TaskCompletionSource<string>(TaskCreationOptions.RunContinuationsAsynchronously);
+        var options = new FirecloudClientOptions { Log = (text, _) => logged.TrySetResult(text) };
+        await using var client = await FirecloudClient.ConnectAsync([cluster.GetEndpoint(0)], options);
+        var configuration = new ConfigurationBuilder()
+            .AddFirecloud(o => o.Nodes.Add("127.0.0.1:1"), "unreachable:", TimeSpan.Zero)
+            .Build();
+        using var provider = (IDisposable)configuration;
+        await using var services = BuildServices(client, new ConfigurationBuilder().AddConfiguration(configuration).Build());
+        using var cancellation = new CancellationTokenSource();
+        var changes = new WatchOptions { OnlyChanges = true };
+        // Start 513 watches so that one is refused, because a node allows each client to watch at most 512 prefixes.
+        var watches = Task.WhenAll(
+            Enumerable.Range(0, 513).Select(i => client.WatchAsync($"{i}:", changes, cancellation.Token).CountAsync(cancellation.Token).AsTask())
+        );
+        var message = await logged.Task.WaitAsync(Timeout);
+        Assert.True(message.Contains("has 512 distinct watched keys and prefixes", StringComparison.Ordinal), message);
+        var (status, description) = await CheckHealthAsync(services);
+        Assert.Equal(HealthStatus.Degraded, status);
+        Assert.Contains("has 512 distinct watched keys and prefixes", description, StringComparison.Ordinal);
+        await WaitUntilAsync(async () =>
+            (await CheckHealthAsync(services)).Description.Contains("'unreachable:'", StringComparison.Ordinal)
+        );
+        await cancellation.CancelAsync();
+        await Assert.ThrowsAnyAsync<OperationCanceledException>(() => watches);
+        await using var withoutConfiguration = BuildServices(client, new ConfigurationBuilder().Build());
+        Assert.Equal(HealthStatus.Healthy, (await CheckHealthAsync(withoutConfiguration)).Status);
+    }
+
+    [Fact]
+    public async Task AddFirecloud_throws_or_degrades_the_health_check_when_the_configuration_cannot_be_watched()
+    {
+        var invalid = new ConfigurationBuilder().AddFirecloud(o => o.Nodes.Add("nowhere"), startupTimeout: TimeSpan.Zero);
+        Assert.Throws<ArgumentException>(invalid.Build);
+        await using var cluster = await InProcessCluster.StartAsync([1]);
+        await using var client = FirecloudClient.For(cluster.System(0));
+        var configuration = new ConfigurationBuilder()
+            .AddFirecloud(o => o.Nodes.Add(cluster.GetEndpoint(0)), new string('x', 1025))
+            .Build();
+        using var provider = (IDisposable)configuration;
+        await using var services = BuildServices(client, configuration);
+        var (status, description) = await CheckHealthAsync(services);
+        Assert.Equal(HealthStatus.Degraded, status);
+        Assert.Contains("1025 bytes", description, StringComparison.Ordinal);
+    }
+
+    private static ServiceProvider BuildServices(FirecloudClient client, IConfiguration configuration)
+    {
+        var services = new ServiceCollection().AddLogging().AddSingleton(client).AddSingleton(configuration);
+        services.AddHealthChecks().AddFirecloud();
+        return services.BuildServiceProvider();
+    }
+
+    private static async Task<(HealthStatus Status, string Description)> CheckHealthAsync(ServiceProvider services)
+    {
+        var report = await services.GetRequiredService<HealthCheckService>().CheckHealthAsync();
+        return (report.Status, report.Entries["firecloud"].Description!);
+    }
+
+    private static async Task WaitUntilAsync(Func<Task<bool>> condition)
+    {
+        for (var stopwatch = Stopwatch.StartNew(); !await condition(); await Task.Delay(20))
+            Assert.True(stopwatch.Elapsed < Timeout, "The condition was not met in time.");
+    }
+}

@@ -1,0 +1,191 @@
+// Tests that corrupt each file of a stopped node in turn by changing one byte. The node must refuse to start with an error
+// message, recover from the other members, or be unaffected. The node must never serve or keep a wrong value.
+using System.Globalization;
+using Firecloud.Actors.Storage;
+using Firecloud.Protocol;
+using Xunit;
+using Xunit.Abstractions;
+
+namespace Firecloud.Tests.Cluster;
+
+public class CorruptionTests(ITestOutputHelper output)
+{
+    private const int Node = 3;
+    private const int Keys = 200;
+
+    [Fact]
+    public async Task Node_with_a_corrupt_byte_in_any_file_recovers_or_refuses_to_start_and_serves_no_wrong_value()
+    {
+        var seed = Random.Shared.Next();
+        output.WriteLine($"seed {seed}");
+        var random = new Random(seed);
+        await using var cluster = await InProcessCluster.StartAsync(onDisk: true);
+        await FillAsync(cluster);
+        await cluster.CrashAsync(Node);
+        cluster.StartNode(Node); // The restart flushes the write-ahead log to an SST file.
+        await WaitUntilVotingAsync(cluster);
+        await cluster.CrashAsync(Node);
+        var intactCopy = cluster.GetDataDirectory(Node) + ".whole";
+        Copy(cluster.GetDataDirectory(Node), intactCopy);
+        var (repaired, refused) = (0, 0);
+        foreach (var name in Directory.GetFiles(intactCopy).Select(f => Path.GetFileName(f)).Order(StringComparer.Ordinal).ToArray())
+        {
+            // The effect of corruption depends on its position, so the test changes the first byte, the last byte and a random
+            // byte.
+            var length = new FileInfo(Path.Combine(intactCopy, name)).Length;
+            foreach (
+                var offset in new[] { 0, length - 1, (long)(random.NextDouble() * length) }
+                    .Where(a => a >= 0 && a < length)
+                    .Distinct()
+            )
+            {
+                Directory.Delete(cluster.GetDataDirectory(Node), recursive: true);
+                Copy(intactCopy, cluster.GetDataDirectory(Node));
+                FlipBit(Path.Combine(cluster.GetDataDirectory(Node), name), offset);
+                var outcome = await StartWithCorruptStoreAsync(cluster);
+                output.WriteLine($"{name}, byte {offset} of {length}: {outcome}");
+                if (outcome.StartsWith("recovered", StringComparison.Ordinal))
+                    repaired++;
+                if (outcome.StartsWith("refused", StringComparison.Ordinal))
+                    refused++;
+                AssertStoreHasNoWrongValue(cluster.GetDataDirectory(Node));
+            }
+        }
+        Assert.True(repaired > 5, $"repaired {repaired}, refused {refused}");
+    }
+
+    [Fact]
+    public async Task Running_node_reports_corruption_in_its_status_and_recovers_without_a_restart()
+    {
+        await using var cluster = await InProcessCluster.StartAsync(onDisk: true);
+        await FillAsync(cluster);
+        await cluster.CrashAsync(Node);
+        cluster.StartNode(Node);
+        await WaitUntilVotingAsync(cluster);
+        await cluster.CrashAsync(Node);
+        // The first block of the largest SST file is not read until a request needs one of its keys or the scrub reaches it.
+        FlipBit(Directory.GetFiles(cluster.GetDataDirectory(Node), "*.sst").MaxBy(f => new FileInfo(f).Length)!, 100);
+        cluster.StartNode(Node);
+        await cluster.UntilAsync(Node, s => s.State == "voting" && s.Store!.MovedAsideDirectories.Count == 1);
+        await AssertAllValuesAsync(cluster);
+        var reason = Directory.GetFiles(
+            (await cluster.Node(Node).StatusAsync(TimeSpan.FromSeconds(5))).Store!.MovedAsideDirectories[0],
+            "REASON"
+        );
+        Assert.Contains(cluster.GetDataDirectory(Node), File.ReadAllText(Assert.Single(reason)), StringComparison.Ordinal);
+    }
+
+    [Fact]
+    public async Task Node_reports_a_failed_store_and_keeps_running_when_its_data_directory_is_deleted()
+    {
+        await using var cluster = await InProcessCluster.StartAsync(onDisk: true);
+        cluster.Wipe(Node);
+        await cluster.UntilAsync(Node, s => s.State == "failed");
+        Assert.Contains(
+            cluster.GetDataDirectory(Node),
+            (await cluster.Node(Node).StatusAsync(TimeSpan.FromSeconds(5))).NotVotingReason,
+            StringComparison.Ordinal
+        );
+        Assert.Null(Akka.Actor.CoordinatedShutdown.Get(cluster.System(Node)).ShutdownReason);
+        // The write succeeds because the other members form a quorum.
+        Assert.Equal(ResultKind.Done, (await cluster.PutAsync(Node, "key", "value")).Kind);
+    }
+
+    private static async Task<string> StartWithCorruptStoreAsync(InProcessCluster cluster)
+    {
+        try
+        {
+            cluster.StartNode(Node);
+        }
+        catch (StoreRefusedException e)
+        {
+            await cluster.CrashAsync(Node);
+            Assert.Contains(cluster.GetDataDirectory(Node), e.Message, StringComparison.Ordinal);
+            return $"refused: {e.Message}";
+        }
+        await WaitUntilVotingAsync(cluster);
+        await AssertAllValuesAsync(cluster);
+        // The reads may have detected corruption, so the test waits for the resulting recovery.
+        await WaitUntilVotingAsync(cluster);
+        var movedAside = (await cluster.Node(Node).StatusAsync(TimeSpan.FromSeconds(5))).Store!.MovedAsideDirectories;
+        await cluster.CrashAsync(Node);
+        if (movedAside.Count == 0)
+            return "nothing was lost";
+        var reason = File.ReadAllText(Path.Combine(movedAside[0], "REASON"));
+        foreach (var dataDirectory in movedAside)
+            Directory.Delete(dataDirectory, recursive: true);
+        return $"recovered: {reason}";
+    }
+
+    private static Task WaitUntilVotingAsync(InProcessCluster cluster) =>
+        cluster.UntilAsync(Node, s =>
+            s.State == "voting" && s.Counters["keys"] >= Keys && s.Members.All(m => m is { Reachable: true, Voting: true })
+        );
+
+    private static async Task FillAsync(InProcessCluster cluster)
+    {
+        for (var i = 0; i < Keys; i++)
+            Assert.Equal(ResultKind.Done, (await cluster.PutAsync(i % 4, KeyOf(i), ValueOf(i))).Kind);
+    }
+
+    private static async Task AssertAllValuesAsync(InProcessCluster cluster)
+    {
+        for (var i = 0; i < Keys; i++)
+        {
+            var result = await cluster.GetAsync(Node, KeyOf(i));
+            Assert.Equal((ResultKind.Done, ValueOf(i)), (result.Kind, System.Text.Encoding.UTF8.GetString(result.Value ?? [])));
+        }
+    }
+
+    // Opens the node's store directly and asserts that every value is either correct or reported as corrupt.
+    private static void AssertStoreHasNoWrongValue(string dataDirectory)
+    {
+        try
+        {
+            using var store = new RocksRecordStore(
+                new RocksStoreOptions
+                {
+                    DataDirectory = dataDirectory,
+                    Member = Node,
+                    Votes = [2, 1, 1, 1],
+                    Shards = 256,
+                    WriteBufferBytes = 4 << 20,
+                    ScrubBytesPerSecond = 0,
+                }
+            );
+            for (var i = 0; i < Keys; i++)
+            {
+                var key = new Key(KeyOf(i));
+                var record = store.Get(key.Shard(256), key).Record;
+                Assert.Equal(ValueOf(i), System.Text.Encoding.UTF8.GetString(record.Value!));
+            }
+        }
+        // The store detected the corruption and did not return a wrong value.
+        catch (Exception e) when (e is StoreRefusedException or StoreCorruptedException) { }
+    }
+
+    private static string KeyOf(int i) => string.Create(CultureInfo.InvariantCulture, $"key-{i}");
+
+    private static string ValueOf(int i) =>
+        string.Create(CultureInfo.InvariantCulture, $"value {i} {new string((char)('a' + i % 26), 50)}");
+
+    private static void FlipBit(string file, long offset)
+    {
+        using var bytes = File.Open(file, FileMode.Open, FileAccess.ReadWrite);
+        bytes.Seek(offset, SeekOrigin.Begin);
+        var value = bytes.ReadByte();
+        bytes.Seek(offset, SeekOrigin.Begin);
+        bytes.WriteByte((byte)(value ^ 0x20));
+    }
+
+    /// <summary>Copies the files of a closed store, except for the file that reserves disk space.</summary>
+    internal static void Copy(string from, string to)
+    {
+        Directory.CreateDirectory(to);
+        foreach (var file in Directory.GetFiles(from))
+        {
+            if (Path.GetFileName(file) != "reserve")
+                File.Copy(file, Path.Combine(to, Path.GetFileName(file)));
+        }
+    }
+}

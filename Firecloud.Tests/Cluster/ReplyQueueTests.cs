@@ -1,0 +1,42 @@
+using Akka.Actor;
+using Firecloud.Actors.Coordinator;
+using Firecloud.Protocol;
+using Xunit;
+
+namespace Firecloud.Tests.Cluster;
+
+public class ReplyQueueTests
+{
+    [Fact]
+    public void ReplyQueue_delays_only_the_replies_to_a_congested_gateway_and_keeps_their_order()
+    {
+        var congested = new HashSet<Address>();
+        var sent = new List<(IActorRef To, int From)>();
+        var replies = new ReplyQueue(a => !congested.Contains(a), (to, batch) => sent.Add((to, batch.From)));
+        var (slow, quick) = (new StubActorRef("slow"), new StubActorRef("quick"));
+
+        replies.Send(slow, Batch(1));
+        congested.Add(slow.Path.Address);
+        replies.Send(slow, Batch(2));
+        replies.Send(quick, Batch(3));
+        replies.SendQueued();
+        Assert.Equal([(slow, 1), (quick, 3)], sent);
+        Assert.False(replies.IsEmpty);
+
+        congested.Clear();
+        // This batch must be queued behind batch 2, although the gateway has capacity again.
+        replies.Send(slow, Batch(4));
+        replies.SendQueued();
+        Assert.Equal([(slow, 1), (quick, 3), (slow, 2), (slow, 4)], sent);
+        Assert.True(replies.IsEmpty);
+    }
+
+    private static ReplyBatch Batch(int from) => new(from, []);
+
+    private sealed class StubActorRef(string host) : ActorRefBase
+    {
+        public override ActorPath Path { get; } = new RootActorPath(new Address("akka", "s", host, 1)) / "gateway";
+
+        protected override void TellInternal(object message, IActorRef? sender) { }
+    }
+}

@@ -1,0 +1,46 @@
+using System.Text.RegularExpressions;
+using Xunit;
+
+namespace Firecloud.Tests.Logs;
+
+/// <summary>Verifies that every log message has an event ID and that docs/runbook.md documents every event ID.</summary>
+public sealed partial class LogEventIdTests
+{
+    [Fact]
+    public void Every_log_message_has_an_event_ID_that_is_documented_in_the_runbook()
+    {
+        var eventIds = new HashSet<int>();
+        foreach (var project in new[] { "Transport", "Actors", "Host" })
+        {
+            var directory = Path.Combine(Command.Root, $"Firecloud.{project}");
+            foreach (var file in Directory.EnumerateFiles(directory, "*.cs", SearchOption.AllDirectories))
+            {
+                if (Path.GetRelativePath(directory, file).StartsWith("obj", StringComparison.Ordinal))
+                    continue;
+                var text = File.ReadAllText(file);
+                foreach (Match logCall in LogCallPattern().Matches(text))
+                    Assert.True(
+                        EventIdPattern().IsMatch(logCall.Value) || logCall.Value.Contains("\"F{EventNumber} ", StringComparison.Ordinal),
+                        $"{file}: the log call {logCall.Value} has no event ID."
+                    );
+                eventIds.UnionWith(EventIdPattern().Matches(text).Select(m => int.Parse(m.Groups[1].Value, null)));
+            }
+        }
+        var runbook = File.ReadAllText(Path.Combine(Command.Root, "docs", "runbook.md"));
+        var documentedIds = RunbookRowPattern()
+            .Matches(runbook)
+            .SelectMany(r => EventIdPattern().Matches(r.Value))
+            .Select(m => int.Parse(m.Groups[1].Value, null));
+        Assert.Equal(eventIds.Order(), documentedIds.Distinct().Order());
+    }
+
+    // Matches the logging calls of both Akka.NET and .NET. A call with a variable event ID passes the ID as its first argument.
+    [GeneratedRegex("""(?:[Ll]og|GetLogger\(\))\s*\.(?:Log)?(?:Info|Information|Warning|Error)\(([^"]*"[^"]*)["]""")]
+    private static partial Regex LogCallPattern();
+
+    [GeneratedRegex("""(?:"F|F|Information\(\s*|Warning\(\s*|\([Ll]og, )(\d{3})\b""")]
+    private static partial Regex EventIdPattern();
+
+    [GeneratedRegex(@"^\| F\d{3}.*? \|", RegexOptions.Multiline)]
+    private static partial Regex RunbookRowPattern();
+}

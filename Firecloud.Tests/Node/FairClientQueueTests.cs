@@ -1,0 +1,86 @@
+using Akka.Actor;
+using Firecloud.Actors.Coordinator;
+using Firecloud.Transport;
+using Xunit;
+
+namespace Firecloud.Tests.Node;
+
+public class FairClientQueueTests
+{
+    private const int FrameBytes = 100;
+
+    private readonly FairClientQueue _queue = new(maxBytesPerFlush: 3 * FrameBytes, maxQueuedBytes: 40 * FrameBytes);
+
+    [Fact]
+    public void Queue_admits_frames_up_to_its_byte_limit_and_defers_the_rest_until_the_next_flush()
+    {
+        var client = new Client("a", 1);
+        Assert.Equal([true, true, true, false, false], Enumerable.Range(0, 5).Select(i => Offer(client, i)));
+        Assert.Empty(Drain());
+        _queue.OnFlush();
+        Assert.Equal(["a1:3", "a1:4"], Drain());
+        Assert.True(_queue.IsEmpty);
+        Assert.True(Offer(client, 5));
+    }
+
+    [Fact]
+    public void Queue_serves_hosts_round_robin_and_the_clients_of_each_host_round_robin()
+    {
+        for (var i = 0; i < 6; i++)
+            Offer(new Client("a", 1), i); // The first three frames are processed immediately, and the rest are queued.
+        for (var i = 0; i < 3; i++)
+            Offer(new Client("a", 2), i);
+        for (var i = 0; i < 3; i++)
+            Offer(new Client("b", 1), i);
+        var order = new List<string>();
+        while (!_queue.IsEmpty)
+        {
+            _queue.OnFlush();
+            order.AddRange(Drain());
+        }
+        Assert.Equal(["a1:3", "b1:0", "a2:0", "b1:1", "a1:4", "b1:2", "a2:1", "a1:5", "a2:2"], order);
+    }
+
+    [Fact]
+    public void Queue_drops_only_the_frames_of_the_host_that_fills_it()
+    {
+        for (var i = 0; i < 100; i++)
+            Offer(new Client("a", i % 7), i);
+        Assert.False(Offer(new Client("b", 1), 0));
+        var order = new List<string>();
+        while (!_queue.IsEmpty)
+        {
+            _queue.OnFlush();
+            order.AddRange(Drain());
+        }
+        Assert.Equal(41, order.Count);
+        Assert.Equal("b1:0", order[1]);
+    }
+
+    [Fact]
+    public void Queue_admits_an_oversized_frame_when_idle_but_never_buffers_one()
+    {
+        Offer(new Client("a", 1), 0, 1000 * FrameBytes);
+        Assert.False(Offer(new Client("a", 1), 1, 1000 * FrameBytes));
+        _queue.OnFlush();
+        Assert.Empty(Drain()); // The second frame was dropped because it exceeds the capacity of the queue.
+        Assert.True(Offer(new Client("a", 1), 2));
+    }
+
+    private bool Offer(IActorRef client, int number, int length = FrameBytes) =>
+        _queue.AdmitOrEnqueue(new Frame((byte[])[(byte)number, .. new byte[length - 1]]), client);
+
+    private IEnumerable<string> Drain()
+    {
+        while (_queue.TryDequeue(out var frame, out var sender))
+            yield return $"{sender.Path.Address.Host}{sender.Path.Address.Port}:{frame.Bytes.Span[0]}";
+    }
+
+    private sealed class Client(string host, int port) : MinimalActorRef
+    {
+        public override ActorPath Path { get; } =
+            new RootActorPath(new Address("akka.udp", "client", host, port)) / "user" / "client";
+
+        public override IActorRefProvider Provider => throw new NotSupportedException();
+    }
+}

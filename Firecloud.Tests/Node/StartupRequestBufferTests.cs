@@ -1,0 +1,48 @@
+using Firecloud.Actors.Coordinator;
+using Firecloud.Protocol;
+using Xunit;
+
+namespace Firecloud.Tests.Node;
+
+public class StartupRequestBufferTests
+{
+    private const long StartMs = 5000;
+    private static readonly Key TestKey = new("k"u8.ToArray());
+    private readonly StartupRequestBuffer _buffer = new(StartMs);
+
+    [Fact]
+    public void Buffer_holds_requests_only_until_the_first_quorum()
+    {
+        var (first, second) = (CreateRequest(10_000), CreateRequest(10_000));
+        Assert.True(_buffer.TryAdd(first, StartMs + 100) && _buffer.TryAdd(second, StartMs + 100));
+        Assert.Empty(_buffer.TakeDue(hasQuorum: false, StartMs + 1900));
+        Assert.Equal([first, second], _buffer.TakeDue(hasQuorum: true, StartMs + 1900));
+        Assert.Empty(_buffer.TakeDue(hasQuorum: true, StartMs + 1900));
+        // After the first quorum, requests are no longer buffered, so that a loss of the quorum is reported immediately.
+        Assert.False(_buffer.TryAdd(CreateRequest(10_000), StartMs + 1950));
+    }
+
+    [Fact]
+    public void Buffer_releases_a_request_at_its_own_timeout_or_at_the_startup_timeout()
+    {
+        var (shortTimeout, longTimeout) = (CreateRequest(300), CreateRequest(10_000));
+        Assert.True(_buffer.TryAdd(shortTimeout, StartMs + 100) && _buffer.TryAdd(longTimeout, StartMs + 100));
+        Assert.Equal([shortTimeout], _buffer.TakeDue(hasQuorum: false, StartMs + 400));
+        Assert.Equal(300, shortTimeout.QueuedMs); // The time spent in the buffer counts towards the request's timeout.
+        Assert.Equal([longTimeout], _buffer.TakeDue(hasQuorum: false, StartMs + StartupRequestBuffer.StartupPeriodMs));
+        Assert.False(_buffer.TryAdd(CreateRequest(10_000), StartMs + StartupRequestBuffer.StartupPeriodMs));
+    }
+
+    [Fact]
+    public void Buffer_is_limited_in_bytes_and_frees_the_capacity_of_a_removed_request()
+    {
+        var large = new PendingCall(TestKey, Make.Put(new string('x', 1 << 20)), 1000);
+        Assert.True(_buffer.TryAdd(large, StartMs));
+        Assert.False(_buffer.TryAdd(CreateRequest(1000), StartMs));
+        Assert.True(_buffer.Remove(large));
+        Assert.False(_buffer.Remove(large));
+        Assert.True(_buffer.TryAdd(CreateRequest(1000), StartMs));
+    }
+
+    private static PendingCall CreateRequest(int timeoutMs) => new(TestKey, Operation.Get, timeoutMs);
+}

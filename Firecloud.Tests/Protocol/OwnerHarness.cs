@@ -1,0 +1,172 @@
+// An in-memory test harness for proposers and their replicas. The test controls when each message is delivered.
+using Firecloud.Actors.Storage;
+using Firecloud.Protocol;
+using Xunit;
+using Record = Firecloud.Protocol.Record;
+
+namespace Firecloud.Tests.Protocol;
+
+/// <summary>The in-memory replicas of one cluster, with a single shard by default.</summary>
+internal sealed class Replicas
+{
+    public Replicas(int shards = 1, params int[] votes)
+    {
+        Configuration = Make.Configuration(shards, votes);
+        Stores =
+        [
+            .. Configuration.Members.Select(_ => new MemoryRecordStore(shards, Configuration.Members.Count)
+            {
+                AllowsBallotAbovePromise = true,
+            }),
+        ];
+        Acceptors = [.. Stores.Select((s, i) => new Acceptor(s, i, Configuration.Epoch))];
+    }
+
+    public Configuration Configuration { get; }
+
+    public MemoryRecordStore[] Stores { get; }
+
+    public Acceptor[] Acceptors { get; }
+
+    /// <summary>Stores an unaccepted record on a replica without raising the promised ballot of that replica.</summary>
+    public void StoreAbovePromise(Record record, int member) =>
+        Stores[member].Replace(0, Make.Key, Stores[member].GetMetadata(0, Make.Key), new StoredRecord(record, IsUnaccepted: true));
+
+    public void StoreAccepted(Record record, params int[] members) => StoreRecord(record, false, members);
+
+    public void StoreUnaccepted(Record record, params int[] members) => StoreRecord(record, true, members);
+
+    private void StoreRecord(Record record, bool isUnaccepted, int[] members)
+    {
+        foreach (var member in members)
+            Stores[member].StoreRecord(0, Make.Key, new StoredRecord(record, isUnaccepted));
+    }
+}
+
+/// <summary>A test harness for the proposer of one coordinator.</summary>
+internal sealed class OwnerHarness
+{
+    public static readonly ProposerLimits Limits = new(1000, 1000, 1000, 500, 30, 0, 0);
+
+    private readonly List<ReplicaItem>[] _pendingItems;
+
+    public OwnerHarness(Replicas? replicas = null, int self = 0, ProposerLimits? limits = null, ulong? boot = null)
+    {
+        Replicas = replicas ?? new Replicas();
+        Proposer = new Proposer(Replicas.Configuration, self, boot ?? (ulong)(100 + self), limits ?? Limits);
+        _pendingItems = [.. Replicas.Configuration.Members.Select(_ => new List<ReplicaItem>())];
+    }
+
+    public Replicas Replicas { get; }
+
+    public Proposer Proposer { get; }
+
+    /// <summary>Gets all replies that the proposer has sent, oldest first.</summary>
+    public List<Reply> Replies { get; } = [];
+
+    /// <summary>Gets the ballot that <see cref="BecomeOwner"/> acquired.</summary>
+    public Ballot Ballot { get; private set; }
+
+    public Reply? ReplyTo(ulong number) => Replies.LastOrDefault(r => r.Id == Make.Id(number));
+
+    /// <summary>
+    /// Makes the proposer the shard owner, with a ballot above the given ballot, by submitting a request that carries no ballot.
+    /// </summary>
+    public OwnerHarness BecomeOwner(Ballot above = default)
+    {
+        if (!above.IsNone)
+            Proposer.ObserveBallot(0, above);
+        Proposer.Submit(Make.Request(999_999, Make.Put(""), mode: RequestMode.MustOwn), this);
+        Flush();
+        Assert.Equal(ReplyStatus.BallotMismatch, Replies[^1].Status);
+        Ballot = Replies[^1].Ballot;
+        Replies.Clear();
+        return this;
+    }
+
+    /// <summary>
+    /// Submits the first attempt of an operation under the owned ballot, and returns the items sent to all replicas.
+    /// </summary>
+    public IReadOnlyList<ReplicaItem> Submit(ulong number, Operation operation, Key? key = null) =>
+        Submit(Make.Request(number, operation, Ballot, key: key));
+
+    /// <summary>Submits the second attempt of an operation, and returns the items sent to all replicas.</summary>
+    public IReadOnlyList<ReplicaItem> Retry(ulong number, Operation operation, EntryVersion floor = default) =>
+        Submit(Make.Request(number, operation, Make.Ballot(1), attempt: 2, floor: floor));
+
+    public IReadOnlyList<ReplicaItem> Submit(params Request[] requests)
+    {
+        foreach (var request in requests)
+            Proposer.Submit(request, this);
+        return Flush();
+    }
+
+    public IReadOnlyList<ReplicaItem> Flush()
+    {
+        Proposer.Flush();
+        var outbox = Proposer.Outbox;
+        // Reads go to all members because the harness's limits disable hedging.
+        ReplicaItem[] sent = [.. outbox.ToAll, .. Proposer.Context.Calls.HedgedReads.TakeBatch(Proposer.Context.NowMs, 0).Items];
+        outbox.ToAll.Clear();
+        for (var member = 0; member < _pendingItems.Length; member++)
+        {
+            _pendingItems[member].AddRange(sent);
+            _pendingItems[member].AddRange(outbox.ToMember[member]);
+            outbox.ToMember[member].Clear();
+        }
+        Replies.AddRange(outbox.Replies.Select(r => r.Reply));
+        outbox.Replies.Clear();
+        return sent;
+    }
+
+    public IReadOnlyList<ReplicaItem> PendingFor(int member) => _pendingItems[member];
+
+    /// <summary>
+    /// Delivers the pending messages to the given members in order, and passes each response to the proposer immediately.
+    /// </summary>
+    public void Deliver(params int[] members)
+    {
+        foreach (var member in members)
+            DeliverOnly(member, _ => true);
+    }
+
+    /// <summary>
+    /// Delivers the pending messages that match the predicate to one member. The other messages stay in flight.
+    /// </summary>
+    public void DeliverOnly(int member, Func<ReplicaItem, bool> predicate)
+    {
+        var items = _pendingItems[member].Where(predicate).ToArray();
+        _pendingItems[member].RemoveAll(i => predicate(i));
+        if (items.Length == 0)
+            return;
+        Proposer.OnResponse(GetResponse(member, items));
+        Flush();
+    }
+
+    /// <summary>Returns the response of a member to the given items without delivering the response to the proposer.</summary>
+    public ReplicaResponse GetResponse(int member, params ReplicaItem[] items) =>
+        Replicas
+            .Acceptors[member]
+            .Handle(new ReplicaRequest(Proposer.Context.Self, Replicas.Configuration.Epoch, Proposer.Context.Boot, items))!;
+
+    /// <summary>Delivers all pending messages to all members until none is in flight.</summary>
+    public void DeliverAll()
+    {
+        while (_pendingItems.Any(m => m.Count > 0))
+            Deliver([.. Enumerable.Range(0, _pendingItems.Length)]);
+    }
+
+    public void DropPendingMessages()
+    {
+        foreach (var items in _pendingItems)
+            items.Clear();
+    }
+
+    /// <summary>Runs one operation to completion and returns its reply.</summary>
+    public Reply Run(ulong number, Operation operation)
+    {
+        Submit(number, operation);
+        DeliverAll();
+        return ReplyTo(number)!;
+    }
+}

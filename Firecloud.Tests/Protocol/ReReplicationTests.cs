@@ -1,0 +1,107 @@
+using Firecloud.Protocol;
+using Xunit;
+
+namespace Firecloud.Tests.Protocol;
+
+/// <summary>
+/// Tests which keys must be re-replicated before the vote assignments of earlier configurations can be discarded. See the
+/// reconfiguration section of docs/protocol.md.
+/// </summary>
+public class ReReplicationTests
+{
+    private const uint Epoch = 2;
+
+    private static readonly Configuration ThreeMembers = new(
+        [new Member("a", 1), new Member("b", 1), new Member("c", 1)],
+        new Votes([1, 1, 1]),
+        shards: 1,
+        Epoch
+    );
+
+    [Theory]
+    [InlineData("vv-", false)]
+    [InlineData("v--", true)]
+    [InlineData("vhh", true)] // Unaccepted records do not count towards a quorum.
+    [InlineData("t--", true)] // The key is deleted on one member, but another member may still have the value.
+    [InlineData("tt-", false)]
+    public void ReReplication_reads_a_key_unless_a_quorum_has_accepted_its_latest_version(string memberStates, bool expectsGet)
+    {
+        var reReplication = CreateWithPages(memberStates, Epoch);
+        Assert.Equal(expectsGet ? 1 : 0, reReplication.Gets.Count);
+        Assert.Equal(!expectsGet, reReplication.IsDone);
+        foreach (var get in reReplication.Gets.ToArray())
+            get.Complete(new OperationResult(ResultKind.Done));
+        Assert.True(reReplication.IsDone);
+    }
+
+    // A member that is still in an earlier epoch may accept further writes from that epoch.
+    [Fact]
+    public void ReReplication_ignores_a_page_from_an_earlier_epoch() => Assert.False(CreateWithPages("vv-", Epoch - 1).IsDone);
+
+    [Fact]
+    public void ReReplication_retries_a_refused_get()
+    {
+        var reReplication = CreateWithPages("v--", Epoch);
+        var get = Assert.Single(reReplication.Gets);
+        reReplication.Gets.Clear();
+        get.Complete(OperationResult.Refused(RefusalReason.NoQuorum, "none"));
+        reReplication.OnTick(100, activeMembers: 0b111);
+        Assert.Single(reReplication.Gets);
+        Assert.False(reReplication.IsDone);
+    }
+
+    // Otherwise, the next reconfiguration step could lose a value that was chosen only under an earlier vote assignment.
+    [Fact]
+    public void Reconfigurator_keeps_earlier_vote_assignments_until_re_replication_completes()
+    {
+        var record = new ConfigurationRecord(ThreeMembers) { Unsettled = [new Votes([2, 1, 1])] };
+        var reconfigurator = new Reconfigurator(self: 0, record) { PollIntervalMs = 1 };
+        for (var now = 0; now < 10; now++)
+        {
+            reconfigurator.OnTick(now, activeMembers: 0b111);
+            Assert.All(reconfigurator.Requests, r => Assert.True(r.Operation.IsGet));
+            foreach (var request in reconfigurator.Requests.ToArray())
+            {
+                reconfigurator.Requests.Remove(request);
+                request.Complete(new OperationResult(ResultKind.Done));
+            }
+        }
+        Assert.Equal(3, reconfigurator.ScanRequests.Count);
+        var end = new ScanPosition(ThreeMembers.Shards, 0, null);
+        foreach (var (member, scanRequest) in reconfigurator.ScanRequests.ToArray())
+            reconfigurator.OnPage(new ScanResponse(member, Epoch, scanRequest.Nonce, new CrashVector(3), scanRequest.After, end, default, []));
+        reconfigurator.OnTick(100, activeMembers: 0b111);
+        reconfigurator.Requests.Single().Complete(new OperationResult(ResultKind.Done));
+        // Re-replication is complete, so the reconfigurator writes the updated configuration.
+        Assert.Contains(reconfigurator.Requests, r => !r.Operation.IsGet);
+    }
+
+    // Creates a re-replication that has received one page from each member. Each character of the state string describes one
+    // member: v is a value, h an unaccepted value, t a tombstone, and - no record.
+    private static ReReplication CreateWithPages(string memberStates, uint epoch)
+    {
+        var reReplication = new ReReplication(ThreeMembers);
+        reReplication.OnTick(0, activeMembers: 0b111);
+        foreach (var (member, scanRequest) in reReplication.ScanRequests.ToArray())
+        {
+            ScanEntry[] entries =
+                memberStates[member] == '-'
+                    ? []
+                    :
+                    [
+                        new ScanEntry(
+                            new Key("k"),
+                            Make.Version(1, 1),
+                            Make.Version(1, 1),
+                            IsUnaccepted: memberStates[member] == 'h',
+                            IsTombstone: memberStates[member] == 't',
+                            ExpiresAt: 0,
+                            Value: null
+                        ),
+                    ];
+            var end = new ScanPosition(ThreeMembers.Shards, 0, null);
+            reReplication.OnPage(new ScanResponse(member, epoch, scanRequest.Nonce, new CrashVector(3), scanRequest.After, end, default, entries), 0);
+        }
+        return reReplication;
+    }
+}

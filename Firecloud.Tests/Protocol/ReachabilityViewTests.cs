@@ -1,0 +1,140 @@
+using Firecloud.Protocol;
+using Xunit;
+
+namespace Firecloud.Tests.Protocol;
+
+public class ReachabilityViewTests
+{
+    private const int TimeoutMs = 2000;
+
+    private readonly ReachabilityView _node = new(memberCount: 4, self: 1, TimeoutMs);
+    private readonly ReachabilityView _client = new(memberCount: 4, self: -1, TimeoutMs);
+
+    [Fact]
+    public void Initial_view_contains_only_the_local_node_and_is_empty_on_a_client() =>
+        Assert.Equal((0b0010u, 0u), (_node.Reachable, _client.Reachable));
+
+    [Fact]
+    public void Member_becomes_reachable_on_a_response_and_not_merely_when_the_link_is_up()
+    {
+        _node.SetLinkState(2, true);
+        _node.OnRequestSent(2, 0);
+        Assert.False(_node.IsReachable(2));
+        Assert.True(_node.OnResponseReceived(2));
+        Assert.True(_node.IsReachable(2));
+    }
+
+    [Fact]
+    public void Response_makes_a_member_reachable_while_the_link_state_is_unknown()
+    {
+        Assert.True(_client.OnResponseReceived(3));
+        Assert.Equal(0b1000u, _client.Reachable);
+    }
+
+    [Fact]
+    public void Member_stays_unreachable_after_a_link_failure_despite_a_late_response()
+    {
+        _node.OnResponseReceived(2);
+        _node.SetLinkState(2, false);
+        Assert.False(_node.IsReachable(2));
+        Assert.False(_node.OnResponseReceived(2));
+        Assert.False(_node.IsReachable(2));
+        _node.SetLinkState(2, true);
+        Assert.True(_node.OnResponseReceived(2));
+        Assert.True(_node.IsReachable(2));
+    }
+
+    [Fact]
+    public void Suspected_member_remains_reachable()
+    {
+        _node.OnResponseReceived(2);
+        _node.SetSuspected(2, true);
+        Assert.Equal((0b0110u, 0b0100u), (_node.Reachable, _node.Suspected));
+        _node.SetSuspected(2, false);
+        Assert.Equal(0u, _node.Suspected);
+    }
+
+    [Fact]
+    public void Unreachable_member_is_not_reported_as_suspected()
+    {
+        _node.SetSuspected(2, true);
+        Assert.Equal(0u, _node.Suspected);
+    }
+
+    [Theory, InlineData(false), InlineData(true)]
+    public void Suspicion_is_cleared_when_the_link_fails_or_is_reestablished(bool isLinkUp)
+    {
+        _node.OnResponseReceived(2);
+        _node.SetSuspected(2, true);
+        _node.SetLinkState(2, isLinkUp);
+        _node.SetLinkState(2, true);
+        _node.OnResponseReceived(2);
+        Assert.Equal(0u, _node.Suspected);
+    }
+
+    [Fact]
+    public void Member_becomes_unresponsive_and_unreachable_after_the_timeout_although_the_link_is_up()
+    {
+        _node.OnResponseReceived(2);
+        _node.OnRequestSent(2, 100);
+        _node.OnRequestSent(2, 1900); // A second request does not extend the timeout.
+        Assert.Equal(0u, _node.TakeUnresponsive(100 + TimeoutMs - 1));
+        Assert.True(_node.IsReachable(2));
+        Assert.Equal(0b0100u, _node.TakeUnresponsive(100 + TimeoutMs));
+        Assert.False(_node.IsReachable(2));
+    }
+
+    [Fact]
+    public void Unresponsive_member_is_reported_again_only_after_another_full_timeout()
+    {
+        _node.SetLinkState(2, true);
+        _node.OnRequestSent(2, 0);
+        Assert.Equal(0b0100u, _node.TakeUnresponsive(TimeoutMs));
+        _node.OnRequestSent(2, TimeoutMs + 200);
+        Assert.Equal(0u, _node.TakeUnresponsive(2 * TimeoutMs));
+        Assert.Equal(0b0100u, _node.TakeUnresponsive(2 * TimeoutMs + 200));
+    }
+
+    [Fact]
+    public void Response_clears_the_timeout_of_all_earlier_requests()
+    {
+        _node.SetLinkState(2, true);
+        _node.OnRequestSent(2, 0);
+        _node.OnResponseReceived(2);
+        Assert.Equal(0u, _node.TakeUnresponsive(10 * TimeoutMs));
+        _node.OnRequestSent(2, 10 * TimeoutMs);
+        Assert.Equal(0u, _node.TakeUnresponsive(11 * TimeoutMs - 1));
+    }
+
+    [Fact]
+    public void Member_is_not_reported_as_unresponsive_unless_its_link_is_up()
+    {
+        _node.OnRequestSent(0, 0); // The state of the link to member 0 is still unknown.
+        _node.SetLinkState(2, false);
+        _node.OnRequestSent(2, 0);
+        Assert.Equal(0u, _node.TakeUnresponsive(10 * TimeoutMs));
+    }
+
+    [Fact]
+    public void Requests_sent_before_the_link_came_up_do_not_start_the_timeout()
+    {
+        _node.OnRequestSent(2, 0);
+        _node.SetLinkState(2, true);
+        _node.OnRequestSent(2, 5000);
+        Assert.Equal(0u, _node.TakeUnresponsive(5000 + TimeoutMs - 1));
+    }
+
+    [Fact]
+    public void Two_ends_of_a_link_report_unresponsiveness_at_different_times()
+    {
+        var other = new ReachabilityView(memberCount: 4, self: 2, TimeoutMs);
+        foreach (var (view, member) in new[] { (_node, 2), (other, 1), (_client, 1) })
+        {
+            view.SetLinkState(member, true);
+            view.OnRequestSent(member, 0);
+        }
+        Assert.Equal((0b0100u, 0b0010u), (_node.TakeUnresponsive(TimeoutMs), _client.TakeUnresponsive(TimeoutMs)));
+        Assert.Equal(0u, other.TakeUnresponsive(TimeoutMs * 3 / 2 - 1));
+        Assert.Equal(0b0010u, other.TakeUnresponsive(TimeoutMs * 3 / 2));
+    }
+}

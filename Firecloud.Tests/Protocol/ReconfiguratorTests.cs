@@ -1,0 +1,143 @@
+using Firecloud.Protocol;
+using Firecloud.Protocol.Wire;
+using Xunit;
+
+namespace Firecloud.Tests.Protocol;
+
+/// <summary>
+/// Tests that a reconfiguration survives a crash of the coordinating member at any step, and concurrent admin commands. See the
+/// reconfiguration section of docs/protocol.md.
+/// </summary>
+public class ReconfiguratorTests
+{
+    [Theory]
+    [InlineData(false)]
+    [InlineData(true)] // The last request before the crash was applied, but its response was lost.
+    public void Reconfiguration_is_resumed_by_another_member_after_a_crash_at_any_step(bool isLastRequestApplied)
+    {
+        var crashAfter = 0;
+        bool hasCrashed;
+        do
+        {
+            var cluster = new Cluster { CrashAfterRequests = ++crashAfter, IsLastRequestApplied = isLastRequestApplied };
+            cluster.SubmitCommand(0, new MemberRequest(MembershipCommand.MoveMaster, "c:1", ""));
+            cluster.RunToCompletion();
+            hasCrashed = cluster.HealthyMembers != 0b1111;
+            var votes = Enumerable.Range(0, 4).Select(i => cluster.Installed.Configuration.Votes[i]);
+            // If the member crashed before the command was committed, the votes are unchanged.
+            Assert.Equal(cluster.Installed.Configuration.Epoch == 1 ? [2, 1, 1, 1] : [1, 1, 2, 1], votes);
+        } while (hasCrashed);
+        Assert.InRange(crashAfter, 8, 100);
+    }
+
+    [Fact]
+    public void Reconfigurator_applies_only_one_of_two_concurrent_commands()
+    {
+        var cluster = new Cluster();
+        var results = new List<bool?>();
+        cluster.SubmitCommand(1, new MemberRequest(MembershipCommand.MoveMaster, "b:1", ""), results.Add);
+        cluster.SubmitCommand(2, new MemberRequest(MembershipCommand.Remove, "d:1", ""), results.Add);
+        cluster.RespondToAll(1); // Both reconfigurators read the current configuration before either one writes.
+        cluster.RespondToAll(2);
+        cluster.RunToCompletion();
+        Assert.Equal([true, false], results.OrderDescending());
+        Assert.Equal(1, cluster.Installed.Configuration.Votes[3]);
+    }
+
+    // Simulates the reconfigurators of four members and the key that stores the configuration. All members install a committed
+    // configuration immediately.
+    private sealed class Cluster
+    {
+        private readonly Reconfigurator[] _reconfigurators;
+        private byte[]? _storedValue;
+        private ulong _sequence;
+        private long _nowMs;
+        private int _responseCount;
+
+        public Cluster()
+        {
+            Installed = new ConfigurationRecord(
+                new Configuration(
+                    [new Member("a", 1), new Member("b", 1), new Member("c", 1), new Member("d", 1)],
+                    new Votes([2, 1, 1, 1]),
+                    shards: 1
+                )
+            );
+            _reconfigurators = [.. Enumerable.Range(0, 4).Select(i => new Reconfigurator(i, Installed) { PollIntervalMs = 1 })];
+        }
+
+        public int CrashAfterRequests { get; init; } = int.MaxValue;
+
+        public bool IsLastRequestApplied { get; init; }
+
+        public uint HealthyMembers { get; private set; } = 0b1111;
+
+        public ConfigurationRecord Installed { get; private set; }
+
+        private EntryVersion Version => _sequence == 0 ? EntryVersion.None : Make.Version(1, _sequence);
+
+        public void SubmitCommand(int slot, MemberRequest request, Action<bool?>? onCompleted = null) =>
+            _reconfigurators[slot].ProposeChange(newest => MemberChange.Plan(newest, request, HealthyMembers).Record, onCompleted ?? (_ => { }));
+
+        public void RunToCompletion()
+        {
+            for (var idleTicks = 0; idleTicks < 3; idleTicks++)
+            {
+                Assert.True(_nowMs < 1_000_000, $"The reconfiguration did not finish. Current configuration: {Installed}");
+                _nowMs += 10_000; // Advance the clock far enough for all pending delays to elapse.
+                var before = Installed;
+                for (var slot = 0; slot < 4; slot++)
+                {
+                    if ((HealthyMembers >> slot & 1) == 0)
+                        continue;
+                    _reconfigurators[slot].OnTick(_nowMs, HealthyMembers);
+                    RespondToAll(slot);
+                }
+                if (Installed != before || Installed.IsChangeInProgress)
+                    idleTicks = -1;
+            }
+        }
+
+        public void RespondToAll(int slot)
+        {
+            var reconfigurator = _reconfigurators[slot];
+            foreach (var request in reconfigurator.Requests.ToArray())
+            {
+                reconfigurator.Requests.Remove(request);
+                // Member 0 crashes because it is the master, whose reconfigurator acts first.
+                var crashes = slot == 0 && ++_responseCount == CrashAfterRequests;
+                if (crashes)
+                    HealthyMembers &= ~(1u << slot);
+                if (crashes && !IsLastRequestApplied)
+                    return;
+                var result = Execute(request.Operation);
+                if (crashes)
+                    return;
+                request.Complete(result);
+            }
+            foreach (var (member, scanRequest) in reconfigurator.ScanRequests.ToArray())
+            {
+                reconfigurator.ReReplication!.ScanRequests.Clear();
+                var end = new ScanPosition(1, 0, null);
+                reconfigurator.OnPage(
+                    new ScanResponse(member, scanRequest.Epoch, scanRequest.Nonce, new CrashVector(4), scanRequest.After, end, default, [])
+                );
+            }
+            if (reconfigurator.PendingUpdate is not { } update)
+                return;
+            Installed = update;
+            foreach (var other in _reconfigurators)
+                other.OnConfigurationInstalled(update);
+        }
+
+        private OperationResult Execute(Operation operation)
+        {
+            if (operation.IsGet)
+                return new OperationResult(ResultKind.Done) { Value = _storedValue, Version = Version };
+            if (operation.ExpectedVersion != Version)
+                return new OperationResult(ResultKind.Done) { Outcome = Outcome.NotMatched };
+            (_storedValue, _sequence) = (operation.Value, _sequence + 1);
+            return new OperationResult(ResultKind.Done) { Outcome = Outcome.Applied, Version = Version };
+        }
+    }
+}

@@ -1,0 +1,166 @@
+// Runs the coordinators and replicas of one cluster in virtual time, to expose faults that appear only in long runs or with slow
+// responses. Messages are never lost or reordered.
+using Firecloud.Actors.Storage;
+using Firecloud.Protocol;
+
+namespace Firecloud.Tests.Protocol;
+
+internal sealed class VirtualTimeCluster
+{
+    private const int TickMs = 50;
+    private static readonly Requester Member = new(null, null, IsTrusted: true);
+
+    private readonly PriorityQueue<Action, (long AtMs, long Order)> _events = new();
+    private readonly Acceptor[] _acceptors;
+    private readonly TombstoneScanner[] _tombstones;
+    private readonly Configuration _configuration;
+    private long _order;
+
+    public VirtualTimeCluster(CoordinatorLimits limits, int shards)
+    {
+        _configuration = Make.Configuration(shards);
+        var members = _configuration.Members.Count;
+        Stores = [.. Enumerable.Range(0, members).Select(_ => new MemoryRecordStore(shards, members))];
+        _acceptors = [.. Stores.Select((s, i) => new Acceptor(s, i, _configuration.Epoch))];
+        _tombstones = [.. Stores.Select(s => new TombstoneScanner(s, 300))];
+        Nodes =
+        [
+            .. Enumerable
+                .Range(0, members)
+                .Select(i => new Coordinator(_configuration, i, (ulong)(100 + i), limits, new Random(i)) { IsReady = true }),
+        ];
+        for (var i = 0; i < members; i++)
+            Tick(i);
+    }
+
+    public Coordinator[] Nodes { get; }
+
+    public MemoryRecordStore[] Stores { get; }
+
+    public long NowMs { get; private set; }
+
+    /// <summary>Gets or sets the latency of a message to another node, in milliseconds. Local messages have no latency.</summary>
+    public int DelayMs { get; set; } = 1;
+
+    /// <summary>Gets or sets the time that a replica takes to respond, in milliseconds.</summary>
+    public int ResponseDelayMs { get; set; }
+
+    /// <summary>Gets the index of the member that is down and known to be unreachable, or -1 if all members are up.</summary>
+    public int FailedMember { get; private set; } = -1;
+
+    public void FailMember(int member)
+    {
+        FailedMember = member;
+        for (var i = 0; i < Nodes.Length; i++)
+        {
+            if (i == member)
+                continue;
+            Nodes[i].SetReachable(_configuration.Votes.AllMembers & ~(1u << member));
+            Flush(i);
+        }
+    }
+
+    /// <summary>Submits an operation through the gateway of the given node.</summary>
+    public TimedCall Call(int nodeIndex, Key key, Operation operation, int timeoutMs = 5000)
+    {
+        var call = new TimedCall(this, key, operation, timeoutMs) { CalledAtMs = NowMs };
+        Nodes[nodeIndex].Submit(call);
+        Flush(nodeIndex);
+        return call;
+    }
+
+    /// <summary>Sends a handcrafted request batch from an untrusted client. The replies are discarded.</summary>
+    public void SendUntrustedBatch(int nodeIndex, RequestBatch batch)
+    {
+        Nodes[nodeIndex].OnRequests(batch, Nodes.Length, new Requester("attacker", "elsewhere", IsTrusted: false));
+        Flush(nodeIndex);
+    }
+
+    public void Schedule(int ms, Action action) => _events.Enqueue(action, (NowMs + ms, ++_order));
+
+    public void RunUntil(long ms)
+    {
+        while (_events.TryPeek(out _, out var next) && next.AtMs <= ms)
+        {
+            NowMs = next.AtMs;
+            _events.Dequeue()();
+        }
+        NowMs = ms;
+    }
+
+    private void Tick(int node)
+    {
+        Nodes[node].OnTick(NowMs);
+        var oldTombstones = _tombstones[node].FindOldTombstones(NowMs);
+        if (oldTombstones.Count > 0 && node != FailedMember)
+        {
+            foreach (
+                var (owner, request) in new RefreshRequest(node, [], oldTombstones).SplitByOwner(k =>
+                    _configuration.GetPreferredOwner(k.Shard(_configuration.Shards), ~(1u << FailedMember))
+                )
+            )
+            {
+                Send(node, owner, () => Nodes[owner].OnRefresh(request));
+            }
+        }
+        Flush(node);
+        Schedule(TickMs, () => Tick(node));
+    }
+
+    private void Flush(int from)
+    {
+        var output = Nodes[from].Flush();
+        foreach (var (members, request) in output.ToReplicas)
+        {
+            for (var to = 0; to < Nodes.Length; to++)
+            {
+                if ((members >> to & 1) != 0)
+                    SendToReplica(from, to, request);
+            }
+        }
+        foreach (var (to, batch) in output.ToCoordinator)
+            Send(from, to, () => Nodes[to].OnRequests(batch, from, Member));
+        foreach (var (gateway, batch) in output.ToGateway.Where(g => (int)g.Gateway < Nodes.Length))
+            Send(from, (int)gateway, () => Nodes[(int)gateway].OnReplies(batch));
+    }
+
+    private void SendToReplica(int from, int to, ReplicaRequest request) => Send(from, to, () =>
+        {
+            if (_acceptors[to].Handle(request) is not { Items.Count: > 0 } response)
+                return;
+            Schedule(ResponseDelayMs, () => Send(to, from, () => Nodes[from].Proposer.OnResponse(response)));
+        });
+
+    private void Send(int from, int to, Action action)
+    {
+        if (from == FailedMember || to == FailedMember)
+            return;
+        Schedule(from == to ? 0 : DelayMs, () =>
+        {
+            action();
+            Flush(to);
+        });
+    }
+}
+
+/// <summary>A client call that records its start and completion times.</summary>
+internal sealed class TimedCall(VirtualTimeCluster nodes, Key key, Operation operation, int timeoutMs)
+    : PendingRequest(key, operation, timeoutMs)
+{
+    public long CalledAtMs { get; init; }
+
+    /// <summary>Gets the virtual time at which the call completed, in milliseconds, or -1 while the call is pending.</summary>
+    public long CompletedAtMs { get; private set; } = -1;
+
+    public OperationResult Result { get; private set; }
+
+    /// <summary>Gets or sets the action that runs after the call completes.</summary>
+    public Action? OnCompleted { get; set; }
+
+    public override void Complete(in OperationResult result)
+    {
+        (Result, CompletedAtMs) = (result, nodes.NowMs);
+        if (OnCompleted is not null)
+            nodes.Schedule(0, OnCompleted);
+    }
+}

@@ -1,0 +1,344 @@
+// Tests the repository conventions that the compiler cannot enforce. Each failure message explains how to fix the violation.
+using System.Reflection;
+using System.Text.RegularExpressions;
+using ArchUnitNET.Loader;
+using Firecloud.Actors.Settings;
+using Firecloud.Actors.Storage;
+using Firecloud.Protocol.Wire;
+using Xunit;
+
+namespace Firecloud.Tests;
+
+public partial class RepositoryConventionTests
+{
+    private const int MaxLines = 500;
+    private const int MaxColumns = 130;
+
+    private static readonly string Root = Command.Root;
+
+    // Each entry has a banned pattern, the paths in which it is banned, and the alternative to use.
+    private static readonly (string Banned, string Where, string Instead)[] Bans =
+    [
+        (
+            @"using System\.(Net|IO(?!\.Hashing)|Threading|Timers)\b",
+            "Firecloud.Protocol/",
+            "the state machine's inputs, because sockets, files and timers belong to the hosting actor"
+        ),
+        (
+            @"\b(DateTime|DateTimeOffset|TimeProvider|Stopwatch)\b|Environment\.Tick",
+            "Firecloud.Protocol/",
+            "the nowMs argument of OnTick"
+        ),
+        (
+            @"Random\.Shared|new Random\(|RandomNumberGenerator|Guid\.NewGuid",
+            "Firecloud.Protocol/",
+            "the Random passed to the constructor, so that a seed reproduces a run"
+        ),
+        (
+            @"\b(Thread|Timer|Monitor|Interlocked)\b|\block \(|Task\.(Run|Delay)|\bawait\b",
+            "Firecloud.Protocol/",
+            "synchronous code without locks, because a state machine runs on a single thread"
+        ),
+        (
+            @"Environment\.TickCount|\bDateTime(Offset)?\.(UtcNow|Now|Today)\b",
+            "Firecloud.(?!Transport/Timing/Clocks.cs)(Transport|Actors|Client|Extensions|Akka.Hosting|Host)/",
+            "the TimeProvider of the node, client or server, so that tests can run on virtual time"
+        ),
+        (@"using (Akka|System\.Net)", "Firecloud.Actors/Storage/", "plain .NET types, because only the replica actor calls the store"),
+        // The transport is exempt because it has dedicated threads, which may block.
+        (@"Thread\.Sleep", "Firecloud.(Actors|Client|Host)/", "a timer of the actor, or await Task.Delay"),
+        (
+            @"Newtonsoft|BinaryFormatter",
+            "Firecloud.(Protocol|Transport|Actors|Client|Host)/",
+            "Wire/Codec, or System.Text.Json with a generated context"
+        ),
+        (@"\.Result;|\.GetAwaiter\(\)\.GetResult\(\)", "Firecloud.(Protocol|Actors|Client)/", "await, or PipeTo in an actor"),
+    ];
+
+    // The files that may exceed the line limit, each with the reason for the exception.
+    private static readonly Dictionary<string, string> LongFiles = [];
+
+    public static TheoryData<string, string, string> AllBans
+    {
+        get
+        {
+            var data = new TheoryData<string, string, string>();
+            foreach (var (banned, where, alternative) in Bans)
+                data.Add(banned, where, alternative);
+            return data;
+        }
+    }
+
+    [Theory, MemberData(nameof(AllBans))]
+    public void Source_files_do_not_use_APIs_that_are_banned_in_their_project(string banned, string where, string alternative)
+    {
+        var checkedFiles = 0;
+        foreach (var (path, lines) in Sources().Where(s => Regex.IsMatch(s.Path, "^" + where)))
+        {
+            checkedFiles++;
+            for (var i = 0; i < lines.Length; i++)
+            {
+                var code = StripComment(lines[i]);
+                Assert.False(Regex.IsMatch(code, banned), $"{path}:{i + 1}: {code.Trim()}\nUse {alternative}.");
+            }
+        }
+        Assert.True(checkedFiles > 0, $"No source file matches the path pattern {where}.");
+    }
+
+    // The compiler enforces the dependencies between assemblies. This test checks those between the namespaces of
+    // Firecloud.Actors.
+    [Fact]
+    public void Namespace_dependencies_match_the_architecture_document()
+    {
+        const string ActorsProject = "Firecloud.Actors";
+        var types = new ArchLoader().LoadAssembly(typeof(NodeSettings).Assembly).Build().Types;
+        var dependencies = (
+            from type in types
+            from used in type.Dependencies.Select(d => d.Target)
+            let arrow = (From: DirectoryOf(type.Namespace?.FullName), To: DirectoryOf(used.Namespace?.FullName))
+            where arrow.To.Length > 0 && arrow.From != arrow.To
+            select (arrow.From, arrow.To, Where: $"{type.FullName} uses {used.FullName}")
+        ).ToList();
+        var rows = File.ReadLines(Path.Combine(Root, "docs/architecture.md"))
+            .Select(l => DirectoryRow().Match(l))
+            .Where(m => m.Success)
+            .ToDictionary(
+                m => m.Groups[1].Value,
+                m => DirectoryReference().Matches(m.Groups[2].Value).Select(f => f.Groups[1].Value).ToList()
+            );
+        var order = rows.Keys.ToList();
+        Assert.Equal(
+            Directory
+                .GetDirectories(Path.Combine(Root, ActorsProject))
+                .Select(Path.GetFileName)
+                .Where(f => f is not ("bin" or "obj"))
+                .Order(StringComparer.Ordinal),
+            order.Order(StringComparer.Ordinal)
+        );
+        foreach (var (directory, used) in rows.SelectMany(r => r.Value.Select(used => (r.Key, used))))
+        {
+            Assert.True(
+                order.IndexOf(used) > order.IndexOf(directory),
+                $"docs/architecture.md must list {used}/ below {directory}/, because {directory}/ depends on it."
+            );
+            Assert.True(
+                dependencies.Exists(a => a.From == directory && a.To == used),
+                $"docs/architecture.md lists a dependency of {directory}/ on {used}/ that does not exist in the code."
+            );
+        }
+        foreach (var (from, to, where) in dependencies)
+        {
+            var isAllowed = rows.TryGetValue(from, out var uses) && uses.Contains(to);
+            Assert.True(
+                isAllowed,
+                $"{where}, but docs/architecture.md does not allow {from}/ to depend on {to}/. "
+                    + "Move the shared code into a lower layer, or inject the dependency from the higher layer."
+            );
+        }
+
+        static string DirectoryOf(string? name) =>
+            name?.StartsWith($"{ActorsProject}.", StringComparison.Ordinal) == true ? name[(ActorsProject.Length + 1)..].Split('.')[0] : "";
+    }
+
+    // The architecture test infers a type's directory from its namespace, so the two must match.
+    [Fact]
+    public void Namespaces_in_Firecloud_Actors_match_their_directories()
+    {
+        foreach (var (path, lines) in Sources().Where(s => s.Path.StartsWith("Firecloud.Actors/", StringComparison.Ordinal)))
+        {
+            var declared = lines.FirstOrDefault(l => l.StartsWith("namespace ", StringComparison.Ordinal));
+            if (declared is not null)
+                Assert.Equal($"namespace {Path.GetDirectoryName(path)!.Replace('/', '.')};", declared);
+        }
+    }
+
+    // The generated ToString of a record prints all properties. A computed property of the record's own type therefore causes a
+    // stack overflow, which terminates the process as soon as the record is logged.
+    [Fact]
+    public void Records_have_no_computed_property_that_makes_ToString_recurse()
+    {
+        string[] assemblies = ["Protocol", "Transport", "Actors", "Client", "Host"];
+        var records = assemblies
+            .SelectMany(name => Assembly.Load($"Firecloud.{name}").GetTypes())
+            .Where(t => t.GetMethod("PrintMembers", BindingFlags.Instance | BindingFlags.NonPublic) is not null)
+            .ToList();
+        Assert.NotEmpty(records);
+        foreach (var record in records)
+        {
+            foreach (var property in record.GetProperties(BindingFlags.Instance | BindingFlags.Public))
+                Assert.True(
+                    property.PropertyType != record || property.CanWrite,
+                    $"{record.Name}.{property.Name} must be a method, because a computed property of the record's own type makes ToString recurse."
+                );
+        }
+    }
+
+    // CSharpier wraps code but not comments, so this test checks the line length. Lines with string literals are exempt, so that
+    // messages stay searchable.
+    [Fact]
+    public void Lines_without_string_literals_stay_within_the_column_limit()
+    {
+        var isRaw = false;
+        foreach (var (path, lines) in Sources())
+        {
+            for (var i = 0; i < lines.Length; i++)
+            {
+                var isText = isRaw || lines[i].Contains('"', StringComparison.Ordinal);
+                isRaw ^= lines[i].Split("\"\"\"").Length % 2 == 0;
+                Assert.True(
+                    isText || lines[i].Length <= MaxColumns,
+                    $"{path}:{i + 1} has {lines[i].Length} columns; at most {MaxColumns} are allowed."
+                );
+            }
+        }
+    }
+
+    [Fact]
+    public void Source_files_stay_within_the_line_limit()
+    {
+        var tooLong = Sources().Where(s => s.Lines.Length >= MaxLines && !LongFiles.ContainsKey(s.Path)).ToList();
+        Assert.True(
+            tooLong.Count == 0,
+            $"{string.Join(", ", tooLong.Select(s => $"{s.Path} has {s.Lines.Length} lines"))}; "
+                + $"a file must have fewer than {MaxLines} lines. Split the file, or add it to LongFiles with a reason."
+        );
+        Assert.All(LongFiles.Keys, path =>
+            Assert.True(File.ReadAllLines(Path.Combine(Root, path)).Length < MaxLines + 50, path)
+        );
+    }
+
+    // A type may be partial for a source generator, but it must have only one hand-written declaration.
+    [Fact]
+    public void Partial_types_are_declared_in_only_one_file()
+    {
+        var declared = Sources()
+            .Where(s => Regex.IsMatch(s.Path, @"^(Firecloud\.(?!\w*Tests)|testing/Firecloud\.Bench)"))
+            .SelectMany(s => s.Lines.Select(l => (s.Path, PartialClass().Match(StripComment(l)))).Where(d => d.Item2.Success));
+        foreach (var declarations in declared.GroupBy(d => d.Item2.Groups[1].Value).Where(d => d.Count() > 1))
+        {
+            Assert.Fail(
+                $"{declarations.Key} is declared in {string.Join(", ", declarations.Select(d => d.Path))}. Split it into separate classes with one responsibility each."
+            );
+        }
+    }
+
+    [Fact]
+    public void Reference_conf_contains_exactly_the_settings_that_the_code_reads()
+    {
+        var read = Read("NodeSettings", "firecloud.")
+            .Where(r => r is not ("firecloud.storage" or "firecloud.resp"))
+            .Concat(Read("StorageSettings", "firecloud.storage."))
+            .Concat(Read("RespSettings", "firecloud.resp."))
+            .Distinct()
+            .Order(StringComparer.Ordinal);
+        var defined = UnknownKeys.GetPaths(NodeSettings.Reference, "firecloud").Order(StringComparer.Ordinal);
+        Assert.Equal(defined, read);
+
+        static IEnumerable<string> Read(string file, string prefix) =>
+            SettingRead()
+                .Matches(File.ReadAllText(Path.Combine(Root, $"Firecloud.Actors/Settings/{file}.cs")))
+                .Select(m => prefix + m.Groups[1].Value);
+    }
+
+    [Fact]
+    public void Every_setting_in_reference_conf_has_a_comment_above_it()
+    {
+        var lines = File.ReadAllLines(Path.Combine(Root, "Firecloud.Actors/reference.conf"));
+        for (var i = 0; i < lines.Length; i++)
+        {
+            if (!SettingDefinition().IsMatch(lines[i]))
+                continue;
+            var above = Enumerable
+                .Range(1, i)
+                .Select(n => lines[i - n].Trim())
+                .First(l => !SettingDefinition().IsMatch(l) && !l.EndsWith('{'));
+            Assert.True(
+                above.StartsWith('#'),
+                $"reference.conf:{i + 1}: {lines[i].Trim()} has no comment. Document the unit, the range and the effect of changing the value."
+            );
+        }
+    }
+
+    [Fact]
+    public void Wire_format_document_lists_every_message_kind()
+    {
+        // The datagram section is skipped because it numbers its packet kinds independently of the message kinds.
+        var document = File.ReadLines(Path.Combine(Root, "docs/wire-format.md"))
+            .TakeWhile(l => l != "## Below Akka: the datagram")
+            .ToArray();
+        foreach (var kind in Enum.GetValues<MessageKind>())
+        {
+            var listed =
+                document.Contains($"## {(byte)kind} {kind}")
+                || document.Any(l => l.StartsWith($"| {(byte)kind} {kind} |", StringComparison.Ordinal));
+            Assert.True(listed, $"docs/wire-format.md does not document {(byte)kind} {kind}. Add a heading or a table row for it.");
+        }
+        Assert.DoesNotContain(document, l =>
+            KindHeading().Match(l) is { Success: true } m && !Enum.IsDefined((MessageKind)byte.Parse(m.Groups[1].Value, null))
+        );
+    }
+
+    [Fact]
+    public void Wire_format_document_lists_the_codec_source_files_in_its_introduction()
+    {
+        var introduction = File.ReadAllText(Path.Combine(Root, "docs/wire-format.md")).Split("\n\n")[1];
+        foreach (var file in Directory.GetFiles(Path.Combine(Root, "Firecloud.Protocol/Wire"), "*.cs"))
+        {
+            Assert.Contains(Path.GetFileName(file), introduction, StringComparison.Ordinal);
+        }
+    }
+
+    [Fact]
+    public void Storage_format_document_lists_every_table_data_file_and_source_file()
+    {
+        var document = File.ReadAllText(Path.Combine(Root, "docs/storage-format.md"));
+        foreach (var table in Enum.GetValues<RocksTable>())
+            Assert.Contains($"| {table} | `{(char)table}`", document, StringComparison.Ordinal);
+        string[] format =
+        [
+            "RocksLayout.cs",
+            "RocksChanges.cs",
+            "StoreIdentity.cs",
+            "StoreFolder.cs",
+            "SyncedMark.cs",
+            "DiskSpace.cs",
+        ];
+        Assert.All(format, file => Assert.Contains($"{file}`", document.Split("\n\n")[1], StringComparison.Ordinal));
+        string[] files = [SyncMarker.FileName, DiskSpace.ReserveFileName, StoreDirectory.CorruptionMarkerFileName, StoreDirectory.ReasonFileName];
+        Assert.All(files, file => Assert.Contains($"| `{file}` |", document, StringComparison.Ordinal));
+    }
+
+    // Removes a line's comment, because comments may mention banned APIs.
+    private static string StripComment(string line)
+    {
+        var comment = line.IndexOf("//", StringComparison.Ordinal);
+        return comment < 0 ? line : line[..comment];
+    }
+
+    private static IEnumerable<(string Path, string[] Lines)> Sources() =>
+        Directory
+            .EnumerateFiles(Root, "*.cs", SearchOption.AllDirectories)
+            .Select(f => (Path: Path.GetRelativePath(Root, f).Replace('\\', '/'), Full: f))
+            .Where(f =>
+                Regex.IsMatch(f.Path, @"^(Firecloud\.|testing/)") && !f.Path.Contains("/obj/") && !f.Path.Contains("/bin/")
+            )
+            .Select(f => (f.Path, File.ReadAllLines(f.Full)));
+
+    [GeneratedRegex(@"^\| `(\w+)/` \| (.*) \|$")]
+    private static partial Regex DirectoryRow();
+
+    [GeneratedRegex(@"`(\w+)/`")]
+    private static partial Regex DirectoryReference();
+
+    [GeneratedRegex("""reader\s*\.(?!InvalidSetting|GetFullName)\w+\(\s*"([a-z0-9.-]+)["]""")]
+    private static partial Regex SettingRead();
+
+    [GeneratedRegex(@"\bpartial (?:class|struct|record|interface)(?: struct| class)? (\w+)")]
+    private static partial Regex PartialClass();
+
+    [GeneratedRegex(@"^\s*[a-z][a-z0-9-]* = ")]
+    private static partial Regex SettingDefinition();
+
+    [GeneratedRegex(@"^(?:##|\|) (\d+) [A-Z]")]
+    private static partial Regex KindHeading();
+}

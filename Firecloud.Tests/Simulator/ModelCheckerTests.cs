@@ -1,0 +1,139 @@
+// Tests that the model checker finds no violation in small scopes (bounded configurations), and that it detects every mutant that
+// the model can express.
+using Firecloud.Simulator.Explorer;
+using Firecloud.Simulator.Simulation;
+using Xunit;
+
+namespace Firecloud.Tests.Simulator;
+
+public sealed class ModelCheckerTests
+{
+    // The limits are ten times what any scope needs, so that a state-space explosion fails the test before it exhausts the
+    // machine's memory.
+    private static readonly SearchLimits Limits = new()
+    {
+        States = 6_000_000,
+        Bytes = 512L << 20,
+        Threads = 1,
+    };
+
+    // The simulator's mutants that the model cannot express, each with the reason.
+    private static readonly Dictionary<string, string> NotModelled = new()
+    {
+        ["repeated"] = "the model stores responses as sets of members, so duplicates cannot occur",
+        ["oldconfirm"] = "the model sends a separate Confirm for every get",
+        ["withheldvalue"] = "the model has no large values",
+        ["evictlookup"] = "a blind write in the model waits for the Prepare of its key",
+        ["repeatedrequests"] = "the model assumes that the transport delivers a request at most once",
+        ["forgottenorder"] = "the model never evicts a gateway",
+        ["belowfloor"] = "the ballot of a floor in the model never exceeds the highest ballot that its coordinator knows",
+        ["toldexpired"] = "the model has no expiry",
+        ["readerexpires"] = "the model has no expiry",
+        ["lateread"] = "the model has no expiry",
+        ["earlyexpiry"] = "the model has no expiry",
+        ["leasebyclock"] = "the model has no expiry",
+        ["lateexpiry"] = "the model has no expiry",
+        ["foundexpired"] = "the model has no expiry",
+        ["expiredno"] = "the model has no expiry",
+        ["believedreport"] = "the model has no expiry",
+        ["nosettle"] = "the model has no watchers",
+        ["toldinflight"] = "the model has no watchers",
+        ["listfirst"] = "the model has no watchers",
+        ["oldlineage"] = "the model has no watchers",
+        ["earlytoken"] = "the model has no watchers",
+        ["coveredhole"] = "the model has no watchers",
+        ["latefirstwrite"] = "the model has no watchers",
+        ["adoptedlease"] = "the model has no expiry",
+        ["unsynced"] = "the model syncs every step immediately",
+        ["unsyncedread"] = "the model syncs every step immediately",
+        ["unsyncedpromise"] = "the model syncs every step immediately",
+    };
+
+    public static TheoryData<string> Scopes => [.. NamedScope.Small.Select(s => s.Name)];
+
+    public static TheoryData<string> Mutants => [.. NamedScope.ByMutant.Keys];
+
+    [Theory, MemberData(nameof(Scopes))]
+    public void ModelChecker_exhausts_a_small_scope_without_a_violation(string name)
+    {
+        var (result, trace) = Explore(NamedScope.Resolve([name])[0].Flags, ModelRules.Protocol, Limits);
+        Assert.True(result.Outcome == SearchOutcome.Exhausted, $"{result}{trace}");
+    }
+
+    [Theory, MemberData(nameof(Mutants))]
+    public void ModelChecker_finds_a_violation_in_the_mutant_but_not_in_the_unmodified_protocol(string mutant) => AssertMutantIsDetected(mutant, maxControlStates: 30_000);
+
+    [Theory, MemberData(nameof(Mutants)), Trait("Category", "Soak")]
+    public void Protocol_has_no_violation_within_the_states_that_reveal_the_mutant(string mutant) =>
+        AssertMutantIsDetected(mutant, maxControlStates: long.MaxValue);
+
+    // The control run explores the same scope with the unmodified protocol, to show that the mutant causes the violation.
+    private static void AssertMutantIsDetected(string mutant, long maxControlStates)
+    {
+        var flags = NamedScope.ByMutant[mutant];
+        var found = Explore(flags, ModelRules.ForMutant(mutant), Limits).Result;
+        Assert.True(found.Outcome == SearchOutcome.Violation, found.ToString());
+        var (control, trace) = Explore(
+            flags,
+            ModelRules.Protocol,
+            Limits with
+            {
+                States = Math.Min(found.States, maxControlStates),
+            }
+        );
+        Assert.True(control.Outcome != SearchOutcome.Violation, $"{control}{trace}");
+    }
+
+    [Fact]
+    public void Every_simulator_mutant_has_a_model_checker_scope_or_a_documented_exemption()
+    {
+        Assert.Equal(Mutant.All.Select(t => t.Name).Order(), NamedScope.ByMutant.Keys.Concat(NotModelled.Keys).Order());
+        Assert.Equal(ModelRules.ByMutant.Keys.Order(), NamedScope.ByMutant.Keys.Order());
+    }
+
+    [Fact]
+    public void Raising_the_promise_for_unaccepted_records_is_safe_without_the_redundant_ballot_checks()
+    {
+        var (result, trace) = Explore(
+            NamedScope.ByMutant["heardabove"],
+            new ModelRules { StepsDownOnHigherVersion = false, RejectsAcceptBelowRecord = false },
+            Limits
+        );
+        Assert.True(result.Outcome == SearchOutcome.Exhausted, $"{result}{trace}");
+    }
+
+    [Fact]
+    public void ModelChecker_prints_the_steps_that_lead_to_a_violation()
+    {
+        var (result, trace) = Explore(NamedScope.ByMutant["quorum2"], ModelRules.ForMutant("quorum2"), Limits);
+        Assert.Contains(result.Violation!, trace, StringComparison.Ordinal);
+        Assert.Contains("is sent to coordinator", trace, StringComparison.Ordinal);
+    }
+
+    [Theory]
+    [InlineData("--calls q")]
+    [InlineData("--calls p@7")]
+    [InlineData("--votes 1,1,1,1,1")]
+    [InlineData("--votes 0,0")]
+    [InlineData("--changes +3")]
+    [InlineData("--changes +0,1")]
+    [InlineData("--votes 1,0 --changes -1")]
+    [InlineData("--changes 0=1")]
+    [InlineData("--with nothing")]
+    [InlineData("--rounds 40")]
+    [InlineData("--rounds")]
+    [InlineData("--rounds 0")]
+    [InlineData("--coordinators 0")]
+    [InlineData("--calls p:0")]
+    [InlineData("--calls p:2,g:1")]
+    [InlineData("--calls p --calls g")]
+    [InlineData("--nothing 1")]
+    public void Scope_rejects_invalid_flags(string flags) => Assert.Throws<ArgumentException>(() => new Scope(flags));
+
+    private static (SearchResult Result, string Trace) Explore(string flags, ModelRules rules, SearchLimits limits)
+    {
+        var search = new StateSpaceSearch(new Scope(flags), rules, limits);
+        var result = search.Run();
+        return (result, string.Concat(search.Trace().Select(line => Environment.NewLine + line)));
+    }
+}

@@ -1,0 +1,87 @@
+// Tests that the simulator detects every mutant, which is a protocol variant with one rule disabled. Mutants that fail rarely
+// have scripted schedules, and the others are detected by random schedules. docs/testing.md lists all mutants.
+using Firecloud.Protocol;
+using Firecloud.Simulator.Simulation;
+using Xunit;
+using Xunit.Abstractions;
+
+namespace Firecloud.Tests.Simulator;
+
+public sealed class MutantTests(ITestOutputHelper output)
+{
+    // The limit is several times the number of schedules that detection needs, because unrelated changes shift that number.
+    private const ulong MaxSchedules = 6000;
+
+    // The search for a rarely detected mutant starts at a seed that has detected it before. If a protocol change invalidates
+    // the seed, the search only takes longer, and the test output shows the new seed.
+    private static readonly Dictionary<string, ulong> FirstSeeds = new()
+    {
+        ["earlytoken"] = 99,
+        ["evictinflight"] = 586,
+        ["jump"] = 1224,
+        ["nosettle"] = 301,
+        ["oldchunk"] = 118,
+        ["oldlineage"] = 699,
+        ["readdold"] = 258,
+    };
+
+    public static TheoryData<string> Scripted => [.. Scripts.ByName.Keys];
+
+    public static TheoryData<string> Random => [.. Mutant.All.Select(t => t.Name).Where(n => !Scripts.ByName.ContainsKey(n))];
+
+    [Theory, MemberData(nameof(Scripted))]
+    public void Scripted_schedule_is_linearizable_under_the_protocol_but_not_under_its_mutant(string script)
+    {
+        var unmodified = Scripts.Run(script, Rules.Protocol);
+        Assert.True(unmodified.IsOk, unmodified.IsOk ? "" : unmodified.Report());
+        var mutated = Scripts.Run(script, Mutant.GetByName(Scripts.GetMutantName(script)).CreateRules());
+        Assert.True(mutated.Failure == FailureKind.NotLinearizable, mutated.Report());
+    }
+
+    [Theory, MemberData(nameof(Random))]
+    public void Random_schedules_detect_the_mutant(string name)
+    {
+        var mutant = Mutant.GetByName(name);
+        for (var i = 0ul; i < MaxSchedules; i++)
+        {
+            var seed = (FirstSeeds.GetValueOrDefault(name) + i) % MaxSchedules;
+            if (!mutant.RunFocused(seed).DetectsMutant)
+                continue;
+            output.WriteLine($"Seed {seed} detects {name}.");
+            return;
+        }
+        Assert.Fail($"The mutant {name} was not detected within {MaxSchedules} schedules.");
+    }
+
+    // Ordinary random schedules rarely evict gateways, so this test runs the mutant's eviction-heavy schedules against the
+    // unmodified protocol.
+    [Fact]
+    public void Schedules_that_evict_gateways_are_linearizable_under_the_unmodified_protocol()
+    {
+        var unmodified = Mutant.GetByName("forgottenorder") with { CreateRules = () => Rules.Protocol };
+        for (var seed = 0ul; seed < 400; seed++)
+        {
+            var result = unmodified.RunFocused(seed);
+            Assert.True(result.IsOk, result.IsOk ? "" : result.Report());
+        }
+    }
+
+    // Each of the two redundant ballot checks alone keeps these schedules linearizable, although neither is sufficient for every
+    // schedule.
+    [Theory]
+    [InlineData("heardabove")]
+    [InlineData("heardabove, an increment")]
+    [InlineData("heardabove, in a recovery")]
+    public void Each_redundant_ballot_check_hides_an_unaccepted_record_above_the_promise_from_clients(string script)
+    {
+        foreach (var redundantCheck in (Rules[])[new MutantRules.OnlyOwnerChecksRecordBallot(), new MutantRules.OnlyReplicaChecksRecordBallot()])
+        {
+            var result = Scripts.Run(script, redundantCheck);
+            // The replica state still violates an invariant, but clients cannot observe the violation.
+            Assert.False(result.ClientsDetectMutant, result.Report());
+        }
+    }
+
+    [Fact]
+    public void Every_scripted_schedule_belongs_to_a_mutant() => Assert.All(Scripts.ByName.Keys, name => Mutant.GetByName(Scripts.GetMutantName(name)));
+}

@@ -1,0 +1,94 @@
+// Adapts the loss detection thresholds to packet reordering. The thresholds start at the values of RFC 9002, section 6.1, and
+// grow whenever a packet that was declared lost is acknowledged later. Sections 6.1.1 and 6.1.2 permit this, and RACK does the
+// same (RFC 8985, section 6.2, step 4). The thresholds are reset after a period without spurious losses.
+using Firecloud.Transport.Datagrams;
+
+namespace Firecloud.Transport.Congestion;
+
+internal sealed class ReorderingThresholds
+{
+    /// <summary>The initial packet reordering threshold (kPacketThreshold in RFC 9002).</summary>
+    public const int MinPacketThreshold = 3;
+
+    /// <summary>
+    /// The maximum packet reordering threshold. If packets are reordered further, only the time threshold is used, as in RACK.
+    /// </summary>
+    public const int MaxPacketThreshold = 64;
+
+    /// <summary>
+    /// The initial time threshold (kTimeThreshold in RFC 9002), in eighths of the RTT. The threshold can grow to two RTTs.
+    /// </summary>
+    public const int MinTimeThresholdEighths = 9;
+    public const int MaxTimeThresholdEighths = 16;
+
+    /// <summary>
+    /// The number of packets acknowledged without a spurious loss after which the thresholds return to their initial values.
+    /// </summary>
+    public const int ResetAfterPackets = 4_096;
+
+    /// <summary>
+    /// The number of recently lost packets that are tracked. A spurious loss of an older packet is not detected, which only
+    /// affects performance.
+    /// </summary>
+    private const int HistorySize = 32;
+
+    // A ring buffer of lost packet numbers, in which -1 marks an empty entry.
+    private readonly long[] _lost = new long[HistorySize];
+    private int _next;
+    private int _count;
+    private int _ackedSinceSpuriousLoss;
+
+    public ReorderingThresholds() => _lost.AsSpan().Fill(-1);
+
+    /// <summary>
+    /// Gets the packet threshold. A packet is declared lost when a packet at least this many numbers higher is acknowledged.
+    /// </summary>
+    public int PacketThreshold { get; private set; } = MinPacketThreshold;
+
+    /// <summary>
+    /// Gets the time threshold in eighths of the RTT. An older packet is declared lost once a later packet is acknowledged.
+    /// </summary>
+    public int TimeThresholdEighths { get; private set; } = MinTimeThresholdEighths;
+
+    public void OnLost(long number)
+    {
+        if (_lost[_next] < 0)
+            _count++;
+        _lost[_next] = number;
+        _next = (_next + 1) % HistorySize;
+    }
+
+    /// <summary>Detects spurious losses in an ACK frame and adjusts the thresholds.</summary>
+    /// <param name="ack">The received ACK frame.</param>
+    /// <param name="acked">The number of newly acknowledged packets, excluding packets that were declared lost.</param>
+    /// <returns>The number of packets that were declared lost but that the frame acknowledges.</returns>
+    public int OnAck(AckFrame ack, int acked)
+    {
+        var spuriousLosses = 0;
+        for (var i = 0; i < HistorySize && _count > 0; i++)
+        {
+            if (_lost[i] < 0 || !Contains(ack.Ranges, _lost[i]))
+                continue;
+            var distance = ack.Largest - _lost[i] + 1;
+            PacketThreshold = distance > MaxPacketThreshold ? int.MaxValue : Math.Max(PacketThreshold, (int)distance);
+            TimeThresholdEighths = Math.Min(MaxTimeThresholdEighths, TimeThresholdEighths + 2);
+            _lost[i] = -1;
+            _count--;
+            spuriousLosses++;
+        }
+        _ackedSinceSpuriousLoss = spuriousLosses > 0 ? 0 : _ackedSinceSpuriousLoss + acked;
+        if (_ackedSinceSpuriousLoss > ResetAfterPackets)
+            (PacketThreshold, TimeThresholdEighths, _ackedSinceSpuriousLoss) = (MinPacketThreshold, MinTimeThresholdEighths, 0);
+        return spuriousLosses;
+    }
+
+    private static bool Contains(ReadOnlySpan<Span64> ranges, long number)
+    {
+        foreach (var range in ranges)
+        {
+            if (number >= range.Start)
+                return number < range.End; // The ranges are sorted in descending order, so no later range can match.
+        }
+        return false;
+    }
+}

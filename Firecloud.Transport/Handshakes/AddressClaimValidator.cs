@@ -1,0 +1,48 @@
+// Validates the Akka address that a peer claims in its handshake. The cookie proves that the peer receives datagrams at its
+// source address, and authentication proves that the peer has the secret. This class checks that the claimed address, to which
+// Akka sends replies, refers to that source address.
+using System.Net;
+using Akka.Actor;
+using Firecloud.Transport.Routing;
+
+namespace Firecloud.Transport.Handshakes;
+
+/// <param name="settings">The transport settings, which list the cluster members.</param>
+/// <param name="members">The resolved member addresses, or null if this node is not a cluster member.</param>
+internal sealed class AddressClaimValidator(UdpSettings settings, MemberTable? members)
+{
+    private const long ResolveIntervalUs = 500_000;
+
+    private long _nextResolveAtUs;
+
+    /// <summary>Returns true if a peer at the given source address may use the claimed Akka address.</summary>
+    /// <param name="claimed">The Akka address that the peer claims, or null if the address could not be parsed.</param>
+    /// <param name="from">The source address of the peer's datagrams.</param>
+    /// <param name="nowUs">The current time in microseconds.</param>
+    public bool IsValid(Address? claimed, IPEndPoint from, long nowUs)
+    {
+        if (claimed?.Host is not { Length: > 0 } host || claimed.Port != from.Port)
+            return false;
+        if (IPAddress.TryParse(host, out var literal))
+            return literal.Equals(from.Address);
+        var member = -1;
+        for (var i = 0; i < settings.Members.Count; i++)
+        {
+            if (settings.Members[i] == $"{host}:{claimed.Port}")
+                member = i;
+        }
+        // The host name of a non-member is not verified. A peer that claims a wrong name only harms itself.
+        if (member < 0 || members is null)
+            return true;
+        if (members.TryGetAddress(member, out var known, out _, out _) && known.Equals(from))
+            return true;
+        // The member's address may have changed or may not be resolved yet. Resolve the name now so that a retransmitted Hello
+        // can succeed.
+        if (nowUs >= _nextResolveAtUs)
+        {
+            _nextResolveAtUs = nowUs + ResolveIntervalUs;
+            _ = members.ResolveAsync(skipMask: ~(1u << member));
+        }
+        return false;
+    }
+}

@@ -1,0 +1,41 @@
+// An outgoing handshake attempt, which either establishes a session with a peer or verifies that the peer still has the current
+// session. The lock of the owning link protects this class.
+using Firecloud.Transport.Datagrams;
+using Firecloud.Transport.Sealing;
+
+namespace Firecloud.Transport.Handshakes;
+
+internal sealed class HandshakeAttempt : IDisposable
+{
+    /// <summary>Creates a handshake attempt without sending anything.</summary>
+    /// <param name="handshakes">The source of the local handshake fields.</param>
+    /// <param name="tokenToVerify">The token of the existing session to verify, or 0 for none.</param>
+    /// <param name="secret">The secret to try first, or null if no secret is configured.</param>
+    /// <param name="deadlineUs">The time at which the attempt expires if the peer is not a cluster member, in microseconds.</param>
+    public HandshakeAttempt(HandshakeDatagrams handshakes, ulong tokenToVerify, SecretKey? secret, long deadlineUs)
+    {
+        (TokenToVerify, Secret, DeadlineUs) = (tokenToVerify, secret, deadlineUs);
+        KeyPair = secret is null ? null : new KeyPair();
+        LocalHello = handshakes.CreateHello(RandomId.Next(), KeyPair);
+    }
+
+    public ulong TokenToVerify { get; }
+
+    /// <summary>Gets the local handshake fields, without a cookie.</summary>
+    public Hello LocalHello { get; }
+
+    /// <summary>Gets the ephemeral key pair, or null if no secret is configured.</summary>
+    public KeyPair? KeyPair { get; }
+
+    public SecretKey? Secret { get; set; }
+
+    /// <summary>Gets or sets the cookie from the peer's Retry, which the next Hello must echo.</summary>
+    public ulong Cookie { get; set; }
+
+    /// <summary>Gets or sets the time at which the Hello is retransmitted, in microseconds.</summary>
+    public long NextSendAtUs { get; set; }
+
+    public long DeadlineUs { get; set; }
+
+    public void Dispose() => KeyPair?.Dispose();
+}

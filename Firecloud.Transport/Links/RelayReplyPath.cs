@@ -1,0 +1,30 @@
+// Selects a relay for replies immediately after a link failure. If a relayed datagram arrives from a member whose direct link
+// appears to be up, that link has probably failed, possibly in both directions. Until the link probes detect the failure, small
+// datagrams to the member are also sent through the same relay.
+namespace Firecloud.Transport.Links;
+
+internal struct RelayReplyPath()
+{
+    /// <summary>The maximum size, in bytes, of a datagram that is duplicated through the relay.</summary>
+    private const int MaxDatagramBytes = 1_200;
+
+    /// <summary>The time for which a relay is used after a datagram arrived through it, in microseconds.</summary>
+    private const long DurationUs = 100_000;
+
+    private long _untilUs = long.MinValue;
+    private int _relay = -1;
+
+    /// <summary>Records that a new datagram arrived through a relay.</summary>
+    /// <param name="via">The member ID of the relay.</param>
+    /// <param name="isDirectLinkUp">True if the direct link from the sender is currently considered up.</param>
+    /// <param name="nowUs">The current time in microseconds.</param>
+    public void OnRelayed(int via, bool isDirectLinkUp, long nowUs)
+    {
+        if (isDirectLinkUp)
+            (_relay, _untilUs) = (via, nowUs + DurationUs);
+    }
+
+    /// <summary>Returns the relay through which a copy of an outgoing datagram should be sent.</summary>
+    /// <returns>The member ID of the relay, or -1 if no copy is needed.</returns>
+    public readonly int GetRelay(int length, long nowUs) => length <= MaxDatagramBytes && nowUs < _untilUs ? _relay : -1;
+}

@@ -1,0 +1,223 @@
+// The failure detector of a session. It does no I/O, and the lock of the owning link protects it.
+//
+// A peer is unreachable if no round trip completes within UnreachableAfterUs. A round trip is an acknowledgement of a packet that
+// was not acknowledged before. Merely receiving datagrams is not sufficient, because the link may have failed in one direction.
+//
+// A peer that is late with an acknowledgement becomes suspected sooner. Suspicion is a hint, and safety does not depend on it.
+// The suspicion timeout adapts to recent response times, so that a busy peer is not mistaken for a failed peer.
+namespace Firecloud.Transport.Sessions;
+
+/// <summary>Decides whether a peer is suspected or unreachable, based on the time since the last round trip.</summary>
+/// <param name="settings">The session settings, which provide the timeouts.</param>
+/// <param name="owner">
+/// The session owner, which reports other evidence of liveness and is notified of suspicion and recovery.
+/// </param>
+/// <param name="nowUs">The current time in microseconds.</param>
+internal sealed class FailureDetector(SessionSettings settings, ISessionOwner owner, long nowUs)
+{
+    /// <summary>
+    /// The number of probe timeouts required before a peer is suspected, so that a single lost packet causes no suspicion.
+    /// </summary>
+    private const int SuspectAfterProbeTimeouts = 2;
+
+    /// <summary>The suspicion timeout is this multiple of the longest recent response time.</summary>
+    private const int TimeoutMultiplier = 2;
+
+    /// <summary>
+    /// The suspicion timeout is capped at this multiple of <see cref="SessionSettings.SuspectAfterUs"/>, so that one slow
+    /// response does not delay the detection of the next failure. Only a false suspicion raises the timeout further (Chandra and
+    /// Toueg, 1996).
+    /// </summary>
+    private const int NormalTimeoutCapFactor = 2;
+
+    /// <summary>The half-life of an increased suspicion timeout, in microseconds.</summary>
+    private const long TimeoutHalfLifeUs = 1_000_000;
+
+    /// <summary>
+    /// The half-life of a timeout that a false suspicion raised, in microseconds. The value is long because garbage collection
+    /// pauses a loaded process about every ten seconds.
+    /// </summary>
+    private const long FalseSuspicionHalfLifeUs = 20_000_000;
+
+    /// <summary>
+    /// The delay before the next check when a verdict is postponed, for example because the socket has unread datagrams, in
+    /// microseconds.
+    /// </summary>
+    private const long RecheckDelayUs = 5_000;
+
+    /// <summary>
+    /// The time after the last session round trip for which link probes are sufficient evidence of liveness, in microseconds. The
+    /// time is limited because the peer may have closed the session and its BYE frame may have been lost.
+    /// </summary>
+    private const long LinkProbeValidityUs = 1_000_000;
+
+    private const long Never = long.MaxValue / 2;
+
+    private long _lastAckAtUs = nowUs;
+    private long _awaitingAckSinceUs = Never; // The time since which an acknowledgement has been outstanding.
+    private long _lastCheckAtUs = -Never;
+    private long _suspicionTimeoutUs = settings.SuspectAfterUs;
+    private long _timeoutUpdatedAtUs;
+    private bool _sawPortUnreachable;
+
+    /// <summary>
+    /// Gets whether the peer is reachable. The value is false after <see cref="SessionSettings.UnreachableAfterUs"/> without a
+    /// round trip, until the next round trip.
+    /// </summary>
+    public bool Reachable { get; private set; } = true;
+
+    /// <summary>
+    /// Gets whether the peer is suspected because an acknowledgement is overdue by at least
+    /// <see cref="SessionSettings.SuspectAfterUs"/>. The suspicion ends when the peer responds or becomes unreachable.
+    /// </summary>
+    public bool Suspected { get; private set; }
+
+    /// <summary>Gets the time of the last completed round trip, in microseconds.</summary>
+    public long LastRoundTripUs { get; private set; } = nowUs;
+
+    /// <summary>
+    /// Gets the time at which <see cref="DetectFailure"/> must be called next while the peer is reachable, in microseconds.
+    /// </summary>
+    public long DeadlineUs =>
+        Math.Max(
+            _lastCheckAtUs + RecheckDelayUs,
+            Math.Min(LastRoundTripUs + settings.UnreachableAfterUs, Suspected ? Never : _awaitingAckSinceUs + _suspicionTimeoutUs)
+        );
+
+    /// <summary>Restarts the unreachability timeout after an idle period in which no response was expected.</summary>
+    public void RestartTimeout(long nowUs)
+    {
+        if (Reachable)
+            LastRoundTripUs = nowUs;
+    }
+
+    /// <summary>
+    /// Extends the timeouts by the duration of a local process pause, so that the pause is not mistaken for a peer failure.
+    /// </summary>
+    public void CompensateForPause(long pauseUs)
+    {
+        LastRoundTripUs += pauseUs;
+        if (_awaitingAckSinceUs != Never)
+            _awaitingAckSinceUs += pauseUs;
+    }
+
+    /// <summary>Records that an ack-eliciting packet was sent.</summary>
+    public void OnAckElicitingSent(long nowUs) => _awaitingAckSinceUs = Math.Min(_awaitingAckSinceUs, nowUs);
+
+    /// <summary>Records a round trip of the link probes, which run outside the session.</summary>
+    /// <returns>
+    /// True if the round trip counts as evidence of liveness. A link probe never clears a suspicion or makes an unreachable peer
+    /// reachable.
+    /// </returns>
+    public bool OnLinkProbeConfirmed(long nowUs)
+    {
+        if (!Reachable || Suspected || nowUs - _lastAckAtUs > LinkProbeValidityUs)
+            return false;
+        LastRoundTripUs = nowUs;
+        return true;
+    }
+
+    /// <summary>
+    /// Suspects the peer immediately because its host reported the UDP port as unreachable. The report is only a hint, so the
+    /// peer is not declared unreachable.
+    /// </summary>
+    public void OnPortUnreachable()
+    {
+        // Act on this report only once per session. If the peer responds afterwards, a firewall caused the report, because a
+        // terminated process never resumes a session.
+        if (!Reachable || Suspected || _awaitingAckSinceUs == Never || _sawPortUnreachable)
+            return;
+        Suspected = _sawPortUnreachable = true;
+        owner.OnSuspicion(true);
+    }
+
+    /// <summary>Records a completed round trip.</summary>
+    /// <param name="hasUnackedPackets">True if other packets are still unacknowledged.</param>
+    /// <param name="nowUs">The current time in microseconds.</param>
+    public void OnRoundTrip(bool hasUnackedPackets, long nowUs)
+    {
+        if (Reachable)
+            AdaptTimeout(nowUs);
+        LastRoundTripUs = _lastAckAtUs = nowUs;
+        _awaitingAckSinceUs = hasUnackedPackets ? nowUs : Never;
+        if (Suspected)
+        {
+            Suspected = false;
+            owner.OnSuspicion(false);
+        }
+        if (Reachable)
+            return;
+        Reachable = true;
+        owner.OnReachability(true, TimeSpan.Zero);
+    }
+
+    /// <summary>Checks the timeouts of a reachable peer, and marks the peer as suspected or unreachable.</summary>
+    /// <param name="probeTimeouts">The number of probe timeouts since the last acknowledgement.</param>
+    /// <param name="nowUs">The current time in microseconds.</param>
+    /// <returns>True if the peer has just become unreachable. The caller then cleans up and notifies the session owner.</returns>
+    public bool DetectFailure(int probeTimeouts, long nowUs)
+    {
+        if (nowUs < DeadlineUs)
+            return false;
+        var silentUs = nowUs - LastRoundTripUs;
+        var isUnreachable = silentUs >= settings.UnreachableAfterUs;
+        // A suspicion also requires repeated probe timeouts. Either verdict is postponed while unread datagrams may contain the
+        // missing acknowledgement.
+        var hasEvidence = isUnreachable || (probeTimeouts >= SuspectAfterProbeTimeouts && owner.CanSuspect(nowUs - _suspicionTimeoutUs));
+        if (!hasEvidence || !owner.CanDeclareUnreachable(silentUs))
+        {
+            _lastCheckAtUs = nowUs;
+            return false;
+        }
+        if (isUnreachable)
+        {
+            (Reachable, Suspected) = (false, false);
+            return true;
+        }
+        Suspected = true;
+        owner.OnSuspicion(true);
+        return false;
+    }
+
+    private void AdaptTimeout(long nowUs)
+    {
+        var normalCapUs = NormalTimeoutCapFactor * settings.SuspectAfterUs;
+        var maxUs = Suspected ? settings.UnreachableAfterUs : Math.Max(normalCapUs, _suspicionTimeoutUs);
+        var neededUs = Math.Clamp(TimeoutMultiplier * Math.Max(0, nowUs - _awaitingAckSinceUs), settings.SuspectAfterUs, maxUs);
+        if (neededUs >= _suspicionTimeoutUs)
+            (_suspicionTimeoutUs, _timeoutUpdatedAtUs) = (neededUs, nowUs);
+        else if (nowUs - _timeoutUpdatedAtUs > (_suspicionTimeoutUs > normalCapUs ? FalseSuspicionHalfLifeUs : TimeoutHalfLifeUs))
+            (_suspicionTimeoutUs, _timeoutUpdatedAtUs) = (Math.Max(_suspicionTimeoutUs / 2, neededUs), nowUs);
+    }
+}
+
+/// <summary>Schedules a keep-alive PING when the session has been idle.</summary>
+/// <param name="intervalUs">The interval between keep-alives in microseconds.</param>
+/// <param name="nowUs">The current time in microseconds.</param>
+internal sealed class Keepalive(long intervalUs, long nowUs)
+{
+    private long _lastUs = nowUs;
+
+    /// <summary>Gets whether the next packet must contain a PING frame.</summary>
+    public bool IsDue { get; private set; }
+
+    /// <summary>Gets the time at which <see cref="OnTimer"/> must be called, in microseconds.</summary>
+    public long DeadlineUs => _lastUs + intervalUs;
+
+    /// <summary>Makes a keep-alive due immediately.</summary>
+    public void Trigger() => IsDue = true;
+
+    public void OnTimer(long nowUs)
+    {
+        if (nowUs >= DeadlineUs)
+            (IsDue, _lastUs) = (true, nowUs);
+    }
+
+    /// <summary>Postpones the next keep-alive because other traffic has shown that the peer is alive.</summary>
+    /// <param name="nowUs">The current time in microseconds.</param>
+    /// <param name="extraDelayUs">The delay to add to the normal keep-alive interval, in microseconds.</param>
+    public void Postpone(long nowUs, long extraDelayUs) => _lastUs = nowUs + extraDelayUs;
+
+    /// <summary>Records that a packet with a PING frame was built.</summary>
+    public void OnAckElicitingSent(long nowUs) => (IsDue, _lastUs) = (false, nowUs);
+}

@@ -1,0 +1,46 @@
+// Selects a fallback path immediately after a link failure, before the router has detected the failure. The lock of the owning
+// link protects this state.
+using Firecloud.Transport.Congestion;
+
+namespace Firecloud.Transport.Sessions;
+
+internal struct FallbackPath()
+{
+    /// <summary>
+    /// The time for which the fallback path is used, in microseconds. The router is expected to update its routes within this
+    /// time.
+    /// </summary>
+    private const long DurationUs = 300_000;
+
+    private PathSelection _selection = PathSelection.Primary;
+    private long _untilUs = long.MinValue;
+
+    /// <summary>Returns the path selection that currently applies to regular datagrams.</summary>
+    public readonly PathSelection GetSelection(long nowUs) => nowUs < _untilUs ? _selection : PathSelection.Primary;
+
+    /// <summary>
+    /// Updates the fallback state from an ACK frame. If packets on the primary path are lost while redundant copies arrive,
+    /// traffic moves to the secondary path. If only packets sent over all paths arrive, the next probe also uses all paths. An
+    /// acknowledged packet on the primary path ends the fallback, because that path still works.
+    /// </summary>
+    /// <param name="acked">The packets that the ACK frame newly acknowledged.</param>
+    /// <param name="lost">The packets that were declared lost as a result of the ACK frame.</param>
+    /// <param name="nowUs">The current time in microseconds.</param>
+    public void OnAck(List<SentPacket> acked, List<SentPacket> lost, long nowUs)
+    {
+        var best = PathSelection.All;
+        foreach (var packet in acked)
+        {
+            if (packet.Paths < best)
+                best = packet.Paths;
+        }
+        if (acked.Count == 0)
+            return;
+        if (best == PathSelection.Primary)
+            _untilUs = long.MinValue;
+        else if (lost.Exists(packet => packet is { IsMtuProbe: false, Paths: PathSelection.Primary or PathSelection.Secondary }))
+        {
+            (_selection, _untilUs) = (best == PathSelection.All ? PathSelection.All : PathSelection.Secondary, nowUs + DurationUs);
+        }
+    }
+}

@@ -1,0 +1,44 @@
+// The lock of the owning link protects this class.
+using Firecloud.Transport.Datagrams;
+using Firecloud.Transport.Sealing;
+
+namespace Firecloud.Transport.Sessions;
+
+/// <summary>Adds the header and the packet protection to the payloads of a session. Packet numbers are never reused.</summary>
+/// <param name="token">The session token.</param>
+/// <param name="seal">The packet protection of the session.</param>
+/// <param name="counters">The counters of the session.</param>
+internal sealed class PacketEnvelope(ulong token, ISeal seal, SessionCounters counters)
+{
+    public ulong Token => token;
+
+    public ISeal Seal => seal;
+
+    /// <summary>Gets the combined size of the header and the trailer in bytes.</summary>
+    public int Overhead => DatagramHeader.Size + seal.Overhead;
+
+    /// <summary>Gets or sets the origin and destination IDs that are written to the header.</summary>
+    public (ushort Origin, ushort Destination) Ids { get; set; } = (DatagramHeader.NoMemberId, DatagramHeader.NoMemberId);
+
+    /// <summary>Gets the packet number of the next datagram.</summary>
+    public long NextNumber { get; private set; }
+
+    /// <summary>Returns the slice of a datagram buffer to which frames are written.</summary>
+    /// <param name="datagram">The buffer for the complete datagram.</param>
+    /// <param name="size">The maximum size of the datagram in bytes.</param>
+    public Span<byte> GetPayloadBuffer(Span<byte> datagram, int size) => datagram[DatagramHeader.Size..(size - seal.Overhead)];
+
+    /// <summary>Writes the header of a datagram, assigns the next packet number and seals the datagram.</summary>
+    /// <param name="datagram">The datagram buffer, which already contains the frames.</param>
+    /// <param name="payloadLength">The total length of the frames in bytes.</param>
+    /// <returns>The length of the datagram in bytes.</returns>
+    public int Finish(Span<byte> datagram, int payloadLength)
+    {
+        var length = payloadLength + Overhead;
+        DatagramHeader.Between(Ids, DatagramKind.Data, token, NextNumber++).Write(datagram);
+        seal.Seal(datagram[..length]);
+        counters.PacketsOut++;
+        counters.BytesOut += length;
+        return length;
+    }
+}

@@ -1,0 +1,40 @@
+// A closed UDP port indicates that the peer's process has terminated while its host is still running. The kernel reports the ICMP
+// "port unreachable" error only to connected sockets (RFC 1122, section 4.1.3.3), so each check uses its own temporary socket.
+// The error is hard to spoof because it must contain the random source port of that socket.
+using System.Net;
+using System.Net.Sockets;
+
+namespace Firecloud.Transport.Sockets;
+
+/// <summary>Detects whether a remote UDP port is closed.</summary>
+internal static class ClosedPortDetector
+{
+    private static readonly TimeSpan ResponseTimeout = TimeSpan.FromMilliseconds(20);
+
+    /// <summary>
+    /// Sends an empty datagram, which a running transport ignores, and waits for an ICMP "port unreachable" error.
+    /// </summary>
+    /// <returns>
+    /// True if the port is reported as unreachable. False is inconclusive, because firewalls often drop ICMP errors.
+    /// </returns>
+    public static async Task<bool> IsPortClosedAsync(SocketAddress peer)
+    {
+        try
+        {
+            using var socket = new Socket(AddressFamily.InterNetwork, SocketType.Dgram, ProtocolType.Udp);
+            using var timeout = new CancellationTokenSource(ResponseTimeout);
+            socket.Connect(new IPEndPoint(IPAddress.Any, 0).Create(peer));
+            await socket.SendAsync(ReadOnlyMemory<byte>.Empty);
+            await socket.ReceiveAsync(new byte[1], timeout.Token);
+            return false;
+        }
+        catch (SocketException e)
+        {
+            return e.SocketErrorCode is SocketError.ConnectionRefused or SocketError.ConnectionReset;
+        }
+        catch (OperationCanceledException)
+        {
+            return false;
+        }
+    }
+}

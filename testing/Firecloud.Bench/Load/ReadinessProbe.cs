@@ -1,0 +1,32 @@
+using Firecloud.Bench.Peers;
+
+namespace Firecloud.Bench.Load;
+
+/// <summary>Checks whether a store is serving by sending single puts.</summary>
+internal sealed class ReadinessProbe : ICaller
+{
+    private const int Connections = 4; // For stores that connect to a single node, four connections reach every node.
+    private const int Key = 999_999_999; // This key index is above the key range of every workload.
+
+    private readonly TaskCompletionSource<bool> _done = new(TaskCreationOptions.RunContinuationsAsynchronously);
+
+    private ReadinessProbe() { }
+
+    /// <summary>Sends one put on each of several connections in sequence. Returns false if any put fails.</summary>
+    public static async Task<bool> IsServingAsync(IBenchmarkStore peer)
+    {
+        var connections = await peer.ConnectAsync(Connections, new Dataset(new Workload().Bytes));
+        var succeeded = true;
+        foreach (var connection in connections)
+        {
+            var probe = new ReadinessProbe();
+            if (succeeded)
+                connection.Send(new Call(probe) { Kind = Kind.Put, Key = Key });
+            succeeded = succeeded && await probe._done.Task;
+            await connection.DisposeAsync();
+        }
+        return succeeded;
+    }
+
+    public void OnCompleted(Call call, bool succeeded) => _done.TrySetResult(succeeded);
+}

@@ -1,0 +1,76 @@
+using Firecloud.Bench.Load;
+
+namespace Firecloud.Bench.Peers;
+
+/// <summary>A metric that is measured for one contender in every round.</summary>
+/// <param name="Title">The display name of the metric, including its unit.</param>
+/// <param name="Contender">The store that is measured.</param>
+/// <param name="MeasureAsync">A function that takes one measurement, given the store and the duration of one run.</param>
+internal sealed record Metric(string Title, Contender Contender, Func<IBenchmarkStore, TimeSpan, Task<double>> MeasureAsync)
+{
+    private const int ColdStartOperations = 20_000;
+
+    /// <summary>
+    /// Gets the external program that this metric requires in addition to the contender, or null if it requires none.
+    /// </summary>
+    public ExternalProgram? RequiredProgram { get; private init; }
+
+    /// <summary>
+    /// Gets a value indicating whether the metric is too slow to repeat and is measured only once, after all rounds.
+    /// </summary>
+    public bool IsMeasuredOnce { get; init; }
+
+    /// <summary>Creates a metric for the calls per second, measured with the built-in load generator.</summary>
+    public static Metric PerSecond(Contender contender, Workload workload) =>
+        FromLoadRun(contender, workload, $"{RatioTable.Describe(workload)}, per second", m => m.PerSecond);
+
+    /// <summary>Creates a metric for the median latency in milliseconds, measured with the built-in load generator.</summary>
+    public static Metric P50(Contender contender, Workload workload) =>
+        FromLoadRun(contender, workload, $"{RatioTable.Describe(workload)}: p50 latency, ms", m => m.P50 / 1000);
+
+    /// <summary>
+    /// Creates a metric for the 99th percentile get latency in milliseconds, measured with the built-in load generator.
+    /// </summary>
+    public static Metric GetP99(Contender contender, Workload workload) =>
+        FromLoadRun(contender, workload, $"{RatioTable.Describe(workload)}: p99 get latency, ms", m => m.GetP99 / 1000);
+
+    /// <summary>
+    /// Creates a metric for the put throughput after a cold start, measured with 64 clients of the built-in load generator.
+    /// </summary>
+    public static Metric ColdStartPuts(Contender contender) =>
+        new($"the first {ColdStartOperations} puts, 64 clients, per second", contender, async (peer, _) =>
+            ColdStartOperations / await Preloader.FillAsync(peer, 0, ColdStartOperations, new Workload().Bytes, maxInFlight: 64)
+        );
+
+    /// <summary>Creates a metric for the commands per second, measured with redis-benchmark.</summary>
+    public static Metric ByRedisBenchmark(Contender contender, string command, int clients)
+    {
+        var benchmark = new RedisBenchmark(command, clients);
+        return FromRedisBenchmark(
+            $"{command.ToUpperInvariant()} by redis-benchmark -c {clients}, per second",
+            contender,
+            (peer, time) => benchmark.RunAsync(peer.Ports, time)
+        );
+    }
+
+    /// <summary>Creates a metric for the SET throughput after a cold start, measured with redis-benchmark.</summary>
+    public static Metric ColdStartSets(Contender contender) =>
+        FromRedisBenchmark($"the first {ColdStartOperations} SETs by redis-benchmark -c 64, per second", contender, (peer, _) =>
+            new RedisBenchmark("set", clients: 64).RunAsync(peer.Ports, ColdStartOperations)
+        );
+
+    private static Metric FromLoadRun(Contender contender, Workload workload, string title, Func<Measurement, double> selector) =>
+        new(title, contender, async (peer, time) =>
+            selector(await LoadRun.RunAsync(peer, workload, time / 4, time, Environment.TickCount))
+        );
+
+    private static Metric FromRedisBenchmark(
+        string title,
+        Contender contender,
+        Func<IRespStore, TimeSpan, Task<double>> measureAsync
+    ) =>
+        new(title, contender, (peer, time) => measureAsync((IRespStore)peer, time))
+        {
+            RequiredProgram = new ExternalProgram("redis-benchmark", "redis-tools"),
+        };
+}

@@ -1,0 +1,205 @@
+using Firecloud.Bench.Load;
+using Firecloud.Bench.Peers.Etcd;
+using Firecloud.Testing;
+
+namespace Firecloud.Bench.Peers;
+
+/// <summary>A combination of a store and a client protocol that takes part in a benchmark comparison.</summary>
+/// <param name="Id">The identifier used in result files and command-line options.</param>
+/// <param name="Title">The display name.</param>
+/// <param name="Durable">True if the store syncs writes to disk before it responds.</param>
+internal sealed record Contender(string Id, string Title, bool Durable)
+{
+    private static readonly ExternalProgram Redis = new("redis-server", "redis-server");
+
+    public static readonly Contender DiskLibrary = new("disk", "Firecloud, library", true);
+    public static readonly Contender DiskResp = new("disk-resp", "Firecloud, RESP", true);
+    public static readonly Contender DiskOwner = new("disk-owner", "Firecloud, RESP, owner node", true);
+    public static readonly Contender DiskOther = new("disk-other", "Firecloud, RESP, non-owner node", true);
+    public static readonly Contender Etcd = new("etcd", "etcd", true) { RequiredProgram = new ExternalProgram("etcd", "etcd-server") };
+    public static readonly Contender RedisSynced = new("redis-synced", "Redis, synced and WAIT 2", true) { RequiredProgram = Redis };
+    public static readonly Contender MemoryLibrary = new("memory", "Firecloud in memory, library", false);
+    public static readonly Contender MemoryResp = new("memory-resp", "Firecloud in memory, RESP", false);
+    public static readonly Contender RedisAsync = new("redis-async", "Redis, asynchronous", false) { RequiredProgram = Redis };
+    public static readonly Contender Nats = new("nats", "NATS KV, not synced", false)
+    {
+        RequiredProgram = new ExternalProgram("nats-server", "nats-server"),
+    };
+    public static readonly Contender Garnet = new("garnet", "Garnet, one node", false)
+    {
+        RequiredProgram = new ExternalProgram("garnet-server", "garnet-server", FromNuGet: true),
+    };
+    public static readonly Contender FreshEtcd = new("etcd-first", "etcd, cold start", true)
+    {
+        StopsAfterEachRun = true,
+        RequiredProgram = Etcd.RequiredProgram,
+    };
+    public static readonly Contender Launched = new("launched", "Firecloud cold start, one node", true) { StopsAfterEachRun = true };
+    public static readonly Contender LaunchedAll = new("launched-all", "Firecloud cold start, all nodes", true)
+    {
+        StopsAfterEachRun = true,
+    };
+    public static readonly Contender DistributedData = new("ddata", "Akka.DistributedData, majority", false) { StopsAfterEachRun = true };
+    public static readonly Contender Plain = new("plain", "plain datagrams", false);
+    public static readonly Contender DiskBaseline = new("disk-before", "Firecloud baseline, library", true) { IsBaseline = true };
+    public static readonly Contender MemoryBaseline = new("memory-before", "Firecloud baseline, in memory, library", false)
+    {
+        IsBaseline = true,
+    };
+
+    public static readonly Contender DiskMonitored = new("disk-watched", "Firecloud monitored, library", true) { IsMonitored = true };
+    public static readonly Contender MemoryMonitored = new("memory-watched", "Firecloud monitored, in memory, library", false)
+    {
+        IsMonitored = true,
+    };
+
+    /// <summary>Gets the external program that this contender requires, or null if it requires none.</summary>
+    public ExternalProgram? RequiredProgram { get; private init; }
+
+    /// <summary>
+    /// Gets a value indicating whether the store is stopped after each run. This applies to stores that use CPU while idle and to
+    /// cold-start measurements.
+    /// </summary>
+    public bool StopsAfterEachRun { get; private init; }
+
+    /// <summary>
+    /// Gets a value indicating whether the contender uses the baseline build named by
+    /// <see cref="FirecloudServers.BaselineHostVariable"/>.
+    /// </summary>
+    public bool IsBaseline { get; private init; }
+
+    /// <summary>
+    /// Gets a value indicating whether the nodes run with HTTP, metrics and tracing enabled and with monitoring clients attached.
+    /// </summary>
+    public bool IsMonitored { get; private init; }
+
+    public static readonly Contender[] All =
+    [
+        DiskLibrary,
+        DiskResp,
+        Etcd,
+        RedisSynced,
+        MemoryLibrary,
+        MemoryResp,
+        RedisAsync,
+        Nats,
+        Garnet,
+        DistributedData,
+        Plain,
+    ];
+
+    /// <summary>Returns the contenders selected by the --only option, in their original order.</summary>
+    /// <param name="only">The comma-separated contender IDs, or null to select all contenders.</param>
+    /// <param name="all">The available contenders.</param>
+    /// <exception cref="SetupException">An ID does not match any available contender.</exception>
+    public static Contender[] Select(string? only, Contender[] all)
+    {
+        if (only is null)
+            return all;
+        var ids = only.Split(',', StringSplitOptions.TrimEntries);
+        var unknownId = ids.FirstOrDefault(id => all.All(c => c.Id != id));
+        if (unknownId is not null)
+            throw new SetupException($"--only: unknown ID '{unknownId}'. Valid IDs: {string.Join(", ", all.Select(c => c.Id))}.");
+        return [.. all.Where(c => ids.Contains(c.Id))];
+    }
+}
+
+/// <summary>
+/// Manages the stores of a comparison. Each store starts on first use and runs until the benchmark ends. While one store is
+/// measured, the processes of the other stores are paused, because even idle processes use CPU.
+/// </summary>
+internal sealed class StoreManager : IAsyncDisposable
+{
+    // Resumed nodes need time to reconnect. Firecloud stops relaying around an apparently failed link after one second.
+    private static readonly TimeSpan SettleTime = TimeSpan.FromSeconds(1);
+
+    private readonly WorkDirectory _directory = new();
+    private readonly Dictionary<string, FirecloudServers> _nodes = [];
+    private readonly Dictionary<Contender, IBenchmarkStore> _stores = [];
+    private IReadOnlyList<ServerProcess>? _serving;
+
+    /// <summary>Starts or resumes a store, pauses all other stores, and waits until the store is serving.</summary>
+    public async Task<IBenchmarkStore> ActivateAsync(Contender contender)
+    {
+        if (!_stores.TryGetValue(contender, out var peer))
+        {
+            await PauseAsync([]);
+            _stores.Add(contender, peer = await StartAsync(contender));
+        }
+        if (_serving is not null && ReferenceEquals(_serving, peer.Servers))
+            return peer;
+        await PauseAsync(peer.Servers);
+        await ServerProcess.PauseAsync(peer.Servers, pause: false);
+        if (!contender.StopsAfterEachRun)
+        {
+            await Readiness.WaitAsync(contender.Title, peer.Servers, () => ReadinessProbe.IsServingAsync(peer));
+            await Task.Delay(SettleTime);
+        }
+        _serving = peer.Servers;
+        return peer;
+    }
+
+    /// <summary>Stops a store that must not keep running between its measurements.</summary>
+    public async Task StopAsync(Contender contender)
+    {
+        if (_stores.Remove(contender, out var peer))
+            await peer.DisposeAsync();
+    }
+
+    public async ValueTask DisposeAsync()
+    {
+        foreach (var peer in _stores.Values)
+            await peer.DisposeAsync();
+        foreach (var nodes in _nodes.Values)
+            await nodes.DisposeAsync();
+        _directory.Dispose();
+    }
+
+    private async Task<IBenchmarkStore> StartAsync(Contender contender)
+    {
+        if (contender == Contender.DistributedData)
+            return await DistributedDataStore.StartAsync();
+        if (contender == Contender.Plain)
+            return new RawUdpQuorum();
+        if (contender == Contender.Etcd)
+            return await EtcdServers.StartAsync(_directory.CreateSubdirectory(contender.Id));
+        if (contender == Contender.RedisSynced)
+            return await RedisServers.StartAsync(_directory.CreateSubdirectory(contender.Id), RedisDurability.SyncedAndWaited);
+        if (contender == Contender.RedisAsync)
+            return await RedisServers.StartAsync(_directory.CreateSubdirectory(contender.Id), RedisDurability.Asynchronous);
+        if (contender == Contender.FreshEtcd)
+            return await EtcdServers.StartAsync(_directory.CreateUniqueSubdirectory(contender.Id));
+        if (contender == Contender.Launched)
+            return await LaunchedServers.StartAsync(targetNodeCount: 1);
+        if (contender == Contender.LaunchedAll)
+            return await LaunchedServers.StartAsync(targetNodeCount: 4);
+        if (contender == Contender.Nats)
+            return await NatsServers.StartAsync(_directory.CreateSubdirectory(contender.Id));
+        if (contender == Contender.Garnet)
+            return await GarnetServer.StartAsync();
+        var name = GetClusterName(contender);
+        if (!_nodes.TryGetValue(name, out var nodes))
+        {
+            var directory = _directory.CreateSubdirectory(name);
+            nodes = await FirecloudServers.StartAsync(directory, contender.Durable, contender.IsBaseline, contender.IsMonitored);
+            _nodes.Add(name, nodes);
+        }
+        if (contender == Contender.DiskOwner)
+            return new FirecloudResp(nodes, nodes.RespPorts[..1]);
+        if (contender == Contender.DiskOther)
+            return new FirecloudResp(nodes, nodes.RespPorts[1..2]);
+        return contender == Contender.DiskResp || contender == Contender.MemoryResp
+            ? new FirecloudResp(nodes, nodes.RespPorts)
+            : new FirecloudLibrary(nodes);
+    }
+
+    private Task PauseAsync(IReadOnlyList<ServerProcess> except)
+    {
+        _serving = null;
+        ServerProcess[] others = [.. _stores.Values.SelectMany(p => p.Servers).Distinct().Except(except)];
+        return ServerProcess.PauseAsync(others, pause: true);
+    }
+
+    private static string GetClusterName(Contender contender) =>
+        $"firecloud-{(contender.Durable ? "disk" : "memory")}{(contender.IsBaseline ? "-before" : "")}{(contender.IsMonitored ? "-watched" : "")}";
+}

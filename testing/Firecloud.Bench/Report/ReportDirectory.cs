@@ -1,0 +1,71 @@
+using System.CommandLine;
+using System.Globalization;
+
+namespace Firecloud.Bench.Report;
+
+/// <summary>
+/// Writes result files and plots, and replaces the text between the "begin NAME" and "end NAME" comments in the benchmarks page.
+/// The page is not updated if a custom output directory is given.
+/// </summary>
+internal sealed class ReportDirectory(string? customDirectory)
+{
+    private const string Default = "docs/bench";
+    private const string Page = "docs/benchmarks.md";
+
+    private readonly string _directory = customDirectory ?? Default;
+
+    public static Option<string?> CreateOption() =>
+        new("--out") { Description = $"Directory for result files and plots. If set, {Default} and {Page} are not updated." };
+
+    /// <summary>Gets the Git commit that is being measured.</summary>
+    public static string Commit => Environment.GetEnvironmentVariable("FIRECLOUD_COMMIT") ?? "unknown";
+
+    /// <summary>Gets a one-line description of the commit, the date and the machine.</summary>
+    public static string Machine
+    {
+        get
+        {
+            var cpu = File.ReadLines("/proc/cpuinfo")
+                .FirstOrDefault(l => l.StartsWith("model name", StringComparison.Ordinal))
+                ?.Split(':', 2)[1]
+                .Trim()
+                ?? "unknown CPU";
+            return string.Create(
+                CultureInfo.InvariantCulture,
+                $"commit {Commit}, {DateTime.UtcNow:yyyy-MM-dd}, {cpu}, {Environment.ProcessorCount} cores, {Environment.OSVersion.VersionString}"
+            );
+        }
+    }
+
+    /// <summary>Writes a file to the output directory.</summary>
+    public void Write(string name, string text) =>
+        File.WriteAllText(Path.Combine(Directory.CreateDirectory(_directory).FullName, name), text);
+
+    /// <summary>Returns the contents of a file in the output directory, or null if the file does not exist.</summary>
+    public string? Read(string name) =>
+        Path.Combine(_directory, name) is var file && File.Exists(file) ? File.ReadAllText(file) : null;
+
+    /// <summary>Returns the path of an output file relative to the benchmarks page.</summary>
+    public string GetRelativeLink(string name) =>
+        Path.GetRelativePath(Path.GetDirectoryName(Path.GetFullPath(Page))!, Path.Combine(_directory, name)).Replace('\\', '/');
+
+    /// <summary>Replaces a named section of the benchmarks page, if the page and the section exist.</summary>
+    public void UpdatePageSection(string name, string text)
+    {
+        if (customDirectory is not null)
+            return;
+        if (File.Exists(Page) && ReplaceSection(File.ReadAllText(Page), name, text) is { } replaced)
+            File.WriteAllText(Page, replaced);
+        else
+            Console.WriteLine($"{Page} has no section markers for '{name}', so only the result files were written.");
+    }
+
+    /// <summary>Returns the page with a named section replaced, or null if the page has no markers for that section.</summary>
+    public static string? ReplaceSection(string page, string name, string text)
+    {
+        var (begin, end) = ($"<!-- begin {name} -->\n", $"<!-- end {name} -->");
+        var from = page.IndexOf(begin, StringComparison.Ordinal);
+        var to = page.IndexOf(end, StringComparison.Ordinal);
+        return from < 0 || to < from ? null : page[..(from + begin.Length)] + text + page[to..];
+    }
+}

@@ -1,0 +1,174 @@
+using Firecloud.Bench.Load;
+using Firecloud.Bench.Peers;
+
+namespace Firecloud.Bench.Targets;
+
+/// <summary>A performance target for Firecloud.</summary>
+/// <param name="Id">The ID that selects the target in the --only option. Several targets may share an ID.</param>
+/// <param name="Description">The description of the measured quantity.</param>
+/// <param name="Threshold">The minimum or maximum acceptable value.</param>
+/// <param name="Ours">The Firecloud metric that is compared with the threshold.</param>
+internal sealed record PerformanceTarget(string Id, string Description, double Threshold, Metric Ours)
+{
+    /// <summary>
+    /// Gets the metric by which Firecloud's metric is divided in each round, or null if the target is an absolute value.
+    /// </summary>
+    public Metric? Baseline { get; init; }
+
+    /// <summary>Gets a value indicating whether the threshold is an upper bound rather than a lower bound.</summary>
+    public bool IsUpperBound { get; init; }
+
+    public IEnumerable<Metric> Metrics => Baseline is null ? [Ours] : [Ours, Baseline];
+
+    /// <summary>
+    /// Returns the spread of the value or ratio over all rounds, or null if a required metric was not measured.
+    /// </summary>
+    public Spread? Evaluate(IReadOnlyDictionary<Metric, List<double>> measured)
+    {
+        if (!measured.TryGetValue(Ours, out var ours))
+            return null;
+        if (Baseline is null)
+            return Spread.FromValues(ours);
+        return measured.TryGetValue(Baseline, out var theirs) ? Spread.FromValues(ours.Zip(theirs, (a, b) => a / b)) : null;
+    }
+
+    public bool IsMet(double value) => IsUpperBound ? value <= Threshold : value >= Threshold;
+}
+
+/// <summary>A performance target that is checked by another command.</summary>
+internal sealed record ExternalTarget(string Description, string Threshold, string Command);
+
+/// <summary>Defines all performance targets.</summary>
+internal static class PerformanceTargets
+{
+    private const int NewKeys = 500_000;
+
+    private static readonly TimeSpan IdleTime = TimeSpan.FromSeconds(60);
+    private static readonly TimeSpan DatagramTime = TimeSpan.FromSeconds(5);
+
+    private static readonly Workload Puts = new() { Clients = 64 };
+    private static readonly Workload Gets = new() { Clients = 64, ReadFraction = 1 };
+    private static readonly Workload Mix = new() { Clients = 64, ReadFraction = 0.5 };
+    private static readonly Workload ManyPuts = new() { Clients = 256 };
+    private static readonly Workload PipelinedPuts = new() { Clients = 64, Depth = 32 };
+    private static readonly Workload PipelinedGets = new()
+    {
+        Clients = 64,
+        Depth = 32,
+        ReadFraction = 1,
+    };
+
+    private static readonly Metric EtcdPuts = Metric.PerSecond(Contender.Etcd, Puts);
+    private static readonly Metric EtcdPut = Metric.PerSecond(Contender.Etcd, new Workload());
+    private static readonly Metric EtcdGets = Metric.PerSecond(Contender.Etcd, Gets);
+
+    private static readonly Metric Sets = Metric.ByRedisBenchmark(Contender.DiskOwner, "set", 64);
+    private static readonly Metric Set = Metric.ByRedisBenchmark(Contender.DiskOwner, "set", 1);
+    private static readonly Metric OwnerGets = Metric.ByRedisBenchmark(Contender.DiskOwner, "get", 64);
+    private static readonly Metric OtherGets = Metric.ByRedisBenchmark(Contender.DiskOther, "get", 64);
+    private static readonly Metric GarnetGets = Metric.ByRedisBenchmark(Contender.Garnet, "get", 64);
+
+    private static readonly Metric InMemoryPut = Metric.P50(Contender.MemoryLibrary, new Workload());
+
+    private static readonly Metric FirstSets = Metric.ColdStartSets(Contender.Launched);
+    private static readonly Metric LaunchTime = new("seconds until every node has completed a put", Contender.Launched, (peer, _) =>
+        ((LaunchedServers)peer).SecondsToServeAsync()
+    );
+    private static readonly Metric LegacyClientFailures = new(
+        "failed legacy client calls in the first 5 s",
+        Contender.LaunchedAll,
+        (peer, _) => Task.Run(double () => LegacyClientLoad.Run(((LaunchedServers)peer).Addresses, DatagramTime).Failed)
+    );
+
+    private static readonly Metric Idle = new("idle CPU usage of all nodes, % of one core", Contender.DiskOwner, MeasureIdleCpuAsync) { IsMeasuredOnce = true };
+    private static readonly Metric BytesPerKey = new(
+        "bytes of memory per key, all nodes",
+        Contender.MemoryResp,
+        async (peer, _) => (await MemoryPerKey.MeasureAsync(peer, 100_000_000, NewKeys, TimeSpan.FromMinutes(1))).Bytes
+    )
+    {
+        IsMeasuredOnce = true,
+    };
+
+    public static readonly PerformanceTarget[] All =
+    [
+        new("set", "SET throughput (redis-benchmark -c 64, one node) relative to etcd", 5, Sets) { Baseline = EtcdPuts },
+        new("redis", "SET throughput (64 clients, one node) relative to Redis with WAIT 2", 1, Metric.PerSecond(Contender.DiskOwner, Puts))
+        {
+            Baseline = Metric.PerSecond(Contender.RedisSynced, Puts),
+        },
+        new("library-set", "put throughput (client library, 256 callers) relative to etcd", 6, Metric.PerSecond(Contender.DiskLibrary, ManyPuts))
+        {
+            Baseline = Metric.PerSecond(Contender.Etcd, ManyPuts),
+        },
+        new("pipelined", "in-memory SET throughput (64 clients, pipeline depth 32) relative to Redis", 0.4, InMemory(PipelinedPuts))
+        {
+            Baseline = Metric.PerSecond(Contender.RedisAsync, PipelinedPuts),
+        },
+        new("pipelined", "in-memory GET throughput (64 clients, pipeline depth 32) relative to Redis", 0.25, InMemory(PipelinedGets))
+        {
+            Baseline = Metric.PerSecond(Contender.RedisAsync, PipelinedGets),
+        },
+        // The baseline takes two round trips, and the target allows the time of three.
+        new("idle-put", "in-memory put latency relative to plain datagrams on the same path", 1.5, InMemoryPut)
+        {
+            Baseline = Metric.P50(Contender.Plain, new Workload()),
+            IsUpperBound = true,
+        },
+        // This target must precede the cold-start SET targets, which run next on the same nodes.
+        new("launch", "seconds from launching four nodes until every node has completed a put", 5, LaunchTime) { IsUpperBound = true },
+        new("first", "throughput of the first 20,000 SETs after launch.sh relative to an etcd cold start", 1, FirstSets)
+        {
+            Baseline = Metric.ColdStartPuts(Contender.FreshEtcd),
+        },
+        new("first", "throughput of the first 20,000 SETs after launch.sh relative to warm throughput", 0.6, FirstSets) { Baseline = Sets },
+        new("one-client", "SET throughput (redis-benchmark -c 1) relative to etcd", 1.3, Set) { Baseline = EtcdPut },
+        new("get", "GET throughput (redis-benchmark -c 64, owner node) relative to etcd", 5, OwnerGets) { Baseline = EtcdGets },
+        new("get", "GET throughput (redis-benchmark -c 64, non-owner node) relative to etcd", 5, OtherGets) { Baseline = EtcdGets },
+        new("get", "GET throughput (redis-benchmark -c 64, owner node) relative to Garnet", 0.85, OwnerGets) { Baseline = GarnetGets },
+        new("get", "GET throughput (redis-benchmark -c 64, non-owner node) relative to Garnet", 0.85, OtherGets) { Baseline = GarnetGets },
+        new("library-get", "get throughput (client library, 64 callers) relative to etcd", 13, Metric.PerSecond(Contender.DiskLibrary, Gets))
+        {
+            Baseline = EtcdGets,
+        },
+        new("mix", "p99 get latency in a 50/50 mix (owner node) relative to a read-only load", 3, Metric.GetP99(Contender.DiskOwner, Mix))
+        {
+            Baseline = Metric.GetP99(Contender.DiskOwner, Gets),
+            IsUpperBound = true,
+        },
+        new("idle", "idle CPU usage of four nodes over 60 s, starting one minute after a load, % of one core", 4, Idle) { IsUpperBound = true },
+        new("datagrams", "failed legacy client calls in the first 5 s after launch.sh", 0, LegacyClientFailures) { IsUpperBound = true },
+        new("memory", "memory per key in bytes, total of four in-memory replicas", 900, BytesPerKey) { IsUpperBound = true },
+    ];
+
+    public static readonly ExternalTarget[] MeasuredElsewhere =
+    [
+        new(
+            "responses decoded per get on a non-owner node",
+            "at most 2",
+            "dotnet test Firecloud.Tests --filter QuestionsTests"
+        ),
+        new(
+            "longest availability gap in kill-master, pause-master and master-alone",
+            "at most 100 ms",
+            "scripts/lab.sh kill-master pause-master master-alone"
+        ),
+        new(
+            "bytes allocated per put, total of all nodes and the client",
+            "at most 4 KiB",
+            "dotnet test Firecloud.Tests --filter AllocationBudgetTests"
+        ),
+        new("nodes falsely suspected during ten minutes of full load", "none", "scripts/lab.sh healthy --seconds 600"),
+    ];
+
+    private static Metric InMemory(Workload workload) => Metric.PerSecond(Contender.MemoryResp, workload);
+
+    private static async Task<double> MeasureIdleCpuAsync(IBenchmarkStore peer, TimeSpan time)
+    {
+        // Wait until the background work and JIT compilation caused by the last load have finished.
+        await Task.Delay(IdleTime);
+        var before = peer.Servers.Sum(s => s.CpuSeconds);
+        await Task.Delay(IdleTime);
+        return 100 * (peer.Servers.Sum(s => s.CpuSeconds) - before) / IdleTime.TotalSeconds;
+    }
+}

@@ -1,0 +1,66 @@
+// Determines whether a coordinator could count a set of responses as a quorum. This implementation is deliberately independent of
+// the production Tally class, so that the two are unlikely to share a bug.
+using Firecloud.Protocol;
+
+namespace Firecloud.Simulator.Simulation;
+
+/// <summary>A response that one member sent to a coordinator.</summary>
+/// <param name="Member">The index of the member that sent the response.</param>
+/// <param name="CrashVector">The crash vector in the response. Vectors are interned, so equal vectors are the same object.</param>
+/// <param name="Version">The version that the member stored for the key, if the request asked for it.</param>
+internal readonly record struct MemberResponse(int Member, CrashVector CrashVector, EntryVersion Version);
+
+internal static class QuorumOracle
+{
+    /// <summary>
+    /// Returns true if some subset of the responses forms a quorum, with one response per member and no response from an
+    /// incarnation that another selected response shows to be stale. Any subset is sufficient, because responses can be lost or
+    /// reordered.
+    /// </summary>
+    /// <param name="responses">All responses that were sent.</param>
+    /// <param name="votes">The votes of the members.</param>
+    /// <param name="requireAllMembers">True to require a response from every member instead of a quorum.</param>
+    /// <param name="versionBound">
+    /// An exclusive upper bound on the version of the responses to consider, or the default value for no bound.
+    /// </param>
+    public static bool CanFormQuorum(List<MemberResponse> responses, Votes votes, bool requireAllMembers, EntryVersion versionBound = default)
+    {
+        var (members, crashVector, hasSameCrashVectors) = (0u, (CrashVector?)null, true);
+        foreach (var response in responses)
+        {
+            if (!versionBound.IsNone && response.Version >= versionBound)
+                continue;
+            members |= 1u << response.Member;
+            hasSameCrashVectors &= crashVector is null || ReferenceEquals(crashVector, response.CrashVector);
+            crashVector = response.CrashVector;
+        }
+        if (!IsSufficient(members, votes, requireAllMembers))
+            return false;
+        return hasSameCrashVectors || CanSelectQuorum(responses.FindAll(a => versionBound.IsNone || a.Version < versionBound), votes, requireAllMembers, 0, []);
+    }
+
+    private static bool CanSelectQuorum(List<MemberResponse> responses, Votes votes, bool requireAllMembers, int member, List<MemberResponse> selected)
+    {
+        if (IsSufficient(selected.Aggregate(0u, (mask, a) => mask | 1u << a.Member), votes, requireAllMembers))
+            return true;
+        if (member == votes.Members)
+            return false;
+        foreach (var response in responses)
+        {
+            if (response.Member != member || selected.Exists(other => ShowsStale(other, response) || ShowsStale(response, other)))
+                continue;
+            selected.Add(response);
+            if (CanSelectQuorum(responses, votes, requireAllMembers, member + 1, selected))
+                return true;
+            selected.RemoveAt(selected.Count - 1);
+        }
+        var canSkipMember = !requireAllMembers || (votes.AllMembers >> member & 1) == 0;
+        return canSkipMember && CanSelectQuorum(responses, votes, requireAllMembers, member + 1, selected);
+    }
+
+    private static bool ShowsStale(in MemberResponse witness, in MemberResponse candidate) =>
+        witness.CrashVector[candidate.Member] > candidate.CrashVector[candidate.Member];
+
+    private static bool IsSufficient(uint members, Votes votes, bool requireAllMembers) =>
+        requireAllMembers ? members == votes.AllMembers : votes.IsQuorum(members);
+}

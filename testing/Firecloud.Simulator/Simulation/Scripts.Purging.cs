@@ -1,0 +1,132 @@
+// Scripted schedules that involve state loss and tombstone purging.
+using Firecloud.Protocol;
+
+namespace Firecloud.Simulator.Simulation;
+
+internal static partial class Scripts
+{
+    // Node 1 promises a ballot, loses its state and recovers through the recovery protocol. If the other nodes do not register
+    // its new incarnation, the forgotten promise still counts towards a quorum.
+    private static void PromiseLostInRecoveryProtocol(Script s)
+    {
+        s.Call(3, GetAndPut(101));
+        s.DeliverAll();
+        s.At(2).ObserveBallot(s.At(0).Promised);
+        s.Call(2, GetAndPut(202)); // Node 2 sends a Prepare that only node 1 receives.
+        s.Deliver(p => (p.IsRequest(ReplicaOperation.Prepare) && p.To == 1) || (p.IsResponse() && p.From == 1));
+        s.At(1).LoseState();
+        s.Deliver(PacketFilters.IsRecoveryMessage);
+        s.Call(3, GetAndPut(303)); // The old owner writes to nodes 1, 2 and 3.
+        s.Deliver(p => (p.IsRequest(ReplicaOperation.Accept) && p.From == 3 && p.To != 0) || (p.IsResponse() && p.To == 3) || p.To == 4);
+        s.Deliver(p => p.IsBetween(0, 2) && (p.IsRequest(ReplicaOperation.Prepare) || p.IsResponse()));
+        s.Deliver(p => p.IsBetween(0, 1, 2) && (p.IsRequest(ReplicaOperation.Accept) || p.IsResponse()));
+        s.DeliverAll();
+        s.Read(0);
+        s.DeliverAll();
+    }
+
+    // A tombstone is purged, and node 1 then loses its state and recovers. A delayed Accept for the put that preceded the delete
+    // then reaches node 1.
+    private static void LatePutAfterRecovery(Script s)
+    {
+        s.Call(3, Put(101));
+        s.Deliver(p => p.To != 1);
+        var late = s.Take(p => p.IsRequest(ReplicaOperation.Accept));
+        s.Call(3, Operation.Delete());
+        s.DeliverAll();
+        s.At(1).LoseState();
+        s.Deliver(PacketFilters.IsRecoveryMessage);
+        s.Deliver(late);
+        s.At(2).ObserveBallot(s.At(0).Promised);
+        s.Call(2, Operation.Get);
+        s.Deliver(p => p.IsBetween(0, 1, 2) || p.To == 4);
+    }
+
+    // A delayed Accept for a put reaches node 1 after the key's tombstone was purged. The purge watermark must cause node 1 to
+    // reject the put.
+    private static void LatePutAfterPurge(Script s)
+    {
+        s.Call(3, Put(101));
+        s.Deliver(p => p.To != 1);
+        var late = s.Take(p => p.IsRequest(ReplicaOperation.Accept));
+        s.Call(3, Operation.Delete());
+        s.DeliverAll();
+        s.Deliver(late);
+        s.At(2).ObserveBallot(s.At(0).Promised);
+        s.Call(2, Operation.Get);
+        s.Deliver(p => p.IsBetween(0, 1, 2) || p.To == 4);
+    }
+
+    // A delayed read repair reaches node 1 after the key's tombstone was purged.
+    private static void LateRepair(Script s)
+    {
+        s.Call(3, Put(101));
+        s.Drop(p => p.To == 1);
+        s.DeliverAll();
+        s.Read(0);
+        s.Deliver(p => !p.IsRequest(ReplicaOperation.Repair));
+        var late = s.Take(p => p.IsRequest(ReplicaOperation.Repair));
+        s.Call(3, Operation.Delete());
+        s.DeliverAll();
+        s.Deliver(late);
+        s.At(2).ObserveBallot(s.At(0).Promised);
+        s.Call(2, Operation.Get);
+        s.Deliver(p => p.IsBetween(0, 1, 2) || p.To == 4);
+    }
+
+    // Replicas reject two writes to one key because a later tombstone of another key raised the purge watermark. The newer write
+    // is rejected first.
+    private static void TwoWritesBelowPurgeWatermark(Script s)
+    {
+        s.Call(3, Put(101));
+        var first = s.TakeAll(p => p.IsRequest(ReplicaOperation.Accept));
+        s.Call(3, GetAndPut(202));
+        var second = s.TakeAll(p => p.IsRequest(ReplicaOperation.Accept));
+        s.Call(3, Operation.Delete(), key: 1);
+        s.DeliverAll();
+        foreach (var packet in second)
+            s.Deliver(packet);
+        foreach (var packet in first)
+            s.Deliver(packet);
+        s.DeliverAll();
+        s.Read(0);
+        s.DeliverAll();
+    }
+
+    // Two writes to one key are chosen without node 1. Node 1 must then reject both delayed Accept requests, because a later
+    // tombstone of another key raised its purge watermark.
+    private static void TwoChosenWritesBelowPurgeWatermark(Script s)
+    {
+        s.Call(3, Put(101));
+        s.Deliver(p => p.To != 1);
+        var first = s.Take(p => p.IsRequest(ReplicaOperation.Accept));
+        s.Call(3, GetAndPut(202));
+        s.Deliver(p => p.To != 1);
+        var second = s.Take(p => p.IsRequest(ReplicaOperation.Accept));
+        s.Call(3, Operation.Delete(), key: 1);
+        s.DeliverAll();
+        s.Deliver(second);
+        s.Deliver(first);
+        s.DeliverAll();
+        s.Read(0);
+        s.DeliverAll();
+    }
+
+    // A delayed first attempt arrives after its coordinator has replaced the ballot that the attempt specifies.
+    private static void AttemptUnderAnotherBallot(Script s)
+    {
+        s.Call(3, GetAndPut(101)); // Avoid a blind put here, because it would make the result of the retry unknown.
+        s.DeliverAll();
+        var ballot = s.At(3).Promised;
+        var put = s.StartDelayedCall(Put(202));
+        s.At(1).ObserveBallot(ballot);
+        s.DeliverAttempt(put, 1, attempt: 2, ballot);
+        s.DeliverAll();
+        s.At(3).ObserveBallot(s.At(0).Promised);
+        OverflowDedupList(s);
+        s.DeliverAttempt(put, 3, attempt: 1, ballot);
+        s.DeliverAll();
+        s.Read(0);
+        s.DeliverAll();
+    }
+}

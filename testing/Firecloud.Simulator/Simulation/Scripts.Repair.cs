@@ -1,0 +1,98 @@
+// Scripted schedules that involve unaccepted records (copied by recovery or repair) and responses from stale incarnations.
+using Firecloud.Protocol;
+
+namespace Firecloud.Simulator.Simulation;
+
+internal static partial class Scripts
+{
+    // Node 2 copies a newer owner's write through anti-entropy. If node 2 does not raise its promised ballot, it acknowledges the
+    // old owner's put, which is then lost when the copied record is read.
+    private static void RecordCopiedBeforePut(Script s)
+    {
+        MakeNode0Owner(s);
+        PutOnNode3Only(s);
+        RunAntiEntropyBetweenNodes2And3(s);
+        WriteAtTheOldOwner(s, Put(303));
+    }
+
+    // Node 2 copies a newer owner's write through anti-entropy before the old owner increments the key. If node 2 does not raise
+    // its promised ballot, the acknowledged increment is lost.
+    private static void RecordCopiedBeforeIncrement(Script s)
+    {
+        MakeNode0Owner(s);
+        PutOnNode3Only(s);
+        RunAntiEntropyBetweenNodes2And3(s);
+        WriteAtTheOldOwner(s, Operation.Increment(1));
+    }
+
+    // Node 2 copies a newer owner's write during recovery. It receives node 3's promised ballots before that write, and node 3's
+    // records after it.
+    private static void RecordRecoveredBeforePut(Script s)
+    {
+        MakeNode0Owner(s);
+        s.At(2).LoseState();
+        s.Deliver(p => p.IsRecoveryMessage() && p.Message is not StateTransferRequest);
+        PutOnNode3Only(s);
+        s.Deliver(p => p.IsBetween(0, 2) && p.IsRecoveryMessage());
+        s.Deliver(p => p.IsBetween(2, 3) && p.IsRecoveryMessage());
+        s.Deliver(PacketFilters.IsRecoveryMessage);
+        WriteAtTheOldOwner(s, Put(303));
+    }
+
+    // Node 2 responds to a Prepare with a value, loses its state and recovers the key's tombstone, which all nodes then purge.
+    // The other two responses contain no record. The value in node 2's stale response must be neither returned nor rewritten.
+    private static void ValueInStaleResponse(Script s)
+    {
+        s.Call(0, Put(101));
+        s.Deliver(p => (p.IsRequest(ReplicaOperation.Accept) && p.To is 0 or 2) || p.IsResponse() || p.To == Script.Client);
+        s.Drop(_ => true);
+        s.Call(0, Operation.Delete());
+        s.Deliver(p => (p.IsRequest(ReplicaOperation.Accept) && p.To is 0 or 1) || p.IsResponse() || p.To == Script.Client);
+        s.Call(1, Operation.Get); // Node 1 sends a Prepare with a higher ballot, which at first only node 2 receives.
+        s.Deliver(p => p.IsRequest(ReplicaOperation.Prepare) && p.To == 2);
+        s.Deliver(p => p.IsResponse() && p.To == 1);
+        s.At(2).LoseState();
+        s.Deliver(PacketFilters.IsRecoveryMessage);
+        s.Deliver(p => p.IsRequest(ReplicaOperation.Accept) || (p.IsResponse() && p.To == 0) || p.IsRequest(ReplicaOperation.Purge));
+        s.Deliver(p => p.IsRequest(ReplicaOperation.Prepare) && p.To is 0 or 1);
+        s.DeliverAll();
+    }
+
+    private static void MakeNode0Owner(Script s)
+    {
+        s.Call(0, Put(50), key: 1);
+        s.DeliverAll();
+    }
+
+    private static void PutOnNode3Only(Script s)
+    {
+        s.At(3).ObserveBallot(s.At(0).Promised);
+        s.Call(3, Put(202));
+        s.Deliver(p => p.IsRequest(ReplicaOperation.Accept) && p.IsBetween(3));
+        s.Drop(p => p.IsRequest(ReplicaOperation.Accept) || p.IsResponse());
+    }
+
+    private static void RunAntiEntropyBetweenNodes2And3(Script s)
+    {
+        var node2 = s.Simulation.Nodes[2];
+        node2.SetView(0b1100);
+        node2.Tick();
+        s.Deliver(p => p.IsBetween(2, 3));
+        node2.SetView(0b1111);
+        s.Drop(_ => true);
+    }
+
+    // The old owner writes to the quorum {0, 2}. Node 1 then reads from nodes 0, 1 and 2 while node 3 is unreachable.
+    private static void WriteAtTheOldOwner(Script s, Operation write)
+    {
+        foreach (var operation in (Operation[])[Operation.Get, write, Operation.Get])
+        {
+            s.Call(0, operation);
+            s.Deliver(p => p.IsBetween(0, 2) || p.To == Script.Client);
+            s.Drop(_ => true);
+        }
+        s.Call(1, Operation.Get);
+        s.Deliver(p => p.IsBetween(0, 1, 2) || p.To == Script.Client);
+        s.DeliverAll();
+    }
+}

@@ -1,0 +1,57 @@
+// Finds indeterminate operations that are interchangeable, so that the search does not try them in every order.
+//
+// Two operations are equivalent if they have the same arguments. Two blind writes with different values are also equivalent if no
+// other operation expects, returns or increments either value. This keeps histories with many lost responses cheap, because all
+// writes that were never observed form one group.
+namespace Firecloud.Testing.Checker;
+
+internal static class EquivalentOperations
+{
+    /// <returns>
+    /// For each operation in <paramref name="indeterminate"/>, the index of the previous equivalent operation in call order, or -1 if
+    /// there is none.
+    /// </returns>
+    public static int[] Find(IReadOnlyList<Operation> all, IReadOnlyList<Operation> indeterminate)
+    {
+        var distinguishableValues = new HashSet<string?>(all.SelectMany(GetDistinguishableValues));
+        var hasComputedWrites = all.Any(o => o.IsComputed);
+        var last = new Dictionary<(OperationKind Kind, string? Value, string?, HistoryVersion?, long), int>();
+        var previousEquivalents = new int[indeterminate.Count];
+        for (var i = 0; i < indeterminate.Count; i++)
+        {
+            var o = indeterminate[i];
+            var effect = GetEffect(o);
+            if (effect.Kind == OperationKind.Put && !hasComputedWrites && !distinguishableValues.Contains(o.Value))
+                effect.Value = null;
+            previousEquivalents[i] = last.GetValueOrDefault(effect, -1);
+            last[effect] = i;
+        }
+        return previousEquivalents;
+    }
+
+    /// <summary>
+    /// Returns the effect of an indeterminate operation. A put or delete that returns the old value has the same effect as a
+    /// plain one.
+    /// </summary>
+    public static (OperationKind Kind, string? Value, string? Expected, HistoryVersion? Version, long Delta) GetEffect(Operation o)
+    {
+        var kind = o.Kind switch
+        {
+            OperationKind.PutReturningOld => OperationKind.Put,
+            OperationKind.DeleteReturningOld => OperationKind.Delete,
+            _ => o.Kind,
+        };
+        return (kind, o.Value, o.Expected, o.ExpectedVersion, o.Delta);
+    }
+
+    private static IEnumerable<string?> GetDistinguishableValues(Operation o)
+    {
+        if (o.Expected is not null)
+            yield return o.Expected;
+        if (o.IsCertain && o.Response.ValueKnown)
+            yield return o.Response.Value;
+        // Written values are included, because a write of the same value can leave an indeterminate operation without effect.
+        if (o.IsCertain || o.Kind == OperationKind.CompareAndSetByVersion)
+            yield return o.Value;
+    }
+}
