@@ -1,11 +1,14 @@
-// A remote client acts as its own gateway (see "At-most-once execution" in docs/protocol.md). The client keeps the ID, attempt
+// A remote client acts as its own gateway (see "At-most-once execution" in docs/internals/protocol.md). The client keeps the ID, attempt
 // number and ballots of each request, so that a request can be retried at another node without being applied twice.
 //
 // This actor hosts the Gateway and ReachabilityView state machines, which on a node are hosted by the coordinator actors and the
 // MembershipActor.
 using Akka.Actor;
 using Firecloud.Client.Backup;
-using Firecloud.Protocol;
+using Firecloud.Protocol.Cluster;
+using Firecloud.Protocol.Gateways;
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Wire;
 using Firecloud.Transport;
 using Firecloud.Transport.Timing;

@@ -1,5 +1,6 @@
 using System.Collections.Concurrent;
-using Firecloud.Protocol;
+using Firecloud.Protocol.Gateways;
+using Firecloud.Protocol.Model;
 
 namespace Firecloud.Client;
 

@@ -4,7 +4,7 @@ using System.Net.Sockets;
 using Akka.Actor;
 using Akka.Configuration;
 using Akka.Event;
-using Firecloud.Protocol;
+using Firecloud.Protocol.Model;
 using Firecloud.Transport;
 
 namespace Firecloud.Client;

@@ -1,5 +1,7 @@
 using Akka.Actor;
-using Firecloud.Protocol;
+using Firecloud.Protocol.Gateways;
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
 using Firecloud.Transport;
 
 namespace Firecloud.Client;

@@ -3,7 +3,8 @@
 // their timeout expires.
 using Akka.Actor;
 using Akka.Configuration;
-using Firecloud.Protocol;
+using Firecloud.Protocol.Gateways;
+using Firecloud.Protocol.Model;
 using Firecloud.Transport.Timing;
 
 namespace Firecloud.Client;

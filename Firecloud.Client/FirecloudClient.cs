@@ -1,7 +1,9 @@
 using System.Collections.Concurrent;
 using Akka.Actor;
 using Akka.Configuration;
-using Firecloud.Protocol;
+using Firecloud.Protocol.Cluster;
+using Firecloud.Protocol.Gateways;
+using Firecloud.Protocol.Model;
 using Firecloud.Transport;
 using Firecloud.Transport.Timing;
 

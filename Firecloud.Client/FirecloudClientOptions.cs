@@ -1,4 +1,4 @@
-using Firecloud.Protocol;
+using Firecloud.Protocol.Gateways;
 using Firecloud.Transport;
 
 namespace Firecloud.Client;

@@ -1,6 +1,6 @@
 using System.Text.Json;
 using System.Text.Json.Serialization.Metadata;
-using Firecloud.Protocol;
+using Firecloud.Protocol.Model;
 
 namespace Firecloud.Client;
 

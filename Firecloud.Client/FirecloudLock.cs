@@ -1,4 +1,4 @@
-// A lock is a key with a lease, and its value identifies the holder (see "Expiration" in docs/protocol.md). The lock expires
+// A lock is a key with a lease, and its value identifies the holder (see "Expiration" in docs/internals/protocol.md). The lock expires
 // automatically unless the holder renews it.
 //
 // The holder measures the lease on a monotonic clock, starting before it sent the request, and treats the lock as lost after 90%
@@ -8,7 +8,8 @@
 // A paused process, for example in a suspended virtual machine or a long garbage collection, cannot detect the loss until it
 // resumes. A resource that requires strict mutual exclusion must therefore check the fencing token, which is higher for each
 // later holder.
-using Firecloud.Protocol;
+using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Watch;
 
 namespace Firecloud.Client;
 

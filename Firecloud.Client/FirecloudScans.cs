@@ -1,6 +1,6 @@
 using System.Runtime.CompilerServices;
 using System.Text;
-using Firecloud.Protocol;
+using Firecloud.Protocol.Messages;
 
 namespace Firecloud.Client;
 

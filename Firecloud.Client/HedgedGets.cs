@@ -1,11 +1,12 @@
 // Implements hedged requests (Dean and Barroso, "The Tail at Scale", 2013). If the shard owner is slow to respond to a get, the
 // client also sends the get to another member and uses the first successful response. The other member reads from a quorum, so
 // its response is equally consistent. Writes are never hedged, because a write may have only one active attempt (see
-// "At-most-once execution" in docs/protocol.md).
+// "At-most-once execution" in docs/internals/protocol.md).
 //
 // This class has no clock or timer and does not depend on Akka. The hosting actor calls Add for each get that it submits to the
 // gateway, and calls Poll every few milliseconds while gets are pending.
-using Firecloud.Protocol;
+using Firecloud.Protocol.Gateways;
+using Firecloud.Protocol.Model;
 
 namespace Firecloud.Client;
 

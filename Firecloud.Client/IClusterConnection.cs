@@ -1,5 +1,6 @@
 using Akka.Actor;
-using Firecloud.Protocol;
+using Firecloud.Protocol.Gateways;
+using Firecloud.Protocol.Model;
 
 namespace Firecloud.Client;
 

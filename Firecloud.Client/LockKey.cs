@@ -1,5 +1,5 @@
 using System.Security.Cryptography;
-using Firecloud.Protocol;
+using Firecloud.Protocol.Model;
 
 namespace Firecloud.Client;
 

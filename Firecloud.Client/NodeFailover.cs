@@ -1,4 +1,4 @@
-using Firecloud.Protocol;
+using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Wire;
 
 namespace Firecloud.Client;

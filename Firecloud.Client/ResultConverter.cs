@@ -1,4 +1,4 @@
-using Firecloud.Protocol;
+using Firecloud.Protocol.Model;
 
 namespace Firecloud.Client;
 

@@ -1,5 +1,5 @@
 using System.Collections.Concurrent;
-using Firecloud.Protocol;
+using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Wire;
 
 namespace Firecloud.Client;

@@ -1,6 +1,6 @@
 namespace Firecloud.Host;
 
-/// <summary>The exit codes of the process, which are documented in docs/reference.md.</summary>
+/// <summary>The exit codes of the process, which are documented in docs/reference/cli.md.</summary>
 internal static class ExitCodes
 {
     /// <summary>The command succeeded.</summary>

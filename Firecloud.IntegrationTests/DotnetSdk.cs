@@ -1,4 +1,5 @@
 using System.Diagnostics;
+using Firecloud.Testing.Processes;
 
 namespace Firecloud.IntegrationTests;
 

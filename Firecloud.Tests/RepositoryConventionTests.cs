@@ -3,8 +3,9 @@ using System.Reflection;
 using System.Text.RegularExpressions;
 using ArchUnitNET.Loader;
 using Firecloud.Actors.Settings;
-using Firecloud.Actors.Storage;
 using Firecloud.Protocol.Wire;
+using Firecloud.Storage;
+using Firecloud.Testing.Processes;
 using Xunit;
 
 namespace Firecloud.Tests;
@@ -44,7 +45,7 @@ public partial class RepositoryConventionTests
             "Firecloud.(?!Transport/Timing/Clocks.cs)(Transport|Actors|Client|Extensions|Akka.Hosting|Host)/",
             "the TimeProvider of the node, client or server, so that tests can run on virtual time"
         ),
-        (@"using (Akka|System\.Net)", "Firecloud.Actors/Storage/", "plain .NET types, because only the replica actor calls the store"),
+        (@"using (Akka|System\.Net)", "Firecloud.Storage/", "plain .NET types, because only the replica actor calls the store"),
         // The transport is exempt because it has dedicated threads, which may block.
         (@"Thread\.Sleep", "Firecloud.(Actors|Client|Host)/", "a timer of the actor, or await Task.Delay"),
         (
@@ -99,7 +100,7 @@ public partial class RepositoryConventionTests
             where arrow.To.Length > 0 && arrow.From != arrow.To
             select (arrow.From, arrow.To, Where: $"{type.FullName} uses {used.FullName}")
         ).ToList();
-        var rows = File.ReadLines(Path.Combine(Root, "docs/architecture.md"))
+        var rows = File.ReadLines(Path.Combine(Root, "docs/concepts/architecture.md"))
             .Select(l => DirectoryRow().Match(l))
             .Where(m => m.Success)
             .ToDictionary(
@@ -119,11 +120,11 @@ public partial class RepositoryConventionTests
         {
             Assert.True(
                 order.IndexOf(used) > order.IndexOf(directory),
-                $"docs/architecture.md must list {used}/ below {directory}/, because {directory}/ depends on it."
+                $"docs/concepts/architecture.md must list {used}/ below {directory}/, because {directory}/ depends on it."
             );
             Assert.True(
                 dependencies.Exists(a => a.From == directory && a.To == used),
-                $"docs/architecture.md lists a dependency of {directory}/ on {used}/ that does not exist in the code."
+                $"docs/concepts/architecture.md lists a dependency of {directory}/ on {used}/ that does not exist in the code."
             );
         }
         foreach (var (from, to, where) in dependencies)
@@ -131,7 +132,7 @@ public partial class RepositoryConventionTests
             var isAllowed = rows.TryGetValue(from, out var uses) && uses.Contains(to);
             Assert.True(
                 isAllowed,
-                $"{where}, but docs/architecture.md does not allow {from}/ to depend on {to}/. "
+                $"{where}, but docs/concepts/architecture.md does not allow {from}/ to depend on {to}/. "
                     + "Move the shared code into a lower layer, or inject the dependency from the higher layer."
             );
         }
@@ -263,7 +264,7 @@ public partial class RepositoryConventionTests
     public void Wire_format_document_lists_every_message_kind()
     {
         // The datagram section is skipped because it numbers its packet kinds independently of the message kinds.
-        var document = File.ReadLines(Path.Combine(Root, "docs/wire-format.md"))
+        var document = File.ReadLines(Path.Combine(Root, "docs/internals/wire-format.md"))
             .TakeWhile(l => l != "## Below Akka: the datagram")
             .ToArray();
         foreach (var kind in Enum.GetValues<MessageKind>())
@@ -271,7 +272,7 @@ public partial class RepositoryConventionTests
             var listed =
                 document.Contains($"## {(byte)kind} {kind}")
                 || document.Any(l => l.StartsWith($"| {(byte)kind} {kind} |", StringComparison.Ordinal));
-            Assert.True(listed, $"docs/wire-format.md does not document {(byte)kind} {kind}. Add a heading or a table row for it.");
+            Assert.True(listed, $"docs/internals/wire-format.md does not document {(byte)kind} {kind}. Add a heading or a table row for it.");
         }
         Assert.DoesNotContain(document, l =>
             KindHeading().Match(l) is { Success: true } m && !Enum.IsDefined((MessageKind)byte.Parse(m.Groups[1].Value, null))
@@ -281,7 +282,7 @@ public partial class RepositoryConventionTests
     [Fact]
     public void Wire_format_document_lists_the_codec_source_files_in_its_introduction()
     {
-        var introduction = File.ReadAllText(Path.Combine(Root, "docs/wire-format.md")).Split("\n\n")[1];
+        var introduction = File.ReadAllText(Path.Combine(Root, "docs/internals/wire-format.md")).Split("\n\n")[1];
         foreach (var file in Directory.GetFiles(Path.Combine(Root, "Firecloud.Protocol/Wire"), "*.cs"))
         {
             Assert.Contains(Path.GetFileName(file), introduction, StringComparison.Ordinal);
@@ -291,7 +292,7 @@ public partial class RepositoryConventionTests
     [Fact]
     public void Storage_format_document_lists_every_table_data_file_and_source_file()
     {
-        var document = File.ReadAllText(Path.Combine(Root, "docs/storage-format.md"));
+        var document = File.ReadAllText(Path.Combine(Root, "docs/internals/storage-format.md"));
         foreach (var table in Enum.GetValues<RocksTable>())
             Assert.Contains($"| {table} | `{(char)table}`", document, StringComparison.Ordinal);
         string[] format =
@@ -299,8 +300,8 @@ public partial class RepositoryConventionTests
             "RocksLayout.cs",
             "RocksChanges.cs",
             "StoreIdentity.cs",
-            "StoreFolder.cs",
-            "SyncedMark.cs",
+            "StoreDirectory.cs",
+            "SyncMarker.cs",
             "DiskSpace.cs",
         ];
         Assert.All(format, file => Assert.Contains($"{file}`", document.Split("\n\n")[1], StringComparison.Ordinal));

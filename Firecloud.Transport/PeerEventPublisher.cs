@@ -39,7 +39,7 @@ internal sealed class PeerEventPublisher(ActorSystem system, ILoggingAdapter log
         if (_isStopped)
             return;
         PeerDirectory.For(system).SetReachable(change.Peer, false);
-        const string Template = "F106 Peer {Peer} is unreachable over UDP: no round trip completed for {SilenceMs:0} ms.";
+        const string Template = "F106 Peer {Peer} is unreachable over UDP: no round trip completed for {SuppressionIntervalMs:0} ms.";
         var (peer, silentMs) = (change.Peer, change.SilentFor.TotalMilliseconds);
         // A client disconnect is not a warning, because it is routine: every CLI command connects as a short-lived client.
         if (settings.Members.Count > 0 && !settings.Members.Contains($"{peer.Host}:{peer.Port}"))

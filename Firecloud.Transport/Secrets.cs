@@ -187,6 +187,6 @@ internal static class Secrets
             ? secret
             : throw new ConfigurationException(
                 $"{name} has {secret.Length} characters and {weakness}. Generate a secret with: firecloud new-secret. Then "
-                    + "roll it out as described in docs/runbook.md, Secrets."
+                    + "roll it out as described in docs/operations/runbook.md, Secrets."
             );
 }

@@ -47,7 +47,7 @@ metadata:
   labels: { app.kubernetes.io/name: firecloud }
 spec:
   serviceName: firecloud
-  # Changing the number of replicas also requires `firecloud member add` or `firecloud member remove`. See docs/operations.md.
+  # Changing the number of replicas also requires `firecloud member add` or `firecloud member remove`. See docs/operations/deployment.md.
   replicas: 4
   # Start all pods in parallel, because no pod becomes ready until all members have bootstrapped the cluster.
   podManagementPolicy: Parallel

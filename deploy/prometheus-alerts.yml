@@ -1,4 +1,4 @@
-# Prometheus alerting rules for the metrics in docs/metrics.md. Validate changes with `promtool check rules`.
+# Prometheus alerting rules for the metrics in docs/reference/metrics.md. Validate changes with `promtool check rules`.
 groups:
   - name: firecloud
     rules:
@@ -8,7 +8,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} is down or cannot be scraped."
-          description: "Check the node's log and restart the node if it is not running. See docs/runbook.md."
+          description: "Check the node's log and restart the node if it is not running. See docs/operations/runbook.md."
       - alert: FirecloudNodeNotServing
         expr: firecloud_serving == 0
         for: 30s

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Runs a benchmark on this machine. docs/benchmarks.md describes the benchmarks and their results.
+# Runs a benchmark on this machine. docs/benchmarks/results.md describes the benchmarks and their results.
 # The exit code is 2 if an argument is invalid.
 set -euo pipefail
 source "$(dirname "${BASH_SOURCE[0]}")/common.sh"
@@ -7,7 +7,7 @@ cd "$root"
 
 usage() {
     cat <<'TEXT'
-usage: scripts/bench.sh --quick                     compare puts and gets with etcd and Redis in under five minutes, and update docs/benchmarks.md
+usage: scripts/bench.sh --quick                     compare puts and gets with etcd and Redis in under five minutes, and update docs/benchmarks/results.md
        scripts/bench.sh peers [--seconds S] [--rounds N] [--only A,B] [--out FOLDER]    compare more workloads (mixed, compare-and-set, skewed, value sizes, fixed rates)
        scripts/bench.sh versions COMMIT [--disk] [--starts N] [--rounds N]              compare this build with an older commit to detect regressions
        scripts/bench.sh telemetry [--disk] [--starts N] [--rounds N]                    measure the overhead of metrics, tracing and the status page

@@ -90,8 +90,8 @@ build_of_commit() {
 }
 
 newer_sources() {
-    find "$root"/Firecloud.{Protocol,Transport,Actors,Client,Host} "$root"/*.props "$root/global.json" \
-        \( -name bin -o -name obj -o -name Native \) -prune -o -type f -newer "$1" -print | head -n 1
+    find "$root"/Firecloud.{Protocol,Transport,Storage,Actors,Client,Server,Host} "$root"/*.props "$root/global.json" \
+        \( -name bin -o -name obj \) -prune -o -type f -newer "$1" -print | head -n 1
 }
 
 # Prints the index of the server that is given as INDEX or host:port. Fails if there is no such server.

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Runs fault-injection tests on four nodes, each in its own network namespace (see docs/lab.md). Requires root, iproute2 and iptables.
+# Runs fault-injection tests on four nodes, each in its own network namespace (see docs/internals/fault-injection.md). Requires root, iproute2 and iptables.
 # Exit codes: 0 success, 1 a history is not linearizable or a node did not recover, 2 invalid argument, 3 a target was missed,
 # 4 network namespaces or required programs are unavailable.
 set -euo pipefail

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Runs the deterministic simulator or the model checker, which docs/testing.md describes.
+# Runs the deterministic simulator or the model checker, which docs/internals/testing.md describes.
 # The exit code is 1 if a violation was found, and 2 if an argument is invalid.
 set -euo pipefail
 cd "$(dirname "$0")/.."
@@ -10,8 +10,8 @@ usage: scripts/sim.sh --seed N [--log]            replay one run (--log prints e
        scripts/sim.sh --runs N [--first SEED]     simulate N runs with consecutive seeds starting at SEED (default: a new seed)
        scripts/sim.sh --minutes M [--first SEED]  simulate new runs for M minutes
        scripts/sim.sh --measure N                 measure how many of N schedules it takes to detect each mutant
-       scripts/sim.sh --explore [SCOPE …]         model-check all schedules of small scopes (see --explore --help)
-All forms accept --trap NAME, which runs a mutant that disables one protocol rule.
+       scripts/sim.sh --model-check [SCOPE …]         model-check all schedules of small scopes (see --model-check --help)
+All forms accept --mutant NAME, which runs a mutant that disables one protocol rule.
 All forms except --measure accept --swarm NAME, which selects one kind of run configuration.
 TEXT
 }
@@ -24,17 +24,17 @@ usage_error() {
 
 mode="" log=0 arguments=()
 # The model checker validates its own arguments.
-if [ "${1:-}" = --explore ]; then mode=--explore arguments=("$@"); set --; fi
+if [ "${1:-}" = --model-check ]; then mode=--model-check arguments=("$@"); set --; fi
 while [ $# -gt 0 ]; do
     case "$1" in
         -h|--help) usage; exit 0 ;;
         --log) log=1; arguments+=("$1"); shift ;;
-        --seed|--runs|--minutes|--measure|--first|--trap|--swarm)
+        --seed|--runs|--minutes|--measure|--first|--mutant|--swarm)
             [ $# -ge 2 ] || usage_error "$1 requires a value."
             case "$1" in
                 --minutes) [[ "$2" =~ ^[0-9]{1,6}(\.[0-9]+)?$ ]] || usage_error "--minutes must be a number such as 10 or 0.5, not '$2'." ;;
-                --trap) [[ "$2" =~ ^[a-z0-9]+$ ]] || usage_error "--trap must be the name of a mutant in docs/testing.md, not '$2'." ;;
-                --swarm) [[ "$2" =~ ^[a-z]+$ ]] || usage_error "--swarm must be the name of a swarm in docs/testing.md, not '$2'." ;;
+                --mutant) [[ "$2" =~ ^[A-Za-z]+$ ]] || usage_error "--mutant must be the name of a mutant in docs/internals/testing.md, not '$2'." ;;
+                --swarm) [[ "$2" =~ ^[a-z-]+$ ]] || usage_error "--swarm must be the name of a swarm in docs/internals/testing.md, not '$2'." ;;
                 *) [[ "$2" =~ ^[0-9]{1,18}$ ]] || usage_error "$1 must be a non-negative integer, not '$2'." ;;
             esac
             case "$1" in
@@ -46,12 +46,12 @@ while [ $# -gt 0 ]; do
         *) usage_error "'$1' is not a valid argument of scripts/sim.sh." ;;
     esac
 done
-[ -n "$mode" ] || usage_error "Specify one of --seed, --runs, --minutes, --measure or --explore."
+[ -n "$mode" ] || usage_error "Specify one of --seed, --runs, --minutes, --measure or --model-check."
 [ "$log" = 0 ] || [ "$mode" = --seed ] || usage_error "--log requires --seed, because it prints the events of a single run."
 
 build=$(dotnet build testing/Firecloud.Simulator -c Release -v q -nologo 2>&1) || { echo "$build" >&2; exit 2; }
 # Runs are short and allocate mostly short-lived objects, so a large generation 0 reduces the run time by a third.
 # Profile-guided optimization is disabled for simulations, because they gain little from it.
 export DOTNET_GCgen0size=0x4000000
-[ "$mode" = --explore ] || export DOTNET_TieredPGO=0
+[ "$mode" = --model-check ] || export DOTNET_TieredPGO=0
 exec dotnet testing/Firecloud.Simulator/bin/Release/net10.0/Firecloud.Simulator.dll "${arguments[@]}"

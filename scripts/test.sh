@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Builds the solution in the Release configuration and runs the tests. docs/testing.md describes the test projects.
+# Builds the solution in the Release configuration and runs the tests. docs/internals/testing.md describes the test projects.
 # The last line of the output is "N passed, N failed", followed by ", N skipped" if a test was skipped.
 # The exit code is 0 only if at least one test passed and none failed.
 set -euo pipefail
@@ -79,7 +79,7 @@ install_packages() {
 
 # The C library is not part of the solution, so the solution build does not download its compiler.
 restore_native_compiler() {
-    dotnet restore Firecloud.Client/Native/lib739kv.csproj -v q --nologo < /dev/null > "$results/restore" 2>&1 && return
+    dotnet restore integrations/lib739kv/lib739kv.csproj -v q --nologo < /dev/null > "$results/restore" 2>&1 && return
     tail -n 3 "$results/restore"
     print_line "The Native AOT compiler could not be restored from NuGet, so the tests of the C library may be skipped."
 }
@@ -150,8 +150,8 @@ fi
 
 # The model checker needs much CPU time but has no deadlines. It runs in the background at the lowest priority, so it uses the
 # time in which the other tests wait.
-background="FullyQualifiedName~.ExplorerTests."
-foreground="FullyQualifiedName!~.ExplorerTests."
+background="FullyQualifiedName~.ModelCheckerTests."
+foreground="FullyQualifiedName!~.ModelCheckerTests."
 run_tests model-checker Firecloud.Tests "$background" nice -n 19 > "$results/model-checker.log" 2>&1 &
 
 step "Formatting"

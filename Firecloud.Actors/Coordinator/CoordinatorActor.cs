@@ -6,7 +6,12 @@
 using System.Diagnostics;
 using Akka.Actor;
 using Firecloud.Actors.Shared;
-using Firecloud.Protocol;
+using Firecloud.Protocol.Cluster;
+using Firecloud.Protocol.Gateways;
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Owner;
+using Firecloud.Protocol.Replicas;
 using Firecloud.Protocol.Wire;
 using Firecloud.Transport;
 using Firecloud.Transport.Timing;
@@ -29,7 +34,7 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
     private const int MaxRequestsPerClientFrame = 1024;
     private static readonly TimeSpan RecheckDelay = TimeSpan.FromMilliseconds(5);
 
-    private readonly Protocol.Coordinator _coordinator;
+    private readonly Firecloud.Protocol.Owner.Coordinator _coordinator;
     private readonly FairClientQueue _clientQueue = new(maxBytesPerFlush: 64 << 10, maxQueuedBytes: 32 << 20);
     private readonly StartupRequestBuffer _startupRequests;
     private readonly RequestTraces _traces = new();
@@ -64,7 +69,7 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
             AnnounceIntervalMs = settings.AnnounceMs,
         };
         // The random boot ID is a sufficient seed, because the retry jitter only needs to differ between nodes.
-        _coordinator = new Protocol.Coordinator(
+        _coordinator = new Firecloud.Protocol.Owner.Coordinator(
             node.Configuration,
             node.Self,
             node.Boot,

@@ -1,6 +1,8 @@
 using System.Diagnostics;
 using Firecloud.Actors.Shared;
-using Firecloud.Protocol;
+using Firecloud.Protocol.Cluster;
+using Firecloud.Protocol.Gateways;
+using Firecloud.Protocol.Model;
 using HdrHistogram;
 
 namespace Firecloud.Actors.Coordinator;

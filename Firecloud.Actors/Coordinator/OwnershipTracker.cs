@@ -1,5 +1,5 @@
 using Firecloud.Actors.Shared;
-using Firecloud.Protocol;
+using Firecloud.Protocol.Owner;
 
 namespace Firecloud.Actors.Coordinator;
 

@@ -1,6 +1,8 @@
 using System.Diagnostics;
 using Firecloud.Actors.Shared;
-using Firecloud.Protocol;
+using Firecloud.Protocol.Gateways;
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
 
 namespace Firecloud.Actors.Coordinator;
 
@@ -20,7 +22,7 @@ internal sealed class RequestTraces
     private PendingRequest? _submitted;
 
     /// <summary>Submits a request from a local client to the gateway and starts the gateway activity for the request.</summary>
-    public void Submit(PendingRequest pending, Protocol.Coordinator coordinator)
+    public void Submit(PendingRequest pending, Firecloud.Protocol.Owner.Coordinator coordinator)
     {
         var activity = Start("gateway", pending.Operation.Kind, pending.TraceParent);
         if (activity is not null)
@@ -40,7 +42,7 @@ internal sealed class RequestTraces
     {
         if (_submitted == pending)
             _submitted = null;
-        End(Remove(pending.Id)?.SetTag("firecloud.answer", $"{result.Kind}"));
+        End(Remove(pending.Id)?.SetTag("firecloud.outcome", $"{result.Kind}"));
     }
 
     /// <summary>Starts an owner activity for each traced request in a batch from another gateway.</summary>
@@ -90,7 +92,7 @@ internal sealed class RequestTraces
         foreach (var item in response.Items)
         {
             if (_replicaCalls.Remove((item.CallId, response.From), out var activity))
-                End(activity.SetTag("firecloud.verdict", $"{item.Status}"));
+                End(activity.SetTag("firecloud.replica.status", $"{item.Status}"));
         }
     }
 

@@ -1,4 +1,4 @@
-using Firecloud.Protocol;
+using Firecloud.Protocol.Gateways;
 
 namespace Firecloud.Actors.Coordinator;
 

@@ -3,8 +3,9 @@
 using Akka.Actor;
 using Firecloud.Actors.Settings;
 using Firecloud.Actors.Shared;
-using Firecloud.Protocol;
-using Firecloud.Protocol.Wire;
+using Firecloud.Protocol.Cluster;
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
 using Firecloud.Transport;
 using Firecloud.Transport.Timing;
 using Cluster = Akka.Cluster.Cluster;
@@ -282,19 +283,19 @@ internal sealed class MasterActor : UntypedActor, IWithTimers
             ["datagramsWrongVersion"] = transport?.WrongVersion ?? 0,
             ["datagramsWrongKey"] = transport?.WrongKey ?? 0,
             ["divergent"] = counters.DivergentKeys,
-            ["heard"] = counters.RecordsRepaired,
+            ["recordsRepaired"] = counters.RecordsRepaired,
             ["keys"] = counters.Keys,
-            ["questionsRefused"] = counters.BallotRejections,
+            ["ballotRejections"] = counters.BallotRejections,
             ["recovered"] = counters.RecordsRecovered,
             ["relayed"] = transport?.Relayed ?? 0,
-            ["replicaAnswersReceived"] = counters.ReplicaResponsesReceived,
+            ["replicaResponsesReceived"] = counters.ReplicaResponsesReceived,
             ["replicaRequestsHandled"] = counters.ReplicaRequestsHandled,
             ["replicaRequestsSent"] = counters.ReplicaRequestsSent,
             ["requestsForwarded"] = counters.RequestsForwarded,
             ["requestsPending"] = counters.RequestsPending,
-            ["requestsTaken"] = counters.RequestsSubmitted,
+            ["requestsSubmitted"] = counters.RequestsSubmitted,
             ["routeChanges"] = transport?.RouteChanges ?? 0,
-            ["shardsHeld"] = counters.ShardsOwned,
+            ["shardsOwned"] = counters.ShardsOwned,
             ["suspicions"] = transport?.Suspicions ?? 0,
         };
     }

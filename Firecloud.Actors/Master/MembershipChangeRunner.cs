@@ -2,8 +2,10 @@
 // its scan requests to the replicas, and each chosen configuration to all members.
 using Akka.Actor;
 using Firecloud.Actors.Shared;
-using Firecloud.Protocol;
-using Firecloud.Protocol.Wire;
+using Firecloud.Protocol.Cluster;
+using Firecloud.Protocol.Gateways;
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
 using Firecloud.Transport;
 using Firecloud.Transport.Logs;
 using Firecloud.Transport.Timing;

@@ -3,9 +3,13 @@ using Akka.Configuration;
 using Akka.Event;
 using Firecloud.Actors.Settings;
 using Firecloud.Actors.Shared;
-using Firecloud.Actors.Storage;
-using Firecloud.Protocol;
+using Firecloud.Protocol.Cluster;
+using Firecloud.Protocol.Gateways;
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Replicas;
 using Firecloud.Protocol.Wire;
+using Firecloud.Storage;
 using Firecloud.Transport;
 using Firecloud.Transport.Timing;
 
@@ -209,14 +213,14 @@ public sealed class FirecloudNode : IExtension, ILocalGateway
         if (record is null)
             return null;
         var members = record.Configuration.Members;
-        var configuredMember = settings.Self < members.Count ? members[settings.Self] : Protocol.Member.Vacant;
+        var configuredMember = settings.Self < members.Count ? members[settings.Self] : Firecloud.Protocol.Model.Member.Vacant;
         var slot = members.ToList().FindIndex(m => m.HasSameAddress(settings.Address));
         var (isInConfiguredSlot, isCurrentStore) = (slot == settings.Self, identity.IsComplete && identity.JoinedInEpoch == configuredMember.JoinedInEpoch);
         if (isInConfiguredSlot && (isCurrentStore || !identity.IsComplete))
             return null;
         // The member's store has moved to a new address. The node may start, and waits until the cluster configuration contains
         // the new address.
-        if (slot < 0 && configuredMember != Protocol.Member.Vacant && isCurrentStore)
+        if (slot < 0 && configuredMember != Firecloud.Protocol.Model.Member.Vacant && isCurrentStore)
             return null;
         if (isInConfiguredSlot)
         {

@@ -6,7 +6,10 @@
 // therefore keeps no state between calls and can continue on any node. Each call reads complete leaves, so that no key is
 // returned twice.
 using Akka.Actor;
-using Firecloud.Protocol;
+using Firecloud.Protocol.Cluster;
+using Firecloud.Protocol.Gateways;
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
 
 namespace Firecloud.Actors.Node;
 

@@ -1,7 +1,6 @@
 using Akka.Actor;
 using Firecloud.Actors.Shared;
-using Firecloud.Protocol;
-using Firecloud.Protocol.Wire;
+using Firecloud.Protocol.Messages;
 using Firecloud.Transport;
 
 namespace Firecloud.Actors.Node;

@@ -1,11 +1,14 @@
 // This actor hosts the ClusterBootstrap and ReachabilityView state machines. The actor also joins Akka.Cluster, whose membership
-// is advisory only (see docs/architecture.md).
+// is advisory only (see docs/concepts/architecture.md).
 using Akka.Actor;
 using Akka.Cluster;
 using Akka.Event;
 using Firecloud.Actors.Settings;
 using Firecloud.Actors.Shared;
-using Firecloud.Protocol;
+using Firecloud.Protocol.Cluster;
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Replicas;
 using Firecloud.Protocol.Wire;
 using Firecloud.Transport;
 using Firecloud.Transport.Timing;
@@ -36,7 +39,7 @@ internal sealed class MembershipActor : UntypedActor, IWithTimers
     private uint _immediateHeartbeatsSent;
     // These are the store watermarks that were sent with the previous heartbeat.
     private IReadOnlyList<StoreWatermark> _lastSentWatermarks = [];
-    private Protocol.Heartbeat?[] _lastHeartbeats; // Holds the most recent heartbeat from each member, by member index.
+    private Firecloud.Protocol.Messages.Heartbeat?[] _lastHeartbeats; // Holds the most recent heartbeat from each member, by member index.
     private MembershipViewChanged? _lastView;
     // False if the view must be published again because the local actors have discarded their copy.
     private bool _isViewPublished = true;
@@ -110,10 +113,10 @@ internal sealed class MembershipActor : UntypedActor, IWithTimers
         Publish();
     }
 
-    private (ReachabilityView View, Protocol.Heartbeat?[] Heartbeats) CreateReachabilityState() =>
+    private (ReachabilityView View, Firecloud.Protocol.Messages.Heartbeat?[] Heartbeats) CreateReachabilityState() =>
         (
             new ReachabilityView(_node.Configuration.Members.Count, _node.Self, _node.Settings.UnresponsiveTimeoutMs),
-            new Protocol.Heartbeat?[_node.Configuration.Members.Count]
+            new Firecloud.Protocol.Messages.Heartbeat?[_node.Configuration.Members.Count]
         );
 
     private void IndexMembers()
@@ -208,7 +211,7 @@ internal sealed class MembershipActor : UntypedActor, IWithTimers
         SendHeartbeat(member);
     }
 
-    private void RespondToHeartbeat(Protocol.Heartbeat heartbeat)
+    private void RespondToHeartbeat(Firecloud.Protocol.Messages.Heartbeat heartbeat)
     {
         _lastHeartbeats[heartbeat.From] = heartbeat;
         _node.Peers[heartbeat.From].Membership.Tell(_node.EncodeWithoutClusterId(_bootstrap.OnHeartbeat(heartbeat)), ActorRefs.NoSender);
@@ -252,7 +255,7 @@ internal sealed class MembershipActor : UntypedActor, IWithTimers
                 break;
             case ConfigurationUpdateRequest:
                 break;
-            case Protocol.Heartbeat heartbeat when heartbeat.From != _node.Self:
+            case Firecloud.Protocol.Messages.Heartbeat heartbeat when heartbeat.From != _node.Self:
                 RespondToHeartbeat(heartbeat);
                 SendImmediateHeartbeatOnce(heartbeat.From);
                 break;

@@ -1,5 +1,5 @@
 // The child actors have fixed names and live as long as the actor system. A child that was stopped and recreated under a name
-// that peers use would miss messages (see docs/architecture.md).
+// that peers use would miss messages (see docs/concepts/architecture.md).
 using Akka.Actor;
 using Akka.Dispatch;
 using Akka.Event;
@@ -7,12 +7,14 @@ using Firecloud.Actors.Coordinator;
 using Firecloud.Actors.Master;
 using Firecloud.Actors.Replica;
 using Firecloud.Actors.Shared;
-using Firecloud.Actors.Storage;
 using Firecloud.Actors.Watch;
-using Firecloud.Protocol;
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Replicas;
 using Firecloud.Protocol.Wire;
+using Firecloud.Storage;
 using Firecloud.Transport;
-using Firecloud.Transport.Lanes;
+using Firecloud.Transport.Dispatching;
 
 namespace Firecloud.Actors.Node;
 
@@ -83,9 +85,9 @@ internal sealed class NodeActor : UntypedActor
         fastPath.Register(clients);
         fastPath.Register(watch);
 
-        Peer CreatePeer(Protocol.Member member, int slot) =>
+        Peer CreatePeer(Firecloud.Protocol.Model.Member member, int slot) =>
             slot == _node.Self ? new Peer(replica, coordinator, ActorRefs.Nobody, scans, watch)
-            : member == Protocol.Member.Vacant ? Peer.Vacant
+            : member == Firecloud.Protocol.Model.Member.Vacant ? Peer.Vacant
             : new Peer(
                 ResolveFastPath(member, "replica"),
                 ResolveFastPath(member, "coordinator"),
@@ -96,13 +98,13 @@ internal sealed class NodeActor : UntypedActor
 
         // Heartbeats use regular Akka remoting instead of the fast path, so that they also detect an Akka association that has
         // stopped delivering messages.
-        IActorRef ResolveRemote(Protocol.Member member, string name)
+        IActorRef ResolveRemote(Firecloud.Protocol.Model.Member member, string name)
         {
             var address = provider.DefaultAddress.WithHost(member.Host).WithPort(member.Port);
             return provider.ResolveActorRef(new RootActorPath(address) / "user" / ActorNames.Node / name);
         }
 
-        IActorRef ResolveFastPath(Protocol.Member member, string name) => fastPath.Wrap(ResolveRemote(member, name));
+        IActorRef ResolveFastPath(Firecloud.Protocol.Model.Member member, string name) => fastPath.Wrap(ResolveRemote(member, name));
     }
 
     // Requests from in-process clients are also routed through this actor, so that the clients need only one actor reference.
@@ -167,7 +169,7 @@ internal sealed class NodeActor : UntypedActor
     private void UpdateTransportMembers() =>
         _ = UdpTransport.Manage(
             Context.System,
-            new SetMembers([.. _node.Configuration.Members.Select(m => m == Protocol.Member.Vacant ? "" : $"{m}")])
+            new SetMembers([.. _node.Configuration.Members.Select(m => m == Firecloud.Protocol.Model.Member.Vacant ? "" : $"{m}")])
         );
 
     // Shuts down a node that was removed from the cluster. The remaining members no longer use the node, and its traffic would

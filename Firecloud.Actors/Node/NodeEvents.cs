@@ -1,4 +1,4 @@
-// This file defines the events that a node publishes on the EventStream of its actor system. See docs/how-to/node-events.md.
+// This file defines the events that a node publishes on the EventStream of its actor system. See docs/guides/node-events.md.
 namespace Firecloud.Actors.Node;
 
 /// <summary>A change in the local node's view of the cluster, published on the EventStream of the node's ActorSystem.</summary>

@@ -1,6 +1,7 @@
 using Akka.Actor;
 using Firecloud.Actors.Shared;
-using Firecloud.Protocol;
+using Firecloud.Protocol.Cluster;
+using Firecloud.Protocol.Model;
 
 namespace Firecloud.Actors.Node;
 

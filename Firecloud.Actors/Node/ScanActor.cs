@@ -3,8 +3,7 @@
 // the replica's thread.
 using Akka.Actor;
 using Firecloud.Actors.Shared;
-using Firecloud.Protocol;
-using Firecloud.Protocol.Wire;
+using Firecloud.Protocol.Messages;
 using Firecloud.Transport;
 using Firecloud.Transport.Timing;
 

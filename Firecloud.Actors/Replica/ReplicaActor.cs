@@ -8,11 +8,13 @@ using System.Runtime.ExceptionServices;
 using Akka.Actor;
 using Akka.Event;
 using Firecloud.Actors.Shared;
-using Firecloud.Actors.Storage;
-using Firecloud.Protocol;
+using Firecloud.Protocol.Cluster;
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Replicas;
 using Firecloud.Protocol.Wire;
+using Firecloud.Storage;
 using Firecloud.Transport;
-using Firecloud.Transport.Lanes;
+using Firecloud.Transport.Dispatching;
 using Firecloud.Transport.Timing;
 
 namespace Firecloud.Actors.Replica;
@@ -28,7 +30,7 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
     private const int IdleTickMs = 125;
 
     private readonly IOpenStore _store;
-    private readonly Protocol.Replica _replica;
+    private readonly Firecloud.Protocol.Replicas.Replica _replica;
     private readonly ILoggingAdapter _log = Context.GetLogger();
     private readonly IActorRef _parent = Context.Parent;
     private readonly SlowSyncDetector _slowSyncs = new();
@@ -53,7 +55,7 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
         {
             NowMicros = () => (long)Stopwatch.GetElapsedTime(0).TotalMicroseconds,
         };
-        _replica = new Protocol.Replica(
+        _replica = new Firecloud.Protocol.Replicas.Replica(
             node.Configuration,
             node.Self,
             _store,

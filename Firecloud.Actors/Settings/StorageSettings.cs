@@ -1,6 +1,6 @@
 using System.Globalization;
-using Firecloud.Actors.Storage;
-using Firecloud.Protocol;
+using Firecloud.Protocol.Model;
+using Firecloud.Storage;
 
 namespace Firecloud.Actors.Settings;
 

@@ -1,5 +1,5 @@
 using Akka.Actor;
-using Firecloud.Protocol;
+using Firecloud.Protocol.Messages;
 
 namespace Firecloud.Actors.Shared;
 

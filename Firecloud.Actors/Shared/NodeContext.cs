@@ -2,7 +2,7 @@ using System.Reflection;
 using Akka.Actor;
 using Akka.Event;
 using Firecloud.Actors.Settings;
-using Firecloud.Protocol;
+using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Wire;
 using Firecloud.Transport;
 using Firecloud.Transport.Timing;

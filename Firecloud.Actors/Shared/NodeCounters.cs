@@ -1,4 +1,4 @@
-using Firecloud.Protocol;
+using Firecloud.Protocol.Cluster;
 
 namespace Firecloud.Actors.Shared;
 
@@ -75,7 +75,7 @@ public sealed class NodeCounters
     /// <summary>
     /// Gets or sets the store watermark that this node has recorded for each member. Only tests read this property.
     /// </summary>
-    internal IReadOnlyList<Protocol.StoreWatermark> StoreWatermarks { get; set; } = [];
+    internal IReadOnlyList<Firecloud.Protocol.Messages.StoreWatermark> StoreWatermarks { get; set; } = [];
 
     internal void CountBadFrame() => Interlocked.Increment(ref _badFrames);
 }

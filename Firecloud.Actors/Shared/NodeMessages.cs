@@ -1,5 +1,7 @@
-using Firecloud.Actors.Storage;
-using Firecloud.Protocol;
+using Firecloud.Protocol.Cluster;
+using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Replicas;
+using Firecloud.Storage;
 
 namespace Firecloud.Actors.Shared;
 

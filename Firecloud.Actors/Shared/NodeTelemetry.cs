@@ -1,6 +1,6 @@
 using System.Diagnostics;
 using System.Diagnostics.Metrics;
-using Firecloud.Protocol;
+using Firecloud.Protocol.Model;
 
 namespace Firecloud.Actors.Shared;
 
@@ -26,7 +26,7 @@ public static class NodeTelemetry
 
     private static readonly Histogram<int> Batches = Meter.CreateHistogram(
         "firecloud.batch.size",
-        "{question}",
+        "{operation}",
         "The number of operations in a batch that a shard owner sends to the replicas. The sum divided by the number of client operations gives the quorum calls per operation.",
         advice: new InstrumentAdvice<int> { HistogramBucketBoundaries = [1, 2, 4, 8, 16, 32, 64, 128, 256, 512] }
     );
@@ -49,7 +49,7 @@ public static class NodeTelemetry
     {
         if (!Durations.Enabled)
             return;
-        var tags = new TagList { { "db.operation.name", kind }, { "firecloud.answer", GetOutcomeTag(result) } };
+        var tags = new TagList { { "db.operation.name", kind }, { "firecloud.outcome", GetOutcomeTag(result) } };
         if (result.Kind == ResultKind.Refused)
             tags.Add("error.type", $"{result.Reason}");
         Durations.Record(duration.TotalSeconds, tags);

@@ -1,6 +1,10 @@
 using Akka.Actor;
 using Firecloud.Actors.Shared;
-using Firecloud.Protocol;
+using Firecloud.Protocol.Gateways;
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Owner;
+using Firecloud.Protocol.Watch;
 using Firecloud.Transport;
 using Firecloud.Transport.Timing;
 

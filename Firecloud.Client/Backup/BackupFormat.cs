@@ -1,8 +1,9 @@
-// The binary format of a backup file. The format is specified in docs/backup-format.md, which must be updated together with this
+// The binary format of a backup file. The format is specified in docs/reference/backup-format.md, which must be updated together with this
 // file.
 using System.Buffers.Binary;
 using System.IO.Hashing;
-using Firecloud.Protocol;
+using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Wire;
 
 namespace Firecloud.Client.Backup;
 

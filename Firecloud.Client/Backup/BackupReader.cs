@@ -1,5 +1,5 @@
 using System.Buffers.Binary;
-using Firecloud.Protocol;
+using Firecloud.Protocol.Wire;
 
 namespace Firecloud.Client.Backup;
 

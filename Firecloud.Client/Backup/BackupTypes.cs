@@ -1,4 +1,5 @@
-using Firecloud.Protocol;
+using Firecloud.Protocol.Cluster;
+using Firecloud.Protocol.Model;
 
 namespace Firecloud.Client.Backup;
 

@@ -1,5 +1,6 @@
 using System.Globalization;
-using Firecloud.Protocol;
+using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Wire;
 
 namespace Firecloud.Client.Backup;
 
@@ -57,7 +58,7 @@ internal sealed class BackupWriter : IDisposable
     /// <exception cref="BackupFileException">
     /// The disk is full, or a file with the final name was created in the meantime.
     /// </exception>
-    public BackupSummary Complete(DateTimeOffset completedAt, Firecloud.Protocol.Ballot highestBallot)
+    public BackupSummary Complete(DateTimeOffset completedAt, Firecloud.Protocol.Model.Ballot highestBallot)
     {
         var path = _isDirectory ? Path.Combine(_target, GetFileName(_header!)) : _target;
         var summary = new BackupSummary(

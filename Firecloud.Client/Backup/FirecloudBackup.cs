@@ -1,4 +1,4 @@
-// For the guarantees of backup and restore, see "Backup and restore" in docs/runbook.md.
+// For the guarantees of backup and restore, see "Backup and restore" in docs/operations/runbook.md.
 using Firecloud.Transport.Timing;
 
 namespace Firecloud.Client.Backup;
@@ -91,7 +91,7 @@ public static class FirecloudBackup
     /// Writes all keys of a backup to a running cluster, using ordinary puts. The target cluster may have different members,
     /// votes and shards than the source cluster. The restore first raises the cluster's epoch, so that new versions and fencing
     /// tokens are higher than all that the source cluster issued, even after the backup was taken. See "Fencing tokens after data
-    /// loss" in docs/runbook.md for the limits of this guarantee.
+    /// loss" in docs/operations/runbook.md for the limits of this guarantee.
     /// </summary>
     /// <param name="client">A client that is connected to the target cluster.</param>
     /// <param name="file">The path of the backup file. The file is verified before anything is written.</param>

@@ -1,12 +1,12 @@
 using System.Diagnostics;
-using Firecloud.Protocol;
-using Firecloud.Protocol.Wire;
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
 
 namespace Firecloud.Client.Backup;
 
 /// <summary>
 /// Raises the epoch of a cluster during a restore or import, so that new versions and fencing tokens are higher than those of the
-/// cluster that the data came from. See "Epoch jumps" in docs/protocol.md.
+/// cluster that the data came from. See "Epoch jumps" in docs/internals/protocol.md.
 /// </summary>
 /// <param name="client">A client of the target cluster.</param>
 /// <param name="limits">The size limits of the target cluster.</param>
@@ -95,7 +95,7 @@ internal sealed class RestoreEpoch(FirecloudClient client, SizeLimits limits, Da
     }
 
     // Waits until a quorum has adopted the new epoch, by completing a write whose floor (a lower bound on its version) is in that
-    // epoch. A write always gets a version above its floor (see the retry ballot rule in docs/protocol.md), so its completion
+    // epoch. A write always gets a version above its floor (see the retry ballot rule in docs/internals/protocol.md), so its completion
     // proves that a quorum has adopted the epoch. From then on, no shard can choose a version of an earlier epoch.
     private async Task WaitForQuorumAsync(uint epoch, CancellationToken cancellationToken)
     {

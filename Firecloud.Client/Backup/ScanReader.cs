@@ -10,7 +10,9 @@
 // correct because each key is read independently.
 using System.Diagnostics;
 using System.Runtime.CompilerServices;
-using Firecloud.Protocol;
+using Firecloud.Protocol.Cluster;
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Wire;
 using Firecloud.Transport.Timing;
 

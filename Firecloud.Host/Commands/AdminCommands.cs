@@ -1,6 +1,6 @@
 using System.CommandLine;
 using Firecloud.Client;
-using Firecloud.Protocol.Wire;
+using Firecloud.Protocol.Messages;
 
 namespace Firecloud.Host.Commands;
 

@@ -2,8 +2,9 @@ using System.CommandLine;
 using System.Diagnostics;
 using Firecloud.Client;
 using Firecloud.Host.Doctor;
-using Firecloud.Protocol;
-using Firecloud.Protocol.Wire;
+using Firecloud.Protocol.Cluster;
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
 using Spectre.Console;
 
 namespace Firecloud.Host.Commands;

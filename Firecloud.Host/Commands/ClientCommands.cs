@@ -2,7 +2,7 @@ using System.CommandLine;
 using System.CommandLine.Parsing;
 using Firecloud.Client;
 using Firecloud.Host.Jobs;
-using Firecloud.Protocol;
+using Firecloud.Protocol.Model;
 using Firecloud.Transport;
 
 namespace Firecloud.Host.Commands;

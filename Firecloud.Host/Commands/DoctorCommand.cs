@@ -59,8 +59,8 @@ internal static class DoctorCommand
                 (JsonNode)
                     new JsonObject
                     {
-                        ["where"] = f.Address,
-                        ["what"] = f.Problem,
+                        ["address"] = f.Address,
+                        ["problem"] = f.Problem,
                         ["remedy"] = f.Remedy,
                     }
             );

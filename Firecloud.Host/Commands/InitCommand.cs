@@ -3,7 +3,7 @@ using System.Security.Cryptography;
 using Akka.Configuration;
 using Firecloud.Actors.Settings;
 using Firecloud.Client;
-using Firecloud.Protocol;
+using Firecloud.Protocol.Model;
 using Firecloud.Transport;
 
 namespace Firecloud.Host.Commands;

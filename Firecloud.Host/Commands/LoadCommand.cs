@@ -2,7 +2,7 @@ using System.CommandLine;
 using System.Diagnostics;
 using System.Globalization;
 using Firecloud.Client;
-using Firecloud.Protocol;
+using Firecloud.Protocol.Model;
 using HdrHistogram;
 
 namespace Firecloud.Host.Commands;

@@ -3,14 +3,15 @@ using System.Diagnostics;
 using System.Text.Json.Nodes;
 using Firecloud.Client;
 using Firecloud.Host.Doctor;
-using Firecloud.Protocol;
-using Firecloud.Protocol.Wire;
+using Firecloud.Protocol.Cluster;
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
 
 namespace Firecloud.Host.Commands;
 
 /// <summary>
 /// Defines the <c>member</c> and <c>master move</c> commands, which list and change the cluster membership. See the
-/// reconfiguration section of docs/protocol.md.
+/// reconfiguration section of docs/internals/protocol.md.
 /// </summary>
 internal static class MemberCommands
 {

@@ -1,11 +1,11 @@
 using System.CommandLine;
 using Firecloud.Actors.Settings;
-using Firecloud.Host.Resp;
+using Firecloud.Server.Resp.Commands;
 
 namespace Firecloud.Host.Commands;
 
 /// <summary>
-/// Defines the <c>hash-password</c> command and the hidden <c>commands-md</c> command, which generates docs/COMMANDS.md.
+/// Defines the <c>hash-password</c> command and the hidden <c>commands-md</c> command, which generates docs/reference/redis-commands.md.
 /// </summary>
 internal static class RespTools
 {
@@ -19,7 +19,7 @@ internal static class RespTools
         );
         hash.SetAction(_ => HashPassword());
         yield return hash;
-        var commands = new Command("commands-md", "Generate the contents of docs/COMMANDS.md.") { Hidden = true };
+        var commands = new Command("commands-md", "Generate the contents of docs/reference/redis-commands.md.") { Hidden = true };
         commands.SetAction(_ =>
         {
             Console.Write(CommandsMarkdown.Print());

@@ -119,7 +119,7 @@ internal static class StatusCommand
     private static JsonNode ToJson(NodeProbeResult node, IReadOnlyList<Finding> faults)
     {
         var json = node.Status is null
-            ? new JsonObject { ["address"] = node.Node, ["state"] = "silent" }
+            ? new JsonObject { ["address"] = node.Node, ["state"] = "unresponsive" }
             : JsonNode.Parse(node.Status.ToJson())!;
         json["problems"] = new JsonArray([.. faults.Where(f => f.Address == node.Node).Select(f => (JsonNode)f.Problem)]);
         return json;

@@ -1,5 +1,5 @@
 using Firecloud.Host.Doctor;
-using Firecloud.Protocol;
+using Firecloud.Protocol.Cluster;
 using Spectre.Console;
 
 namespace Firecloud.Host.Commands;
@@ -46,7 +46,7 @@ internal static class StatusTable
             : $"[red]{status.State.EscapeMarkup()}, not serving[/]";
         yield return $"{status.VotesReachable} (quorum: {status.VotesNeeded})";
         yield return $"{status.Counters["keys"]}";
-        yield return $"{status.Counters["shardsHeld"]} of {status.Shards}";
+        yield return $"{status.Counters["shardsOwned"]} of {status.Shards}";
         foreach (var member in members)
             yield return status.Members.FirstOrDefault(m => m.Node == member.Node) is { } memberStatus ? FormatRoute(status, memberStatus) : "";
     }

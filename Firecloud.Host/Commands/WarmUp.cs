@@ -1,6 +1,7 @@
 using Firecloud.Actors.Node;
-using Firecloud.Host.Kv739;
-using Firecloud.Protocol;
+using Firecloud.Protocol.Gateways;
+using Firecloud.Protocol.Model;
+using Firecloud.Server.Kv739;
 
 namespace Firecloud.Host.Commands;
 

@@ -1,5 +1,5 @@
 using System.Globalization;
-using Firecloud.Protocol;
+using Firecloud.Protocol.Cluster;
 
 namespace Firecloud.Host.Doctor;
 
@@ -35,7 +35,7 @@ internal static class ClusterChecks
                 s => $"limits of {s.MaxKeyBytes} bytes per key and {s.MaxValueBytes} bytes per value",
                 "Set firecloud.limits to the same values as on the other nodes, and restart this node."
             ),
-            .. FindMismatches(responding, s => $"version {s.Version}", "Complete the rolling upgrade. See docs/runbook.md."),
+            .. FindMismatches(responding, s => $"version {s.Version}", "Complete the rolling upgrade. See docs/operations/runbook.md."),
             .. responding.SelectMany(FindResourceProblems),
             .. responding.SelectMany(FindLinkProblems),
             .. FindClockSkew(responding),
@@ -101,7 +101,7 @@ internal static class ClusterChecks
                 $"The node is not voting (state: {status.State}). {status.NotVotingReason}".TrimEnd(),
                 status.State == "recovering"
                     ? "Wait for the recovery to complete before you stop another member."
-                    : "Check the end of the node's log, and see docs/runbook.md."
+                    : "Check the end of the node's log, and see docs/operations/runbook.md."
             );
         }
         if (status.Store is { Full: true } fullStore)

@@ -1,6 +1,6 @@
 using System.Text.Json;
 using Firecloud.Client;
-using Firecloud.Protocol;
+using Firecloud.Protocol.Cluster;
 using Firecloud.Transport;
 using Firecloud.Transport.Timing;
 

@@ -4,7 +4,7 @@ using System.Net;
 using System.Net.Sockets;
 using Akka.Configuration;
 using Firecloud.Actors.Settings;
-using Firecloud.Actors.Storage;
+using Firecloud.Storage;
 using Firecloud.Transport;
 using Firecloud.Transport.Sockets;
 

@@ -2,9 +2,10 @@ using System.Net.Sockets;
 using Akka.Configuration;
 using Firecloud.Actors.Node;
 using Firecloud.Actors.Settings;
-using Firecloud.Actors.Storage;
 using Firecloud.Host.Commands;
-using Firecloud.Host.Resp;
+using Firecloud.Server.Access;
+using Firecloud.Server.Resp.Connections;
+using Firecloud.Storage;
 using Firecloud.Transport;
 using Microsoft.AspNetCore.Server.Kestrel.Transport.Sockets;
 

@@ -1,6 +1,6 @@
 using System.Globalization;
 using Akka.Configuration;
-using Firecloud.Protocol;
+using Firecloud.Protocol.Model;
 using Firecloud.Transport;
 
 namespace Firecloud.Host.Settings;

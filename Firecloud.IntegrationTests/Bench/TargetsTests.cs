@@ -1,6 +1,7 @@
 using Firecloud.Bench.Load;
 using Firecloud.Bench.Peers;
 using Firecloud.Bench.Targets;
+using Firecloud.Testing.Processes;
 using Xunit;
 
 namespace Firecloud.IntegrationTests.Bench;

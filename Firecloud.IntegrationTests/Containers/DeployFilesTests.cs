@@ -1,6 +1,8 @@
 using Firecloud.Actors.Node;
 using Firecloud.Actors.Settings;
 using Firecloud.Host.Settings;
+using Firecloud.Testing.Data;
+using Firecloud.Testing.Processes;
 using Xunit;
 using YamlDotNet.RepresentationModel;
 

@@ -3,6 +3,9 @@ using System.Globalization;
 using System.Net;
 using Firecloud.Actors.Settings;
 using Firecloud.IntegrationTests.Resp;
+using Firecloud.Testing.Clusters;
+using Firecloud.Testing.Data;
+using Firecloud.Testing.Processes;
 using Xunit;
 using Xunit.Abstractions;
 

@@ -1,11 +1,13 @@
 using System.Text.RegularExpressions;
+using Firecloud.Testing.Clusters;
+using Firecloud.Testing.Processes;
 using Xunit;
 using Xunit.Abstractions;
 
 namespace Firecloud.IntegrationTests.Docs;
 
 /// <summary>
-/// Runs the membership commands in docs/operations.md as written, with the addresses replaced by those of a test cluster.
+/// Runs the membership commands in docs/operations/deployment.md as written, with the addresses replaced by those of a test cluster.
 /// </summary>
 public sealed partial class MembershipDocsTests(ITestOutputHelper output)
 {
@@ -23,7 +25,7 @@ public sealed partial class MembershipDocsTests(ITestOutputHelper output)
     public async Task Documented_membership_commands_succeed_and_produce_the_expected_members()
     {
         await using var cluster = await InProcessCluster.StartAsync(spares: 3);
-        var page = await File.ReadAllTextAsync(Path.Combine(Command.Root, "docs", "operations.md"));
+        var page = await File.ReadAllTextAsync(Path.Combine(Command.Root, "docs", "operations", "deployment.md"));
         var section = page[page.IndexOf("## Change the members", StringComparison.Ordinal)..];
         section = section[..section.IndexOf("## What happens", StringComparison.Ordinal)];
         await cluster.CrashAsync(3); // The document assumes that this node has failed.

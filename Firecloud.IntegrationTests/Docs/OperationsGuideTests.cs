@@ -1,11 +1,12 @@
 using System.Text.RegularExpressions;
 using Firecloud.IntegrationTests.Lab;
+using Firecloud.Testing.Processes;
 using Xunit;
 using Xunit.Abstractions;
 
 namespace Firecloud.IntegrationTests.Docs;
 
-/// <summary>Runs the setup commands in docs/operations.md as written against four simulated machines.</summary>
+/// <summary>Runs the setup commands in docs/operations/deployment.md as written against four simulated machines.</summary>
 public sealed partial class OperationsGuideTests(ITestOutputHelper output) : IDisposable
 {
     private readonly string _directory = Directory.CreateTempSubdirectory("firecloud-machines-").FullName;
@@ -15,7 +16,7 @@ public sealed partial class OperationsGuideTests(ITestOutputHelper output) : IDi
     [LabFact]
     public async Task Documented_setup_commands_produce_a_working_cluster_on_four_machines()
     {
-        var page = await File.ReadAllTextAsync(Path.Combine(Command.Root, "docs", "operations.md"));
+        var page = await File.ReadAllTextAsync(Path.Combine(Command.Root, "docs", "operations", "deployment.md"));
         var steps = page[page.IndexOf("## 1. ", StringComparison.Ordinal)..page.IndexOf("## 6. ", StringComparison.Ordinal)];
         // Redirect the documented build/ output to a temporary directory, so that the test does not write into the repository.
         var blocks = CodeBlock()

@@ -1,5 +1,7 @@
 using System.Text.Json.Nodes;
-using Firecloud.Host.Resp;
+using Firecloud.Server.Resp.Commands;
+using Firecloud.Testing.Clusters;
+using Firecloud.Testing.Processes;
 using Xunit;
 
 namespace Firecloud.IntegrationTests.Doctor;
@@ -19,7 +21,7 @@ public sealed class ClusterHealthTests
         Assert.Matches($"{cluster.GetEndpoint(0)} +not responding", runs[1].Output);
         Assert.Matches($"{cluster.GetEndpoint(3)} +voting, serving", runs[1].Output);
         Assert.Equal(
-            Enumerable.Range(0, 4).Select(i => (cluster.GetEndpoint(i), i == 0 ? "silent" : "voting", i == 0 ? 1 : 0)),
+            Enumerable.Range(0, 4).Select(i => (cluster.GetEndpoint(i), i == 0 ? "unresponsive" : "voting", i == 0 ? 1 : 0)),
             JsonNode
                 .Parse(runs[2].Output)!
                 .AsArray()

@@ -1,6 +1,8 @@
 using System.Net;
 using System.Net.Sockets;
 using Firecloud.IntegrationTests.Lab;
+using Firecloud.Testing.Clusters;
+using Firecloud.Testing.Processes;
 using Xunit;
 
 namespace Firecloud.IntegrationTests.Doctor;

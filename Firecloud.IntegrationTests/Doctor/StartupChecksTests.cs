@@ -1,6 +1,8 @@
 using System.Net;
 using System.Net.Sockets;
 using System.Security.Cryptography;
+using Firecloud.Testing.Clusters;
+using Firecloud.Testing.Processes;
 using Xunit;
 
 namespace Firecloud.IntegrationTests.Doctor;
@@ -63,7 +65,7 @@ public sealed class StartupChecksTests : IDisposable
         await using var cluster = await InProcessCluster.StartAsync([1], onDisk: true);
         var data = cluster.GetDataDirectory(0);
         Assert.Contains($"{data} is in use", (await DoctorAsync(data, "")).Output, StringComparison.Ordinal);
-        Assert.Equal(Firecloud.Protocol.ResultKind.Done, (await cluster.PutAsync(0, "key", "value")).Kind);
+        Assert.Equal(Firecloud.Protocol.Model.ResultKind.Done, (await cluster.PutAsync(0, "key", "value")).Kind);
         await cluster.CrashAsync(0);
 
         var before = Snapshot();

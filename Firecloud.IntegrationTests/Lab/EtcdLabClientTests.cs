@@ -1,7 +1,7 @@
 using System.Net;
 using System.Net.Sockets;
 using System.Text;
-using Firecloud.Lab;
+using Firecloud.Lab.Clients;
 using Firecloud.Testing.Checker;
 using Xunit;
 

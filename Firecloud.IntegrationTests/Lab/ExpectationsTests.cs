@@ -1,4 +1,5 @@
-using Firecloud.Lab;
+using Firecloud.Lab.Report;
+using Firecloud.Lab.Runs;
 using Xunit;
 
 namespace Firecloud.IntegrationTests.Lab;

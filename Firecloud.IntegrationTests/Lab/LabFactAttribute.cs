@@ -1,4 +1,4 @@
-using Firecloud.Lab;
+using Firecloud.Lab.Network;
 using Xunit;
 
 namespace Firecloud.IntegrationTests.Lab;

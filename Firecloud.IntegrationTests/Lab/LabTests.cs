@@ -1,4 +1,7 @@
-using Firecloud.Lab;
+using Firecloud.Lab.Network;
+using Firecloud.Lab.Report;
+using Firecloud.Lab.Runs;
+using Firecloud.Testing.Processes;
 using Xunit;
 using Xunit.Abstractions;
 
@@ -60,7 +63,7 @@ public abstract class LabTests(ITestOutputHelper output, double timeScale)
 
     // mayBeUnknown is the number of unknown outcomes allowed per client. Such outcomes come from writes that were in flight when
     // their shard owner was killed. A later write to the key may evict the first attempt's deduplication entry before the retry
-    // checks for it, and the outcome is then correctly unknown. See the deduplication watermark rule in docs/protocol.md.
+    // checks for it, and the outcome is then correctly unknown. See the deduplication watermark rule in docs/internals/protocol.md.
     protected async Task AssertAvailabilityAsync(string name, string served, int mayBeUnknown = 0)
     {
         var result = await RunScenarioAsync(name);

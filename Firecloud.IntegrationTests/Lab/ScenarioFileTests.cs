@@ -1,4 +1,6 @@
 using Firecloud.Lab;
+using Firecloud.Lab.Runs;
+using Firecloud.Testing.Processes;
 using Xunit;
 
 namespace Firecloud.IntegrationTests.Lab;
@@ -21,7 +23,7 @@ public class ScenarioFileTests
     {
         var scenario = ScenarioFile.Parse(name, File.ReadAllText(Path.Combine(ScenarioFile.ScenarioDirectory, $"{name}.txt")));
         Assert.True(scenario.EndMs >= 8000, "A scenario must run for at least 8 s to produce meaningful results.");
-        Assert.Contains($"`{name}`", File.ReadAllText(Path.Combine(Command.Root, "docs", "lab.md")), StringComparison.Ordinal);
+        Assert.Contains($"`{name}`", File.ReadAllText(Path.Combine(Command.Root, "docs", "internals", "fault-injection.md")), StringComparison.Ordinal);
     }
 
     [Fact]

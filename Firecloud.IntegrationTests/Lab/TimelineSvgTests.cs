@@ -1,5 +1,6 @@
 using System.Xml.Linq;
-using Firecloud.Lab;
+using Firecloud.Lab.Report;
+using Firecloud.Lab.Runs;
 using Xunit;
 
 namespace Firecloud.IntegrationTests.Lab;

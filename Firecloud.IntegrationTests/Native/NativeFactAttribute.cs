@@ -1,4 +1,5 @@
 using System.Runtime.InteropServices;
+using Firecloud.Testing.Processes;
 using Xunit;
 
 namespace Firecloud.IntegrationTests.Native;
@@ -28,7 +29,7 @@ internal sealed class NativeFactAttribute : FactAttribute
             $"runtime.linux-{RuntimeInformation.ProcessArchitecture.ToString().ToLowerInvariant()}.microsoft.dotnet.ilcompiler";
         return Directory.Exists(Path.Combine(GetNuGetPackageDirectory(), compiler))
             ? null
-            : $"The Native AOT compiler (NuGet package {compiler}) is missing. Run scripts/test.sh or `make -C Firecloud.Client/Native` to restore it.";
+            : $"The Native AOT compiler (NuGet package {compiler}) is missing. Run scripts/test.sh or `make -C integrations/lib739kv` to restore it.";
     }
 
     private static string GetNuGetPackageDirectory() =>

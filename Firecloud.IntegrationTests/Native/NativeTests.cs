@@ -1,5 +1,7 @@
 using System.Collections.Concurrent;
 using Firecloud.IntegrationTests.Processes;
+using Firecloud.Testing.Clusters;
+using Firecloud.Testing.Processes;
 using Xunit;
 using PipeSource = CliWrap.PipeSource;
 using PipeTarget = CliWrap.PipeTarget;
@@ -9,7 +11,7 @@ namespace Firecloud.IntegrationTests.Native;
 /// <summary>Builds lib739kv.so with make and calls the library from C and Python against a cluster of four processes.</summary>
 public sealed class NativeTests(SharedCluster shared) : IClassFixture<SharedCluster>, IDisposable
 {
-    private static readonly string LibraryDirectory = Path.Combine(Command.Root, "Firecloud.Client", "Native");
+    private static readonly string LibraryDirectory = Path.Combine(Command.Root, "integrations", "lib739kv");
     private static readonly Lazy<Task> LibraryBuild = new(BuildLibraryAsync);
 
     private readonly string _directory = Directory.CreateTempSubdirectory("firecloud-native-").FullName;
@@ -87,7 +89,7 @@ public sealed class NativeTests(SharedCluster shared) : IClassFixture<SharedClus
     [NativeFact]
     public async Task Documented_Python_example_prints_the_documented_output()
     {
-        var document = await File.ReadAllTextAsync(Path.Combine(Command.Root, "docs", "kv739.md"));
+        var document = await File.ReadAllTextAsync(Path.Combine(Command.Root, "docs", "reference", "kv739.md"));
         var example = document.Split("```python\n")[1].Split("```")[0];
         var expectedLines = example.Split('\n').SelectMany(l => l.Split("  # prints ").Skip(1)).Select(l => l + "\n");
         await LibraryBuild.Value;

@@ -1,4 +1,4 @@
-/* Black-box tests of lib739kv.so against a running four-node cluster. They rely only on docs/kv739.md and lib739kv.h.
+/* Black-box tests of lib739kv.so against a running four-node cluster. They rely only on docs/reference/kv739.md and lib739kv.h.
  *
  * kv739_test calls   PREFIX SERVER SERVER SERVER SERVER   checks the return values and limits with sequential calls
  * kv739_test threads PREFIX SERVER SERVER SERVER SERVER   checks concurrent calls from 8 threads; see threads() below

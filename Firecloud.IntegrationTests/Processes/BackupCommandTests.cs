@@ -1,4 +1,5 @@
 using System.Text.Json.Nodes;
+using Firecloud.Testing.Processes;
 using Xunit;
 
 namespace Firecloud.IntegrationTests.Processes;

@@ -1,5 +1,7 @@
 using System.Net;
 using System.Net.Sockets;
+using Firecloud.Testing.Clusters;
+using Firecloud.Testing.Processes;
 using Xunit;
 
 namespace Firecloud.IntegrationTests.Processes;

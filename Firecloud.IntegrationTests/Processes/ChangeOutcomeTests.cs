@@ -4,9 +4,12 @@ using Akka.Configuration;
 using Firecloud.Actors.Node;
 using Firecloud.Client;
 using Firecloud.Client.Backup;
-using Firecloud.Host.Web;
-using Firecloud.Protocol;
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Wire;
+using Firecloud.Server.Web;
+using Firecloud.Testing.Clusters;
+using Firecloud.Testing.Processes;
 using Firecloud.Transport;
 using Xunit;
 

@@ -1,6 +1,8 @@
 using System.Text;
 using Firecloud.Actors.Settings;
 using Firecloud.Host.Settings;
+using Firecloud.Testing.Data;
+using Firecloud.Testing.Processes;
 using Firecloud.Transport;
 using Xunit;
 

@@ -1,4 +1,6 @@
 using System.Globalization;
+using Firecloud.Testing.Clients;
+using Firecloud.Testing.Clusters;
 using Xunit;
 using Xunit.Abstractions;
 

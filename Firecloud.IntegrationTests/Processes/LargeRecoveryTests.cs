@@ -1,12 +1,13 @@
 using System.Diagnostics;
 using System.Globalization;
+using Firecloud.Testing.Clusters;
 using Xunit;
 using Xunit.Abstractions;
 
 namespace Firecloud.IntegrationTests.Processes;
 
 /// <summary>
-/// Checks that a node can recover more data than fits in its heap. See the recovery section of docs/protocol.md.
+/// Checks that a node can recover more data than fits in its heap. See the recovery section of docs/internals/protocol.md.
 /// </summary>
 public sealed class LargeRecoveryTests(ITestOutputHelper output)
 {

@@ -1,4 +1,5 @@
 using System.Diagnostics;
+using Firecloud.Testing.Clusters;
 using Xunit;
 using Xunit.Abstractions;
 

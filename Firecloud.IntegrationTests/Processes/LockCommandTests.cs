@@ -1,4 +1,6 @@
 using System.Diagnostics;
+using Firecloud.Testing.Clusters;
+using Firecloud.Testing.Processes;
 using Xunit;
 
 namespace Firecloud.IntegrationTests.Processes;

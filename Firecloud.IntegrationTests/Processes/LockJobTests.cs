@@ -1,3 +1,4 @@
+using Firecloud.Testing.Processes;
 using Xunit;
 
 namespace Firecloud.IntegrationTests.Processes;

@@ -1,5 +1,7 @@
 using System.Text.Json.Nodes;
 using Firecloud.Client;
+using Firecloud.Testing.Clusters;
+using Firecloud.Testing.Processes;
 using Xunit;
 
 namespace Firecloud.IntegrationTests.Processes;

@@ -1,4 +1,5 @@
 using System.Diagnostics;
+using Firecloud.Testing.Clients;
 using Xunit;
 
 namespace Firecloud.IntegrationTests.Processes;

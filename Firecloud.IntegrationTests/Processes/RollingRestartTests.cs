@@ -1,3 +1,4 @@
+using Firecloud.Testing.Clients;
 using Xunit;
 using Xunit.Abstractions;
 
@@ -35,7 +36,7 @@ public sealed class RollingRestartTests(SharedCluster shared, ITestOutputHelper 
         output.WriteLine($"{result}");
         Assert.Equal(0, result.Refused);
         // A few unknown outcomes are allowed. If a write was in flight at a killed node and its key was written several times
-        // since, its deduplication entry is gone. See the deduplication watermark rule in docs/protocol.md.
+        // since, its deduplication entry is gone. See the deduplication watermark rule in docs/internals/protocol.md.
         Assert.True(result.Unknown <= 4, $"{result}");
         foreach (var liveNode in cluster.RunningNodes.ToArray())
         {

@@ -1,3 +1,6 @@
+using Firecloud.Testing.Clusters;
+using Firecloud.Testing.Data;
+using Firecloud.Testing.Processes;
 using Firecloud.Transport;
 using Xunit;
 

@@ -1,3 +1,4 @@
+using Firecloud.Testing.Clients;
 using Xunit;
 using Xunit.Abstractions;
 

@@ -1,6 +1,8 @@
 using System.Text;
 using System.Text.RegularExpressions;
-using Firecloud.Host.Resp;
+using Firecloud.Server.Resp.Commands;
+using Firecloud.Server.Resp.Wire;
+using Firecloud.Testing.Processes;
 using Xunit;
 
 namespace Firecloud.IntegrationTests.Resp;
@@ -13,10 +15,10 @@ public sealed class CommandTableTests
     [Fact]
     public void Commands_document_matches_the_output_generated_from_the_command_table()
     {
-        var document = File.ReadAllText(Path.Combine(Command.Root, "docs/COMMANDS.md"));
+        var document = File.ReadAllText(Path.Combine(Command.Root, "docs/reference/redis-commands.md"));
         Assert.True(
             document == CommandsMarkdown.Print(),
-            "docs/COMMANDS.md is out of date. Regenerate it with: Firecloud.Host commands-md > docs/COMMANDS.md"
+            "docs/reference/redis-commands.md is out of date. Regenerate it with: Firecloud.Host commands-md > docs/reference/redis-commands.md"
         );
     }
 

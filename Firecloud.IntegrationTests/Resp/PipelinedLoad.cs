@@ -6,9 +6,11 @@
 using System.Globalization;
 using System.Net.Sockets;
 using System.Text;
+using Firecloud.Protocol.Model;
 using Firecloud.Testing.Checker;
+using Firecloud.Testing.Clients;
 using Xunit;
-using EntryVersion = Firecloud.Protocol.EntryVersion;
+using EntryVersion = Firecloud.Protocol.Model.EntryVersion;
 
 namespace Firecloud.IntegrationTests.Resp;
 

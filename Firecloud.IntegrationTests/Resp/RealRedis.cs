@@ -1,5 +1,8 @@
 using System.Diagnostics;
 using System.Net.Sockets;
+using Firecloud.Testing.Clients;
+using Firecloud.Testing.Clusters;
+using Firecloud.Testing.Processes;
 
 namespace Firecloud.IntegrationTests.Resp;
 

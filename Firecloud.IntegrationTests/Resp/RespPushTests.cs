@@ -1,7 +1,9 @@
 // Tests the change notifications for Redis clients: client-side cache invalidation, keyspace subscriptions and FIRECLOUD.WATCH.
 using System.Text;
 using Firecloud.Actors.Settings;
-using Firecloud.Protocol;
+using Firecloud.Protocol.Watch;
+using Firecloud.Testing.Clients;
+using Firecloud.Testing.Clusters;
 using Microsoft.Extensions.Time.Testing;
 using StackExchange.Redis;
 using Xunit;

@@ -13,7 +13,9 @@
 using System.Globalization;
 using System.Text;
 using System.Text.RegularExpressions;
-using Firecloud.Host.Resp;
+using Firecloud.Server.Resp.Wire;
+using Firecloud.Testing.Clients;
+using Firecloud.Testing.Processes;
 using Xunit;
 
 namespace Firecloud.IntegrationTests.Resp;

@@ -1,3 +1,4 @@
+using Firecloud.Testing.Clusters;
 using Xunit;
 
 namespace Firecloud.IntegrationTests.Resp;

@@ -1,4 +1,5 @@
-using Firecloud.Protocol;
+using Firecloud.Protocol.Model;
+using Firecloud.Testing.Clusters;
 using Xunit;
 
 namespace Firecloud.IntegrationTests.Storage;

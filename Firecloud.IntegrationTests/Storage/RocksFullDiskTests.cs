@@ -1,7 +1,8 @@
 // Tests the RocksDB store on a disk that another program fills. Deletes must keep working, and the store must resume normal
 // operation without being reopened when space is freed.
 using System.Diagnostics;
-using Firecloud.Actors.Storage;
+using Firecloud.Storage;
+using Firecloud.Testing.Data;
 using Xunit;
 
 namespace Firecloud.IntegrationTests.Storage;

@@ -1,7 +1,9 @@
 // Tests the web UI in a real browser. Screenshots are saved in TestResults/page.
 using Deque.AxeCore.Playwright;
-using Firecloud.Host.Web;
 using Firecloud.IntegrationTests.Resp;
+using Firecloud.Server.Web;
+using Firecloud.Testing.Clusters;
+using Firecloud.Testing.Processes;
 using Microsoft.Playwright;
 using Xunit;
 
@@ -51,13 +53,13 @@ public sealed class PageTests : IAsyncLifetime
         await page.FillAsync("#key-name", "greeting");
         await page.FillAsync("#key-value", "hello");
         await page.ClickAsync("#key-save");
-        await WaitForTextAsync(page, "#key-answer", "Saved.");
+        await WaitForTextAsync(page, "#key-result", "Saved.");
         await WaitForValueAsync("hello");
         await page.FillAsync("#key-value", "good night");
         await page.ClickAsync("#key-save");
         await WaitForValueAsync("good night");
         await page.ClickAsync("#key-delete");
-        await WaitForTextAsync(page, "#key-answer", "to permanently delete");
+        await WaitForTextAsync(page, "#key-result", "to permanently delete");
         await Task.Delay(1000); // Wait, because the page ignores the second click of a double click.
         await page.ClickAsync("#key-delete");
         await WaitForValueAsync(null);
@@ -93,7 +95,7 @@ public sealed class PageTests : IAsyncLifetime
         await page.FillAsync("#member-old", _cluster.GetEndpoint(3));
         await page.FillAsync("#member-new", _cluster.GetEndpoint(4));
         await page.ClickAsync("#member-plan");
-        await WaitForTextAsync(page, "#member-answer", $"{_cluster.GetEndpoint(4)}=1");
+        await WaitForTextAsync(page, "#member-result", $"{_cluster.GetEndpoint(4)}=1");
         Assert.Equal(1u, _cluster.Node(0).Configuration.Epoch);
         await page.ClickAsync("#member-do");
         await _cluster.UntilAsync(0, s => s.Members.Any(m => m.Address == _cluster.GetEndpoint(4) && m.Voting));

@@ -3,7 +3,9 @@ using System.Net;
 using System.Text.Json.Nodes;
 using System.Text.RegularExpressions;
 using Firecloud.Client;
-using Firecloud.Host.Web;
+using Firecloud.Server.Web;
+using Firecloud.Testing.Clusters;
+using Firecloud.Testing.Processes;
 using Xunit;
 
 namespace Firecloud.IntegrationTests.Web;
@@ -95,8 +97,8 @@ public sealed partial class WebServerTests(WebNodes nodes) : IClassFixture<WebNo
 
     [Theory]
     [InlineData("PUT", "/api/v1/keys/k?expiresMs=soon", "v", "Invalid expiresMs value 'soon'")]
-    [InlineData("POST", "/api/v1/members", "{\"order\":\"dance\"}", "Send a JSON object with 'order'")]
-    [InlineData("POST", "/api/v1/members", "no json", "Send a JSON object with 'order'")]
+    [InlineData("POST", "/api/v1/members", "{\"order\":\"dance\"}", "Send a JSON object with 'action'")]
+    [InlineData("POST", "/api/v1/members", "no json", "Send a JSON object with 'action'")]
     [InlineData("POST", "/api/v1/members", "{\"order\":\"add\",\"new\":\"h:1\",\"votes\":101}", "'votes' (0 to 100)")]
     public async Task Api_returns_400_with_an_error_message_for_an_invalid_request(string method, string path, string body, string expectedError)
     {
@@ -138,9 +140,9 @@ public sealed partial class WebServerTests(WebNodes nodes) : IClassFixture<WebNo
             .Where(m => m.Groups[1].Value.StartsWith("firecloud_", StringComparison.Ordinal))
             .Select(m => $"| `{m.Groups[1].Value}` | {m.Groups[2].Value} | {m.Groups[3].Value} |")
             .Order(StringComparer.Ordinal);
-        var documented = await File.ReadAllLinesAsync(Path.Combine(Command.Root, "docs", "metrics.md"));
+        var documented = await File.ReadAllLinesAsync(Path.Combine(Command.Root, "docs", "reference", "metrics.md"));
         var missing = string.Join('\n', rows.Except(documented));
-        Assert.True(missing.Length == 0, $"These metrics are missing from docs/metrics.md:\n{missing}");
+        Assert.True(missing.Length == 0, $"These metrics are missing from docs/reference/metrics.md:\n{missing}");
         Assert.Empty(documented.Where(l => l.StartsWith("| `firecloud_", StringComparison.Ordinal)).Except(rows));
         Assert.Contains("firecloud_votes_reachable{otel_scope_name=\"Firecloud.Node\"} 5", text, StringComparison.Ordinal);
     }

@@ -1,5 +1,5 @@
 // Bootstraps a cluster from empty nodes exactly once, and detects stale stores (see bootstrap and stale-store detection in
-// docs/protocol.md).
+// docs/internals/protocol.md).
 //
 // A new cluster starts only when all configured members are reachable and empty. Member 0, the bootstrap node, makes that
 // decision alone and records the store ID of every member. A store ID is a random number that is generated when a store is
@@ -15,7 +15,11 @@
 //
 // The inputs are heartbeats, heartbeat responses and store events, which may be delayed, duplicated or lost. The class performs
 // no I/O and uses no clock or random source.
-namespace Firecloud.Protocol;
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Replicas;
+
+namespace Firecloud.Protocol.Cluster;
 
 /// <summary>The state of a node with respect to cluster membership and voting.</summary>
 internal enum NodeState

@@ -1,11 +1,13 @@
 // Plans the transition from the current members and votes to the operator's target configuration, one epoch at a time (see
-// reconfiguration in docs/protocol.md). Each step is planned from the current state, so the plan tolerates any failure between
+// reconfiguration in docs/internals/protocol.md). Each step is planned from the current state, so the plan tolerates any failure between
 // two steps.
 //
 // A step changes one vote of one member, or the occupant of one member slot, so that the quorums of consecutive configurations
 // intersect. A step whose quorums would not intersect those of earlier unsettled configurations must wait until all keys are
 // re-replicated.
-namespace Firecloud.Protocol;
+using Firecloud.Protocol.Model;
+
+namespace Firecloud.Protocol.Cluster;
 
 /// <summary>The next action of a membership change.</summary>
 /// <param name="Record">The configuration record to commit, or null if the change must wait or there is nothing to do.</param>

@@ -1,8 +1,9 @@
 // Converts an operator's membership command into a target configuration, or explains why the command is rejected. See
-// reconfiguration in docs/protocol.md.
-using Firecloud.Protocol.Wire;
+// reconfiguration in docs/internals/protocol.md.
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
 
-namespace Firecloud.Protocol;
+namespace Firecloud.Protocol.Cluster;
 
 /// <summary>The result of planning a membership command.</summary>
 /// <param name="Record">The configuration record to commit, or null if the command is rejected.</param>
@@ -249,7 +250,7 @@ internal static class MemberChange
         public bool TryAdd(Member member, int votes)
         {
             var vacantSlot = Members.IndexOf(Member.Vacant);
-            if (vacantSlot < 0 && Members.Count == Protocol.Votes.MaxMembers)
+            if (vacantSlot < 0 && Members.Count == Firecloud.Protocol.Model.Votes.MaxMembers)
                 return false;
             if (vacantSlot < 0)
             {

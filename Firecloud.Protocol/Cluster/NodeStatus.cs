@@ -1,7 +1,7 @@
 using System.Text.Json;
 using System.Text.Json.Serialization;
 
-namespace Firecloud.Protocol;
+namespace Firecloud.Protocol.Cluster;
 
 /// <summary>The status of one member as seen by the reporting node.</summary>
 /// <param name="Node">The member's index in the cluster configuration.</param>

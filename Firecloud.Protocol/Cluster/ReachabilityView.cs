@@ -1,7 +1,7 @@
 // Tracks which members a node or client can reach. It combines the transport's link events with the members' heartbeat responses.
 //
 // The class performs no I/O and reads no clock. The membership actor and the client's actor supply its inputs.
-namespace Firecloud.Protocol;
+namespace Firecloud.Protocol.Cluster;
 
 /// <summary>
 /// The reachability of the cluster's members as seen by one node or client. In every bit mask, bit i represents member i.

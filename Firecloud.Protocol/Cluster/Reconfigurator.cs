@@ -1,4 +1,4 @@
-// Carries out the membership change that an operator has requested (see reconfiguration in docs/protocol.md). Every node has a
+// Carries out the membership change that an operator has requested (see reconfiguration in docs/internals/protocol.md). Every node has a
 // reconfigurator, but only the one on the preferred member makes changes. If that member fails, the next preferred member
 // continues from the stored configuration record.
 //
@@ -7,9 +7,12 @@
 // that a quorum has installed that epoch, so nothing can be chosen in an earlier epoch any more.
 //
 // Only chosen records are published, that is, the result of a get or of a successful compare-and-set.
+using Firecloud.Protocol.Gateways;
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Wire;
 
-namespace Firecloud.Protocol;
+namespace Firecloud.Protocol.Cluster;
 
 /// <summary>Changes the cluster's membership and votes, one step at a time.</summary>
 /// <param name="self">The member slot of the local node.</param>

@@ -1,5 +1,5 @@
 // Reads every key of a running cluster by merging pages from the members and applying the quorum read rule to each key (see reads
-// and writes in docs/protocol.md). A scan is not a snapshot, because each key is read at some moment during the scan. It blocks
+// and writes in docs/internals/protocol.md). A scan is not a snapshot, because each key is read at some moment during the scan. It blocks
 // no writes, and the members keep no state between pages.
 //
 // A key is decided if a quorum of the counted members has accepted its newest version. That version is chosen, and no write that
@@ -9,7 +9,11 @@
 // tombstone. The caller must read such a key with a normal get, because the union of the pages could resurrect a deleted value.
 //
 // Pages may be delayed, duplicated or lost.
-namespace Firecloud.Protocol;
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Owner;
+
+namespace Firecloud.Protocol.Cluster;
 
 /// <summary>The result of a scan for one key.</summary>
 /// <param name="Key">The scanned key.</param>

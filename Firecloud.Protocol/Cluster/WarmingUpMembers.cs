@@ -1,4 +1,6 @@
-namespace Firecloud.Protocol;
+using Firecloud.Protocol.Model;
+
+namespace Firecloud.Protocol.Cluster;
 
 /// <summary>
 /// Tracks the members that have only just become available. A new process is slow while the JIT compiler warms up, so the current

@@ -1,4 +1,6 @@
-namespace Firecloud.Protocol.Wire;
+using Firecloud.Protocol.Model;
+
+namespace Firecloud.Protocol.Messages;
 
 /// <summary>Specifies an administrative command. Values may only be appended, because they are part of the wire format.</summary>
 internal enum AdminCommand : byte
@@ -38,7 +40,7 @@ internal sealed record AdminReply(bool Done, string Message)
 internal sealed record StatusRequest;
 
 /// <summary>The response to a <see cref="StatusRequest"/>.</summary>
-/// <param name="Json">The node's status as UTF-8 JSON, in the format that docs/reference.md describes.</param>
+/// <param name="Json">The node's status as UTF-8 JSON, in the format that docs/reference/cli.md describes.</param>
 internal sealed record StatusReply(byte[] Json);
 
 /// <summary>A client's request for the cluster configuration.</summary>

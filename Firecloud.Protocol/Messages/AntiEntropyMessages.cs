@@ -1,8 +1,10 @@
 // Anti-entropy messages. A replica compares its Merkle trees with those of another replica, fetches the records that it lacks,
-// and asks shard owners to rewrite records that it cannot copy (see "Anti-entropy" in docs/protocol.md).
+// and asks shard owners to rewrite records that it cannot copy (see "Anti-entropy" in docs/internals/protocol.md).
 //
 // The encoders are in Wire/. Fields may only be appended, to keep the wire format compatible.
-namespace Firecloud.Protocol;
+using Firecloud.Protocol.Model;
+
+namespace Firecloud.Protocol.Messages;
 
 /// <summary>Starts an anti-entropy comparison by sending the Merkle root hashes of all shards to another replica.</summary>
 /// <param name="From">The member index of the requesting replica.</param>

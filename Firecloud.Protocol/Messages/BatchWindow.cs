@@ -1,4 +1,4 @@
-namespace Firecloud.Protocol;
+namespace Firecloud.Protocol.Messages;
 
 /// <summary>
 /// Limits the number of unacknowledged batches that are in flight to one receiver or to all replicas. While the window is full,

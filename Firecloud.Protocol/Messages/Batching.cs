@@ -1,4 +1,6 @@
-namespace Firecloud.Protocol;
+using Firecloud.Protocol.Model;
+
+namespace Firecloud.Protocol.Messages;
 
 /// <summary>
 /// Splits batches into parts of a bounded size, so that no frame is too large for the transport to deliver efficiently.

@@ -1,8 +1,10 @@
-// Messages that distribute a new cluster configuration (see "Reconfiguration" in docs/protocol.md). Unlike most messages between
+// Messages that distribute a new cluster configuration (see "Reconfiguration" in docs/internals/protocol.md). Unlike most messages between
 // members, they are accepted in any epoch.
 //
 // The encoders are in Wire/. Fields may only be appended, to keep the wire format compatible.
-namespace Firecloud.Protocol;
+using Firecloud.Protocol.Model;
+
+namespace Firecloud.Protocol.Messages;
 
 /// <summary>Sends the latest configuration that the sender knows to a member whose configuration is outdated.</summary>
 /// <param name="Record">The configuration record. The record must have been chosen by a quorum, not merely accepted.</param>

@@ -1,7 +1,9 @@
-// Messages between gateways and coordinators (see "At-most-once execution" in docs/protocol.md).
+// Messages between gateways and coordinators (see "At-most-once execution" in docs/internals/protocol.md).
 //
 // The encoders are in Wire/. Fields and enum values may only be appended, because they are part of the wire format.
-namespace Firecloud.Protocol;
+using Firecloud.Protocol.Model;
+
+namespace Firecloud.Protocol.Messages;
 
 /// <summary>One attempt of a client request, which a gateway sends to a coordinator.</summary>
 /// <param name="Id">The request ID, which is the same in every attempt.</param>

@@ -1,4 +1,6 @@
-namespace Firecloud.Protocol;
+using Firecloud.Protocol.Model;
+
+namespace Firecloud.Protocol.Messages;
 
 /// <summary>A heartbeat that each member sends to the other members, both during and after cluster bootstrap.</summary>
 /// <param name="From">The sender's member index.</param>

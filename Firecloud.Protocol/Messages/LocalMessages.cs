@@ -1,5 +1,8 @@
 // Local messages for the actors that host the protocol state machines. These messages are never sent over the network.
-namespace Firecloud.Protocol;
+using Firecloud.Protocol.Gateways;
+using Firecloud.Protocol.Model;
+
+namespace Firecloud.Protocol.Messages;
 
 /// <summary>Instructs the actor that hosts a gateway to cancel a request.</summary>
 /// <param name="Pending">The request to cancel.</param>

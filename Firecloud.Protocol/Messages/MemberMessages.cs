@@ -1,6 +1,6 @@
-// Messages with which an operator changes the cluster membership (see "Reconfiguration" in docs/protocol.md). Fields and enum
+// Messages with which an operator changes the cluster membership (see "Reconfiguration" in docs/internals/protocol.md). Fields and enum
 // values may only be appended, because they are part of the wire format.
-namespace Firecloud.Protocol.Wire;
+namespace Firecloud.Protocol.Messages;
 
 /// <summary>Specifies a kind of membership change.</summary>
 internal enum MembershipCommand : byte

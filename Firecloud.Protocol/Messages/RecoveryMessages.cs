@@ -1,7 +1,9 @@
-// Messages with which a replica that has lost its state recovers it from the other replicas (see "Recovery" in docs/protocol.md).
+// Messages with which a replica that has lost its state recovers it from the other replicas (see "Recovery" in docs/internals/protocol.md).
 //
 // The encoders are in Wire/. Fields may only be appended, to keep the wire format compatible.
-namespace Firecloud.Protocol;
+using Firecloud.Protocol.Model;
+
+namespace Firecloud.Protocol.Messages;
 
 /// <summary>A key together with its stored record.</summary>
 /// <param name="Key">The key of the record.</param>

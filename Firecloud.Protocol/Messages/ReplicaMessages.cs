@@ -1,8 +1,10 @@
-// Messages between coordinators and replicas (see "Replica operations" in docs/protocol.md). Each message is a batch that can
+// Messages between coordinators and replicas (see "Replica operations" in docs/internals/protocol.md). Each message is a batch that can
 // cover many keys and shards.
 //
 // The encoders are in Wire/. Fields and enum values may only be appended, because they are part of the wire format.
-namespace Firecloud.Protocol;
+using Firecloud.Protocol.Model;
+
+namespace Firecloud.Protocol.Messages;
 
 /// <summary>Specifies the operation that a coordinator requests from a replica.</summary>
 internal enum ReplicaOperation : byte

@@ -1,8 +1,10 @@
 // Messages for scanning all keys page by page. The scanner requests pages from every member and evaluates each key like a quorum
-// read (see "Reads and writes" in docs/protocol.md).
+// read (see "Reads and writes" in docs/internals/protocol.md).
 //
 // The encoders are in Wire/. Fields may only be appended, to keep the wire format compatible.
-namespace Firecloud.Protocol;
+using Firecloud.Protocol.Model;
+
+namespace Firecloud.Protocol.Messages;
 
 /// <summary>A position in the scan order, which sorts keys by shard, then by Merkle tree leaf, then by their bytes.</summary>
 /// <param name="Shard">The shard index. A value equal to the shard count denotes the end of the scan.</param>

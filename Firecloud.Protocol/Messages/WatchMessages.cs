@@ -1,8 +1,10 @@
 // Messages of the watch protocol. Nodes poll the change logs of the members, and clients long-poll a node for changed keys (see
-// "Watches" in docs/protocol.md).
+// "Watches" in docs/internals/protocol.md).
 //
 // The encoders are in Wire/. Fields may only be appended, to keep the wire format compatible.
-namespace Firecloud.Protocol;
+using Firecloud.Protocol.Model;
+
+namespace Firecloud.Protocol.Messages;
 
 /// <summary>
 /// Requests new entries from a member's change log. The member responds when it has new entries, or after 1.5 s.

@@ -1,6 +1,6 @@
 using System.Runtime.InteropServices;
 
-namespace Firecloud.Protocol;
+namespace Firecloud.Protocol.Model;
 
 /// <summary>
 /// A Paxos ballot, which entitles a coordinator to assign versions in one shard. Ballots are ordered by epoch, round, node and
@@ -15,7 +15,7 @@ namespace Firecloud.Protocol;
 /// A random ID that a coordinator generates at every start, so that a restarted node never reuses a ballot.
 /// </param>
 /// <remarks>
-/// Ballots are used as in CASPaxos (Rystsov 2018), a variant of Paxos without a log. See "Replica state" in docs/protocol.md.
+/// Ballots are used as in CASPaxos (Rystsov 2018), a variant of Paxos without a log. See "Replica state" in docs/internals/protocol.md.
 /// </remarks>
 // Automatic layout avoids padding, which matters because each record contains several ballots.
 [StructLayout(LayoutKind.Auto)]

@@ -1,6 +1,6 @@
 using System.Diagnostics.CodeAnalysis;
 
-namespace Firecloud.Protocol;
+namespace Firecloud.Protocol.Model;
 
 /// <summary>
 /// Compares byte arrays by content and supports lookups by span. The hash resists hash flooding, so the comparer is safe for keys

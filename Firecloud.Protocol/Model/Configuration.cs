@@ -1,4 +1,4 @@
-namespace Firecloud.Protocol;
+namespace Firecloud.Protocol.Model;
 
 /// <summary>A member of the replica group, identified by its address.</summary>
 /// <param name="Host">The host name or IP address, which must be spelled identically on every node.</param>
@@ -30,7 +30,7 @@ public sealed record Member(string Host, int Port)
 /// <summary>
 /// An immutable cluster configuration, which consists of the members, their votes, the shard count and the epoch.
 /// </summary>
-/// <remarks>See "Voting" and "Reconfiguration" in docs/protocol.md.</remarks>
+/// <remarks>See "Voting" and "Reconfiguration" in docs/internals/protocol.md.</remarks>
 public sealed class Configuration
 {
     /// <summary>The epoch of a cluster's first configuration.</summary>

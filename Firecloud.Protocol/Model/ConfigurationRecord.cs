@@ -1,4 +1,4 @@
-namespace Firecloud.Protocol;
+namespace Firecloud.Protocol.Model;
 
 /// <summary>
 /// The replicated membership state of a cluster, which consists of the current configuration and the target of any change in

@@ -1,4 +1,4 @@
-namespace Firecloud.Protocol;
+namespace Firecloud.Protocol.Model;
 
 /// <summary>
 /// An immutable crash vector, which contains the latest known incarnation number of each member. A member's incarnation number
@@ -7,7 +7,7 @@ namespace Firecloud.Protocol;
 /// <remarks>
 /// Every replica response carries the replica's crash vector, so that coordinators can ignore responses from outdated
 /// incarnations. See Michael, Ports, Sharma and Szekeres, "Recovering Shared Objects Without Stable Storage" (DISC 2017), and
-/// "Recovery" in docs/protocol.md.
+/// "Recovery" in docs/internals/protocol.md.
 /// </remarks>
 internal sealed class CrashVector : IEquatable<CrashVector>
 {

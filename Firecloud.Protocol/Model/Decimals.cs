@@ -7,7 +7,7 @@
 using System.Globalization;
 using System.Text;
 
-namespace Firecloud.Protocol;
+namespace Firecloud.Protocol.Model;
 
 /// <summary>Parses and adds decimal numbers that are stored as ASCII text, within the range of -10^28 to 10^28.</summary>
 internal static class Decimals

@@ -1,6 +1,6 @@
 using System.Globalization;
 
-namespace Firecloud.Protocol;
+namespace Firecloud.Protocol.Model;
 
 /// <summary>
 /// The version of a record. Versions are ordered by ballot, and then by the sequence number that the shard owner assigned.
@@ -11,7 +11,7 @@ namespace Firecloud.Protocol;
 /// in the predecessor of a coordinator's first version.
 /// </param>
 /// <remarks>
-/// The versions of a key only increase, even if the key is deleted and created again. See "Replica state" in docs/protocol.md.
+/// The versions of a key only increase, even if the key is deleted and created again. See "Replica state" in docs/internals/protocol.md.
 /// </remarks>
 public readonly record struct EntryVersion(Ballot Ballot, ulong Sequence) : IComparable<EntryVersion>
 {

@@ -1,8 +1,8 @@
-namespace Firecloud.Protocol;
+namespace Firecloud.Protocol.Model;
 
 /// <summary>
 /// Computes how many epochs to skip after a forced recovery or a restore. In both cases, versions may have been issued that the
-/// cluster no longer knows of, and new versions must be higher (see "Epoch jumps" in docs/protocol.md).
+/// cluster no longer knows of, and new versions must be higher (see "Epoch jumps" in docs/internals/protocol.md).
 /// </summary>
 internal static class Epochs
 {

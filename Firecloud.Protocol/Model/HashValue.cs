@@ -10,7 +10,7 @@
 using System.Buffers;
 using System.Buffers.Binary;
 
-namespace Firecloud.Protocol;
+namespace Firecloud.Protocol.Model;
 
 /// <summary>Encodes hash values and distinguishes them from string values.</summary>
 internal static class HashValue

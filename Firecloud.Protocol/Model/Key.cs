@@ -1,7 +1,7 @@
 using System.IO.Hashing;
 using System.Text;
 
-namespace Firecloud.Protocol;
+namespace Firecloud.Protocol.Model;
 
 /// <summary>
 /// A key of the store, which consists of one or more arbitrary bytes. The key wraps its array without copying, so the array must

@@ -3,7 +3,7 @@
 // the failed update returns the current value and the caller evaluates the operations again.
 //
 // The shard owner therefore needs no transaction support, and other clients see either all of the effects or none.
-namespace Firecloud.Protocol;
+namespace Firecloud.Protocol.Model;
 
 /// <summary>
 /// Evaluates a sequence of operations on one key locally and combines their effects into one conditional write.

@@ -1,6 +1,6 @@
 using System.Runtime.InteropServices;
 
-namespace Firecloud.Protocol;
+namespace Firecloud.Protocol.Model;
 
 /// <summary>
 /// Computes hash codes for dictionary keys that remote peers choose, such as keys, request IDs and gateway IDs. The hash uses a

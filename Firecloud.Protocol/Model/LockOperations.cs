@@ -1,4 +1,4 @@
-namespace Firecloud.Protocol;
+namespace Firecloud.Protocol.Model;
 
 /// <summary>
 /// Creates the operations that implement a distributed lock. A lock is an ordinary key whose value identifies the holder and

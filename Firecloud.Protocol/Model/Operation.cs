@@ -1,7 +1,7 @@
 using System.Globalization;
 using System.Text;
 
-namespace Firecloud.Protocol;
+namespace Firecloud.Protocol.Model;
 
 /// <summary>Specifies the kind of an operation. Values may only be appended, because they are part of the wire format.</summary>
 public enum OperationKind : byte

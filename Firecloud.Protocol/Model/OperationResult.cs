@@ -1,4 +1,6 @@
-namespace Firecloud.Protocol;
+using Firecloud.Protocol.Messages;
+
+namespace Firecloud.Protocol.Model;
 
 /// <summary>Specifies whether an operation was executed, was refused or has an unknown outcome.</summary>
 public enum ResultKind : byte

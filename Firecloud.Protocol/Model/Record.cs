@@ -1,4 +1,6 @@
-namespace Firecloud.Protocol;
+using Firecloud.Protocol.Wire;
+
+namespace Firecloud.Protocol.Model;
 
 /// <summary>
 /// The unique ID of a request. All attempts of a request have the same ID, so that retries can be deduplicated.

@@ -1,6 +1,6 @@
 using System.Text;
 
-namespace Firecloud.Protocol;
+namespace Firecloud.Protocol.Model;
 
 /// <summary>Defines the key prefix that is reserved for Firecloud's internal data.</summary>
 internal static class ReservedKeys

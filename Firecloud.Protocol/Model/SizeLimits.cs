@@ -1,4 +1,4 @@
-namespace Firecloud.Protocol;
+namespace Firecloud.Protocol.Model;
 
 /// <summary>The maximum sizes of the keys and values that clients may send.</summary>
 /// <param name="MaxKeyBytes">The maximum key length, in bytes.</param>

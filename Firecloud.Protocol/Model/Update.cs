@@ -4,7 +4,7 @@
 // To support a new command, extend Update instead of adding an OperationKind.
 using System.IO.Hashing;
 
-namespace Firecloud.Protocol;
+namespace Firecloud.Protocol.Model;
 
 /// <summary>
 /// Specifies the condition under which an update is applied. Values may only be appended, because they are part of the wire

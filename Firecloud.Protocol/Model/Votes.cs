@@ -1,9 +1,9 @@
-namespace Firecloud.Protocol;
+namespace Firecloud.Protocol.Model;
 
 /// <summary>The number of votes of each member. A quorum is any set of members with more than half of all votes.</summary>
 /// <remarks>
 /// Any two quorums have a member in common. See Gifford, "Weighted Voting for Replicated Data" (1979), and "Voting" in
-/// docs/protocol.md.
+/// docs/internals/protocol.md.
 /// </remarks>
 public sealed class Votes
 {

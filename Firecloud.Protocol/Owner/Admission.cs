@@ -1,9 +1,12 @@
 // Admission control enforces the ballot jump limit, the evicted gateway rule and the takeover rate limit (see "At-most-once
-// execution" in docs/protocol.md).
+// execution" in docs/internals/protocol.md).
 //
 // Every request from a remote gateway must pass through this class first, and Settle must be called after each batch of inputs.
 // An admitted request may be forwarded to another node, which trusts this node and does not apply the limits for clients again.
-namespace Firecloud.Protocol;
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
+
+namespace Firecloud.Protocol.Owner;
 
 /// <summary>Checks requests from remote gateways, and either passes them to the proposer or rejects them.</summary>
 internal sealed class Admission(Proposer proposer)

@@ -4,7 +4,11 @@
 //
 // Inputs only add messages to outboxes. The hosting actor calls Flush after each batch of inputs and sends the result. Messages
 // that arrive together therefore leave together in few frames, and an idle node responds without waiting for a timer.
-namespace Firecloud.Protocol;
+using Firecloud.Protocol.Gateways;
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
+
+namespace Firecloud.Protocol.Owner;
 
 /// <summary>The messages that a coordinator needs to send after a batch of inputs.</summary>
 internal sealed class CoordinatorOutput

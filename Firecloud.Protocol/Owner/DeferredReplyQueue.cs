@@ -1,4 +1,7 @@
-namespace Firecloud.Protocol;
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
+
+namespace Firecloud.Protocol.Owner;
 
 /// <summary>
 /// Defers a shard's replies to requests that write nothing. Each reply waits until the version that it returns is chosen, and

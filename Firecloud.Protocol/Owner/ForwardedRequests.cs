@@ -1,4 +1,7 @@
-namespace Firecloud.Protocol;
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
+
+namespace Firecloud.Protocol.Owner;
 
 /// <summary>A request that may need forwarding, because its gateway may be unable to reach the shard owner.</summary>
 /// <param name="Gateway">The gateway that receives the reply.</param>

@@ -1,4 +1,7 @@
-namespace Firecloud.Protocol;
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
+
+namespace Firecloud.Protocol.Owner;
 
 /// <summary>
 /// The identity of a request's sender, as authenticated by the transport. The default value represents an untrusted sender.

@@ -3,7 +3,10 @@
 // suspected. See hedged requests in Dean and Barroso, "The Tail at Scale", CACM 2013.
 //
 // Safety does not depend on hedging, because skipping a member is equivalent to losing the messages to that member.
-namespace Firecloud.Protocol;
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
+
+namespace Firecloud.Protocol.Owner;
 
 /// <summary>Batches and hedges a coordinator's Prepare, Read and Confirm calls.</summary>
 /// <param name="calls">The table of in-flight calls, which is used to skip calls that have been abandoned.</param>

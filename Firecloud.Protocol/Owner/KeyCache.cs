@@ -1,6 +1,7 @@
 using System.Numerics;
+using Firecloud.Protocol.Model;
 
-namespace Firecloud.Protocol;
+namespace Firecloud.Protocol.Owner;
 
 /// <summary>Limits the number and total size of the records that this node's shard owners cache.</summary>
 /// <param name="maxKeys">

@@ -1,4 +1,6 @@
-namespace Firecloud.Protocol;
+using Firecloud.Protocol.Model;
+
+namespace Firecloud.Protocol.Owner;
 
 /// <summary>The cached record and the in-flight work that a shard owner tracks for one key under its current ballot.</summary>
 /// <param name="key">The key that this state belongs to.</param>

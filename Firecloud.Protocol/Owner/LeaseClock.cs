@@ -1,4 +1,4 @@
-namespace Firecloud.Protocol;
+namespace Firecloud.Protocol.Owner;
 
 /// <summary>
 /// Records approximately when a coordinator assigned each version. When a leased record is evicted from the cache and read again,

@@ -1,4 +1,6 @@
-namespace Firecloud.Protocol;
+using Firecloud.Protocol.Model;
+
+namespace Firecloud.Protocol.Owner;
 
 /// <summary>
 /// Selects a minimal quorum from the local replica and the members that respond fastest. Safety does not depend on the selection,

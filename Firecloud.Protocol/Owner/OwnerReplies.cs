@@ -1,4 +1,7 @@
-namespace Firecloud.Protocol;
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
+
+namespace Firecloud.Protocol.Owner;
 
 /// <summary>Builds the replies that a shard owner sends to gateways.</summary>
 internal sealed class OwnerReplies(ProposerContext context, ShardOwner owner)

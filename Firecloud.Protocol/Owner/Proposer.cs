@@ -1,5 +1,5 @@
 // The proposer routes each request to a shard owner or to a quorum read, and processes replica responses (see "Reads and writes"
-// in docs/protocol.md). ShardOwner contains the per-shard logic, QuorumCallTable tracks the in-flight calls, and ProposerContext
+// in docs/internals/protocol.md). ShardOwner contains the per-shard logic, QuorumCallTable tracks the in-flight calls, and ProposerContext
 // holds their shared state.
 //
 // Responses may arrive late, twice or never, and the decoder has already checked their ranges. Outgoing messages accumulate in
@@ -7,7 +7,10 @@
 //
 // The proposer uses no sockets, clocks, randomness or Akka, so CoordinatorActor, the tests and the simulator all run the same
 // code.
-namespace Firecloud.Protocol;
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
+
+namespace Firecloud.Protocol.Owner;
 
 /// <summary>
 /// Executes requests on a coordinator. The proposer acts as the owner of the shards for which it holds a ballot, and serves gets

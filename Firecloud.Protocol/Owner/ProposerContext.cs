@@ -1,4 +1,6 @@
-namespace Firecloud.Protocol;
+using Firecloud.Protocol.Model;
+
+namespace Firecloud.Protocol.Owner;
 
 /// <summary>
 /// The state that all shard owners of one coordinator share, including its identity, clocks, in-flight calls and outbox.

@@ -1,4 +1,4 @@
-namespace Firecloud.Protocol;
+namespace Firecloud.Protocol.Owner;
 
 /// <summary>The capacity limits and timeouts of a coordinator's proposer.</summary>
 /// <param name="MaxInFlightCalls">The maximum number of in-flight quorum calls. Further requests are refused as busy.</param>

@@ -1,4 +1,6 @@
-namespace Firecloud.Protocol;
+using Firecloud.Protocol.Messages;
+
+namespace Firecloud.Protocol.Owner;
 
 /// <summary>
 /// The outgoing messages of a coordinator. The proposer adds messages, and the hosting actor removes and sends them.

@@ -1,4 +1,7 @@
-namespace Firecloud.Protocol;
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
+
+namespace Firecloud.Protocol.Owner;
 
 /// <summary>
 /// Tracks a coordinator's in-flight quorum calls by ID. The table sends each call, retransmits it to members that do not respond,

@@ -1,6 +1,9 @@
 // The quorum call types. A quorum call is one operation that a coordinator sends to the replicas, together with the responses
 // received so far.
-namespace Firecloud.Protocol;
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
+
+namespace Firecloud.Protocol.Owner;
 
 /// <summary>A client request that a coordinator is executing.</summary>
 /// <param name="Request">The request from the gateway.</param>

@@ -1,8 +1,11 @@
-namespace Firecloud.Protocol;
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
+
+namespace Firecloud.Protocol.Owner;
 
 /// <summary>
 /// Tracks requests whose retry reached the shard owner by another route, under the same ballot as the first attempt. If the
-/// delayed first attempt arrives afterwards, the owner treats it as a retry (see the retry ballot rule in docs/protocol.md).
+/// delayed first attempt arrives afterwards, the owner treats it as a retry (see the retry ballot rule in docs/internals/protocol.md).
 /// </summary>
 /// <remarks>
 /// Taking a higher ballot would also block the first attempt. However, retries would then depose every owner that is slower than

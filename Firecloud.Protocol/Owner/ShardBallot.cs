@@ -1,4 +1,6 @@
-namespace Firecloud.Protocol;
+using Firecloud.Protocol.Model;
+
+namespace Firecloud.Protocol.Owner;
 
 /// <summary>Tracks a coordinator's own ballot and the highest ballot that it has seen for one shard.</summary>
 internal sealed class ShardBallot(ProposerContext context)

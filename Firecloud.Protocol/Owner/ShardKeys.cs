@@ -1,4 +1,6 @@
-namespace Firecloud.Protocol;
+using Firecloud.Protocol.Model;
+
+namespace Firecloud.Protocol.Owner;
 
 /// <summary>The keys that a shard owner has cached under its current ballot.</summary>
 /// <param name="cache">The cache that limits the total number and size of the keys across all shards.</param>

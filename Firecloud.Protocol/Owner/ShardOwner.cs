@@ -1,9 +1,12 @@
 // ShardOwner holds one coordinator's ballot, cached keys and in-flight requests for one shard (see "Reads and writes" and
-// "At-most-once execution" in docs/protocol.md). Requests and replica responses may arrive late, twice or never.
+// "At-most-once execution" in docs/internals/protocol.md). Requests and replica responses may arrive late, twice or never.
 //
 // The cached keys and in-flight requests are discarded when the ballot is lost. The gateways then resolve those requests by
 // retrying them.
-namespace Firecloud.Protocol;
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
+
+namespace Firecloud.Protocol.Owner;
 
 /// <summary>Executes the requests for one shard on one coordinator, taking ownership of the shard when necessary.</summary>
 internal sealed class ShardOwner(ProposerContext context, int shard)

@@ -1,4 +1,4 @@
-namespace Firecloud.Protocol;
+namespace Firecloud.Protocol.Owner;
 
 /// <summary>A list that stores its first item inline, so that it allocates nothing while it has at most one item.</summary>
 /// <remarks>This is a mutable struct. Store it in a field and never copy it.</remarks>

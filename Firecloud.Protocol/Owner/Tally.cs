@@ -1,6 +1,7 @@
 using System.Runtime.CompilerServices;
+using Firecloud.Protocol.Model;
 
-namespace Firecloud.Protocol;
+namespace Firecloud.Protocol.Owner;
 
 /// <summary>
 /// Counts the votes of the members that have responded to one quorum call. Each member counts at most once, and a response is

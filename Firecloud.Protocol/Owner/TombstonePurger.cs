@@ -1,9 +1,11 @@
 // A shard owner purges a tombstone after every member has accepted it and a delay has passed (see "Tombstone purging" in
-// docs/protocol.md).
+// docs/internals/protocol.md).
 //
 // The delay is needed because purging also discards the tombstone's deduplication list. A request in that shard that was in
 // flight at the time could then end as unknown when it is retried. After the delay, such retries have normally completed.
-namespace Firecloud.Protocol;
+using Firecloud.Protocol.Messages;
+
+namespace Firecloud.Protocol.Owner;
 
 /// <summary>Queues the tombstones that every member has accepted, and purges them after a delay.</summary>
 internal sealed class TombstonePurger(ProposerContext context)

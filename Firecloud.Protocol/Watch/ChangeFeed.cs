@@ -1,4 +1,8 @@
-namespace Firecloud.Protocol;
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Replicas;
+
+namespace Firecloud.Protocol.Watch;
 
 /// <summary>A key for which a member has logged a write that has not been reported to watchers yet.</summary>
 internal sealed class PendingKey(Key key)

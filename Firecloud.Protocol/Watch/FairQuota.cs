@@ -1,4 +1,7 @@
-namespace Firecloud.Protocol;
+using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Owner;
+
+namespace Firecloud.Protocol.Watch;
 
 /// <summary>
 /// Divides a fixed number of slots fairly among clients, without preemption. A client gets another slot only while it holds fewer

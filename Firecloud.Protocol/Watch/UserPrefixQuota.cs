@@ -1,4 +1,6 @@
-namespace Firecloud.Protocol;
+using Firecloud.Protocol.Owner;
+
+namespace Firecloud.Protocol.Watch;
 
 /// <summary>
 /// Divides a quota of watched prefixes among the users of a server, because the <see cref="WatchHub"/> sees the whole server as

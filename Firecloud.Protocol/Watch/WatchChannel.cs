@@ -1,4 +1,8 @@
-namespace Firecloud.Protocol;
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Owner;
+
+namespace Firecloud.Protocol.Watch;
 
 /// <summary>
 /// Buffers the recent changes of the keys with one prefix, keeping only the newest state of each key in order. A slow watcher

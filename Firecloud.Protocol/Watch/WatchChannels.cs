@@ -1,4 +1,8 @@
-namespace Firecloud.Protocol;
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Owner;
+
+namespace Firecloud.Protocol.Watch;
 
 /// <summary>Holds a node's watch channels, indexed by prefix or key, and enforces the per-client quotas.</summary>
 /// <param name="limits">The node's watch limits.</param>
@@ -50,7 +54,7 @@ internal sealed class WatchChannels(WatchLimits limits)
         if (reason is null)
             _requestQuota.Acquire(watcher.From);
         else
-            Responses.Add((watcher.ReplyTo, new Wire.AdminReply(false, reason)));
+            Responses.Add((watcher.ReplyTo, new AdminReply(false, reason)));
         return reason is null;
     }
 
@@ -64,7 +68,7 @@ internal sealed class WatchChannels(WatchLimits limits)
     /// <summary>Rejects all pending requests of a channel, so that the watchers move to another node.</summary>
     public void RejectAll(WatchChannel channel, string reason)
     {
-        var rejection = new Wire.AdminReply(false, reason);
+        var rejection = new AdminReply(false, reason);
         foreach (var watcher in channel.Waiting.Select(w => w.Watcher).Concat(channel.PendingStarts.Select(o => o.Watcher)))
             Reply(watcher, rejection);
         channel.Waiting.Clear();

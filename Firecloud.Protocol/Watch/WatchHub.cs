@@ -1,4 +1,4 @@
-// Notifies the watchers on one node of changed keys (see watches in docs/protocol.md).
+// Notifies the watchers on one node of changed keys (see watches in docs/internals/protocol.md).
 //
 // The hub polls the change logs of all members. A log entry is only a hint, so the hub reads the key with a normal get and
 // publishes the result. Watchers therefore see only chosen values, in order for each key, regardless of which node owns the
@@ -11,7 +11,11 @@
 //
 // Watch requests and log pages may be delayed, duplicated or lost, but each get has exactly one result. The hosting actor drains
 // the output lists after each input.
-namespace Firecloud.Protocol;
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Owner;
+
+namespace Firecloud.Protocol.Watch;
 
 /// <summary>The limits for the watches on one node.</summary>
 /// <param name="MaxBufferedBytes">The maximum total size of the key states that are buffered for watchers, in bytes.</param>

@@ -2,7 +2,10 @@
 //
 // The node publishes the results of its reads, while the watcher reads keys itself after missing changes. These reads can race,
 // so a state that the node publishes later may be older than the state that the watcher has already read.
-namespace Firecloud.Protocol;
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
+
+namespace Firecloud.Protocol.Watch;
 
 /// <summary>Orders a node's watch responses and the watcher's own reads, so that no key reverts to an older state.</summary>
 /// <param name="initialRequest">The initial request, which specifies the watched keys and any resume token.</param>

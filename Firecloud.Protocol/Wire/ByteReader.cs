@@ -1,8 +1,9 @@
 using System.Buffers.Binary;
 using System.Runtime.CompilerServices;
 using System.Text;
+using Firecloud.Protocol.Model;
 
-namespace Firecloud.Protocol;
+namespace Firecloud.Protocol.Wire;
 
 /// <summary>
 /// Thrown when binary data does not have the expected format. A malformed frame is dropped and counted, and a malformed store or
@@ -167,7 +168,7 @@ internal ref struct ByteReader(ReadOnlySpan<byte> bytes, int memberCount, int sh
     public Ballot ReadBallot()
     {
         var epoch = ReadEpoch();
-        return epoch == 0 ? Protocol.Ballot.None : new Ballot(epoch, ReadBallotRound(), ReadMember(), ReadFixed64());
+        return epoch == 0 ? Firecloud.Protocol.Model.Ballot.None : new Ballot(epoch, ReadBallotRound(), ReadMember(), ReadFixed64());
     }
 
     /// <summary>
@@ -176,15 +177,15 @@ internal ref struct ByteReader(ReadOnlySpan<byte> bytes, int memberCount, int sh
     public ulong ReadBallotRound()
     {
         var round = ReadVarint();
-        return round <= Protocol.Ballot.MaxRound
+        return round <= Firecloud.Protocol.Model.Ballot.MaxRound
             ? round
-            : throw new MalformedBytesException($"Ballot round {round} exceeds the maximum of {Protocol.Ballot.MaxRound}.");
+            : throw new MalformedBytesException($"Ballot round {round} exceeds the maximum of {Firecloud.Protocol.Model.Ballot.MaxRound}.");
     }
 
     public EntryVersion ReadVersion()
     {
         var ballot = ReadBallot();
-        return ballot.IsNone ? Protocol.EntryVersion.None : new EntryVersion(ballot, ReadVarint());
+        return ballot.IsNone ? Firecloud.Protocol.Model.EntryVersion.None : new EntryVersion(ballot, ReadVarint());
     }
 
     /// <summary>
@@ -192,30 +193,30 @@ internal ref struct ByteReader(ReadOnlySpan<byte> bytes, int memberCount, int sh
     /// continue.
     /// </summary>
     /// <param name="version">
-    /// The version that was read, or <see cref="Protocol.EntryVersion.Unmatchable"/> if any component is out of range.
+    /// The version that was read, or <see cref="Firecloud.Protocol.Model.EntryVersion.Unmatchable"/> if any component is out of range.
     /// </param>
     /// <returns>True if the version is in range.</returns>
     public bool TryReadVersion(out EntryVersion version)
     {
         var isInRange = TryReadBallot(out var ballot);
-        version = isInRange && ballot.IsNone ? Protocol.EntryVersion.None : new EntryVersion(ballot, ReadVarint());
+        version = isInRange && ballot.IsNone ? Firecloud.Protocol.Model.EntryVersion.None : new EntryVersion(ballot, ReadVarint());
         if (!isInRange)
-            version = Protocol.EntryVersion.Unmatchable;
+            version = Firecloud.Protocol.Model.EntryVersion.Unmatchable;
         return isInRange;
     }
 
     /// <summary>
     /// Reads a ballot from an untrusted client. If the ballot is out of range, the method returns false and sets it to
-    /// <see cref="Protocol.Ballot.None"/>.
+    /// <see cref="Firecloud.Protocol.Model.Ballot.None"/>.
     /// </summary>
     public bool TryReadBallot(out Ballot ballot)
     {
-        ballot = Protocol.Ballot.None;
+        ballot = Firecloud.Protocol.Model.Ballot.None;
         var epoch = ReadVarint();
         if (epoch == 0)
             return true;
         var (round, member, boot) = (ReadVarint(), ReadByte(), ReadFixed64());
-        if (epoch > uint.MaxValue || round > Protocol.Ballot.MaxRound || member >= memberCount)
+        if (epoch > uint.MaxValue || round > Firecloud.Protocol.Model.Ballot.MaxRound || member >= memberCount)
             return false;
         ballot = new Ballot((uint)epoch, round, member, boot);
         return true;

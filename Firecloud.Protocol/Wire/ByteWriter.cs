@@ -1,11 +1,12 @@
 using System.Buffers.Binary;
 using System.Runtime.CompilerServices;
 using System.Text;
+using Firecloud.Protocol.Model;
 
-namespace Firecloud.Protocol;
+namespace Firecloud.Protocol.Wire;
 
 /// <summary>
-/// Writes the primitive encodings of docs/wire-format.md, which are LEB128 varints, little-endian fixed-size numbers and
+/// Writes the primitive encodings of docs/internals/wire-format.md, which are LEB128 varints, little-endian fixed-size numbers and
 /// length-prefixed byte sequences.
 /// </summary>
 /// <remarks>
@@ -144,7 +145,7 @@ internal sealed class ByteWriter(int memberCount, int shardCount, int capacity =
 
     public void WriteBallotRound(ulong value)
     {
-        Invariant.That(value <= Protocol.Ballot.MaxRound);
+        Invariant.That(value <= Firecloud.Protocol.Model.Ballot.MaxRound);
         WriteVarint(value);
     }
 

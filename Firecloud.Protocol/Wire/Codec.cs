@@ -1,4 +1,4 @@
-// Encodes and decodes all messages between nodes and clients. The layouts are specified in docs/wire-format.md, which must be
+// Encodes and decodes all messages between nodes and clients. The layouts are specified in docs/internals/wire-format.md, which must be
 // updated with every change in this directory. Message kinds and flags may be added but never reused, and golden-byte tests
 // enforce this.
 //
@@ -8,6 +8,8 @@
 // Most messages between members are valid only in the sender's epoch. After the first epoch, these messages use format 2, which
 // puts the epoch before the body. Messages from gateways and operators are valid across epochs and always use format 1.
 using System.Buffers.Binary;
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
 
 namespace Firecloud.Protocol.Wire;
 

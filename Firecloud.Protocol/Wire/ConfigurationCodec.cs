@@ -1,3 +1,5 @@
+using Firecloud.Protocol.Model;
+
 namespace Firecloud.Protocol.Wire;
 
 /// <summary>

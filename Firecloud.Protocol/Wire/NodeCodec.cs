@@ -1,3 +1,5 @@
+using Firecloud.Protocol.Messages;
+
 namespace Firecloud.Protocol.Wire;
 
 /// <summary>Encodes and decodes heartbeats, configuration replies and admin commands.</summary>

@@ -1,9 +1,11 @@
 // The encoded deduplication list of a record, which identifies the last requests that wrote the key (see the deduplication list
-// rule in docs/protocol.md). Only shard owners decode the list. Replicas validate the bytes once and then copy them.
+// rule in docs/internals/protocol.md). Only shard owners decode the list. Replicas validate the bytes once and then copy them.
 //
-// The encoding is part of both docs/wire-format.md and docs/storage-format.md, so any change requires a new version of both
+// The encoding is part of both docs/internals/wire-format.md and docs/internals/storage-format.md, so any change requires a new version of both
 // formats.
-namespace Firecloud.Protocol;
+using Firecloud.Protocol.Model;
+
+namespace Firecloud.Protocol.Wire;
 
 /// <summary>
 /// An immutable encoding of a record's deduplication watermark and its most recent deduplication entries. The default value has

@@ -1,3 +1,6 @@
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
+
 namespace Firecloud.Protocol.Wire;
 
 /// <summary>Encodes and decodes the recovery messages between replicas.</summary>

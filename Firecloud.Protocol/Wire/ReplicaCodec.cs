@@ -1,3 +1,6 @@
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
+
 namespace Firecloud.Protocol.Wire;
 
 /// <summary>Encodes and decodes the requests and responses between coordinators and replicas, including their records.</summary>

@@ -1,4 +1,6 @@
 using System.Buffers.Text;
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
 
 namespace Firecloud.Protocol.Wire;
 

@@ -1,13 +1,16 @@
 using Akka.Actor;
 using Firecloud.Actors.Coordinator;
-using Firecloud.Protocol;
+using Firecloud.Protocol.Gateways;
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
+using Firecloud.Testing.Data;
 using Xunit;
 using Xunit.Abstractions;
-using Record = Firecloud.Protocol.Record;
+using Record = Firecloud.Protocol.Model.Record;
 
 namespace Firecloud.Tests.Actors;
 
-/// <summary>Tests the messages that a coordinator exchanges with replicas and clients (see docs/protocol.md).</summary>
+/// <summary>Tests the messages that a coordinator exchanges with replicas and clients (see docs/internals/protocol.md).</summary>
 public sealed class CoordinatorConversationTests(ITestOutputHelper output) : ConversationTestKit(output)
 {
     private static readonly Ballot MasterBallot = Make.Ballot(round: 5, node: Master);

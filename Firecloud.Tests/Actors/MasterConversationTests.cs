@@ -1,14 +1,17 @@
 using Akka.Actor;
 using Firecloud.Actors.Master;
-using Firecloud.Protocol;
+using Firecloud.Protocol.Gateways;
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Wire;
+using Firecloud.Testing.Data;
 using Xunit;
 using Xunit.Abstractions;
 
 namespace Firecloud.Tests.Actors;
 
 /// <summary>
-/// Tests the messages that the master actor exchanges during a membership change (see reconfiguration in docs/protocol.md).
+/// Tests the messages that the master actor exchanges during a membership change (see reconfiguration in docs/internals/protocol.md).
 /// </summary>
 /// <remarks>
 /// The membership is the value of a reserved key. The actor reads and writes that key through the local coordinator, so every

@@ -2,17 +2,21 @@ using System.Reflection;
 using Akka.Actor;
 using Firecloud.Actors.Replica;
 using Firecloud.Actors.Shared;
-using Firecloud.Actors.Storage;
-using Firecloud.Protocol;
+using Firecloud.Protocol.Cluster;
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Replicas;
+using Firecloud.Storage;
+using Firecloud.Testing.Data;
 using Firecloud.Transport.Timing;
 using Xunit;
 using Xunit.Abstractions;
-using Record = Firecloud.Protocol.Record;
+using Record = Firecloud.Protocol.Model.Record;
 
 namespace Firecloud.Tests.Actors;
 
 /// <summary>
-/// Tests the messages that the replica of member 1 exchanges with coordinators (see replica operations in docs/protocol.md).
+/// Tests the messages that the replica of member 1 exchanges with coordinators (see replica operations in docs/internals/protocol.md).
 /// </summary>
 public sealed class ReplicaConversationTests : ConversationTestKit
 {

@@ -2,8 +2,9 @@
 using System.Text;
 using Firecloud.Client;
 using Firecloud.Client.Backup;
-using Firecloud.Protocol;
-using Firecloud.Protocol.Wire;
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
+using Firecloud.Testing.Clusters;
 using Xunit;
 using Xunit.Abstractions;
 

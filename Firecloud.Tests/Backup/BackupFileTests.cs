@@ -1,9 +1,9 @@
-// Tests the backup file format (docs/backup-format.md). The reader must return exactly the records that were written, and must
+// Tests the backup file format (docs/reference/backup-format.md). The reader must return exactly the records that were written, and must
 // reject corrupt files.
 using System.Buffers.Binary;
 using CsCheck;
 using Firecloud.Client.Backup;
-using Firecloud.Protocol;
+using Firecloud.Protocol.Model;
 using Xunit;
 
 namespace Firecloud.Tests.Backup;

@@ -5,11 +5,15 @@ using System.Reflection;
 using CsCheck;
 using Firecloud.Client;
 using Firecloud.Client.Backup;
-using Firecloud.Protocol;
+using Firecloud.Protocol.Cluster;
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Replicas;
 using Firecloud.Protocol.Wire;
+using Firecloud.Testing.Data;
 using Firecloud.Tests.Protocol;
 using Xunit;
-using Record = Firecloud.Protocol.Record;
+using Record = Firecloud.Protocol.Model.Record;
 
 namespace Firecloud.Tests.Backup;
 

@@ -1,8 +1,9 @@
 // Verifies that fencing tokens continue to increase when data is restored or imported into a new cluster.
 using Firecloud.Client;
 using Firecloud.Client.Backup;
-using Firecloud.Protocol;
-using Firecloud.Protocol.Wire;
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
+using Firecloud.Testing.Clusters;
 using Xunit;
 
 namespace Firecloud.Tests.Backup;

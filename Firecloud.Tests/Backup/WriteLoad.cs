@@ -4,7 +4,7 @@ using Firecloud.Client;
 using Firecloud.Client.Backup;
 using Firecloud.Testing.Checker;
 using Xunit;
-using EntryVersion = Firecloud.Protocol.EntryVersion;
+using EntryVersion = Firecloud.Protocol.Model.EntryVersion;
 
 namespace Firecloud.Tests.Backup;
 

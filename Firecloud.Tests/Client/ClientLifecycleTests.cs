@@ -5,7 +5,8 @@ using System.Net.Sockets;
 using Akka.Actor;
 using Akka.Configuration;
 using Firecloud.Client;
-using Firecloud.Protocol;
+using Firecloud.Protocol.Model;
+using Firecloud.Testing.Clusters;
 using Xunit;
 
 namespace Firecloud.Tests.Client;

@@ -2,7 +2,8 @@
 using System.Globalization;
 using System.Text;
 using Firecloud.Client;
-using Firecloud.Protocol;
+using Firecloud.Protocol.Model;
+using Firecloud.Testing.Clusters;
 using Xunit;
 
 namespace Firecloud.Tests.Client;

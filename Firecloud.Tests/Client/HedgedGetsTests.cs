@@ -1,5 +1,7 @@
 using Firecloud.Client;
-using Firecloud.Protocol;
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
+using Firecloud.Testing.Data;
 using Firecloud.Tests.Protocol;
 using Xunit;
 

@@ -2,7 +2,9 @@
 using System.Diagnostics;
 using Firecloud.Client;
 using Firecloud.Client.Backup;
-using Firecloud.Protocol.Wire;
+using Firecloud.Extensions;
+using Firecloud.Protocol.Messages;
+using Firecloud.Testing.Clusters;
 using Microsoft.Extensions.Configuration;
 using Microsoft.Extensions.DependencyInjection;
 using Microsoft.Extensions.Diagnostics.HealthChecks;

@@ -1,6 +1,7 @@
 using Akka.Actor;
 using Firecloud.Client;
-using Firecloud.Protocol;
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
 using Firecloud.Tests.Protocol;
 using Xunit;
 

@@ -1,5 +1,5 @@
 using Firecloud.Client;
-using Firecloud.Protocol;
+using Firecloud.Protocol.Model;
 using Xunit;
 
 namespace Firecloud.Tests.Client;

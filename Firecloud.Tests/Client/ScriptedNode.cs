@@ -3,7 +3,9 @@ using Akka.Actor;
 using Akka.Configuration;
 using Firecloud.Client;
 using Firecloud.Hosting;
-using Firecloud.Protocol;
+using Firecloud.Protocol.Gateways;
+using Firecloud.Protocol.Model;
+using Firecloud.Testing.Data;
 using Microsoft.Extensions.Time.Testing;
 
 namespace Firecloud.Tests.Client;

@@ -1,6 +1,7 @@
 // Tests watches through the client. A watcher must receive every change or a gap event, even if nodes fail.
 using System.Collections.Concurrent;
 using Firecloud.Client;
+using Firecloud.Testing.Clusters;
 using Xunit;
 
 namespace Firecloud.Tests.Client;
@@ -104,7 +105,7 @@ public sealed class WatchTests
                     for (var i = 0; i < 100; i++)
                     {
                         var (key, value) = ($"n/{writer}/{i % 10}", $"{round}.{i}");
-                        if (await clients[writer % 4].PutAsync(key, value) is Done<Firecloud.Protocol.EntryVersion>)
+                        if (await clients[writer % 4].PutAsync(key, value) is Done<Firecloud.Protocol.Model.EntryVersion>)
                             written[key] = value;
                     }
                 })

@@ -1,4 +1,5 @@
 using Firecloud.Client;
+using Firecloud.Testing.Clusters;
 using Xunit;
 using Xunit.Abstractions;
 
@@ -18,7 +19,7 @@ public sealed class AllocationBudgetTests(ITestOutputHelper output)
         await using var cluster = await InProcessCluster.StartAsync();
         await using var client = await FirecloudClient.ConnectAsync([.. Enumerable.Range(0, 4).Select(cluster.GetEndpoint)]);
         // The warm-up fills the deduplication list of every record, so that the records have their maximum size.
-        for (var i = 0; i < Firecloud.Protocol.Record.MaxRecentRequests; i++)
+        for (var i = 0; i < Firecloud.Protocol.Model.Record.MaxRecentRequests; i++)
             await PutAsync(client);
         var minBytesPerPut = long.MaxValue;
         for (var round = 0; round < 5; round++)

@@ -1,8 +1,9 @@
 // Tests that corrupt each file of a stopped node in turn by changing one byte. The node must refuse to start with an error
 // message, recover from the other members, or be unaffected. The node must never serve or keep a wrong value.
 using System.Globalization;
-using Firecloud.Actors.Storage;
-using Firecloud.Protocol;
+using Firecloud.Protocol.Model;
+using Firecloud.Storage;
+using Firecloud.Testing.Clusters;
 using Xunit;
 using Xunit.Abstractions;
 

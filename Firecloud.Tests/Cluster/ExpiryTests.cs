@@ -1,6 +1,8 @@
-// Tests expiration and read-modify-write updates on real nodes (see expiration in docs/protocol.md).
+// Tests expiration and read-modify-write updates on real nodes (see expiration in docs/internals/protocol.md).
 using System.Text;
-using Firecloud.Protocol;
+using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Replicas;
+using Firecloud.Testing.Clusters;
 using Xunit;
 
 namespace Firecloud.Tests.Cluster;

@@ -4,8 +4,10 @@ using System.Net.Sockets;
 using Akka.Actor;
 using Akka.Configuration;
 using Firecloud.Client;
-using Firecloud.Protocol;
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Wire;
+using Firecloud.Testing.Clusters;
 using Firecloud.Tests.Wire;
 using Firecloud.Transport;
 using Xunit;
@@ -70,7 +72,7 @@ public sealed class MalformedInputTests(ITestOutputHelper output)
         var misdirected = new Dictionary<string, object>
         {
             ["replica"] = new AnnouncementBatch(1, []),
-            ["coordinator"] = new Firecloud.Protocol.Heartbeat(1, 1, 1),
+            ["coordinator"] = new Firecloud.Protocol.Messages.Heartbeat(1, 1, 1),
             ["master"] = new ReplyBatch(1, []),
             ["links"] = new StatusRequest(),
         };

@@ -1,6 +1,6 @@
 using Akka.Actor;
 using Firecloud.Actors.Coordinator;
-using Firecloud.Protocol;
+using Firecloud.Protocol.Messages;
 using Xunit;
 
 namespace Firecloud.Tests.Cluster;

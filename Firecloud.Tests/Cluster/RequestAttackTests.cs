@@ -3,9 +3,14 @@
 using System.Text;
 using Akka.Actor;
 using Firecloud.Client;
-using Firecloud.Host.Kv739;
-using Firecloud.Protocol;
+using Firecloud.Protocol.Gateways;
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Wire;
+using Firecloud.Server.Kv739;
+using Firecloud.Testing.Clients;
+using Firecloud.Testing.Clusters;
+using Firecloud.Testing.Data;
 using Firecloud.Tests.Transport;
 using Firecloud.Transport;
 using Xunit;

@@ -1,11 +1,12 @@
-using Firecloud.Protocol;
+using Firecloud.Protocol.Model;
+using Firecloud.Testing.Clusters;
 using Xunit;
 
 namespace Firecloud.Tests.Cluster;
 
 /// <summary>
 /// Tests the number of messages between nodes that a single operation needs, using the nodes' own counters (see reads and writes
-/// in docs/protocol.md).
+/// in docs/internals/protocol.md).
 /// </summary>
 [Collection("Exclusive")]
 public sealed class RoundTripCountTests

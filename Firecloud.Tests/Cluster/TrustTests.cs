@@ -3,14 +3,17 @@ using System.Reflection;
 using Akka.Actor;
 using Firecloud.Client;
 using Firecloud.Client.Backup;
-using Firecloud.Protocol;
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Wire;
+using Firecloud.Testing.Clusters;
+using Firecloud.Testing.Data;
 using Firecloud.Tests.Transport;
 using Firecloud.Tests.Wire;
 using Firecloud.Transport;
 using Firecloud.Transport.Remoting;
 using Xunit;
-using Heartbeat = Firecloud.Protocol.Heartbeat;
+using Heartbeat = Firecloud.Protocol.Messages.Heartbeat;
 
 namespace Firecloud.Tests.Cluster;
 
@@ -246,7 +249,7 @@ public sealed class TrustTests
         var key = new Key("planted");
         var shard = key.Shard(cluster.Node(1).Settings.Configuration.Shards);
         var ballot = new Ballot(epoch, 1_000_000, 2, 7);
-        var record = new Firecloud.Protocol.Record
+        var record = new Firecloud.Protocol.Model.Record
         {
             Version = new EntryVersion(ballot, 1),
             Modified = new EntryVersion(ballot, 1),

@@ -1,7 +1,8 @@
 using Firecloud.Host.Commands;
-using Firecloud.Host.Web;
-using Firecloud.Protocol;
-using Firecloud.Protocol.Wire;
+using Firecloud.Protocol.Cluster;
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
+using Firecloud.Server.Web;
 using Microsoft.AspNetCore.Http;
 using Xunit;
 

@@ -4,6 +4,7 @@ using Akka.Actor;
 using Akka.Actor.Dsl;
 using Firecloud.Actors.Node;
 using Firecloud.Client;
+using Firecloud.Extensions;
 using Firecloud.Tests.Extensions;
 using Microsoft.AspNetCore.Builder;
 using Microsoft.AspNetCore.DataProtection;

@@ -4,6 +4,7 @@ using System.Net;
 using System.Threading.Channels;
 using Firecloud.Client;
 using Firecloud.Extensions;
+using Firecloud.Testing.Processes;
 using Firecloud.Tests.Client;
 using Microsoft.AspNetCore.Builder;
 using Microsoft.AspNetCore.Hosting;
@@ -21,7 +22,7 @@ public sealed class HowToTests(ClientFixture fixture) : IClassFixture<ClientFixt
     public void HowTo_pages_contain_exactly_the_tested_code_samples()
     {
         var lines = File.ReadAllLines(Path.Combine(Command.Root, "Firecloud.Tests", "Docs", "HowTo.cs"));
-        foreach (var path in Directory.GetFiles(Path.Combine(Command.Root, "docs", "how-to"), "*.md"))
+        foreach (var path in Directory.GetFiles(Path.Combine(Command.Root, "docs", "guides"), "*.md"))
         {
             var (name, blocks, isInside) = (Path.GetFileName(path), new List<string>(), false);
             foreach (var line in lines)

@@ -1,5 +1,6 @@
 using System.Text.RegularExpressions;
 using Firecloud.Actors.Settings;
+using Firecloud.Testing.Processes;
 using Xunit;
 
 namespace Firecloud.Tests.Docs;
@@ -23,7 +24,7 @@ public sealed partial class ReadmeTests
     [Fact]
     public void Reference_documentation_describes_every_setting()
     {
-        var reference = File.ReadAllText(Path.Combine(Command.Root, "docs", "reference.md"));
+        var reference = File.ReadAllText(Path.Combine(Command.Root, "docs", "reference", "cli.md"));
         var settings = UnknownKeys.GetPaths(NodeSettings.Reference, "firecloud");
         Assert.All(settings, key => Assert.Contains($"`{key["firecloud.".Length..]}`", reference, StringComparison.Ordinal));
     }

@@ -1,5 +1,5 @@
 using Firecloud.Host.Doctor;
-using Firecloud.Protocol;
+using Firecloud.Protocol.Cluster;
 using Xunit;
 
 namespace Firecloud.Tests.Doctor;

@@ -1,3 +1,4 @@
+using Firecloud.Extensions;
 using Firecloud.Tests.Client;
 using Microsoft.Extensions.Configuration;
 using Microsoft.Extensions.DependencyInjection;

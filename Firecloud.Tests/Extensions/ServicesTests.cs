@@ -1,5 +1,6 @@
 // Tests the dependency injection integration: options, health checks, distributed locks and Data Protection key storage.
 using Firecloud.Client;
+using Firecloud.Extensions;
 using Firecloud.Tests.Client;
 using Medallion.Threading;
 using Microsoft.AspNetCore.DataProtection;

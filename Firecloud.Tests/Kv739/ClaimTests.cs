@@ -1,5 +1,8 @@
-using Firecloud.Host.Kv739;
-using Firecloud.Protocol;
+using Firecloud.Protocol.Gateways;
+using Firecloud.Protocol.Model;
+using Firecloud.Server.Kv739;
+using Firecloud.Testing.Clients;
+using Firecloud.Testing.Clusters;
 using Xunit;
 
 namespace Firecloud.Tests.Kv739;

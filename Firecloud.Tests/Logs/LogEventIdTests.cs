@@ -1,9 +1,10 @@
 using System.Text.RegularExpressions;
+using Firecloud.Testing.Processes;
 using Xunit;
 
 namespace Firecloud.Tests.Logs;
 
-/// <summary>Verifies that every log message has an event ID and that docs/runbook.md documents every event ID.</summary>
+/// <summary>Verifies that every log message has an event ID and that docs/operations/runbook.md documents every event ID.</summary>
 public sealed partial class LogEventIdTests
 {
     [Fact]
@@ -26,7 +27,7 @@ public sealed partial class LogEventIdTests
                 eventIds.UnionWith(EventIdPattern().Matches(text).Select(m => int.Parse(m.Groups[1].Value, null)));
             }
         }
-        var runbook = File.ReadAllText(Path.Combine(Command.Root, "docs", "runbook.md"));
+        var runbook = File.ReadAllText(Path.Combine(Command.Root, "docs", "operations", "runbook.md"));
         var documentedIds = RunbookRowPattern()
             .Matches(runbook)
             .SelectMany(r => EventIdPattern().Matches(r.Value))

@@ -1,13 +1,15 @@
 using System.Diagnostics;
 using System.Globalization;
-using Firecloud.Protocol;
+using Firecloud.Protocol.Cluster;
+using Firecloud.Protocol.Model;
+using Firecloud.Testing.Clients;
 using Xunit;
 using Xunit.Abstractions;
 
 namespace Firecloud.Tests.MultiNode;
 
 /// <summary>
-/// Tests that replicas copy the writes that they missed and purge tombstones (see anti-entropy in docs/protocol.md).
+/// Tests that replicas copy the writes that they missed and purge tombstones (see anti-entropy in docs/internals/protocol.md).
 /// </summary>
 public sealed class AntiEntropyTests(ITestOutputHelper output) : MultiNodeTestKit(output)
 {

@@ -89,7 +89,7 @@ public sealed class FaultsUnderLoadTests(ITestOutputHelper output) : MultiNodeTe
         foreach (var counter in counters)
         {
             var done = counter.Where(a => a.Outcome == Outcome.Done).Select(a => a.Number).ToList();
-            var stored = TextOf(await ExpectDoneAsync(LiveNodes[0], counter.Key, Firecloud.Protocol.Operation.Get));
+            var stored = TextOf(await ExpectDoneAsync(LiveNodes[0], counter.Key, Firecloud.Protocol.Model.Operation.Get));
             var total = int.Parse(stored ?? "0", CultureInfo.InvariantCulture);
             Assert.Distinct(done);
             Assert.InRange(total, done.Count, done.Count + counter.Count(a => a.Outcome == Outcome.Unknown));

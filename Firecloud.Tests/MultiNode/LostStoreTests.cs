@@ -1,8 +1,9 @@
 using Firecloud.Actors.Node;
 using Firecloud.Actors.Settings;
-using Firecloud.Actors.Storage;
-using Firecloud.Protocol;
-using Firecloud.Protocol.Wire;
+using Firecloud.Protocol.Cluster;
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
+using Firecloud.Storage;
 using Firecloud.Tests.Cluster;
 using Firecloud.Tests.Wire;
 using Firecloud.Transport;
@@ -13,7 +14,7 @@ namespace Firecloud.Tests.MultiNode;
 
 /// <summary>
 /// Tests that a cluster that lost all its stores does not bootstrap automatically, and that a node with a stale store never votes
-/// (see stale-store detection in docs/protocol.md).
+/// (see stale-store detection in docs/internals/protocol.md).
 /// </summary>
 public sealed class LostStoreTests(ITestOutputHelper output) : MultiNodeTestKit(output)
 {

@@ -1,6 +1,7 @@
 using Akka.Actor;
 using Firecloud.Actors.Node;
-using Firecloud.Protocol;
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Wire;
 using Firecloud.Transport;
 using Xunit;
@@ -8,7 +9,7 @@ using Xunit.Abstractions;
 
 namespace Firecloud.Tests.MultiNode;
 
-/// <summary>Tests membership changes in a running cluster (see reconfiguration in docs/protocol.md).</summary>
+/// <summary>Tests membership changes in a running cluster (see reconfiguration in docs/internals/protocol.md).</summary>
 public sealed class MembershipTests(ITestOutputHelper output) : MultiNodeTestKit(output)
 {
     private const int RemovedExitCode = 69;

@@ -1,6 +1,6 @@
 using Firecloud.Actors.Node;
-using Firecloud.Protocol;
-using Firecloud.Protocol.Wire;
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
 using Xunit;
 using Xunit.Abstractions;
 

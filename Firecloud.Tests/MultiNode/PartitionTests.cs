@@ -1,13 +1,13 @@
 using System.Diagnostics;
 using System.Globalization;
 using Akka.Remote;
-using Firecloud.Protocol;
+using Firecloud.Protocol.Model;
 using Xunit;
 using Xunit.Abstractions;
 
 namespace Firecloud.Tests.MultiNode;
 
-/// <summary>Tests availability during and after network partitions (see voting in docs/protocol.md).</summary>
+/// <summary>Tests availability during and after network partitions (see voting in docs/internals/protocol.md).</summary>
 public sealed class PartitionTests(ITestOutputHelper output) : MultiNodeTestKit(output)
 {
     [Fact]

@@ -1,12 +1,12 @@
 using Firecloud.Actors.Node;
-using Firecloud.Protocol;
-using Firecloud.Protocol.Wire;
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
 using Xunit;
 using Xunit.Abstractions;
 
 namespace Firecloud.Tests.MultiNode;
 
-/// <summary>Tests the recovery of nodes that have lost their state (see recovery in docs/protocol.md).</summary>
+/// <summary>Tests the recovery of nodes that have lost their state (see recovery in docs/internals/protocol.md).</summary>
 public sealed class RecoveryTests(ITestOutputHelper output) : MultiNodeTestKit(output)
 {
     [Fact]

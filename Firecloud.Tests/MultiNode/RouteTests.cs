@@ -1,5 +1,5 @@
 using System.Diagnostics;
-using Firecloud.Protocol;
+using Firecloud.Protocol.Model;
 using Firecloud.Transport;
 using Xunit;
 using Xunit.Abstractions;

@@ -3,7 +3,7 @@ using System.Diagnostics;
 using System.Net;
 using System.Net.Sockets;
 using System.Text;
-using Firecloud.Client.Native;
+using Firecloud.Native;
 using Xunit;
 
 namespace Firecloud.Tests.Native;
@@ -202,7 +202,7 @@ public sealed class TextClientTests : IDisposable
     [InlineData("::1:1", false)]
     [InlineData("", false)]
     public void Server_TryCreate_accepts_only_a_unicast_IPv4_host_with_a_valid_port(string name, bool isValid) =>
-        Assert.Equal(isValid, Server.TryCreate(Encoding.UTF8.GetBytes(name)) is not null);
+        Assert.Equal(isValid, ServerEndpoint.TryCreate(Encoding.UTF8.GetBytes(name)) is not null);
 
     [Fact]
     public void TextClient_TryCreate_rejects_an_empty_or_oversized_server_list_and_duplicate_servers()

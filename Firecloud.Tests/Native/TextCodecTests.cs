@@ -1,6 +1,6 @@
 using System.Text;
-using Firecloud.Client.Native;
-using Firecloud.Host.Kv739;
+using Firecloud.Native;
+using Firecloud.Server.Kv739;
 using Xunit;
 
 namespace Firecloud.Tests.Native;

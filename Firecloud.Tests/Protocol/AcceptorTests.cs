@@ -1,9 +1,12 @@
 // Tests how a replica handles Read, Prepare, Accept and Confirm requests, including unaccepted records (copied by recovery or
-// repair) and the purge watermark. See docs/protocol.md.
-using Firecloud.Actors.Storage;
-using Firecloud.Protocol;
+// repair) and the purge watermark. See docs/internals/protocol.md.
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Replicas;
+using Firecloud.Storage;
+using Firecloud.Testing.Data;
 using Xunit;
-using Record = Firecloud.Protocol.Record;
+using Record = Firecloud.Protocol.Model.Record;
 
 namespace Firecloud.Tests.Protocol;
 
@@ -50,7 +53,7 @@ public class AcceptorTests
         Assert.Equal(length, Send(ReplicaOperation.Prepare, Make.Ballot(2)).Stored.Record.Value!.Length);
     }
 
-    // Without this check, the replica would acknowledge a record that it does not store. Mutant: heardabove.
+    // Without this check, the replica would acknowledge a record that it does not store. Mutant: UnacceptedRecordAbovePromise.
     [Fact]
     public void Acceptor_rejects_an_Accept_below_the_ballot_of_its_stored_record()
     {

@@ -1,7 +1,11 @@
 // Tests how a coordinator validates requests from untrusted clients, so that a malicious client cannot harm other clients. See
-// the ballot jump limit and the evicted gateway rule in docs/protocol.md.
-using Firecloud.Protocol;
+// the ballot jump limit and the evicted gateway rule in docs/internals/protocol.md.
+using Firecloud.Protocol.Gateways;
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Owner;
 using Firecloud.Protocol.Wire;
+using Firecloud.Testing.Data;
 using Firecloud.Tests.Wire;
 using Xunit;
 

@@ -1,4 +1,7 @@
-using Firecloud.Protocol;
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Owner;
+using Firecloud.Testing.Data;
 using Xunit;
 
 namespace Firecloud.Tests.Protocol;

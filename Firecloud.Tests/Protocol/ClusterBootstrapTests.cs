@@ -1,6 +1,9 @@
 // Tests cluster bootstrap. A cluster is bootstrapped only once, when all members are reachable and have empty stores. See
-// docs/protocol.md.
-using Firecloud.Protocol;
+// docs/internals/protocol.md.
+using Firecloud.Protocol.Cluster;
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Replicas;
 using Xunit;
 
 namespace Firecloud.Tests.Protocol;

@@ -1,5 +1,6 @@
-// Tests the validation of a configuration and the order in which members are preferred as shard owners (see docs/protocol.md).
-using Firecloud.Protocol;
+// Tests the validation of a configuration and the order in which members are preferred as shard owners (see docs/internals/protocol.md).
+using Firecloud.Protocol.Model;
+using Firecloud.Testing.Data;
 using Xunit;
 
 namespace Firecloud.Tests.Protocol;

@@ -1,6 +1,10 @@
 // Tests request ordering, forwarding and batching in the Coordinator, both alone and in an in-memory cluster of four
 // coordinators.
-using Firecloud.Protocol;
+using Firecloud.Protocol.Gateways;
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Owner;
+using Firecloud.Testing.Data;
 using Xunit;
 
 namespace Firecloud.Tests.Protocol;
@@ -25,7 +29,7 @@ public class CoordinatorTests
         Assert.All(batch.Replies, r => Assert.Equal(ReplyStatus.BallotMismatch, r.Status));
     }
 
-    // A batch is not executed if a later batch from the same gateway has already arrived. Mutant: reordered.
+    // A batch is not executed if a later batch from the same gateway has already arrived. Mutant: ExecuteReorderedRequests.
     [Fact]
     public void Coordinator_ignores_duplicate_and_reordered_batches_from_a_gateway()
     {

@@ -1,6 +1,6 @@
-// Verifies the bounds that docs/runbook.md states under "Fencing tokens after data loss".
+// Verifies the bounds that docs/operations/runbook.md states under "Fencing tokens after data loss".
 using CsCheck;
-using Firecloud.Protocol;
+using Firecloud.Protocol.Model;
 using Xunit;
 
 namespace Firecloud.Tests.Protocol;

@@ -1,6 +1,9 @@
 // Tests how a gateway retries requests: attempt numbers, the first-attempt ballot, the floor (the highest version known to be
-// chosen) and the choice of coordinator. See at-most-once execution in docs/protocol.md.
-using Firecloud.Protocol;
+// chosen) and the choice of coordinator. See at-most-once execution in docs/internals/protocol.md.
+using Firecloud.Protocol.Gateways;
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
+using Firecloud.Testing.Data;
 using Xunit;
 
 namespace Firecloud.Tests.Protocol;

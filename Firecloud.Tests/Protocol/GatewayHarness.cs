@@ -1,5 +1,8 @@
 // A test harness for a single gateway without coordinators. The test inspects the outgoing requests and supplies the replies.
-using Firecloud.Protocol;
+using Firecloud.Protocol.Gateways;
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
+using Firecloud.Testing.Data;
 using Xunit;
 
 namespace Firecloud.Tests.Protocol;

@@ -1,5 +1,7 @@
-// Tests which result a gateway returns for an operation: done, refused (definitely not applied) or unknown. See docs/protocol.md.
-using Firecloud.Protocol;
+// Tests which result a gateway returns for an operation: done, refused (definitely not applied) or unknown. See docs/internals/protocol.md.
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
+using Firecloud.Testing.Data;
 using Xunit;
 
 namespace Firecloud.Tests.Protocol;
@@ -61,7 +63,7 @@ public class GatewayResultTests
         );
     }
 
-    // An earlier or later attempt could still be applied unless the failed condition is stored in the record. Mutant: loosenno.
+    // An earlier or later attempt could still be applied unless the failed condition is stored in the record. Mutant: TrustUnrecordedFailedCondition.
     [Fact]
     public void Gateway_ignores_an_unrecorded_failed_condition_after_a_retry()
     {

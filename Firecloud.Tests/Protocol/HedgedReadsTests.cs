@@ -1,6 +1,9 @@
 // Tests hedged reads. A coordinator sends a read to a quorum first, and to the remaining members only if that quorum is late or
 // disagrees.
-using Firecloud.Protocol;
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Owner;
+using Firecloud.Testing.Data;
 using Xunit;
 
 namespace Firecloud.Tests.Protocol;

@@ -1,7 +1,9 @@
 // Tests that a single-key transaction produces the same results and final state as running its operations one at a time on the
 // shard owner.
 using CsCheck;
-using Firecloud.Protocol;
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
+using Firecloud.Testing.Data;
 using Xunit;
 
 namespace Firecloud.Tests.Protocol;

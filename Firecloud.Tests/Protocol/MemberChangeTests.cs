@@ -1,12 +1,14 @@
 using Firecloud.Protocol;
-using Firecloud.Protocol.Wire;
+using Firecloud.Protocol.Cluster;
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
 using Xunit;
 
 namespace Firecloud.Tests.Protocol;
 
 /// <summary>
 /// Tests membership commands and the reconfiguration steps that they produce. See the reconfiguration section of
-/// docs/protocol.md.
+/// docs/internals/protocol.md.
 /// </summary>
 public class MemberChangeTests
 {
@@ -124,7 +126,7 @@ public class MemberChangeTests
     }
 
     // Incarnation numbers must increase across epochs, because the nodes that registered the earlier incarnations may have left
-    // the cluster. Mutant: lifetwice.
+    // the cluster.
     [Fact]
     public void New_incarnation_exceeds_all_incarnations_of_earlier_epochs()
     {

@@ -1,5 +1,7 @@
 // Tests that the memory use of a coordinator is bounded in bytes, regardless of value sizes.
-using Firecloud.Protocol;
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
+using Firecloud.Testing.Data;
 using Xunit;
 
 namespace Firecloud.Tests.Protocol;

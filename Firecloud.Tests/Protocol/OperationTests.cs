@@ -1,7 +1,8 @@
 // Tests the effect of each operation on a record. Together, the tests form the sequential specification of a single key.
-using Firecloud.Protocol;
+using Firecloud.Protocol.Model;
+using Firecloud.Testing.Data;
 using Xunit;
-using Record = Firecloud.Protocol.Record;
+using Record = Firecloud.Protocol.Model.Record;
 
 namespace Firecloud.Tests.Protocol;
 
@@ -110,7 +111,7 @@ public class OperationTests
     [Fact]
     public void Get_is_not_a_write_and_throws_from_Decide()
     {
-        Assert.Throws<Firecloud.Protocol.InvariantViolationException>(() => Operation.Get.Decide(RecordA));
+        Assert.Throws<Firecloud.Protocol.Model.InvariantViolationException>(() => Operation.Get.Decide(RecordA));
         Assert.True(Operation.Get.IsGet);
         Assert.False(Operation.Get.IsBlind || Operation.Get.DeletesKey || Operation.Increment(1).DeletesKey);
     }

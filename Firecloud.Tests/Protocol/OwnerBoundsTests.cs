@@ -1,6 +1,8 @@
 // Tests the resource limits of a coordinator, and which requests the coordinator refuses without a quorum or without free disk
 // space.
-using Firecloud.Protocol;
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
+using Firecloud.Testing.Data;
 using Xunit;
 
 namespace Firecloud.Tests.Protocol;

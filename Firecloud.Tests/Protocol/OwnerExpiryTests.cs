@@ -1,6 +1,8 @@
 // Tests how a coordinator handles reads, writes and updates of values and leases that expire. See the expiration section of
-// docs/protocol.md.
-using Firecloud.Protocol;
+// docs/internals/protocol.md.
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
+using Firecloud.Testing.Data;
 using Xunit;
 
 namespace Firecloud.Tests.Protocol;

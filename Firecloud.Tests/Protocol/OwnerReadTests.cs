@@ -1,5 +1,7 @@
-// Tests gets on the shard owner and on other coordinators. Every read-related mutant in docs/protocol.md has a test here.
-using Firecloud.Protocol;
+// Tests gets on the shard owner and on other coordinators. Every read-related mutant in docs/internals/protocol.md has a test here.
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
+using Firecloud.Testing.Data;
 using Xunit;
 
 namespace Firecloud.Tests.Protocol;
@@ -38,7 +40,7 @@ public class OwnerReadTests
         Assert.Equal(ReplyStatus.Done, _owner.ReplyTo(4)!.Status);
     }
 
-    // A get must not return the value of an in-flight write before that write is chosen. Mutant: joinread.
+    // A get must not return the value of an in-flight write before that write is chosen. Mutant: GetWithoutConfirm.
     [Theory]
     [InlineData(ReplicaOperation.Accept)]
     [InlineData(ReplicaOperation.Confirm)]
@@ -87,7 +89,7 @@ public class OwnerReadTests
         Assert.All(_owner.Replicas.Stores, s => Assert.Equal(0, s.Count));
     }
 
-    // An earlier owner left a write on fewer replicas than a quorum. Mutants: anyread, nowriteback, nochosen.
+    // An earlier owner left a write on fewer replicas than a quorum. Mutants: ReadWithoutQuorumAgreement, PrepareWithoutWriteBack, GetReturnsUnchosenWrite.
     [Fact]
     public void Owner_writes_back_the_latest_version_before_returning_it_if_no_quorum_accepted_it()
     {
@@ -108,7 +110,7 @@ public class OwnerReadTests
     }
 
     // A record with a higher ballot proves that a later owner exists, regardless of what the replica has promised. Mutant:
-    // heardabove.
+    // UnacceptedRecordAbovePromise.
     [Theory]
     [InlineData(false)]
     [InlineData(true)]
@@ -125,7 +127,7 @@ public class OwnerReadTests
     }
 
     // Replica 2 responds and then loses its state. The two replicas whose responses still count have no record of the key.
-    // Mutant: newestcounted.
+    // Mutant: UseStaleIncarnationRecords.
     [Fact]
     public void Get_ignores_a_record_returned_by_a_stale_incarnation()
     {
@@ -157,7 +159,7 @@ public class OwnerReadTests
     }
 
     // The owner must write the record back if the quorum depends on a replica whose copy is unaccepted (copied by recovery or
-    // repair). Mutant: countheard.
+    // repair). Mutant: CountUnacceptedRecords.
     [Theory]
     [InlineData(0)]
     [InlineData(1)]
@@ -272,7 +274,7 @@ public class OwnerReadTests
     }
 
     // Remote replicas omit large values from their responses, and an omitted value must not be treated as absent. Mutant:
-    // withheldvalue.
+    // TreatWithheldValueAsAbsent.
     [Fact]
     public void Quorum_read_returns_a_large_value_from_the_local_replica_for_any_response_order()
     {
@@ -327,7 +329,7 @@ public class OwnerReadTests
         Assert.Equal(ReplyStatus.Redirect, reader.ReplyTo(1)!.Status);
     }
 
-    private static (Ballot Ballot, string? Value) GetStored(Firecloud.Actors.Storage.MemoryRecordStore store)
+    private static (Ballot Ballot, string? Value) GetStored(Firecloud.Storage.MemoryRecordStore store)
     {
         var record = store.Get(0, Make.Key).Record;
         return (record.Version.Ballot, Make.Text(record.Value));

@@ -1,6 +1,9 @@
 // Tests how a coordinator ensures that a retried request is executed at most once. See at-most-once execution in
-// docs/protocol.md.
-using Firecloud.Protocol;
+// docs/internals/protocol.md.
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Owner;
+using Firecloud.Testing.Data;
 using Xunit;
 
 namespace Firecloud.Tests.Protocol;
@@ -60,7 +63,7 @@ public class OwnerRetryTests
     }
 
     // A first attempt that arrives after its retry is executed as a retry, so that the operation is not applied twice once its
-    // deduplication entry has been evicted. Mutant: samepath.
+    // deduplication entry has been evicted. Mutant: IgnoreOvertakenFirstAttempt.
     [Fact]
     public void Owner_keeps_its_ballot_and_treats_a_first_attempt_that_arrives_after_its_retry_as_a_retry()
     {
@@ -252,7 +255,7 @@ public class OwnerRetryTests
     }
 
     // A blind put from another client has erased the deduplication list, so the outcome of the earlier attempt cannot be
-    // determined. Mutant: nofloor.
+    // determined. Mutant: RetryIgnoresDedupWatermark.
     [Fact]
     public void Retry_without_a_deduplication_entry_returns_Unknown_if_the_watermark_exceeds_its_floor()
     {
@@ -279,7 +282,7 @@ public class OwnerRetryTests
     }
 
     // The failed condition of a retry is written to the record, so that a delayed earlier attempt cannot be applied later.
-    // Mutant: nofence.
+    // Mutant: RetryDoesNotRecordFailedCondition.
     [Fact]
     public void Failed_condition_of_a_retry_is_recorded_and_returned_to_the_next_attempt()
     {

@@ -1,6 +1,9 @@
 // Tests writes on the coordinator that owns a shard, and the behavior of that coordinator when it loses its ballot. See
-// docs/protocol.md.
-using Firecloud.Protocol;
+// docs/internals/protocol.md.
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Owner;
+using Firecloud.Testing.Data;
 using Xunit;
 
 namespace Firecloud.Tests.Protocol;

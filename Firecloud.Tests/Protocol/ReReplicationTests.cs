@@ -1,11 +1,14 @@
-using Firecloud.Protocol;
+using Firecloud.Protocol.Cluster;
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
+using Firecloud.Testing.Data;
 using Xunit;
 
 namespace Firecloud.Tests.Protocol;
 
 /// <summary>
 /// Tests which keys must be re-replicated before the vote assignments of earlier configurations can be discarded. See the
-/// reconfiguration section of docs/protocol.md.
+/// reconfiguration section of docs/internals/protocol.md.
 /// </summary>
 public class ReReplicationTests
 {

@@ -1,4 +1,4 @@
-using Firecloud.Protocol;
+using Firecloud.Protocol.Cluster;
 using Xunit;
 
 namespace Firecloud.Tests.Protocol;

@@ -1,5 +1,8 @@
-// Tests when a read-only workload makes a node reacquire a shard that the node owned before. See docs/protocol.md.
-using Firecloud.Protocol;
+// Tests when a read-only workload makes a node reacquire a shard that the node owned before. See docs/internals/protocol.md.
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Owner;
+using Firecloud.Testing.Data;
 using Xunit;
 
 namespace Firecloud.Tests.Protocol;

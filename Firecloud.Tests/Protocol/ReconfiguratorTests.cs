@@ -1,12 +1,14 @@
-using Firecloud.Protocol;
-using Firecloud.Protocol.Wire;
+using Firecloud.Protocol.Cluster;
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
+using Firecloud.Testing.Data;
 using Xunit;
 
 namespace Firecloud.Tests.Protocol;
 
 /// <summary>
 /// Tests that a reconfiguration survives a crash of the coordinating member at any step, and concurrent admin commands. See the
-/// reconfiguration section of docs/protocol.md.
+/// reconfiguration section of docs/internals/protocol.md.
 /// </summary>
 public class ReconfiguratorTests
 {

@@ -1,8 +1,9 @@
 // Tests the data that a record keeps about recent writes. See the deduplication list, failed condition and retained result rules
-// in docs/protocol.md.
-using Firecloud.Protocol;
+// in docs/internals/protocol.md.
+using Firecloud.Protocol.Model;
+using Firecloud.Testing.Data;
 using Xunit;
-using Record = Firecloud.Protocol.Record;
+using Record = Firecloud.Protocol.Model.Record;
 
 namespace Firecloud.Tests.Protocol;
 

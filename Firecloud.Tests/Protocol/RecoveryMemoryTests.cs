@@ -1,5 +1,6 @@
 // Tests that the memory use of a recovery does not grow with the amount of data to transfer.
-using Firecloud.Protocol;
+using Firecloud.Protocol.Messages;
+using Firecloud.Testing.Data;
 using Xunit;
 
 namespace Firecloud.Tests.Protocol;

@@ -2,8 +2,11 @@
 // restart during the transfer.
 //
 // The simulation tests cover durability under faults, and RecoveryMemoryTests covers memory use.
-using Firecloud.Actors.Storage;
-using Firecloud.Protocol;
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Replicas;
+using Firecloud.Storage;
+using Firecloud.Testing.Data;
 using Xunit;
 
 namespace Firecloud.Tests.Protocol;

@@ -3,7 +3,12 @@
 //
 // The tests use the simulator's store, so writes stay unsynced until the test completes the sync.
 using Firecloud.Protocol;
+using Firecloud.Protocol.Cluster;
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Replicas;
 using Firecloud.Simulator.Simulation;
+using Firecloud.Testing.Data;
 using Xunit;
 
 namespace Firecloud.Tests.Protocol;
@@ -56,7 +61,7 @@ public class ReplicaTests
         Assert.Equal([3ul], CallIds(_replica.Flush().AfterSync));
     }
 
-    // A response that depends on a promise must not be sent before the promise is durable. Mutant: unsyncedpromise.
+    // A response that depends on a promise must not be sent before the promise is durable. Mutant: ConfirmUnsyncedPromise.
     [Fact]
     public void Confirm_and_Prepare_skip_a_pending_sync_once_their_promise_is_durable()
     {

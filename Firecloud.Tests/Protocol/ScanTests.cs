@@ -2,8 +2,13 @@
 // every other key with a get.
 using CsCheck;
 using Firecloud.Protocol;
+using Firecloud.Protocol.Cluster;
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Replicas;
+using Firecloud.Testing.Data;
 using Xunit;
-using Record = Firecloud.Protocol.Record;
+using Record = Firecloud.Protocol.Model.Record;
 
 namespace Firecloud.Tests.Protocol;
 
@@ -265,7 +270,7 @@ public class ScanTests
         });
     }
 
-    // A mutant that treats every scanned key as decided, even without a quorum. Mutant: anyread.
+    // A mutant that treats every scanned key as decided, even without a quorum. Mutant: ReadWithoutQuorumAgreement.
     private sealed class ScanWithoutQuorumAgreement : Rules
     {
         public override bool ScanProvesChosen(Votes votes, uint acceptors) => true;

@@ -1,6 +1,8 @@
 // Tests how a member behaves after losing its state, and how the cluster detects a store that is a stale copy. See recovery and
-// stale-store detection in docs/protocol.md.
-using Firecloud.Protocol;
+// stale-store detection in docs/internals/protocol.md.
+using Firecloud.Protocol.Cluster;
+using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Replicas;
 using Xunit;
 
 namespace Firecloud.Tests.Protocol;

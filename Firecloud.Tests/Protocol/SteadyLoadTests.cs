@@ -1,6 +1,10 @@
 // Tests a cluster under steady load in virtual time. Messages that expect no response must not delay later requests, and retries
 // of slow requests must not depose the shard owner.
-using Firecloud.Protocol;
+using Firecloud.Protocol.Gateways;
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Owner;
+using Firecloud.Testing.Data;
 using Xunit;
 using Xunit.Abstractions;
 
@@ -30,7 +34,7 @@ public class SteadyLoadTests
         SubmitNext();
         nodes.RunUntil(60_000);
         _output.WriteLine($"Completed {number} operations with a maximum latency of {maxLatencyMs} ms.");
-        Assert.True(nodes.Stores[0].GetPurgeWatermark(0) > default(Firecloud.Protocol.EntryVersion), "No tombstone was purged.");
+        Assert.True(nodes.Stores[0].GetPurgeWatermark(0) > default(Firecloud.Protocol.Model.EntryVersion), "No tombstone was purged.");
         Assert.InRange(maxLatencyMs, 1, 10);
         Assert.True(number > 10_000, $"{number}");
 

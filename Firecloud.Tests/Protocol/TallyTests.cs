@@ -1,6 +1,8 @@
 // Tests vote counting. Each member counts once, and does not count if another response reports a later incarnation of that
 // member.
-using Firecloud.Protocol;
+using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Owner;
+using Firecloud.Testing.Data;
 using Xunit;
 
 namespace Firecloud.Tests.Protocol;

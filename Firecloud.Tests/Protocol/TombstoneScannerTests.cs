@@ -1,6 +1,8 @@
 using System.Globalization;
-using Firecloud.Actors.Storage;
-using Firecloud.Protocol;
+using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Replicas;
+using Firecloud.Storage;
+using Firecloud.Testing.Data;
 using Xunit;
 
 namespace Firecloud.Tests.Protocol;
@@ -79,6 +81,6 @@ public class TombstoneScannerTests
         _store.StoreRecord(
             0,
             key,
-            new StoredRecord(new Firecloud.Protocol.Record { Version = Make.Version(1, sequence) }, IsUnaccepted: false)
+            new StoredRecord(new Firecloud.Protocol.Model.Record { Version = Make.Version(1, sequence) }, IsUnaccepted: false)
         );
 }

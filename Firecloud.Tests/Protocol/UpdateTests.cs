@@ -1,7 +1,8 @@
 // Tests the effect of the general read-modify-write operation, Update, on a record.
-using Firecloud.Protocol;
+using Firecloud.Protocol.Model;
+using Firecloud.Testing.Data;
 using Xunit;
-using Record = Firecloud.Protocol.Record;
+using Record = Firecloud.Protocol.Model.Record;
 
 namespace Firecloud.Tests.Protocol;
 

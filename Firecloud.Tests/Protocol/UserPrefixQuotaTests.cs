@@ -1,4 +1,5 @@
-using Firecloud.Protocol;
+using Firecloud.Protocol.Owner;
+using Firecloud.Protocol.Watch;
 using Xunit;
 
 namespace Firecloud.Tests.Protocol;

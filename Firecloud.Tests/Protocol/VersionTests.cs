@@ -1,7 +1,8 @@
 // Tests the ordering and text format of ballots and versions. Ballots are ordered by (epoch, round, node, boot), and versions by
 // (ballot, sequence).
 using CsCheck;
-using Firecloud.Protocol;
+using Firecloud.Protocol.Model;
+using Firecloud.Testing.Data;
 using Xunit;
 
 namespace Firecloud.Tests.Protocol;

@@ -1,7 +1,12 @@
 // Runs the coordinators and replicas of one cluster in virtual time, to expose faults that appear only in long runs or with slow
 // responses. Messages are never lost or reordered.
-using Firecloud.Actors.Storage;
-using Firecloud.Protocol;
+using Firecloud.Protocol.Gateways;
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Owner;
+using Firecloud.Protocol.Replicas;
+using Firecloud.Storage;
+using Firecloud.Testing.Data;
 
 namespace Firecloud.Tests.Protocol;
 

@@ -1,6 +1,7 @@
 // Tests that any two quorums intersect, and that invalid vote assignments are rejected with a clear error message.
 using System.Numerics;
-using Firecloud.Protocol;
+using Firecloud.Protocol.Model;
+using Firecloud.Testing.Data;
 using Xunit;
 
 namespace Firecloud.Tests.Protocol;

@@ -1,6 +1,11 @@
 // Tests the resource limits of the watch hub, and the watch rules that random simulations rarely exercise. Some tests also run a
 // mutant to show that the rule is necessary.
 using Firecloud.Protocol;
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Owner;
+using Firecloud.Protocol.Replicas;
+using Firecloud.Protocol.Watch;
 using Firecloud.Simulator.Simulation;
 using Xunit;
 
@@ -66,7 +71,7 @@ public sealed class WatchHubTests
         bench.StartWatch();
         bench.RespondWithChanges(1, log: 11, after: 0, ageMs: 6000, new Change(ReservedKeys.Create("configuration"), Version(1)));
         Assert.Empty(bench.Gets);
-        Assert.IsType<Firecloud.Protocol.Wire.AdminReply>(bench.SendAndTakeRawResponse(new WatchRequest(new byte[2000], 0, 0, null)));
+        Assert.IsType<Firecloud.Protocol.Messages.AdminReply>(bench.SendAndTakeRawResponse(new WatchRequest(new byte[2000], 0, 0, null)));
     }
 
     // A write that members 0 and 1 chose before member 0 restarted appears in none of the change logs that the hub receives.

@@ -1,5 +1,5 @@
-using Firecloud.Host.Resp;
-using Firecloud.Protocol;
+using Firecloud.Protocol.Model;
+using Firecloud.Server.Resp.Commands;
 using Xunit;
 
 namespace Firecloud.Tests.Resp;

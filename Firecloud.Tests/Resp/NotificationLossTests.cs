@@ -4,7 +4,9 @@ using System.Text;
 using Firecloud.Actors.Settings;
 using Firecloud.Client;
 using Firecloud.Extensions;
-using Firecloud.Host.Resp;
+using Firecloud.Server.Resp.Push;
+using Firecloud.Testing.Clients;
+using Firecloud.Testing.Clusters;
 using Microsoft.Extensions.Caching.Memory;
 using Xunit;
 

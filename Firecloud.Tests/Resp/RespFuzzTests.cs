@@ -5,7 +5,8 @@
 using System.Buffers;
 using System.Globalization;
 using System.Text;
-using Firecloud.Host.Resp;
+using Firecloud.Server.Resp.Wire;
+using Firecloud.Testing.Clients;
 using Xunit;
 using Xunit.Abstractions;
 

@@ -4,7 +4,12 @@ using System.IO.Pipelines;
 using System.Net;
 using System.Text;
 using Firecloud.Actors.Settings;
-using Firecloud.Host.Resp;
+using Firecloud.Server.Access;
+using Firecloud.Server.Resp.Connections;
+using Firecloud.Server.Resp.Wire;
+using Firecloud.Server.Shared;
+using Firecloud.Testing.Clients;
+using Firecloud.Testing.Clusters;
 using Microsoft.Extensions.Time.Testing;
 using Xunit;
 

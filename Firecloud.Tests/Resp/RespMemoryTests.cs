@@ -2,7 +2,10 @@
 using System.Buffers;
 using System.Net;
 using System.Text;
-using Firecloud.Host.Resp;
+using Firecloud.Server.Resp.Connections;
+using Firecloud.Server.Resp.Wire;
+using Firecloud.Testing.Clients;
+using Firecloud.Testing.Clusters;
 using Xunit;
 
 namespace Firecloud.Tests.Resp;

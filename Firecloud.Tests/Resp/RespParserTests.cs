@@ -1,6 +1,7 @@
 using System.Buffers;
 using System.Text;
-using Firecloud.Host.Resp;
+using Firecloud.Server.Resp.Commands;
+using Firecloud.Server.Resp.Wire;
 using Xunit;
 
 namespace Firecloud.Tests.Resp;

@@ -1,8 +1,12 @@
 // Tests the limits on how much memory and log output an unprivileged client can make a node consume.
 using Akka.Actor;
 using Akka.Event;
-using Firecloud.Host.Resp;
-using Firecloud.Protocol;
+using Firecloud.Protocol.Model;
+using Firecloud.Server.Access;
+using Firecloud.Server.Resp.Commands;
+using Firecloud.Server.Resp.Connections;
+using Firecloud.Server.Shared;
+using Firecloud.Testing.Clusters;
 using Xunit;
 
 namespace Firecloud.Tests.Resp;

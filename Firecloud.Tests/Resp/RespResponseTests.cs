@@ -7,7 +7,8 @@ using Akka.Actor;
 using Akka.Event;
 using Firecloud.Actors.Settings;
 using Firecloud.Host.Logs;
-using Firecloud.Protocol;
+using Firecloud.Protocol.Model;
+using Firecloud.Testing.Clusters;
 using Firecloud.Transport;
 using Microsoft.AspNetCore.Connections;
 using Xunit;
@@ -141,8 +142,8 @@ public sealed class RespResponseTests(ITestOutputHelper output)
         var random = new Random(1);
         var versions = Enumerable
             .Range(0, 2000)
-            .Select(_ => new Firecloud.Protocol.EntryVersion(
-                new Firecloud.Protocol.Ballot(
+            .Select(_ => new Firecloud.Protocol.Model.EntryVersion(
+                new Firecloud.Protocol.Model.Ballot(
                     Next(random, uint.MaxValue),
                     (ulong)random.NextInt64() >> random.Next(64),
                     random.Next(8),

@@ -3,7 +3,10 @@
 using System.Net;
 using System.Net.Sockets;
 using System.Text;
-using Firecloud.Host.Resp;
+using Firecloud.Server.Resp.Commands;
+using Firecloud.Testing.Clients;
+using Firecloud.Testing.Clusters;
+using Firecloud.Testing.Processes;
 using Xunit;
 using Xunit.Abstractions;
 

@@ -5,7 +5,11 @@ using System.Security.Cryptography;
 using System.Security.Cryptography.X509Certificates;
 using Akka.Configuration;
 using Firecloud.Actors.Settings;
-using Firecloud.Host.Resp;
+using Firecloud.Server.Access;
+using Firecloud.Server.Resp.Connections;
+using Firecloud.Testing.Clients;
+using Firecloud.Testing.Clusters;
+using Firecloud.Testing.Processes;
 using Xunit;
 
 namespace Firecloud.Tests.Resp;

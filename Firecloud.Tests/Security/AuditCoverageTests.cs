@@ -2,7 +2,9 @@ using System.Net;
 using System.Text.RegularExpressions;
 using Akka.Actor;
 using Akka.Event;
-using Firecloud.Host.Web;
+using Firecloud.Server.Web;
+using Firecloud.Testing.Clients;
+using Firecloud.Testing.Clusters;
 using Xunit;
 
 namespace Firecloud.Tests.Security;

@@ -3,9 +3,12 @@ using System.Net.Http.Headers;
 using System.Text;
 using Firecloud.Actors.Settings;
 using Firecloud.Client;
-using Firecloud.Host.Kv739;
-using Firecloud.Host.Web;
-using Firecloud.Protocol.Wire;
+using Firecloud.Protocol.Messages;
+using Firecloud.Server.Kv739;
+using Firecloud.Server.Web;
+using Firecloud.Testing.Clients;
+using Firecloud.Testing.Clusters;
+using Firecloud.Testing.Data;
 using Firecloud.Transport;
 using Xunit;
 

@@ -3,7 +3,8 @@ using Akka.Configuration;
 using Firecloud.Actors.Node;
 using Firecloud.Actors.Settings;
 using Firecloud.Client;
-using Firecloud.Protocol;
+using Firecloud.Protocol.Gateways;
+using Firecloud.Protocol.Model;
 using Xunit;
 
 namespace Firecloud.Tests.Settings;

@@ -4,6 +4,7 @@ using Akka.Configuration.Hocon;
 using Firecloud.Actors.Node;
 using Firecloud.Actors.Settings;
 using Firecloud.Host.Settings;
+using Firecloud.Testing.Data;
 using Firecloud.Transport;
 using Xunit;
 

@@ -1,6 +1,6 @@
 // Tests that the model checker finds no violation in small scopes (bounded configurations), and that it detects every mutant that
 // the model can express.
-using Firecloud.Simulator.Explorer;
+using Firecloud.Simulator.ModelChecker;
 using Firecloud.Simulator.Simulation;
 using Xunit;
 
@@ -20,33 +20,33 @@ public sealed class ModelCheckerTests
     // The simulator's mutants that the model cannot express, each with the reason.
     private static readonly Dictionary<string, string> NotModelled = new()
     {
-        ["repeated"] = "the model stores responses as sets of members, so duplicates cannot occur",
-        ["oldconfirm"] = "the model sends a separate Confirm for every get",
-        ["withheldvalue"] = "the model has no large values",
-        ["evictlookup"] = "a blind write in the model waits for the Prepare of its key",
-        ["repeatedrequests"] = "the model assumes that the transport delivers a request at most once",
-        ["forgottenorder"] = "the model never evicts a gateway",
-        ["belowfloor"] = "the ballot of a floor in the model never exceeds the highest ballot that its coordinator knows",
-        ["toldexpired"] = "the model has no expiry",
-        ["readerexpires"] = "the model has no expiry",
-        ["lateread"] = "the model has no expiry",
-        ["earlyexpiry"] = "the model has no expiry",
-        ["leasebyclock"] = "the model has no expiry",
-        ["lateexpiry"] = "the model has no expiry",
-        ["foundexpired"] = "the model has no expiry",
-        ["expiredno"] = "the model has no expiry",
-        ["believedreport"] = "the model has no expiry",
-        ["nosettle"] = "the model has no watchers",
-        ["toldinflight"] = "the model has no watchers",
-        ["listfirst"] = "the model has no watchers",
-        ["oldlineage"] = "the model has no watchers",
-        ["earlytoken"] = "the model has no watchers",
-        ["coveredhole"] = "the model has no watchers",
-        ["latefirstwrite"] = "the model has no watchers",
-        ["adoptedlease"] = "the model has no expiry",
-        ["unsynced"] = "the model syncs every step immediately",
-        ["unsyncedread"] = "the model syncs every step immediately",
-        ["unsyncedpromise"] = "the model syncs every step immediately",
+        ["CountDuplicateResponses"] = "the model stores responses as sets of members, so duplicates cannot occur",
+        ["GetJoinsEarlierConfirm"] = "the model sends a separate Confirm for every get",
+        ["TreatWithheldValueAsAbsent"] = "the model has no large values",
+        ["BlindWriteOvertakesPrepare"] = "a blind write in the model waits for the Prepare of its key",
+        ["ExecuteDuplicateRequests"] = "the model assumes that the transport delivers a request at most once",
+        ["IgnoreGatewayEviction"] = "the model never evicts a gateway",
+        ["ExecuteBelowFloor"] = "the ballot of a floor in the model never exceeds the highest ballot that its coordinator knows",
+        ["ExpireWithoutTombstone"] = "the model has no expiry",
+        ["ExpireByReaderClock"] = "the model has no expiry",
+        ["ReadReturnsExpiredValue"] = "the model has no expiry",
+        ["ExpireTooEarly"] = "the model has no expiry",
+        ["ExpireLeaseByWallClock"] = "the model has no expiry",
+        ["NeverExpireValues"] = "the model has no expiry",
+        ["WriteUsesExpiredValue"] = "the model has no expiry",
+        ["RetryReturnsStateAfterExpiration"] = "the model has no expiry",
+        ["TrustReplicaExpirationReport"] = "the model has no expiry",
+        ["SettleLogEntryAfterAnyRead"] = "the model has no watchers",
+        ["WatchReportsUnchosenWrite"] = "the model has no watchers",
+        ["ReuseListingFromBeforeWatch"] = "the model has no watchers",
+        ["ResumeInDifferentChangeLog"] = "the model has no watchers",
+        ["ResumeTokenSkipsUnsettledEntries"] = "the model has no watchers",
+        ["CountMemberWithMissingEntries"] = "the model has no watchers",
+        ["IgnoreLateFirstWrite"] = "the model has no watchers",
+        ["CountAdoptedLeaseFromTakeover"] = "the model has no expiry",
+        ["RespondBeforeSync"] = "the model syncs every step immediately",
+        ["ReadUnsyncedRecord"] = "the model syncs every step immediately",
+        ["ConfirmUnsyncedPromise"] = "the model syncs every step immediately",
     };
 
     public static TheoryData<string> Scopes => [.. NamedScope.Small.Select(s => s.Name)];
@@ -95,7 +95,7 @@ public sealed class ModelCheckerTests
     public void Raising_the_promise_for_unaccepted_records_is_safe_without_the_redundant_ballot_checks()
     {
         var (result, trace) = Explore(
-            NamedScope.ByMutant["heardabove"],
+            NamedScope.ByMutant["UnacceptedRecordAbovePromise"],
             new ModelRules { StepsDownOnHigherVersion = false, RejectsAcceptBelowRecord = false },
             Limits
         );
@@ -105,7 +105,7 @@ public sealed class ModelCheckerTests
     [Fact]
     public void ModelChecker_prints_the_steps_that_lead_to_a_violation()
     {
-        var (result, trace) = Explore(NamedScope.ByMutant["quorum2"], ModelRules.ForMutant("quorum2"), Limits);
+        var (result, trace) = Explore(NamedScope.ByMutant["TwoVotesFormQuorum"], ModelRules.ForMutant("TwoVotesFormQuorum"), Limits);
         Assert.Contains(result.Violation!, trace, StringComparison.Ordinal);
         Assert.Contains("is sent to coordinator", trace, StringComparison.Ordinal);
     }

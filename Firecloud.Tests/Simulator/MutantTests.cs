@@ -1,5 +1,5 @@
 // Tests that the simulator detects every mutant, which is a protocol variant with one rule disabled. Mutants that fail rarely
-// have scripted schedules, and the others are detected by random schedules. docs/testing.md lists all mutants.
+// have scripted schedules, and the others are detected by random schedules. docs/internals/testing.md lists all mutants.
 using Firecloud.Protocol;
 using Firecloud.Simulator.Simulation;
 using Xunit;
@@ -16,13 +16,13 @@ public sealed class MutantTests(ITestOutputHelper output)
     // the seed, the search only takes longer, and the test output shows the new seed.
     private static readonly Dictionary<string, ulong> FirstSeeds = new()
     {
-        ["earlytoken"] = 99,
-        ["evictinflight"] = 586,
-        ["jump"] = 1224,
-        ["nosettle"] = 301,
-        ["oldchunk"] = 118,
-        ["oldlineage"] = 699,
-        ["readdold"] = 258,
+        ["ResumeTokenSkipsUnsettledEntries"] = 99,
+        ["EvictKeyWithWriteInFlight"] = 586,
+        ["ReconfigureWithoutQuorumOverlap"] = 1224,
+        ["SettleLogEntryAfterAnyRead"] = 301,
+        ["StateTransferAcrossEpochs"] = 118,
+        ["ResumeInDifferentChangeLog"] = 699,
+        ["RejoinWithOldStore"] = 258,
     };
 
     public static TheoryData<string> Scripted => [.. Scripts.ByName.Keys];
@@ -58,7 +58,7 @@ public sealed class MutantTests(ITestOutputHelper output)
     [Fact]
     public void Schedules_that_evict_gateways_are_linearizable_under_the_unmodified_protocol()
     {
-        var unmodified = Mutant.GetByName("forgottenorder") with { CreateRules = () => Rules.Protocol };
+        var unmodified = Mutant.GetByName("IgnoreGatewayEviction") with { CreateRules = () => Rules.Protocol };
         for (var seed = 0ul; seed < 400; seed++)
         {
             var result = unmodified.RunFocused(seed);
@@ -69,9 +69,9 @@ public sealed class MutantTests(ITestOutputHelper output)
     // Each of the two redundant ballot checks alone keeps these schedules linearizable, although neither is sufficient for every
     // schedule.
     [Theory]
-    [InlineData("heardabove")]
-    [InlineData("heardabove, an increment")]
-    [InlineData("heardabove, in a recovery")]
+    [InlineData("UnacceptedRecordAbovePromise")]
+    [InlineData("UnacceptedRecordAbovePromise, an increment")]
+    [InlineData("UnacceptedRecordAbovePromise, in a recovery")]
     public void Each_redundant_ballot_check_hides_an_unaccepted_record_above_the_promise_from_clients(string script)
     {
         foreach (var redundantCheck in (Rules[])[new MutantRules.OnlyOwnerChecksRecordBallot(), new MutantRules.OnlyReplicaChecksRecordBallot()])

@@ -51,8 +51,8 @@ public sealed class SimulationTests
         {
             var simulation = new Simulation(seed);
             simulation.Run();
-            done += simulation.Workload.Operations.Count(a => a.Result.Kind == Firecloud.Protocol.ResultKind.Done);
-            unknown += simulation.Workload.Operations.Count(a => a.Result.Kind == Firecloud.Protocol.ResultKind.Unknown);
+            done += simulation.Workload.Operations.Count(a => a.Result.Kind == Firecloud.Protocol.Model.ResultKind.Done);
+            unknown += simulation.Workload.Operations.Count(a => a.Result.Kind == Firecloud.Protocol.Model.ResultKind.Unknown);
             issuedAfterFaults += simulation.Workload.Operations.Count(a => a.MustSucceed);
             recovered += simulation.Nodes.Count(n => n.HasCompleteState && n.Store.CrashVector[n.Id] > 0);
             expired += simulation.Nodes.Count(n =>
@@ -69,13 +69,13 @@ public sealed class SimulationTests
         );
     }
 
-    private static bool HasExpired(Firecloud.Protocol.Record record) =>
+    private static bool HasExpired(Firecloud.Protocol.Model.Record record) =>
         record.IsTombstone && record.RecentRequests.Count > 0 && !record.IsUnchangedSince(record.RecentRequests[^1]);
 
     [Fact]
     public void Failure_report_contains_the_seed_the_options_and_the_counterexample()
     {
-        var mutant = Mutant.GetByName("nofloor");
+        var mutant = Mutant.GetByName("RetryIgnoresDedupWatermark");
         var result = Enumerable
             .Range(0, 1000)
             .Select(s => mutant.Run((ulong)s))

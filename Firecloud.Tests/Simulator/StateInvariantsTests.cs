@@ -1,9 +1,11 @@
 // Tests that each of the simulator's state invariants detects a violation. Without these invariants, a bug would become visible
 // to clients much later or never.
 using Firecloud.Protocol;
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
 using Firecloud.Simulator.Simulation;
 using Xunit;
-using Record = Firecloud.Protocol.Record;
+using Record = Firecloud.Protocol.Model.Record;
 
 namespace Firecloud.Tests.Simulator;
 
@@ -26,11 +28,11 @@ public sealed class StateInvariantsTests
     private readonly StateInvariants _invariants = new(_ => FourMembers);
 
     [Theory]
-    [InlineData(nameof(StateInvariant.PromisesAreKept), "lookupnopromise")]
-    [InlineData(nameof(StateInvariant.ReportedVersionsAreChosen), "nochosen")]
-    [InlineData(nameof(StateInvariant.RequestsAreDecidedOnce), "nofloor")]
-    [InlineData(nameof(StateInvariant.PurgedTombstonesAreAcceptedByAll), "dropquorum")]
-    [InlineData(nameof(StateInvariant.ChosenVersionsAreDurable), "unsynced")]
+    [InlineData(nameof(StateInvariant.PromisesAreKept), "PrepareWithoutPromise")]
+    [InlineData(nameof(StateInvariant.ReportedVersionsAreChosen), "GetReturnsUnchosenWrite")]
+    [InlineData(nameof(StateInvariant.RequestsAreDecidedOnce), "RetryIgnoresDedupWatermark")]
+    [InlineData(nameof(StateInvariant.PurgedTombstonesAreAcceptedByAll), "PurgeTombstoneAfterQuorum")]
+    [InlineData(nameof(StateInvariant.ChosenVersionsAreDurable), "RespondBeforeSync")]
     public void Mutant_violates_its_invariant_under_random_schedules(string invariant, string mutant)
     {
         var expected = Enum.Parse<StateInvariant>(invariant);
@@ -45,10 +47,10 @@ public sealed class StateInvariantsTests
     [Fact]
     public void Invariants_detect_a_record_whose_ballot_exceeds_the_promise()
     {
-        Assert.Null(Scripts.Run("heardabove", Rules.Protocol).Simulation.Invariants!.FirstViolated);
+        Assert.Null(Scripts.Run("UnacceptedRecordAbovePromise", Rules.Protocol).Simulation.Invariants!.FirstViolated);
         Assert.False(
             Scripts
-                .Run("heardabove", Mutant.GetByName("heardabove").CreateRules())
+                .Run("UnacceptedRecordAbovePromise", Mutant.GetByName("UnacceptedRecordAbovePromise").CreateRules())
                 .Simulation.Invariants!.Holds(StateInvariant.RecordsAreBelowPromises)
         );
     }

@@ -1,6 +1,7 @@
 // Tests the reserve file, which preallocates disk space: when the file is released, when it is recreated, and that it has the
 // configured size.
-using Firecloud.Actors.Storage;
+using Firecloud.Storage;
+using Firecloud.Testing.Data;
 using Xunit;
 
 namespace Firecloud.Tests.Storage;

@@ -1,10 +1,12 @@
 // Tests the in-memory store, which packs records into blocks of bytes. After any sequence of writes, overwrites and removals, the
 // store must match a reference dictionary and must have released unused memory.
-using Firecloud.Actors.Storage;
-using Firecloud.Protocol;
+using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Replicas;
+using Firecloud.Storage;
+using Firecloud.Testing.Data;
 using Xunit;
 using Xunit.Abstractions;
-using Record = Firecloud.Protocol.Record;
+using Record = Firecloud.Protocol.Model.Record;
 
 namespace Firecloud.Tests.Storage;
 

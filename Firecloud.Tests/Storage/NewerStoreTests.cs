@@ -1,6 +1,7 @@
 // Verifies that data written by a newer version of Firecloud is never mistaken for corruption, and that a new store records when
 // it replaces a lost store.
-using Firecloud.Actors.Storage;
+using Firecloud.Storage;
+using Firecloud.Testing.Data;
 using RocksDbSharp;
 using Xunit;
 

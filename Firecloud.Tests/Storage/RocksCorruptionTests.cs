@@ -1,7 +1,8 @@
 // Verifies that the store detects corrupt bytes on disk. The store must never return a corrupt record or report a corrupt record
 // as missing.
-using Firecloud.Actors.Storage;
-using Firecloud.Protocol;
+using Firecloud.Protocol.Model;
+using Firecloud.Storage;
+using Firecloud.Testing.Data;
 using Xunit;
 
 namespace Firecloud.Tests.Storage;

@@ -1,8 +1,10 @@
 // Verifies that the RocksDB store matches a reference model after any sequence of writes, syncs, restarts and crashes. The model
 // is SimStore, an in-memory journal.
-using Firecloud.Actors.Storage;
 using Firecloud.Protocol;
+using Firecloud.Protocol.Replicas;
 using Firecloud.Simulator.Simulation;
+using Firecloud.Storage;
+using Firecloud.Testing.Data;
 using Xunit;
 
 namespace Firecloud.Tests.Storage;

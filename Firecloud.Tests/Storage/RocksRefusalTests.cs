@@ -1,8 +1,10 @@
 // Verifies that the store refuses to open a data directory that does not belong to this member. The store must return a
 // descriptive error and leave the directory unmodified.
 using System.Security.Cryptography;
-using Firecloud.Actors.Storage;
-using Firecloud.Protocol;
+using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Wire;
+using Firecloud.Storage;
+using Firecloud.Testing.Data;
 using RocksDbSharp;
 using Xunit;
 

@@ -1,7 +1,8 @@
 // Verifies that the store automatically reclaims the disk space of deleted records, and that deleted records do not slow down
 // later operations.
 using System.Diagnostics;
-using Firecloud.Actors.Storage;
+using Firecloud.Storage;
+using Firecloud.Testing.Data;
 using Xunit;
 using Xunit.Abstractions;
 
@@ -88,7 +89,7 @@ public sealed class RocksSpaceTests(ITestOutputHelper output) : IDisposable
     {
         var random = new Random(seed);
         var store = _fixture.Open(_fixture.Options with { MaxCachedTombstones = 10 });
-        var expected = new Dictionary<string, Firecloud.Protocol.EntryVersion>();
+        var expected = new Dictionary<string, Firecloud.Protocol.Model.EntryVersion>();
         for (var step = 0; step < 600; step++)
         {
             var key = StoreFixture.KeyOf(random.Next(200));
@@ -120,7 +121,7 @@ public sealed class RocksSpaceTests(ITestOutputHelper output) : IDisposable
         Assert.Empty(expected);
     }
 
-    private static async Task WriteAsync(RocksRecordStore store, int keys, Func<int, Firecloud.Protocol.Record> record)
+    private static async Task WriteAsync(RocksRecordStore store, int keys, Func<int, Firecloud.Protocol.Model.Record> record)
     {
         for (var i = 0; i < keys; i++)
         {

@@ -1,4 +1,4 @@
-using Firecloud.Actors.Storage;
+using Firecloud.Storage;
 using Xunit;
 
 namespace Firecloud.Tests.Storage;

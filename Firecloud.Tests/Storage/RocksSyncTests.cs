@@ -1,6 +1,8 @@
 // Tests when writes become durable, and how the store behaves after a sync fails.
-using Firecloud.Actors.Storage;
-using Firecloud.Protocol;
+using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Replicas;
+using Firecloud.Storage;
+using Firecloud.Testing.Data;
 using Xunit;
 using Xunit.Abstractions;
 

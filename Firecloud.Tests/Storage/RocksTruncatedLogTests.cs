@@ -1,7 +1,8 @@
 // Verifies that the store reports corruption when the write-ahead log has lost synced batches. RocksDB alone would open such a
 // log without an error.
-using Firecloud.Actors.Storage;
-using Firecloud.Protocol;
+using Firecloud.Protocol.Model;
+using Firecloud.Storage;
+using Firecloud.Testing.Data;
 using Xunit;
 
 namespace Firecloud.Tests.Storage;

@@ -1,8 +1,10 @@
 // Tests the IRecordStore contract against both the in-memory store and the RocksDB store.
-using Firecloud.Actors.Storage;
-using Firecloud.Protocol;
+using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Replicas;
+using Firecloud.Storage;
+using Firecloud.Testing.Data;
 using Xunit;
-using Record = Firecloud.Protocol.Record;
+using Record = Firecloud.Protocol.Model.Record;
 
 namespace Firecloud.Tests.Storage;
 

@@ -1,6 +1,8 @@
 // Tests which problems make an entire data directory corrupt, which problems only prevent the store from opening, and how a
 // corrupt directory is moved aside.
-using Firecloud.Actors.Storage;
+using Firecloud.Storage;
+using Firecloud.Testing.Data;
+using Firecloud.Testing.Processes;
 using Xunit;
 
 namespace Firecloud.Tests.Storage;

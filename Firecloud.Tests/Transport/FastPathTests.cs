@@ -5,6 +5,8 @@ using Akka.Actor;
 using Akka.Remote;
 using Akka.TestKit.Xunit2;
 using Firecloud.Client;
+using Firecloud.Testing.Clusters;
+using Firecloud.Testing.Processes;
 using Firecloud.Transport;
 using Firecloud.Transport.Remoting;
 using Xunit;

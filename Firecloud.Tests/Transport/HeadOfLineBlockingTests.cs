@@ -1,5 +1,5 @@
 // Tests how a bulk transfer delays small messages between the same two nodes. All messages share one ordered stream, so a small
-// message waits for all earlier data. Bulk senders must therefore limit their bytes in flight (see docs/architecture.md).
+// message waits for all earlier data. Bulk senders must therefore limit their bytes in flight (see docs/concepts/architecture.md).
 using System.Diagnostics;
 using Akka.Actor;
 using Xunit;

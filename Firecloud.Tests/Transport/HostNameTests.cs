@@ -1,4 +1,5 @@
 // Tests members that are configured by host name, using real sockets.
+using Firecloud.Testing.Clusters;
 using Xunit;
 
 namespace Firecloud.Tests.Transport;
@@ -38,7 +39,7 @@ public class HostNameTests
     {
         await using var cluster = await InProcessCluster.StartAsync([1, 1, 1], host: "localhost");
         for (var node = 0; node < 3; node++)
-            Assert.Equal(Firecloud.Protocol.ResultKind.Done, (await cluster.PutAsync(node, $"k{node}", "v")).Kind);
+            Assert.Equal(Firecloud.Protocol.Model.ResultKind.Done, (await cluster.PutAsync(node, $"k{node}", "v")).Kind);
         await cluster.UntilAsync(0, s => s.Members.Skip(1).All(m => m.DirectLinkUp));
     }
 

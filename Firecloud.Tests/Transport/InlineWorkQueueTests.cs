@@ -3,7 +3,7 @@ using System.Collections.Concurrent;
 using Akka.Actor;
 using Akka.Dispatch;
 using Firecloud.Transport;
-using Firecloud.Transport.Lanes;
+using Firecloud.Transport.Dispatching;
 using Xunit;
 
 namespace Firecloud.Tests.Transport;

@@ -1,5 +1,5 @@
-using Firecloud.Host.Web;
-using Firecloud.Protocol;
+using Firecloud.Protocol.Cluster;
+using Firecloud.Server.Web;
 using Xunit;
 
 namespace Firecloud.Tests.Web;

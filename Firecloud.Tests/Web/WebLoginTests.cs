@@ -2,7 +2,9 @@ using System.Net;
 using System.Net.Http.Headers;
 using System.Text;
 using Firecloud.Actors.Settings;
-using Firecloud.Host.Web;
+using Firecloud.Server.Web;
+using Firecloud.Testing.Clusters;
+using Firecloud.Testing.Data;
 using Xunit;
 
 namespace Firecloud.Tests.Web;

@@ -2,7 +2,8 @@ using System.Net;
 using System.Net.Http.Headers;
 using System.Text;
 using Firecloud.Actors.Settings;
-using Firecloud.Host.Web;
+using Firecloud.Server.Web;
+using Firecloud.Testing.Clusters;
 using Xunit;
 
 namespace Firecloud.Tests.Web;

@@ -2,10 +2,11 @@
 //
 // Only append to these cases, because different releases exchange these bytes during a rolling upgrade. A failure means that the
 // wire format has changed. Revert the change, or introduce a new message kind or format number and add cases for it.
-using Firecloud.Protocol;
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Wire;
 using Xunit;
-using Record = Firecloud.Protocol.Record;
+using Record = Firecloud.Protocol.Model.Record;
 
 namespace Firecloud.Tests.Wire;
 

@@ -2,9 +2,10 @@
 using System.Collections;
 using System.Reflection;
 using System.Text;
-using Firecloud.Protocol;
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Wire;
-using Record = Firecloud.Protocol.Record;
+using Record = Firecloud.Protocol.Model.Record;
 
 namespace Firecloud.Tests.Wire;
 
@@ -146,13 +147,13 @@ internal sealed class RandomMessages(Random random)
 
     private Configuration Configuration(uint epoch)
     {
-        Firecloud.Protocol.Member[] members =
+        Firecloud.Protocol.Model.Member[] members =
         [
             new("a", 1),
-            NextBool() ? Firecloud.Protocol.Member.Vacant : new("b", 2),
+            NextBool() ? Firecloud.Protocol.Model.Member.Vacant : new("b", 2),
             new("c", 3) { JoinedInEpoch = Epoch() },
         ];
-        var isVacant = members[1] == Firecloud.Protocol.Member.Vacant;
+        var isVacant = members[1] == Firecloud.Protocol.Model.Member.Vacant;
         return new Configuration(members, new Votes([2, isVacant ? 0 : 1, 1], isVacant ? 5u : 7u), Shards, epoch);
     }
 
@@ -237,7 +238,7 @@ internal sealed class RandomMessages(Random random)
             return new ReplicaResponseItem(status, NextUInt64());
         var stored = NextBool()
             ? new StoredRecord(Record(NonEmptyVersion()), NextBool())
-            : new StoredRecord(Firecloud.Protocol.Record.Absent(Version()), false);
+            : new StoredRecord(Firecloud.Protocol.Model.Record.Absent(Version()), false);
         if (stored.Record.Exists && random.Next(4) == 0)
             stored = stored.WithoutValue();
         return ReplicaResponseItem.WithRecord(NextUInt64(), stored, Version());
@@ -254,7 +255,7 @@ internal sealed class RandomMessages(Random random)
             RecentRequests =
             [
                 .. Enumerable
-                    .Range(0, random.Next(Firecloud.Protocol.Record.MaxRecentRequests + 1))
+                    .Range(0, random.Next(Firecloud.Protocol.Model.Record.MaxRecentRequests + 1))
                     .Select(_ => new DedupEntry(
                         Id(),
                         NextBool() ? new EntryVersion(version.Ballot, NextUInt64()) : Version(),
@@ -276,24 +277,24 @@ internal sealed class RandomMessages(Random random)
     private Operation Operation() =>
         random.Next(9) switch
         {
-            0 => Firecloud.Protocol.Operation.Get with { ReturnsExpiry = NextBool() },
+            0 => Firecloud.Protocol.Model.Operation.Get with { ReturnsExpiry = NextBool() },
             7 => UpdateOperation(),
-            1 => Firecloud.Protocol.Operation.Put(Bytes(200), NextBool()),
-            2 => Firecloud.Protocol.Operation.Put(Bytes(20)) with
+            1 => Firecloud.Protocol.Model.Operation.Put(Bytes(200), NextBool()),
+            2 => Firecloud.Protocol.Model.Operation.Put(Bytes(20)) with
             {
                 ExpiresAt = random.NextInt64(long.MaxValue),
                 ExpiresFromNow = NextBool(),
             },
-            8 => Firecloud.Protocol.Operation.Put(Bytes(20)) with
+            8 => Firecloud.Protocol.Model.Operation.Put(Bytes(20)) with
             {
                 ExpiresAt = 1 + random.Next(),
                 ExpiresFromNow = true,
                 IsLease = true,
             },
-            3 => Firecloud.Protocol.Operation.Delete(NextBool()),
-            4 => Firecloud.Protocol.Operation.CompareAndSet(NextBool() ? Bytes(20) : null, NextBool() ? Bytes(20) : null),
-            5 => Firecloud.Protocol.Operation.CompareAndSet(Version(), NextBool() ? Bytes(20) : null),
-            _ => Firecloud.Protocol.Operation.Increment((long)NextUInt64()),
+            3 => Firecloud.Protocol.Model.Operation.Delete(NextBool()),
+            4 => Firecloud.Protocol.Model.Operation.CompareAndSet(NextBool() ? Bytes(20) : null, NextBool() ? Bytes(20) : null),
+            5 => Firecloud.Protocol.Model.Operation.CompareAndSet(Version(), NextBool() ? Bytes(20) : null),
+            _ => Firecloud.Protocol.Model.Operation.Increment((long)NextUInt64()),
         };
 
     private Operation UpdateOperation()
@@ -319,7 +320,7 @@ internal sealed class RandomMessages(Random random)
             UpdateChange.HashAdd or UpdateChange.HashAddDecimal => HashValue.Encode([field with { Value = "12"u8.ToArray() }]),
             _ => (byte[])[.. Bytes(20), 1],
         };
-        return Firecloud.Protocol.Operation.FromUpdate(
+        return Firecloud.Protocol.Model.Operation.FromUpdate(
             update,
             value,
             update.Expiry == ExpiryRule.At ? random.NextInt64(1, long.MaxValue) : 0

@@ -1,7 +1,8 @@
 // Tests that every encoded message decodes to the same message, and that the codec rejects all other input as malformed.
 using System.Globalization;
 using CsCheck;
-using Firecloud.Protocol;
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Wire;
 using Xunit;
 using Xunit.Abstractions;

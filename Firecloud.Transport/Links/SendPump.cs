@@ -1,6 +1,6 @@
 // Serializes sending to one peer. Any thread can request a send, and one thread at a time builds and sends datagrams until no
 // data is left. Writers only queue a work item, so that a burst of messages is packed into few datagrams.
-using Firecloud.Transport.Lanes;
+using Firecloud.Transport.Dispatching;
 
 namespace Firecloud.Transport.Links;
 

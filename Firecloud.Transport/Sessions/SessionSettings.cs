@@ -1,4 +1,3 @@
-using Firecloud.Transport.Congestion;
 using Firecloud.Transport.Links;
 
 namespace Firecloud.Transport.Sessions;
@@ -9,7 +8,7 @@ namespace Firecloud.Transport.Sessions;
 internal sealed record SessionSettings
 {
     /// <summary>
-    /// Gets the largest datagram size that path MTU discovery probes. A value of <see cref="PathMtu.BaseSize"/> or less disables the
+    /// Gets the largest datagram size that path MTU discovery probes. A value of <see cref="Congestion.PathMtu.BaseSize"/> or less disables the
     /// discovery.
     /// </summary>
     public required int MaxDatagramBytes { get; init; }

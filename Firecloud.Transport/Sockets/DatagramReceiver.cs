@@ -4,8 +4,8 @@
 using System.Net;
 using System.Net.Sockets;
 using Firecloud.Transport.Datagrams;
+using Firecloud.Transport.Dispatching;
 using Firecloud.Transport.Handshakes;
-using Firecloud.Transport.Lanes;
 using Firecloud.Transport.Links;
 using Firecloud.Transport.Timing;
 

@@ -1,6 +1,6 @@
 /* Writes a value and reads it back. To build and run this sample from the repository root:
- *   make -C Firecloud.Client/Native
- *   gcc samples/c/hello.c -IFirecloud.Client/Native -LFirecloud.Client/Native -l739kv -Wl,-rpath,$PWD/Firecloud.Client/Native -o hello
+ *   make -C integrations/lib739kv
+ *   gcc samples/c/hello.c -Iintegrations/lib739kv -Lintegrations/lib739kv -l739kv -Wl,-rpath,$PWD/integrations/lib739kv -o hello
  *   ./hello 127.0.0.1:8808
  */
 #include "lib739kv.h"

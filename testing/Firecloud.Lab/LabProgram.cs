@@ -1,8 +1,11 @@
 // The entry point of scripts/lab.sh. The program runs scenarios in sequence, prints one line per scenario and then prints the
-// result tables. See docs/lab.md for the columns and exit codes.
+// result tables. See docs/internals/fault-injection.md for the columns and exit codes.
 using System.Globalization;
 using System.Runtime.InteropServices;
 using System.Text.Json;
+using Firecloud.Lab.Network;
+using Firecloud.Lab.Report;
+using Firecloud.Lab.Runs;
 using Grpc.Core;
 
 namespace Firecloud.Lab;

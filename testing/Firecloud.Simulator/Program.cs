@@ -1,4 +1,4 @@
-using Firecloud.Simulator.Explorer;
+using Firecloud.Simulator.ModelChecker;
 using Firecloud.Simulator.Simulation;
 
-return args is ["--explore", .. var rest] ? ModelCheckerProgram.Run(rest) : SimulationProgram.Run(args);
+return args is ["--model-check", .. var rest] ? ModelCheckerProgram.Run(rest) : SimulationProgram.Run(args);

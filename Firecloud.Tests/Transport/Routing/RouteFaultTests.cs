@@ -1,6 +1,7 @@
 // Tests that four actor systems on real sockets route messages around failed links.
 using Akka.Actor;
 using Akka.Remote;
+using Firecloud.Testing.Clusters;
 using Firecloud.Transport;
 using Firecloud.Transport.Datagrams;
 using Firecloud.Transport.Routing;

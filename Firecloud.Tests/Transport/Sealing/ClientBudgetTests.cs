@@ -2,6 +2,7 @@
 using System.Net;
 using System.Net.Sockets;
 using Akka.Actor;
+using Firecloud.Testing.Data;
 using Firecloud.Transport;
 using Firecloud.Transport.Datagrams;
 using Firecloud.Transport.Links;

@@ -4,6 +4,7 @@ using System.Collections.Concurrent;
 using System.Net;
 using System.Net.Sockets;
 using Akka.Actor;
+using Firecloud.Testing.Data;
 using Firecloud.Transport;
 using Firecloud.Transport.Datagrams;
 using Xunit;

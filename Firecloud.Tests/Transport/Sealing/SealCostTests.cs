@@ -1,6 +1,7 @@
 // Measures the time to seal and open a datagram. The timings are printed but not asserted, because they are unreliable on a busy
 // machine.
 using System.Diagnostics;
+using Firecloud.Testing.Data;
 using Firecloud.Transport.Datagrams;
 using Firecloud.Transport.Sealing;
 using Xunit;

@@ -1,4 +1,6 @@
 // Tests relaying during a secret rotation, when members on real sockets have different sets of secrets.
+using Firecloud.Testing.Clusters;
+using Firecloud.Testing.Data;
 using Firecloud.Transport;
 using Xunit;
 using Xunit.Abstractions;

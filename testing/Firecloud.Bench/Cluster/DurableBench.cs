@@ -3,8 +3,9 @@
 using System.CommandLine;
 using System.Diagnostics;
 using System.Globalization;
-using Firecloud.Actors.Storage;
-using Firecloud.Protocol;
+using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Replicas;
+using Firecloud.Storage;
 
 namespace Firecloud.Bench.Cluster;
 
@@ -93,7 +94,7 @@ internal static class DurableBench
                     for (ulong i = 1; Stopwatch.GetTimestamp() < end; i++)
                     {
                         var key = new Key(string.Create(CultureInfo.InvariantCulture, $"k{i % 10_000}"));
-                        var version = new Firecloud.Protocol.EntryVersion(
+                        var version = new Firecloud.Protocol.Model.EntryVersion(
                             new Ballot(1, 1, 0, 1),
                             (ulong)Stopwatch.GetTimestamp()
                         );

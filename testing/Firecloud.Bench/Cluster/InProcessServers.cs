@@ -1,7 +1,7 @@
 using Akka.Actor;
 using Firecloud.Actors.Settings;
 using Firecloud.Client;
-using Firecloud.Testing;
+using Firecloud.Testing.Clusters;
 using Firecloud.Transport;
 
 namespace Firecloud.Bench.Cluster;

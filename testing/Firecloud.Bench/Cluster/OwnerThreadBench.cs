@@ -7,11 +7,15 @@ using System.Diagnostics;
 using Akka.Configuration;
 using Firecloud.Actors.Node;
 using Firecloud.Actors.Settings;
-using Firecloud.Actors.Storage;
 using Firecloud.Bench.Load;
 using Firecloud.Bench.Report;
-using Firecloud.Protocol;
+using Firecloud.Protocol.Gateways;
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Owner;
+using Firecloud.Protocol.Replicas;
 using Firecloud.Protocol.Wire;
+using Firecloud.Storage;
 
 namespace Firecloud.Bench.Cluster;
 
@@ -131,6 +135,6 @@ internal sealed class OwnerThreadBench
 
     private sealed class MustSucceedRequest(Key key, Operation operation) : PendingRequest(key, operation, int.MaxValue)
     {
-        public override void Complete(in OperationResult result) => Protocol.Invariant.That(result.Kind == ResultKind.Done);
+        public override void Complete(in OperationResult result) => Firecloud.Protocol.Model.Invariant.That(result.Kind == ResultKind.Done);
     }
 }

@@ -4,7 +4,7 @@ using Firecloud.Bench.Load;
 using Firecloud.Bench.Peers;
 using Firecloud.Bench.Report;
 using Firecloud.Client;
-using Firecloud.Testing;
+using Firecloud.Testing.Processes;
 using HdrHistogram;
 using Command = System.CommandLine.Command;
 
@@ -117,7 +117,7 @@ internal static class WatchBench
         var (clock, used, puts) = (
             Stopwatch.StartNew(),
             Environment.CpuUsage.TotalTime,
-            new List<Task<FirecloudResult<Protocol.EntryVersion>>>()
+            new List<Task<FirecloudResult<Firecloud.Protocol.Model.EntryVersion>>>()
         );
         while (clock.Elapsed < writes.Time)
         {

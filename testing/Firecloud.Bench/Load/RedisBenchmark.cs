@@ -1,5 +1,5 @@
 using System.Globalization;
-using Firecloud.Testing;
+using Firecloud.Testing.Processes;
 
 namespace Firecloud.Bench.Load;
 

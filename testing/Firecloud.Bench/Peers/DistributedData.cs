@@ -3,7 +3,8 @@ using Akka.Cluster;
 using Akka.Configuration;
 using Akka.DistributedData;
 using Firecloud.Bench.Load;
-using Firecloud.Testing;
+using Firecloud.Testing.Clusters;
+using Firecloud.Testing.Processes;
 
 namespace Firecloud.Bench.Peers;
 

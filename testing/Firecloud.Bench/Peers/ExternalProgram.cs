@@ -1,4 +1,4 @@
-using Firecloud.Testing;
+using Firecloud.Testing.Processes;
 
 namespace Firecloud.Bench.Peers;
 

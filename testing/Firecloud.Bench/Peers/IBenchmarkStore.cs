@@ -1,6 +1,6 @@
 using System.Diagnostics;
 using Firecloud.Bench.Load;
-using Firecloud.Testing;
+using Firecloud.Testing.Processes;
 
 namespace Firecloud.Bench.Peers;
 

@@ -1,7 +1,8 @@
 using System.Diagnostics;
 using Firecloud.Bench.Load;
 using Firecloud.Bench.Peers.Resp;
-using Firecloud.Testing;
+using Firecloud.Testing.Clusters;
+using Firecloud.Testing.Processes;
 
 namespace Firecloud.Bench.Peers;
 

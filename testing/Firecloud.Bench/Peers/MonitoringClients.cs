@@ -1,6 +1,6 @@
 using System.Globalization;
 using System.Net;
-using Firecloud.Testing;
+using Firecloud.Testing.Clusters;
 
 namespace Firecloud.Bench.Peers;
 

@@ -1,6 +1,7 @@
 using System.Globalization;
 using Firecloud.Bench.Load;
-using Firecloud.Testing;
+using Firecloud.Testing.Clusters;
+using Firecloud.Testing.Processes;
 using NATS.Client.Core;
 using NATS.Client.JetStream;
 using NATS.Client.KeyValueStore;

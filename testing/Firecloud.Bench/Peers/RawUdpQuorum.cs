@@ -3,7 +3,7 @@ using System.Collections.Concurrent;
 using System.Net;
 using System.Net.Sockets;
 using Firecloud.Bench.Load;
-using Firecloud.Testing;
+using Firecloud.Testing.Processes;
 
 namespace Firecloud.Bench.Peers;
 
@@ -68,7 +68,7 @@ internal sealed class RawUdpQuorum : IBenchmarkStore
     {
         _timeoutTimer.Dispose();
         foreach (var address in _addresses.Append(_clientAddress))
-            Send(_client, [(byte)MessageKind.Stop, 0, 0, 0, 0, 0, 0, 0, 0], address);
+            SendDatagram(_client, [(byte)MessageKind.Stop, 0, 0, 0, 0, 0, 0, 0, 0], address);
         foreach (var thread in _threads)
             thread.Join();
         foreach (var socket in _nodes.Append(_client))
@@ -90,11 +90,11 @@ internal sealed class RawUdpQuorum : IBenchmarkStore
                     responses[id] = 0;
                     bytes[0] = (byte)MessageKind.Replicate;
                     for (var i = 1; i < Nodes; i++)
-                        Send(socket, bytes.AsSpan(0, count), _addresses[(self + i) % Nodes]);
+                        SendDatagram(socket, bytes.AsSpan(0, count), _addresses[(self + i) % Nodes]);
                     break;
                 case MessageKind.Replicate:
                     bytes[0] = (byte)MessageKind.ReplicateAck;
-                    Send(socket, bytes.AsSpan(0, HeaderBytes), from);
+                    SendDatagram(socket, bytes.AsSpan(0, HeaderBytes), from);
                     break;
                 case MessageKind.ReplicateAck:
                     var sum = responses.GetValueOrDefault(id) + 1;
@@ -105,7 +105,7 @@ internal sealed class RawUdpQuorum : IBenchmarkStore
                     if (sum != RequiredResponses)
                         break;
                     bytes[0] = (byte)MessageKind.Reply;
-                    Send(socket, bytes.AsSpan(0, HeaderBytes), _clientAddress);
+                    SendDatagram(socket, bytes.AsSpan(0, HeaderBytes), _clientAddress);
                     break;
                 default:
                     return;
@@ -135,7 +135,7 @@ internal sealed class RawUdpQuorum : IBenchmarkStore
         }
     }
 
-    private static void Send(Socket socket, ReadOnlySpan<byte> bytes, SocketAddress to) =>
+    private static void SendDatagram(Socket socket, ReadOnlySpan<byte> bytes, SocketAddress to) =>
         socket.SendTo(bytes, SocketFlags.None, to);
 
     private static Socket OpenSocket()
@@ -151,7 +151,7 @@ internal sealed class RawUdpQuorum : IBenchmarkStore
 
     private sealed class Connection(RawUdpQuorum quorum, int node, Dataset data) : IConnection
     {
-        public void Start(Call call)
+        public void Send(Call call)
         {
             Span<byte> bytes = stackalloc byte[HeaderBytes + 8192];
             var id = Interlocked.Increment(ref quorum._lastId);
@@ -159,7 +159,7 @@ internal sealed class RawUdpQuorum : IBenchmarkStore
             bytes[0] = (byte)MessageKind.Request;
             BinaryPrimitives.WriteInt64LittleEndian(bytes[1..], id);
             data.Value(call.Key).CopyTo(bytes[HeaderBytes..]);
-            Send(quorum._client, bytes[..(HeaderBytes + data.Bytes)], quorum._addresses[node]);
+            SendDatagram(quorum._client, bytes[..(HeaderBytes + data.Bytes)], quorum._addresses[node]);
         }
 
         public ValueTask DisposeAsync() => ValueTask.CompletedTask;

@@ -1,7 +1,9 @@
 using System.Globalization;
 using Firecloud.Bench.Load;
 using Firecloud.Bench.Peers.Resp;
-using Firecloud.Testing;
+using Firecloud.Testing.Clients;
+using Firecloud.Testing.Clusters;
+using Firecloud.Testing.Processes;
 
 namespace Firecloud.Bench.Peers;
 

@@ -5,8 +5,10 @@ using System.Diagnostics;
 using System.Globalization;
 using Firecloud.Bench.Load;
 using Firecloud.Bench.Report;
-using Firecloud.Protocol;
-using Firecloud.Testing;
+using Firecloud.Protocol.Cluster;
+using Firecloud.Testing.Clients;
+using Firecloud.Testing.Clusters;
+using Firecloud.Testing.Processes;
 using Command = System.CommandLine.Command;
 
 namespace Firecloud.Bench.Peers;

@@ -1,6 +1,6 @@
 using Firecloud.Bench.Load;
 using Firecloud.Bench.Peers.Etcd;
-using Firecloud.Testing;
+using Firecloud.Testing.Processes;
 
 namespace Firecloud.Bench.Peers;
 

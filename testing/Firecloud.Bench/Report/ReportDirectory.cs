@@ -9,8 +9,8 @@ namespace Firecloud.Bench.Report;
 /// </summary>
 internal sealed class ReportDirectory(string? customDirectory)
 {
-    private const string Default = "docs/bench";
-    private const string Page = "docs/benchmarks.md";
+    private const string Default = "docs/benchmarks/data";
+    private const string Page = "docs/benchmarks/results.md";
 
     private readonly string _directory = customDirectory ?? Default;
 

@@ -4,8 +4,9 @@ using System.CommandLine;
 using System.Diagnostics;
 using System.Globalization;
 using CliWrap;
-using Firecloud.Actors.Storage;
-using Firecloud.Protocol;
+using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Replicas;
+using Firecloud.Storage;
 using Command = System.CommandLine.Command;
 
 namespace Firecloud.Bench.Storage;
@@ -159,7 +160,7 @@ internal static class StoreBench
         var (key, value, version) = (
             KeyOf(number),
             new byte[bytes],
-            new Firecloud.Protocol.EntryVersion(new Ballot(1, 1, 0, 7), sequence)
+            new Firecloud.Protocol.Model.EntryVersion(new Ballot(1, 1, 0, 7), sequence)
         );
         random.NextBytes(value); // Random values are incompressible.
         var dedupEntry = new DedupEntry(new RequestId(9, sequence), version, Outcome.Applied, 0);

@@ -1,7 +1,7 @@
 using System.Diagnostics;
 using System.Globalization;
 using System.Text;
-using Firecloud.Client.Native;
+using Firecloud.Native;
 
 namespace Firecloud.Bench.Targets;
 

@@ -146,7 +146,7 @@ internal static class PerformanceTargets
         new(
             "responses decoded per get on a non-owner node",
             "at most 2",
-            "dotnet test Firecloud.Tests --filter QuestionsTests"
+            "dotnet test Firecloud.Tests --filter HedgedReadsTests"
         ),
         new(
             "longest availability gap in kill-master, pause-master and master-alone",

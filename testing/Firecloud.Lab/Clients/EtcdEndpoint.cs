@@ -1,7 +1,7 @@
 using dotnet_etcd;
 using Grpc.Net.Client;
 
-namespace Firecloud.Lab;
+namespace Firecloud.Lab.Clients;
 
 /// <summary>A gRPC client for exactly one etcd member, without retries, load balancing or reconnect backoff.</summary>
 internal sealed class EtcdEndpoint : IDisposable

@@ -7,7 +7,7 @@ using Firecloud.Testing.Checker;
 using Google.Protobuf;
 using Grpc.Core;
 
-namespace Firecloud.Lab;
+namespace Firecloud.Lab.Clients;
 
 /// <summary>Sends each operation once, to one member. After an error, the next operation goes to the next of the URLs.</summary>
 internal sealed class EtcdLabClient(IReadOnlyList<string> urls) : ILabClient

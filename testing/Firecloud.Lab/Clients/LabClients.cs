@@ -1,6 +1,6 @@
 using Firecloud.Testing.Checker;
 
-namespace Firecloud.Lab;
+namespace Firecloud.Lab.Clients;
 
 /// <summary>The result of one client operation in a fault-injection test.</summary>
 /// <param name="Response">The result to record in the operation history.</param>

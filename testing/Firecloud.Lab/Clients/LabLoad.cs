@@ -3,9 +3,10 @@
 using System.Collections.Concurrent;
 using System.Diagnostics;
 using System.Globalization;
+using Firecloud.Lab.Runs;
 using Firecloud.Testing.Checker;
 
-namespace Firecloud.Lab;
+namespace Firecloud.Lab.Clients;
 
 /// <summary>Generates and records the client load of a scenario.</summary>
 /// <param name="clients">The clients, ordered by client index.</param>

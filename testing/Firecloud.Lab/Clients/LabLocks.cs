@@ -1,8 +1,9 @@
 // All processes share the machine's monotonic clock, so the intervals in which they held the lock can be compared directly.
 using System.Diagnostics;
 using System.Globalization;
+using Firecloud.Testing.Processes;
 
-namespace Firecloud.Lab;
+namespace Firecloud.Lab.Clients;
 
 /// <summary>
 /// Runs several processes that compete for one lock, and verifies mutual exclusion and the order of the fencing tokens.

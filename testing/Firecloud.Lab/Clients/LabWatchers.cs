@@ -3,9 +3,10 @@
 using System.Collections.Concurrent;
 using System.Diagnostics;
 using Firecloud.Client;
+using Firecloud.Lab.Stores;
 using Firecloud.Testing.Checker;
 
-namespace Firecloud.Lab;
+namespace Firecloud.Lab.Clients;
 
 /// <summary>Runs watchers and writers on one key prefix, and verifies the events that the watchers receive.</summary>
 internal sealed class LabWatchers : IAsyncDisposable

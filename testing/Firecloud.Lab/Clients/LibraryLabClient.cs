@@ -1,8 +1,8 @@
 using Firecloud.Client;
 using Firecloud.Testing.Checker;
-using EntryVersion = Firecloud.Protocol.EntryVersion;
+using EntryVersion = Firecloud.Protocol.Model.EntryVersion;
 
-namespace Firecloud.Lab;
+namespace Firecloud.Lab.Clients;
 
 /// <summary>A test client that uses the Firecloud client library and can reach every node.</summary>
 internal sealed class LibraryLabClient(FirecloudClient client) : ILabClient

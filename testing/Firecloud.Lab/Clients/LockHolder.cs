@@ -2,8 +2,9 @@ using System.Diagnostics;
 using System.Globalization;
 using System.Runtime.InteropServices;
 using Firecloud.Client;
+using Firecloud.Testing.Processes;
 
-namespace Firecloud.Lab;
+namespace Firecloud.Lab.Clients;
 
 /// <summary>
 /// A child process that repeatedly acquires the test lock until it receives SIGTERM, and prints each interval in which it held

@@ -1,9 +1,10 @@
 using System.Globalization;
 using System.Net.Sockets;
 using Firecloud.Testing.Checker;
-using EntryVersion = Firecloud.Protocol.EntryVersion;
+using Firecloud.Testing.Clients;
+using EntryVersion = Firecloud.Protocol.Model.EntryVersion;
 
-namespace Firecloud.Lab;
+namespace Firecloud.Lab.Clients;
 
 /// <summary>
 /// A test client that sends all operations to one Firecloud node over the Redis protocol, and reconnects if the TCP connection is

@@ -4,8 +4,10 @@
 using System.Diagnostics;
 using System.Globalization;
 using System.Text;
+using Firecloud.Lab.Runs;
+using Firecloud.Testing.Processes;
 
-namespace Firecloud.Lab;
+namespace Firecloud.Lab.Network;
 
 /// <summary>The virtual network of one scenario run.</summary>
 internal sealed class LabNetwork : IAsyncDisposable

@@ -1,8 +1,9 @@
 // A slot is reserved with a file lock, which the operating system releases when the process exits for any reason. A process that
 // acquires a slot first removes the resources that an earlier run left behind.
 using System.Globalization;
+using Firecloud.Testing.Processes;
 
-namespace Firecloud.Lab;
+namespace Firecloud.Lab.Network;
 
 /// <summary>
 /// A reserved set of namespace names, interface names, a subnet and a directory, which lets several test runs share one machine.

@@ -1,7 +1,8 @@
 using System.Globalization;
 using System.Text;
+using Firecloud.Lab.Runs;
 
-namespace Firecloud.Lab;
+namespace Firecloud.Lab.Report;
 
 /// <summary>Formats scenario results as Markdown tables.</summary>
 internal static class LabTables

@@ -1,9 +1,11 @@
 // Draws one scenario with one band per client. The x axis is in seconds. On the y axis each band is one unit high: the band of
 // client n extends from -n down to -(n + 1), and the fault labels are above 0.
+using Firecloud.Lab.Runs;
+using Firecloud.Testing;
 using ScottPlot;
 using ScottPlot.TickGenerators;
 
-namespace Firecloud.Lab;
+namespace Firecloud.Lab.Report;
 
 /// <summary>Draws the throughput, errors and gaps of each client, together with the injected faults.</summary>
 internal static class TimelineSvg

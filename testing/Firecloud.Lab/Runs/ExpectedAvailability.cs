@@ -5,7 +5,7 @@
 //
 // While a fault is being applied, a client must be served only if it must be served both before and after the fault. A restarted
 // node counts as running from the first successful operation of its own client.
-namespace Firecloud.Lab;
+namespace Firecloud.Lab.Runs;
 
 /// <summary>The intervals in which each client must be served.</summary>
 internal sealed class ExpectedAvailability

@@ -1,4 +1,4 @@
-namespace Firecloud.Lab;
+namespace Firecloud.Lab.Runs;
 
 internal enum NodeState
 {

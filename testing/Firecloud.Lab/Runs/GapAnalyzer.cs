@@ -1,4 +1,4 @@
-namespace Firecloud.Lab;
+namespace Firecloud.Lab.Runs;
 
 /// <summary>The availability and the errors that one client observed during a scenario.</summary>
 internal sealed record ClientResult

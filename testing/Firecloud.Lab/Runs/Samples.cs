@@ -1,4 +1,4 @@
-namespace Firecloud.Lab;
+namespace Firecloud.Lab.Runs;
 
 /// <summary>
 /// The timing and outcome of one client operation. Times are in microseconds since the start of the scenario, and are negative

@@ -1,9 +1,9 @@
 // A scenario file consists of the lines "about TEXT", "target N ms", "back N ms", "at SECONDS FAULT …" and "end SECONDS", and #
-// starts a comment (see docs/lab.md). The parser validates names and times, and checks that each fault is possible in the state
+// starts a comment (see docs/internals/fault-injection.md). The parser validates names and times, and checks that each fault is possible in the state
 // at that time.
 using System.Globalization;
 
-namespace Firecloud.Lab;
+namespace Firecloud.Lab.Runs;
 
 /// <summary>Parses scenario files.</summary>
 internal static class ScenarioFile

@@ -1,6 +1,6 @@
 using System.Text.Json.Serialization;
 
-namespace Firecloud.Lab;
+namespace Firecloud.Lab.Runs;
 
 /// <summary>The recorded faults and samples from which the timeline chart is drawn.</summary>
 internal sealed record Timeline(

@@ -1,7 +1,10 @@
 using System.Globalization;
+using Firecloud.Lab.Clients;
+using Firecloud.Lab.Network;
+using Firecloud.Lab.Stores;
 using Firecloud.Testing.Checker;
 
-namespace Firecloud.Lab;
+namespace Firecloud.Lab.Runs;
 
 /// <summary>
 /// Runs a scenario on a new cluster: starts the client load, applies the faults at their scheduled times and checks the recorded

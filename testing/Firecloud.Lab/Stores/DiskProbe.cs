@@ -1,8 +1,9 @@
 // Measures the sync latency of the disk that the nodes share, so that a client stall that coincides with a slow sync can be
 // attributed to the disk.
 using System.Collections.Concurrent;
+using Firecloud.Lab.Runs;
 
-namespace Firecloud.Lab;
+namespace Firecloud.Lab.Stores;
 
 /// <summary>Writes and syncs 4 KiB in a separate file about fifty times per second.</summary>
 internal sealed class DiskProbe : IDisposable

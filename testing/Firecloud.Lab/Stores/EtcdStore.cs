@@ -1,8 +1,11 @@
 using System.Diagnostics;
 using System.Globalization;
 using Etcdserverpb;
+using Firecloud.Lab.Clients;
+using Firecloud.Lab.Network;
+using Firecloud.Testing.Processes;
 
-namespace Firecloud.Lab;
+namespace Firecloud.Lab.Stores;
 
 /// <summary>Runs etcd members with the default settings (heartbeat interval 100 ms, election timeout 1 s).</summary>
 internal sealed class EtcdStore(LabNetwork network, int members) : LabStore(network, members)

@@ -1,8 +1,12 @@
 using System.Diagnostics;
 using Firecloud.Client;
-using Firecloud.Protocol.Wire;
+using Firecloud.Lab.Clients;
+using Firecloud.Lab.Network;
+using Firecloud.Protocol.Messages;
+using Firecloud.Testing.Clusters;
+using Firecloud.Testing.Processes;
 
-namespace Firecloud.Lab;
+namespace Firecloud.Lab.Stores;
 
 /// <summary>
 /// Runs Firecloud.Host nodes with encryption, disk storage and otherwise default settings. Single-node clients use the Redis
@@ -119,7 +123,7 @@ internal sealed class FirecloudStore : LabStore
         FirecloudClient.ConnectAsync(Addresses, new FirecloudClientOptions { Secret = Secret, ConnectTimeout = ReadyTimeout });
 
     /// <summary>Returns the start information for a process that competes for the test lock.</summary>
-    public ProcessStartInfo CreateLockClientStartInfo(int seed) => Lab.LockHolder.CreateStartInfo(seed, Addresses, Secret);
+    public ProcessStartInfo CreateLockClientStartInfo(int seed) => Clients.LockHolder.CreateStartInfo(seed, Addresses, Secret);
 
     public override async ValueTask DisposeAsync()
     {

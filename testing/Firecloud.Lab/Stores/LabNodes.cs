@@ -1,8 +1,10 @@
 // Injects a scenario's faults into the processes, disks and clocks of either store. "ip netns exec" replaces itself with the
 // node, so a signal to the process ID reaches the node.
 using System.Globalization;
+using Firecloud.Lab.Runs;
+using Firecloud.Testing.Processes;
 
-namespace Firecloud.Lab;
+namespace Firecloud.Lab.Stores;
 
 /// <summary>The node processes of one scenario run.</summary>
 internal sealed class LabNodes : IAsyncDisposable

@@ -1,4 +1,8 @@
-namespace Firecloud.Lab;
+using Firecloud.Lab.Clients;
+using Firecloud.Lab.Network;
+using Firecloud.Testing.Processes;
+
+namespace Firecloud.Lab.Stores;
 
 /// <summary>A store under test. Subclasses define how to start the nodes, check their readiness and create clients.</summary>
 /// <param name="network">The network in which the nodes run.</param>

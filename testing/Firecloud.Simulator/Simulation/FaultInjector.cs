@@ -3,7 +3,8 @@
 // A node loses its state only if the other nodes still form a quorum with complete state. Otherwise the cluster would have to
 // stop, and there would be nothing left to check.
 using System.Numerics;
-using Firecloud.Protocol;
+using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Replicas;
 
 namespace Firecloud.Simulator.Simulation;
 

@@ -2,6 +2,11 @@
 // resulting violation. Mutant.All registers the mutants by name.
 using System.Numerics;
 using Firecloud.Protocol;
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Owner;
+using Firecloud.Protocol.Replicas;
+using Firecloud.Protocol.Watch;
 
 namespace Firecloud.Simulator.Simulation;
 

@@ -1,5 +1,6 @@
 // Formats each protocol message as one line for the event log of a replayed simulation run.
-using Firecloud.Protocol;
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
 
 namespace Firecloud.Simulator.Simulation;
 

@@ -1,6 +1,6 @@
 // Determines whether a coordinator could count a set of responses as a quorum. This implementation is deliberately independent of
 // the production Tally class, so that the two are unlikely to share a bug.
-using Firecloud.Protocol;
+using Firecloud.Protocol.Model;
 
 namespace Firecloud.Simulator.Simulation;
 

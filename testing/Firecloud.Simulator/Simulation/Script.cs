@@ -1,6 +1,9 @@
 // Runs a scripted schedule on the real protocol classes. Every packet is held until the script delivers or drops it, and the
 // script chooses the coordinator of each request. Scripts reproduce schedules that random simulation finds too rarely.
 using Firecloud.Protocol;
+using Firecloud.Protocol.Gateways;
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
 
 namespace Firecloud.Simulator.Simulation;
 

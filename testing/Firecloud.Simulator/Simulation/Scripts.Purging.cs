@@ -1,5 +1,6 @@
 // Scripted schedules that involve state loss and tombstone purging.
-using Firecloud.Protocol;
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
 
 namespace Firecloud.Simulator.Simulation;
 

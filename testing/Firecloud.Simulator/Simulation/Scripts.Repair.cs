@@ -1,5 +1,6 @@
 // Scripted schedules that involve unaccepted records (copied by recovery or repair) and responses from stale incarnations.
-using Firecloud.Protocol;
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
 
 namespace Firecloud.Simulator.Simulation;
 

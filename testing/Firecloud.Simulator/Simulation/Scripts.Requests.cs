@@ -1,5 +1,6 @@
 // Scripted schedules that involve in-flight writes and attempts that are delayed, duplicated or forwarded.
-using Firecloud.Protocol;
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
 
 namespace Firecloud.Simulator.Simulation;
 

@@ -2,6 +2,9 @@
 // with the unmodified protocol and a violation with its mutant.
 using System.Text;
 using Firecloud.Protocol;
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Replicas;
 
 namespace Firecloud.Simulator.Simulation;
 
@@ -14,36 +17,36 @@ internal static partial class Scripts
     public static IReadOnlyDictionary<string, Action<Script>> ByName { get; } =
         new Dictionary<string, Action<Script>>
         {
-            ["heardabove"] = RecordCopiedBeforePut,
-            ["heardabove, an increment"] = RecordCopiedBeforeIncrement,
-            ["heardabove, in a recovery"] = RecordRecoveredBeforePut,
-            ["newestcounted"] = ValueInStaleResponse,
-            ["nolives"] = PromiseLostWithState,
-            ["countheard"] = UnchosenWriteCopiedByRecovery,
-            ["joinread"] = GetAtADeposedOwner,
-            ["oldconfirm"] = GetJoinsAnOldConfirm,
-            ["belowfloor"] = AttemptBelowItsFloor,
-            ["keepballot"] = BallotFromEarlierEpoch,
-            ["nochosen"] = GetOfAWriteInFlight,
-            ["nofence"] = FailedConditionOnRetry,
-            ["repeated"] = DuplicateResponse,
-            ["repeatedrequests"] = DuplicateRequest,
-            ["reordered"] = RequestOvertaken,
-            ["forgottenorder"] = RequestOvertakenAfterGatewayEviction,
-            ["samepath"] = ForwardedRequestOvertaken,
-            ["lowretry"] = RetryUnderALowerBallot,
-            ["blindanyballot"] = AttemptUnderAnotherBallot,
-            ["noregister"] = PromiseLostInRecoveryProtocol,
-            ["droppedfirst"] = LatePutAfterRecovery,
-            ["nodropped"] = LatePutAfterPurge,
-            ["exchangefree"] = LateRepair,
-            ["rewriteold"] = TwoWritesBelowPurgeWatermark,
-            ["rewriteold, both decided"] = TwoChosenWritesBelowPurgeWatermark,
-            ["believedreport"] = ExpirationReportFromFastClock,
-            ["expiredno"] = FailedConditionBeforeExpiration,
-            ["toldexpired"] = TakeoverByOwnerWithSlowClock,
-            ["leasebyclock"] = LeaseAndAFastClock,
-            ["readerexpires"] = ReaderWithAFastClock,
+            ["UnacceptedRecordAbovePromise"] = RecordCopiedBeforePut,
+            ["UnacceptedRecordAbovePromise, an increment"] = RecordCopiedBeforeIncrement,
+            ["UnacceptedRecordAbovePromise, in a recovery"] = RecordRecoveredBeforePut,
+            ["UseStaleIncarnationRecords"] = ValueInStaleResponse,
+            ["CountStaleIncarnationVotes"] = PromiseLostWithState,
+            ["CountUnacceptedRecords"] = UnchosenWriteCopiedByRecovery,
+            ["GetWithoutConfirm"] = GetAtADeposedOwner,
+            ["GetJoinsEarlierConfirm"] = GetJoinsAnOldConfirm,
+            ["ExecuteBelowFloor"] = AttemptBelowItsFloor,
+            ["KeepBallotAcrossEpochs"] = BallotFromEarlierEpoch,
+            ["GetReturnsUnchosenWrite"] = GetOfAWriteInFlight,
+            ["RetryDoesNotRecordFailedCondition"] = FailedConditionOnRetry,
+            ["CountDuplicateResponses"] = DuplicateResponse,
+            ["ExecuteDuplicateRequests"] = DuplicateRequest,
+            ["ExecuteReorderedRequests"] = RequestOvertaken,
+            ["IgnoreGatewayEviction"] = RequestOvertakenAfterGatewayEviction,
+            ["IgnoreOvertakenFirstAttempt"] = ForwardedRequestOvertaken,
+            ["RetryBelowFirstAttemptBallot"] = RetryUnderALowerBallot,
+            ["FirstAttemptUnderAnyBallot"] = AttemptUnderAnotherBallot,
+            ["SkipIncarnationRegistration"] = PromiseLostInRecoveryProtocol,
+            ["RecoverStalePurgeWatermark"] = LatePutAfterRecovery,
+            ["IgnorePurgeWatermark"] = LatePutAfterPurge,
+            ["RepairIgnoresPurgeWatermark"] = LateRepair,
+            ["RewriteRejectedRecord"] = TwoWritesBelowPurgeWatermark,
+            ["RewriteRejectedRecord, both decided"] = TwoChosenWritesBelowPurgeWatermark,
+            ["TrustReplicaExpirationReport"] = ExpirationReportFromFastClock,
+            ["RetryReturnsStateAfterExpiration"] = FailedConditionBeforeExpiration,
+            ["ExpireWithoutTombstone"] = TakeoverByOwnerWithSlowClock,
+            ["ExpireLeaseByWallClock"] = LeaseAndAFastClock,
+            ["ExpireByReaderClock"] = ReaderWithAFastClock,
         };
 
     /// <summary>Returns the name of the mutant that a script detects.</summary>

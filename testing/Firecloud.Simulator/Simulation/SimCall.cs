@@ -1,4 +1,5 @@
-using Firecloud.Protocol;
+using Firecloud.Protocol.Gateways;
+using Firecloud.Protocol.Model;
 using Checked = Firecloud.Testing.Checker;
 
 namespace Firecloud.Simulator.Simulation;

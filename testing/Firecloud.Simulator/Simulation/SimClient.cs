@@ -1,5 +1,7 @@
 // Simulates the client library, which has its own gateway and can send requests to any node.
-using Firecloud.Protocol;
+using Firecloud.Protocol.Gateways;
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
 
 namespace Firecloud.Simulator.Simulation;
 

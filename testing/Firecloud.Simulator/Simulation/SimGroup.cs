@@ -1,6 +1,6 @@
 // Tracks which node occupies which member slot in every configuration of a simulation run. A node can join, leave and rejoin in a
 // different slot. Only the simulator has this global view.
-using Firecloud.Protocol;
+using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Wire;
 
 namespace Firecloud.Simulator.Simulation;

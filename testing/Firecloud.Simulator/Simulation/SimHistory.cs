@@ -3,12 +3,12 @@
 // A blind put or delete does not return the previous value. Information that a result does not contain must be marked as unknown
 // in the history.
 using System.Text;
-using Firecloud.Protocol;
+using Firecloud.Protocol.Model;
 using Firecloud.Testing.Checker;
 using Operation = Firecloud.Testing.Checker.Operation;
 using OperationKind = Firecloud.Testing.Checker.OperationKind;
-using Outcome = Firecloud.Protocol.Outcome;
-using ProtocolKind = Firecloud.Protocol.OperationKind;
+using Outcome = Firecloud.Protocol.Model.Outcome;
+using ProtocolKind = Firecloud.Protocol.Model.OperationKind;
 
 namespace Firecloud.Simulator.Simulation;
 
@@ -59,7 +59,7 @@ internal static class SimHistory
     private static long GetWriteId(string text) =>
         long.Parse(text, System.Globalization.CultureInfo.InvariantCulture) / RegisterModel.CounterRange;
 
-    private static bool IsTouch(Firecloud.Protocol.Operation operation) => operation.Update is { Change: UpdateChange.Keep };
+    private static bool IsTouch(Firecloud.Protocol.Model.Operation operation) => operation.Update is { Change: UpdateChange.Keep };
 
     private static bool MayExpire(ClientOperation clientOperation) =>
         clientOperation.Operation.ExpiresAt != 0 && !(clientOperation.HasReturned && clientOperation.Result.Kind == ResultKind.Refused);
@@ -118,7 +118,7 @@ internal static class SimHistory
         };
     }
 
-    private static OperationKind ConvertKind(Firecloud.Protocol.Operation operation) =>
+    private static OperationKind ConvertKind(Firecloud.Protocol.Model.Operation operation) =>
         operation.Kind switch
         {
             ProtocolKind.Get => OperationKind.Get,
@@ -137,7 +137,7 @@ internal static class SimHistory
             _ => OperationKind.Increment,
         };
 
-    private static Response GetResult(Firecloud.Protocol.Operation operation, in OperationResult result)
+    private static Response GetResult(Firecloud.Protocol.Model.Operation operation, in OperationResult result)
     {
         if (result.Kind == ResultKind.Refused)
             return Response.Refused;

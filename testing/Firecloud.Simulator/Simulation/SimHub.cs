@@ -1,5 +1,9 @@
 // Hosts the WatchHub of one simulated node, as WatchActor does in production.
-using Firecloud.Protocol;
+using Firecloud.Protocol.Gateways;
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Replicas;
+using Firecloud.Protocol.Watch;
 
 namespace Firecloud.Simulator.Simulation;
 

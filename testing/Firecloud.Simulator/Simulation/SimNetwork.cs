@@ -6,7 +6,9 @@
 // response to a gateway is never duplicated, because a first attempt relies on at most one response per transmission. Second, a
 // duplicated request never reaches two incarnations of a coordinator, or a coordinator that has evicted the gateway in between.
 // The second incarnation would otherwise report an executed request as not executed.
-using Firecloud.Protocol;
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Replicas;
 using Firecloud.Protocol.Wire;
 
 namespace Firecloud.Simulator.Simulation;

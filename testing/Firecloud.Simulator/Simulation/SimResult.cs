@@ -1,6 +1,6 @@
 // The result of a simulation run, and the report that is needed to reproduce it.
 using System.Text;
-using Firecloud.Protocol;
+using Firecloud.Protocol.Model;
 using Firecloud.Testing.Checker;
 
 namespace Firecloud.Simulator.Simulation;

@@ -2,8 +2,10 @@
 //
 // The store keeps a journal of all writes and the length of its synced prefix. After a crash, it rebuilds a MemoryRecordStore
 // from that prefix. The journal is never truncated otherwise, because simulation runs are short.
-using Firecloud.Actors.Storage;
 using Firecloud.Protocol;
+using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Replicas;
+using Firecloud.Storage;
 
 namespace Firecloud.Simulator.Simulation;
 

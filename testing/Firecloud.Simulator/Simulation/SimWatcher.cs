@@ -1,6 +1,9 @@
 // A simulated client that watches all keys and fails over between nodes, as the client library does. At the end of the run, the
 // values that it has received must match the stored values.
-using Firecloud.Protocol;
+using Firecloud.Protocol.Gateways;
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Watch;
 
 namespace Firecloud.Simulator.Simulation;
 

@@ -10,6 +10,9 @@
 // TraceHash to verify that two runs were identical.
 using System.Collections.Concurrent;
 using Firecloud.Protocol;
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Owner;
 
 namespace Firecloud.Simulator.Simulation;
 

@@ -8,7 +8,8 @@
 //
 // The cost is a few comparisons per message item. The run continues after a violation, so that the report can also show a
 // non-linearizable history.
-using Firecloud.Protocol;
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
 
 namespace Firecloud.Simulator.Simulation;
 
@@ -330,7 +331,7 @@ internal sealed class StateInvariants(Func<uint, Configuration> configurationOf)
     }
 
     // A coordinator may give an unknown gateway a floor version that no record has. That version must never be assigned to a
-    // record later (see the evicted gateway rule in docs/protocol.md).
+    // record later (see the evicted gateway rule in docs/internals/protocol.md).
     private void OnReply(Reply reply)
     {
         var shard = Shard(reply.Shard);

@@ -4,7 +4,7 @@
 //
 // A swarm overrides some of the randomly generated options and keeps the rest. Each mutant specifies the swarm that is most
 // likely to detect it.
-using Firecloud.Protocol;
+using Firecloud.Protocol.Replicas;
 
 namespace Firecloud.Simulator.Simulation;
 
@@ -39,7 +39,7 @@ internal sealed record Swarm(string Name, Func<SimOptions, SimRandom, SimOptions
     /// Gets the swarm with one contended key, shard owners that are partitioned without detecting it, and short gateway timeouts.
     /// </summary>
     public static Swarm StaleOwners { get; } =
-        new("deceived", (options, _) =>
+        new("isolated-owner", (options, _) =>
             WithContention(options) with
             {
                 DuplicateRate = 0.1,
@@ -50,14 +50,14 @@ internal sealed record Swarm(string Name, Func<SimOptions, SimRandom, SimOptions
     /// <summary>
     /// Gets the swarm in which each coordinator tracks only one gateway, so that gateways are constantly evicted.
     /// </summary>
-    public static Swarm GatewayEviction { get; } = new("forgetful", (options, r) => StaleOwners.Focus(options, r) with { MaxGateways = 1 });
+    public static Swarm GatewayEviction { get; } = new("gateway-eviction", (options, r) => StaleOwners.Focus(options, r) with { MaxGateways = 1 });
 
     public static Swarm LargeValues { get; } =
-        new("withholding", (options, r) => StaleOwners.Focus(options, r) with { LargeValueThreshold = r.Pick(-1, 4) });
+        new("large-values", (options, r) => StaleOwners.Focus(options, r) with { LargeValueThreshold = r.Pick(-1, 4) });
 
     /// <summary>Gets the swarm that varies the cluster size and the distribution of votes.</summary>
     public static Swarm Voting { get; } =
-        new("voting", (options, r) =>
+        new("vote-distribution", (options, r) =>
             options with
             {
                 Votes = r.Pick(VoteDistributions),
@@ -71,7 +71,7 @@ internal sealed record Swarm(string Name, Func<SimOptions, SimRandom, SimOptions
     /// each key from the replicas.
     /// </summary>
     public static Swarm AntiEntropyRepair { get; } =
-        new("exchanging", (options, r) =>
+        new("anti-entropy", (options, r) =>
             WithContention(options) with
             {
                 AntiEntropyIntervalMs = r.Pick(20, 60),
@@ -84,7 +84,7 @@ internal sealed record Swarm(string Name, Func<SimOptions, SimRandom, SimOptions
 
     /// <summary>Gets the swarm in which nodes lose their state and recover while shard ownership changes.</summary>
     public static Swarm Recovering { get; } =
-        new("recovering", (options, r) =>
+        new("recovery", (options, r) =>
             WithContention(options) with
             {
                 RecoversLostState = true,
@@ -101,7 +101,7 @@ internal sealed record Swarm(string Name, Func<SimOptions, SimRandom, SimOptions
 
     /// <summary>Gets the swarm that combines tombstone purging with delayed packets and state loss.</summary>
     public static Swarm Deleting { get; } =
-        new("deleting", (options, _) =>
+        new("tombstones", (options, _) =>
             WithContention(options) with
             {
                 Clients = options.Clients,
@@ -115,7 +115,7 @@ internal sealed record Swarm(string Name, Func<SimOptions, SimRandom, SimOptions
 
     /// <summary>Gets the swarm with slow disk syncs and frequent crashes, so that nodes crash before a sync completes.</summary>
     public static Swarm Crashing { get; } =
-        new("crashing", (options, _) =>
+        new("crashes", (options, _) =>
             options with
             {
                 Keys = 1,
@@ -131,7 +131,7 @@ internal sealed record Swarm(string Name, Func<SimOptions, SimRandom, SimOptions
     /// its replicas then lose.
     /// </summary>
     public static Swarm ReadingUnsynced { get; } =
-        new("unsynced", (options, r) =>
+        new("unsynced-reads", (options, r) =>
             StaleOwners.Focus(options, r) with
             {
                 Operations = 30,
@@ -146,7 +146,7 @@ internal sealed record Swarm(string Name, Func<SimOptions, SimRandom, SimOptions
     /// all writes.
     /// </summary>
     public static Swarm FullDisks { get; } =
-        new("disks", (options, r) =>
+        new("full-disks", (options, r) =>
             options with
             {
                 Weights = [4, 4, 2, 2, 1, 2, 1, 1],
@@ -158,7 +158,7 @@ internal sealed record Swarm(string Name, Func<SimOptions, SimRandom, SimOptions
 
     /// <summary>Gets the swarm in which a node's store becomes corrupt while its coordinator continues to own shards.</summary>
     public static Swarm CorruptStores { get; } =
-        new("damaged", (options, r) =>
+        new("corruption", (options, r) =>
             WithContention(options) with
             {
                 RecoversLostState = true,
@@ -176,7 +176,7 @@ internal sealed record Swarm(string Name, Func<SimOptions, SimRandom, SimOptions
     /// Gets the swarm that restores backups, so that some gateways require versions far above those of the other gateways.
     /// </summary>
     public static Swarm Restoring { get; } =
-        new("restoring", (options, r) =>
+        new("restore", (options, r) =>
             options with
             {
                 Faults = Faults.Restore | Faults.Heal | (options.Faults & (Faults.UndetectedLinkFailure | Faults.LoseState | Faults.Crash)),
@@ -189,7 +189,7 @@ internal sealed record Swarm(string Name, Func<SimOptions, SimRandom, SimOptions
     /// promised ballots.
     /// </summary>
     public static Swarm ProcessPauses { get; } =
-        new("sleeping", (options, r) =>
+        new("pauses", (options, r) =>
             WithContention(options) with
             {
                 Clients = r.Pick(0, 2),
@@ -201,7 +201,7 @@ internal sealed record Swarm(string Name, Func<SimOptions, SimRandom, SimOptions
 
     /// <summary>Gets the swarm that submits more concurrent operations than the coordinators and gateways admit.</summary>
     public static Swarm Overload { get; } =
-        new("crowded", (options, r) =>
+        new("overload", (options, r) =>
             options with
             {
                 MeanCallIntervalMs = r.Pick(1, 3),
@@ -213,7 +213,7 @@ internal sealed record Swarm(string Name, Func<SimOptions, SimRandom, SimOptions
 
     /// <summary>Gets the swarm that produces long histories of 60 to 119 operations.</summary>
     public static Swarm LongHistories { get; } =
-        new("long", (options, r) =>
+        new("long-histories", (options, r) =>
             options with
             {
                 Operations = 60 + r.Next(60),
@@ -233,7 +233,7 @@ internal sealed record Swarm(string Name, Func<SimOptions, SimRandom, SimOptions
     /// Gets the swarm in which values expire within a few calls, while ownership changes between nodes with skewed clocks.
     /// </summary>
     public static Swarm Expiring { get; } =
-        new("expiring", (options, r) =>
+        new("expiration", (options, r) =>
             StaleOwners.Focus(options, r) with
             {
                 Weights = [6, 1, 1, 1, 1, 1, 1, 2],
@@ -245,7 +245,7 @@ internal sealed record Swarm(string Name, Func<SimOptions, SimRandom, SimOptions
         );
 
     /// <summary>Gets the swarm of read-modify-write operations, whose values reveal any request that was applied twice.</summary>
-    public static Swarm Updating { get; } = new("updating", (options, r) =>
+    public static Swarm Updating { get; } = new("read-modify-write", (options, r) =>
         {
             var appends = r.OneIn(2);
             return StaleOwners.Focus(options, r) with
@@ -295,7 +295,7 @@ internal sealed record Swarm(string Name, Func<SimOptions, SimRandom, SimOptions
     /// period, because no quorum shares one epoch for a moment while a new configuration propagates.
     /// </remarks>
     public static Swarm MembershipChanges { get; } =
-        new("changing", (options, r) =>
+        new("reconfiguration", (options, r) =>
             options with
             {
                 AllowsReconfiguration = true,
@@ -315,7 +315,7 @@ internal sealed record Swarm(string Name, Func<SimOptions, SimRandom, SimOptions
     /// while some members are unreachable.
     /// </summary>
     public static Swarm VoteChanges { get; } =
-        new("revoting", (options, r) =>
+        new("vote-changes", (options, r) =>
             MembershipChanges.Focus(options, r) with
             {
                 Votes = [2, 1, 1, 1],
@@ -335,7 +335,7 @@ internal sealed record Swarm(string Name, Func<SimOptions, SimRandom, SimOptions
     /// Gets the swarm in which a client watches all keys while nodes crash, links fail and shard ownership changes.
     /// </summary>
     public static Swarm Watching { get; } =
-        new("watching", (options, r) =>
+        new("watches", (options, r) =>
             WithContention(options) with
             {
                 HasWatcher = true,
@@ -360,7 +360,7 @@ internal sealed record Swarm(string Name, Func<SimOptions, SimRandom, SimOptions
     /// Gets the swarm that uses tiny change logs with one entry per page, so that the logs overflow whenever a watcher lags. Half
     /// of the runs inject no faults and use slow syncs under a steady load, which makes the logs overflow one after another.
     /// </summary>
-    public static Swarm Overflowing { get; } = new("overflowing", (options, r) =>
+    public static Swarm Overflowing { get; } = new("log-overflow", (options, r) =>
         {
             var faulty = Watching.Focus(options, r) with
             {
@@ -399,7 +399,7 @@ internal sealed record Swarm(string Name, Func<SimOptions, SimRandom, SimOptions
     /// Gets the swarm in which a node stalls for many seconds while a client watches keys that are rarely written.
     /// </summary>
     public static Swarm Stalling { get; } =
-        new("stalling", (options, r) =>
+        new("stalls", (options, r) =>
             Watching.Focus(options, r) with
             {
                 Keys = r.Pick(4, 8),
@@ -420,7 +420,7 @@ internal sealed record Swarm(string Name, Func<SimOptions, SimRandom, SimOptions
 
     /// <summary>Gets the swarm in which a client watches all keys while members are replaced and votes move.</summary>
     public static Swarm WatchingMembershipChanges { get; } =
-        new("watchchanging", (options, r) =>
+        new("watch-reconfiguration", (options, r) =>
             MembershipChanges.Focus(options, r) with
             {
                 HasWatcher = true,
@@ -436,7 +436,7 @@ internal sealed record Swarm(string Name, Func<SimOptions, SimRandom, SimOptions
     /// key.
     /// </summary>
     public static Swarm Leasing { get; } =
-        new("leasing", (options, r) =>
+        new("leases", (options, r) =>
             StaleOwners.Focus(options, r) with
             {
                 Keys = r.Pick(4, 8),

@@ -3,7 +3,7 @@
 // Values are numbers that lie far apart, so that every value can be incremented and an incremented value still identifies the
 // original write.
 using System.Text;
-using Firecloud.Protocol;
+using Firecloud.Protocol.Model;
 
 namespace Firecloud.Simulator.Simulation;
 

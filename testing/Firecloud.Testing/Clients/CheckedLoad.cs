@@ -6,7 +6,7 @@ using Firecloud.Client;
 using Firecloud.Testing.Checker;
 using Xunit;
 
-namespace Firecloud.Testing;
+namespace Firecloud.Testing.Clients;
 
 /// <summary>The summary of a completed load run.</summary>
 /// <param name="Done">The number of operations that completed successfully.</param>
@@ -221,7 +221,7 @@ internal sealed class CheckedLoad
             _ => Response.Unknown,
         };
 
-    private static HistoryVersion? ToHistoryVersion(Firecloud.Protocol.EntryVersion version) =>
+    private static HistoryVersion? ToHistoryVersion(Firecloud.Protocol.Model.EntryVersion version) =>
         version.IsNone
             ? null
             : new HistoryVersion(

@@ -2,7 +2,7 @@ using System.Globalization;
 using System.Net.Sockets;
 using System.Text;
 
-namespace Firecloud.Testing;
+namespace Firecloud.Testing.Clients;
 
 /// <summary>A minimal Redis protocol (RESP) connection that gives tests direct control over the bytes sent.</summary>
 internal sealed class RespClient : IAsyncDisposable

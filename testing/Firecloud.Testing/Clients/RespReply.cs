@@ -1,7 +1,7 @@
 using System.Globalization;
 using System.Text;
 
-namespace Firecloud.Testing;
+namespace Firecloud.Testing.Clients;
 
 /// <summary>A reply in the Redis protocol (RESP).</summary>
 /// <param name="Kind">The RESP type prefix, which is one of + - : , # _ $ = * ~ &gt; %.</param>

@@ -1,6 +1,6 @@
 using System.Net.Sockets;
 
-namespace Firecloud.Testing;
+namespace Firecloud.Testing.Clients;
 
 /// <summary>
 /// A RESP connection to a local node that returns replies as text for assertions, for example +OK, -ERR …, :1, "bulk", nil, [a,

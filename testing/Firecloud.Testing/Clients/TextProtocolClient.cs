@@ -2,7 +2,7 @@ using System.Net;
 using System.Net.Sockets;
 using System.Text;
 
-namespace Firecloud.Testing;
+namespace Firecloud.Testing.Clients;
 
 /// <summary>
 /// A client for the text datagram protocol. It retransmits a request every second until a response arrives, as the protocol

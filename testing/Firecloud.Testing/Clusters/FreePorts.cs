@@ -1,7 +1,8 @@
 using System.Net;
 using System.Net.Sockets;
+using Firecloud.Testing.Processes;
 
-namespace Firecloud.Testing;
+namespace Firecloud.Testing.Clusters;
 
 /// <summary>Allocates loopback ports that no other test uses, in this process or in another test process.</summary>
 /// <remarks>

@@ -1,9 +1,10 @@
 // The RESP and HTTP servers of in-process nodes. A server stops together with its node.
 using System.Collections.Concurrent;
-using Firecloud.Host.Resp;
-using Firecloud.Host.Web;
+using Firecloud.Server.Resp.Connections;
+using Firecloud.Server.Web;
+using Firecloud.Testing.Clients;
 
-namespace Firecloud.Testing;
+namespace Firecloud.Testing.Clusters;
 
 internal sealed partial class InProcessCluster
 {

@@ -4,13 +4,15 @@ using System.Text;
 using Akka.Actor;
 using Akka.Configuration;
 using Firecloud.Actors.Node;
-using Firecloud.Protocol;
-using Firecloud.Protocol.Wire;
+using Firecloud.Protocol.Cluster;
+using Firecloud.Protocol.Gateways;
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
 using Firecloud.Transport;
 using Firecloud.Transport.Timing;
 using Xunit;
 
-namespace Firecloud.Testing;
+namespace Firecloud.Testing.Clusters;
 
 /// <summary>A cluster whose nodes all run in the test process.</summary>
 internal sealed partial class InProcessCluster : IAsyncDisposable

@@ -1,4 +1,4 @@
-namespace Firecloud.Testing;
+namespace Firecloud.Testing.Clusters;
 
 /// <summary>Paces the loops that poll a node for its status.</summary>
 internal static class Polling

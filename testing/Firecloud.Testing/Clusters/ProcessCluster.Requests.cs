@@ -4,10 +4,12 @@ using System.Diagnostics;
 using System.Net.Sockets;
 using System.Text;
 using Firecloud.Client;
-using Firecloud.Protocol;
+using Firecloud.Protocol.Cluster;
+using Firecloud.Testing.Clients;
+using Firecloud.Testing.Processes;
 using Xunit;
 
-namespace Firecloud.Testing;
+namespace Firecloud.Testing.Clusters;
 
 internal sealed partial class ProcessCluster
 {

@@ -1,8 +1,9 @@
 // Starts the nodes with scripts/launch.sh, for benchmarks that measure the script itself. These nodes are not child processes, so
 // only scripts/kill.sh can stop them and Node(i) is not available.
 using System.Diagnostics;
+using Firecloud.Testing.Processes;
 
-namespace Firecloud.Testing;
+namespace Firecloud.Testing.Clusters;
 
 internal sealed partial class ProcessCluster
 {

@@ -3,8 +3,9 @@
 using System.Collections.Concurrent;
 using System.Globalization;
 using Firecloud.Client;
+using Firecloud.Testing.Processes;
 
-namespace Firecloud.Testing;
+namespace Firecloud.Testing.Clusters;
 
 /// <summary>A cluster in which every node is a separate process.</summary>
 internal sealed partial class ProcessCluster : IAsyncDisposable

@@ -1,6 +1,7 @@
 using System.Diagnostics;
+using Firecloud.Testing.Processes;
 
-namespace Firecloud.Testing;
+namespace Firecloud.Testing.Clusters;
 
 /// <summary>Describes the nodes of a <see cref="ProcessCluster"/>.</summary>
 internal sealed record ProcessClusterOptions

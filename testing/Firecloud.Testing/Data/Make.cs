@@ -1,9 +1,11 @@
 // Factory methods for the protocol values that many tests need.
 using System.Text;
-using Firecloud.Protocol;
-using Record = Firecloud.Protocol.Record;
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Replicas;
+using Record = Firecloud.Protocol.Model.Record;
 
-namespace Firecloud.Testing;
+namespace Firecloud.Testing.Data;
 
 internal static class Make
 {

@@ -1,11 +1,12 @@
 // Test helpers that open in-memory and RocksDB stores in temporary directories, generate random records, and compare stores.
-using Firecloud.Actors.Storage;
-using Firecloud.Protocol;
+using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Replicas;
+using Firecloud.Storage;
 using RocksDbSharp;
 using Xunit;
-using Record = Firecloud.Protocol.Record;
+using Record = Firecloud.Protocol.Model.Record;
 
-namespace Firecloud.Testing;
+namespace Firecloud.Testing.Data;
 
 /// <summary>Owns a temporary data directory and its copies, which are deleted when the test ends.</summary>
 internal sealed class StoreFixture : IDisposable

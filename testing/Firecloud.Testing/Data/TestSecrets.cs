@@ -1,6 +1,6 @@
 // Secrets for tests, each 32 random bytes as the settings require. These secrets and the client secrets derived from them all
 // have distinct key IDs.
-namespace Firecloud.Testing;
+namespace Firecloud.Testing.Data;
 
 internal static class TestSecrets
 {

@@ -3,7 +3,7 @@ using System.Diagnostics;
 using System.Text;
 using CliWrap;
 
-namespace Firecloud.Testing;
+namespace Firecloud.Testing.Processes;
 
 /// <summary>The result of a process that has exited.</summary>
 /// <param name="ExitCode">The exit code of the process.</param>

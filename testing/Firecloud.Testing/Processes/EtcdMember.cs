@@ -1,6 +1,6 @@
 using System.Globalization;
 
-namespace Firecloud.Testing;
+namespace Firecloud.Testing.Processes;
 
 /// <summary>Builds the command line for one etcd member. All other etcd settings keep their defaults.</summary>
 /// <param name="Number">The zero-based index of the member in the etcd cluster.</param>

@@ -1,4 +1,4 @@
-namespace Firecloud.Testing;
+namespace Firecloud.Testing.Processes;
 
 /// <summary>Reads and sets Unix file permissions. The methods are not supported on Windows.</summary>
 internal static class FileModes

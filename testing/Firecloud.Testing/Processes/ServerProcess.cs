@@ -5,7 +5,7 @@ using System.Runtime.InteropServices;
 using System.Text;
 using CliWrap;
 
-namespace Firecloud.Testing;
+namespace Firecloud.Testing.Processes;
 
 /// <summary>
 /// A server that runs as a child process. All running servers are killed when the current process exits normally.

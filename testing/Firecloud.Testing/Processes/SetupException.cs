@@ -1,4 +1,4 @@
-namespace Firecloud.Testing;
+namespace Firecloud.Testing.Processes;
 
 /// <summary>
 /// Thrown when a test or benchmark cannot run in this environment. The message states what is missing and how to fix it.

@@ -1,6 +1,6 @@
 using System.Collections.Concurrent;
 
-namespace Firecloud.Testing;
+namespace Firecloud.Testing.Processes;
 
 /// <summary>A temporary directory for server data, which is deleted with its contents on disposal.</summary>
 internal sealed class WorkDirectory : IDisposable

@@ -1,0 +1,537 @@
+// The gateway assigns request IDs, tracks floors and retries requests for a node or a client (see "At-most-once execution" in
+// docs/internals/protocol.md). A shard's floor is the highest version that the gateway knows to be chosen.
+//
+// The gateway performs no I/O and reads no clock. It queues outgoing requests per coordinator in Outbox, in the order in which
+// they must arrive, and returns results through PendingRequest. Replies may arrive late or never. All jitter comes from the
+// supplied Random, so a seed reproduces a run.
+//
+// A reply that reports "not executed" applies to one attempt only. PendingRequest.MayHaveRun records whether an earlier attempt
+// may have been applied.
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
+
+namespace Firecloud.Protocol.Gateways;
+
+/// <summary>The capacity limits and timeouts of a gateway.</summary>
+/// <param name="MaxPending">The maximum number of pending requests. Further requests are refused as busy.</param>
+/// <param name="AttemptTimeoutMs">
+/// The time to wait for a reply from a reachable coordinator before the next attempt, in milliseconds.
+/// </param>
+/// <param name="BackoffMs">
+/// The delay before a retry when no coordinator is known to be available, in milliseconds. A random jitter of up to the same
+/// duration is added.
+/// </param>
+/// <param name="QuorumGraceMs">
+/// The time for which requests wait for a lost quorum to return before they are refused, in milliseconds. The time counts from
+/// the last completed request or the last moment at which a quorum was reachable.
+/// </param>
+public sealed record GatewayLimits(int MaxPending, int AttemptTimeoutMs, int BackoffMs, int QuorumGraceMs)
+{
+    /// <summary>
+    /// Gets the maximum number of unacknowledged batches per coordinator. Further requests are queued and later sent as one
+    /// batch.
+    /// </summary>
+    public int MaxBatches { get; init; } = int.MaxValue;
+
+    /// <summary>
+    /// Gets the approximate maximum total size of pending requests, in bytes. Further requests are refused as busy.
+    /// </summary>
+    public long MaxPendingBytes { get; init; } = long.MaxValue;
+}
+
+/// <summary>Handles the result of a completed request. See <see cref="Gateway.RequestCompleted"/>.</summary>
+internal delegate void RequestCompletedHandler(PendingRequest request, in OperationResult result);
+
+/// <summary>
+/// Sends client requests to coordinators and retries them until they complete or time out. Each request takes effect at most
+/// once.
+/// </summary>
+internal sealed class Gateway
+{
+    private const int MaxHops = 3;
+    private const int MaxDoublings = 4;
+    private const int LargeValueBytes = 64 << 10;
+
+    private readonly GatewayLimits _limits;
+    private readonly ulong _gatewayId;
+    private readonly Random _jitter;
+    private readonly Rules _rules;
+    private readonly Dictionary<RequestId, PendingRequest> _pending = [];
+    private readonly EntryVersion[] _floors;
+    // The ballot that each coordinator is believed to hold, indexed by [coordinator, shard].
+    private readonly Ballot[,] _ballots;
+    private readonly int[] _owners; // The owner of each shard according to the last redirect, or -1 if unknown.
+    private readonly int _self;
+    private readonly BatchWindow[] _windows; // Indexed by the coordinator's member index.
+    private Configuration _configuration;
+    private long _pendingBytes;
+    private ulong _lastNumber;
+    private uint _reachable;
+    // The reachable members that are not suspected, or all reachable members if every one is suspected.
+    private uint _responsive;
+    private long _nowMs;
+    private long? _quorumLostMs;
+    private long _lastDoneMs = long.MinValue / 2;
+
+    /// <summary>Creates a gateway for the given cluster configuration.</summary>
+    /// <param name="configuration">The initial cluster configuration.</param>
+    /// <param name="self">
+    /// The index of the member whose coordinator runs in the same actor, or -1 if the gateway belongs to a client.
+    /// </param>
+    /// <param name="gatewayId">A random ID that is unique among all gateways. The ID is the first part of each request ID.</param>
+    /// <param name="limits">The capacity limits and timeouts.</param>
+    /// <param name="jitter">The random number generator for retry jitter.</param>
+    /// <param name="rules">The protocol rules, or null for the standard rules. Tests pass mutants here.</param>
+    public Gateway(Configuration configuration, int self, ulong gatewayId, GatewayLimits limits, Random jitter, Rules? rules = null)
+    {
+        _rules = rules ?? Rules.Protocol;
+        _configuration = configuration;
+        _self = self;
+        _gatewayId = gatewayId;
+        _limits = limits;
+        _jitter = jitter;
+        _floors = new EntryVersion[configuration.Shards];
+        _ballots = new Ballot[Votes.MaxMembers, configuration.Shards];
+        _owners = new int[configuration.Shards];
+        Array.Fill(_owners, -1);
+        _reachable = _responsive = configuration.Votes.AllMembers;
+        Outbox = [.. Enumerable.Range(0, Votes.MaxMembers).Select(_ => new List<Request>())];
+        _windows = [.. Enumerable.Range(0, Votes.MaxMembers).Select(_ => new BatchWindow(limits.MaxBatches))];
+    }
+
+    /// <summary>Gets the requests that are waiting to be sent, indexed by the coordinator's member index.</summary>
+    public List<Request>[] Outbox { get; }
+
+    public int PendingCount => _pending.Count;
+
+    /// <summary>Gets or sets a callback that receives each request and its result before the caller is notified.</summary>
+    public RequestCompletedHandler? RequestCompleted { get; set; }
+
+    /// <summary>
+    /// Switches to a new cluster configuration. Pending requests keep their ID and floor. Requests that were sent to a member
+    /// that has left its slot are retried at another member.
+    /// </summary>
+    /// <param name="configuration">The new configuration, which must have a later epoch.</param>
+    public void Adopt(Configuration configuration)
+    {
+        var previousMembers = _configuration.Members;
+        _configuration = configuration;
+        Array.Clear(_ballots);
+        Array.Fill(_owners, -1);
+        // Start the grace period, because requests cannot complete until a quorum has installed the new configuration.
+        _quorumLostMs = _nowMs;
+        for (var i = 0; i < _windows.Length; i++)
+        {
+            _windows[i].Clear();
+            if (i < previousMembers.Count && i < configuration.Members.Count && configuration.Members[i] == previousMembers[i])
+                continue;
+            Outbox[i].Clear();
+            (_reachable, _responsive) = (_reachable & ~(1u << i), _responsive & ~(1u << i));
+            foreach (var pending in _pending.Values.Where(p => p.Target == i).ToArray())
+                StartNextAttempt(pending, mayHaveRun: true, excludedMembers: 0);
+        }
+    }
+
+    /// <summary>
+    /// Removes and returns the queued requests for a coordinator. Returns an empty array if too many batches to that coordinator
+    /// are already in flight.
+    /// </summary>
+    public Request[] TakeBatch(int member)
+    {
+        var requests = Outbox[member];
+        if (requests.Count == 0 || !_windows[member].IsOpen)
+            return [];
+        // Only this gateway's own requests count for the batch window, because replies to forwarded requests go to the gateways
+        // that issued them.
+        var firstLocalIndex = requests.FindIndex(r => r.Id.Client == _gatewayId);
+        if (firstLocalIndex >= 0)
+            _windows[member].OnSent(requests[firstLocalIndex].Id.Number, _nowMs);
+        Request[] taken = [.. requests];
+        requests.Clear();
+        return taken;
+    }
+
+    /// <summary>Returns the floor of a shard, which is the highest version that the gateway knows to be chosen.</summary>
+    public EntryVersion GetFloor(int shard) => _floors[shard];
+
+    /// <summary>
+    /// Raises the floor of every shard, so that all requests submitted afterwards receive versions above
+    /// <paramref name="floor"/>.
+    /// </summary>
+    /// <param name="floor">
+    /// The new floor. Its epoch must be known to the nodes, and its ballot must not be held by any coordinator.
+    /// </param>
+    public void RaiseFloors(EntryVersion floor)
+    {
+        for (var shard = 0; shard < _floors.Length; shard++)
+            RaiseFloor(shard, floor);
+    }
+
+    public void Submit(PendingRequest pending)
+    {
+        if (GetBusyReason() is { } reason)
+        {
+            pending.Complete(
+                OperationResult.Refused(RefusalReason.Busy, $"{reason} Nothing was written. Retry with fewer concurrent requests.")
+            );
+            return;
+        }
+        if (!pending.TryMarkSent())
+            return;
+        pending.Id = pending.RetryOf?.Id ?? new RequestId(_gatewayId, ++_lastNumber);
+        pending.Shard = pending.Key.Shard(_configuration.Shards);
+        pending.Attempt = pending.RetryOf is null ? 1 : 2;
+        pending.Floor = pending.RetryOf?.Floor ?? EntryVersion.None;
+        pending.DeadlineMs = _nowMs + pending.TimeoutMs - pending.QueuedMs;
+        if (!_pending.TryAdd(pending.Id, pending))
+        {
+            pending.Complete(OperationResult.Unknown("A request with the same ID is already in progress on this node. The result of that request determines the outcome."));
+            return;
+        }
+        _pendingBytes += pending.Operation.SizeInBytes;
+        Send(pending);
+    }
+
+    /// <summary>Cancels a pending request. The result is unknown if an attempt may already have been applied.</summary>
+    public void Cancel(PendingRequest pending)
+    {
+        if (_pending.TryGetValue(pending.Id, out var current) && current == pending)
+            Abandon(pending, RefusalReason.Cancelled, "The request was cancelled.");
+    }
+
+    /// <summary>Completes all pending requests as refused or unknown. No requests may be submitted afterwards.</summary>
+    /// <param name="reason">The human-readable reason, as a complete sentence.</param>
+    public void Close(string reason)
+    {
+        foreach (var pending in _pending.Values.ToArray())
+            Abandon(pending, RefusalReason.NotReady, reason);
+    }
+
+    public void OnReply(int from, Reply reply)
+    {
+        UpdateBallotAndFloor(from, reply);
+        _windows[from].OnResponse(reply.Id.Number);
+        if (!_pending.TryGetValue(reply.Id, out var pending))
+            return;
+        if (reply.Status == ReplyStatus.Done)
+        {
+            _lastDoneMs = _nowMs;
+            OnDone(pending, reply);
+            return;
+        }
+        if (reply.Attempt != pending.Attempt || from != pending.Target)
+            return; // Ignore the reply, because a newer attempt is in flight.
+        switch (reply.Status)
+        {
+            case ReplyStatus.BallotMismatch:
+                Send(pending, from);
+                break;
+            case ReplyStatus.Redirect:
+                OnRedirect(pending, from, reply.Ballot);
+                break;
+            case ReplyStatus.Deposed:
+                // The first attempt executes only once, so no attempt of this request can receive a lower version than the
+                // assigned one. The floor can therefore be raised to just below that version.
+                if (pending.Attempt == 1 && !reply.AssignedVersion.IsNone)
+                    pending.Floor = EntryVersion.Max(pending.Floor, reply.AssignedVersion.Predecessor);
+                StartNextAttempt(pending, mayHaveRun: true, excludedMembers: 0);
+                break;
+            case ReplyStatus.NoQuorum:
+                OnNoQuorum(pending, from, reply.VotesReachable);
+                break;
+            case ReplyStatus.DiskFull:
+                OnDiskFull(pending, reply.VotesReachable);
+                break;
+            case ReplyStatus.Invalid:
+                Finish(pending, CreateFailureResult(pending, RefusalReason.BadRequest, $"{GetMemberName(from)}: {reply.Reason}"));
+                break;
+            case ReplyStatus.Unknown:
+                Finish(
+                    pending,
+                    OperationResult.Unknown(
+                        "The outcome is unknown, because an earlier attempt may have been applied and later writes to the key have evicted its deduplication entry. "
+                            + "Read the key before retrying."
+                    )
+                );
+                break;
+            default:
+                BackOff(pending);
+                // Back off exponentially for large values, because resending them immediately would itself keep the coordinator
+                // busy.
+                var isLarge = reply.Status == ReplyStatus.Busy && pending.Operation.SizeInBytes > LargeValueBytes;
+                if (isLarge)
+                    pending.RetryAtMs += _jitter.Next(_limits.BackoffMs << Math.Min(++pending.BusyRejections, MaxDoublings));
+                break;
+        }
+    }
+
+    public void OnAnnouncement(int from, Announcement announcement)
+    {
+        _ballots[from, announcement.Shard] = announcement.Ballot;
+        RaiseFloor(announcement.Shard, announcement.Chosen);
+    }
+
+    /// <summary>
+    /// Updates the sets of reachable and suspected members. Requests that were sent to an unreachable or suspected member are
+    /// immediately retried at another member.
+    /// </summary>
+    /// <param name="members">The reachable members, as a bit mask in which bit i represents member i.</param>
+    /// <param name="suspected">
+    /// The bit mask of the reachable members that have recently stopped responding. See <see cref="Owner.Coordinator.SetReachable"/>.
+    /// </param>
+    public void SetReachable(uint members, uint suspected = 0)
+    {
+        var hadQuorum = _configuration.Votes.IsQuorum(_reachable);
+        if (_self >= 0)
+            suspected &= ~(1u << _self);
+        (_reachable, _responsive) = (members, (members & ~suspected) != 0 ? members & ~suspected : members);
+        foreach (var window in _windows)
+            window.Clear();
+        if (hadQuorum && !_configuration.Votes.IsQuorum(members))
+            _quorumLostMs = _nowMs;
+        foreach (var pending in _pending.Values.ToArray())
+        {
+            if (pending.Target >= 0 && !IsResponsive(pending.Target))
+                StartNextAttempt(pending, mayHaveRun: true, excludedMembers: 0);
+        }
+    }
+
+    /// <summary>Advances the clock, fails requests whose deadline has passed, and retries attempts that have timed out.</summary>
+    public void OnTick(long nowMs)
+    {
+        _nowMs = nowMs;
+        // Start with the grace period, because a new gateway cannot know whether the quorum was lost only briefly, for example
+        // during a membership change.
+        _quorumLostMs ??= nowMs;
+        foreach (var window in _windows)
+            window.OnTick(nowMs);
+        foreach (var pending in _pending.Values.ToArray())
+        {
+            if (pending.DeadlineMs <= nowMs)
+                Abandon(pending, RefusalReason.TimedOut, $"No response within {pending.TimeoutMs} ms.");
+            else if (pending.RetryAtMs > nowMs)
+                continue;
+            else if (pending.Target < 0)
+                Send(pending);
+            else
+            {
+                pending.TimedOutAttempts++;
+                StartNextAttempt(pending, mayHaveRun: true, excludedMembers: 1u << pending.Target);
+            }
+        }
+    }
+
+    private string? GetBusyReason() =>
+        _pending.Count >= _limits.MaxPending
+            ? $"The gateway has reached its limit of {_pending.Count} pending requests (firecloud.gateway.max-pending)."
+        : _pendingBytes >= _limits.MaxPendingBytes
+            ? $"The pending requests use {_pendingBytes} bytes, but the limit is {_limits.MaxPendingBytes} (firecloud.gateway.memory)."
+        : null;
+
+    private void OnDone(PendingRequest pending, Reply reply)
+    {
+        // Ignore a failed condition that is not stored in the record if the request was retried, because another attempt may
+        // still succeed (the failed condition rule).
+        var isConditionFailed = reply.Outcome != Outcome.Applied;
+        if (isConditionFailed && !pending.Operation.IsGet && !_rules.IsFailedConditionFinal(reply, pending.Attempt))
+            return;
+        Finish(pending, OperationResult.FromReply(reply));
+    }
+
+    private void UpdateBallotAndFloor(int from, Reply reply)
+    {
+        if (reply.Status is ReplyStatus.Done or ReplyStatus.BallotMismatch && !reply.Ballot.IsNone)
+        {
+            _ballots[from, reply.Shard] = reply.Ballot;
+        }
+        RaiseFloor(reply.Shard, reply.Chosen);
+    }
+
+    private void RaiseFloor(int shard, EntryVersion chosen)
+    {
+        if (_floors[shard] < chosen)
+            _floors[shard] = chosen;
+    }
+
+    private void Send(PendingRequest pending) => Send(pending, ChooseCoordinator(pending));
+
+    private void Send(PendingRequest pending, int to)
+    {
+        if (to < 0)
+        {
+            OnNoCoordinatorAvailable(pending);
+            return;
+        }
+        if (pending.Attempt == 1)
+        {
+            // No attempt of this request has been executed yet, so every version that is currently known to be chosen precedes
+            // the request.
+            pending.FirstAttemptBallot = _ballots[to, pending.Shard];
+            pending.Floor = EntryVersion.Max(_floors[pending.Shard], pending.MinFloor);
+        }
+        pending.Target = to;
+        // Double the timeout after each attempt without a reply. Otherwise, a slow coordinator's reply would always arrive after
+        // its attempt had been superseded.
+        pending.RetryAtMs =
+            _nowMs + ((long)_limits.AttemptTimeoutMs << Math.Min(pending.TimedOutAttempts, MaxDoublings)) + _jitter.Next(_limits.BackoffMs);
+        // If some member is unreachable or suspected, the gateway may be unable to follow a redirect to the owner, so the
+        // coordinator must forward the request instead.
+        var forwardMode = _responsive == _configuration.Votes.AllMembers ? RequestMode.Any : RequestMode.Forward;
+        pending.MayBeReordered |= forwardMode != RequestMode.Any;
+        var orderingMode = pending.MayBeReordered ? RequestMode.RequireHigherBallot : RequestMode.Any;
+        Outbox[to]
+            .Add(
+                new Request(
+                    pending.Id,
+                    pending.Key,
+                    pending.Operation,
+                    pending.Attempt,
+                    pending.FirstAttemptBallot,
+                    pending.Floor,
+                    pending.Mode | forwardMode | orderingMode
+                )
+                {
+                    TraceParent = pending.TraceParent,
+                }
+            );
+    }
+
+    // Gets are sent to the local coordinator, which performs a quorum read if it does not own the shard. All other operations are
+    // sent to the shard owner.
+    private int ChooseCoordinator(PendingRequest pending)
+    {
+        var usable = _responsive & ~pending.MembersWithoutQuorum;
+        if (usable == 0)
+            usable = _reachable & ~pending.MembersWithoutQuorum;
+        if (_self >= 0 && pending.Operation.IsGet && (pending.Mode & RequestMode.AsOwner) == 0)
+            return _self;
+        var owner = _owners[pending.Shard];
+        if (owner >= 0 && (usable >> owner & 1) != 0)
+            return owner;
+        return _configuration.GetPreferredOwner(pending.Shard, usable);
+    }
+
+    // Handles a redirect. The attempt was not executed, so the same attempt is sent to the shard owner.
+    private void OnRedirect(PendingRequest pending, int from, Ballot ballot)
+    {
+        pending.Mode |= RequestMode.AsOwner;
+        var owner = _configuration.GetOwner(pending.Shard, ballot, _responsive);
+        if (++pending.Hops > MaxHops || !IsResponsive(owner))
+        {
+            pending.Mode |= RequestMode.MustOwn;
+            pending.Hops = 0;
+            _owners[pending.Shard] = -1;
+            owner = _configuration.GetPreferredOwner(pending.Shard, _responsive & ~pending.MembersWithoutQuorum);
+        }
+        else if (owner != from)
+        {
+            _owners[pending.Shard] = owner;
+        }
+        Send(pending, owner);
+    }
+
+    private void StartNextAttempt(PendingRequest pending, bool mayHaveRun, uint excludedMembers)
+    {
+        pending.MayHaveRun |= mayHaveRun && !pending.Operation.IsGet;
+        pending.Attempt++;
+        pending.Hops = 0;
+        pending.MembersWithoutQuorum = 0;
+        pending.Mode &= ~RequestMode.MustOwn;
+        if (_owners[pending.Shard] == pending.Target)
+            _owners[pending.Shard] = -1;
+        var others = _responsive & ~excludedMembers;
+        var next = excludedMembers == 0 || others == 0 ? ChooseCoordinator(pending) : _configuration.GetPreferredOwner(pending.Shard, others);
+        Send(pending, next);
+    }
+
+    // Handles a coordinator's report that it has no quorum. Another coordinator may still have a quorum, because its network
+    // links differ. A gateway that can reach a quorum itself never refuses a request for lack of a quorum.
+    private void OnNoQuorum(PendingRequest pending, int from, int votes)
+    {
+        pending.MembersWithoutQuorum |= 1u << from;
+        pending.IsQuorumSuspected |= votes >= _configuration.Votes.Quorum;
+        var canReachQuorum = _self >= 0 && _configuration.Votes.IsQuorum(_reachable);
+        var next = _self < 0 || (canReachQuorum && from != _self) ? ChooseCoordinator(pending) : -1;
+        if (next >= 0)
+        {
+            Send(pending, next);
+            return;
+        }
+        // Keep retrying a request that may have been applied until its deadline, because a restored quorum can still determine
+        // the outcome. Also retry while members are only suspected, because they will soon either respond or become unreachable.
+        var lastQuorumMs = Math.Max(_quorumLostMs ?? _lastDoneMs, _lastDoneMs);
+        if (pending.MayHaveRun || pending.IsQuorumSuspected || canReachQuorum || _nowMs - lastQuorumMs < _limits.QuorumGraceMs)
+        {
+            BackOff(pending);
+            return;
+        }
+        var requiredVotes = _configuration.Votes.Quorum;
+        Finish(
+            pending,
+            CreateFailureResult(pending, RefusalReason.NoQuorum, $"No quorum: {GetMemberName(from)} can reach only {votes} of the {requiredVotes} required votes.") with
+            {
+                VotesReachable = votes,
+                VotesNeeded = requiredVotes,
+            }
+        );
+    }
+
+    private void OnDiskFull(PendingRequest pending, int votes)
+    {
+        var requiredVotes = _configuration.Votes.Quorum;
+        var message =
+            $"Disks are full: the members with free space have only {votes} of the {requiredVotes} required votes. "
+            + "Gets and deletes still work. Run 'firecloud status' to find the full disks, and free some space.";
+        Finish(pending, CreateFailureResult(pending, RefusalReason.DiskFull, message) with { VotesReachable = votes, VotesNeeded = requiredVotes });
+    }
+
+    private void OnNoCoordinatorAvailable(PendingRequest pending)
+    {
+        // Every coordinator has reported that it has no quorum. Clear that list, because any of them may regain a quorum before
+        // the next retry.
+        pending.MembersWithoutQuorum = 0;
+        if (_self < 0)
+        {
+            pending.Target = -1;
+            pending.RetryAtMs = _nowMs + _limits.BackoffMs;
+            return;
+        }
+        OnNoQuorum(pending, _self, _configuration.Votes.CountVotes(_reachable));
+    }
+
+    // Schedules a retry in which all coordinators are candidates again, because they may have regained a quorum by then.
+    private void BackOff(PendingRequest pending)
+    {
+        pending.Target = -1;
+        pending.MembersWithoutQuorum = 0;
+        pending.IsQuorumSuspected = false;
+        pending.RetryAtMs = _nowMs + _limits.BackoffMs + _jitter.Next(_limits.BackoffMs);
+    }
+
+    private void Abandon(PendingRequest pending, RefusalReason reason, string message)
+    {
+        pending.MayHaveRun |= pending.Target >= 0 && !pending.Operation.IsGet;
+        Finish(pending, CreateFailureResult(pending, reason, message));
+    }
+
+    private static OperationResult CreateFailureResult(PendingRequest pending, RefusalReason reason, string message) =>
+        pending.MayHaveRun
+            ? OperationResult.Unknown(
+                $"{message} An earlier attempt may have been applied or may still be applied. Read the key before retrying."
+            )
+            : OperationResult.Refused(reason, $"{message} Nothing was written, so it is safe to retry.");
+
+    private void Finish(PendingRequest pending, in OperationResult result)
+    {
+        if (_pending.Remove(pending.Id))
+            _pendingBytes -= pending.Operation.SizeInBytes;
+        if (result.Kind == ResultKind.Refused)
+            pending.MarkNotApplied();
+        RequestCompleted?.Invoke(pending, result);
+        pending.Complete(result);
+    }
+
+    private bool IsResponsive(int member) => (_responsive >> member & 1) != 0;
+
+    private string GetMemberName(int member) => _configuration.Members[member].ToString();
+}

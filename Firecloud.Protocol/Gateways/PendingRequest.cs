@@ -1,0 +1,135 @@
+using System.Runtime.CompilerServices;
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
+
+namespace Firecloud.Protocol.Gateways;
+
+/// <summary>
+/// A request that has been submitted to a gateway and has not completed yet. Front ends derive from this class to receive the
+/// result.
+/// </summary>
+/// <param name="key">The key to operate on.</param>
+/// <param name="operation">The operation to execute.</param>
+/// <param name="timeoutMs">
+/// The request timeout, in milliseconds. After the timeout, the request completes as refused or unknown.
+/// </param>
+public abstract class PendingRequest(Key key, Operation operation, int timeoutMs)
+{
+    // These large structs are boxed to keep the object small, because few requests use them.
+    private readonly StrongBox<(RequestId, EntryVersion)>? _retryOf;
+    private readonly StrongBox<EntryVersion>? _minFloor;
+
+    /// <summary>Gets the key to operate on.</summary>
+    public Key Key { get; } = key;
+
+    /// <summary>Gets the operation to execute. The operation does not change after the request has been submitted.</summary>
+    public Operation Operation { get; internal set; } = operation;
+
+    /// <summary>Gets the request timeout, in milliseconds.</summary>
+    public int TimeoutMs { get; } = timeoutMs;
+
+    /// <summary>
+    /// Gets the ID and the original floor of a request that other gateways may already have attempted, or null for a new request.
+    /// The kv739 API uses this property. A refusal of such a request covers only the attempts of this gateway.
+    /// </summary>
+    public (RequestId Id, EntryVersion Floor)? RetryOf
+    {
+        get => _retryOf?.Value;
+        init => _retryOf = value is { } known ? new(known) : null;
+    }
+
+    /// <summary>Gets or sets the W3C traceparent value of the caller's activity, or null if the request is not traced.</summary>
+    internal string? TraceParent { get; set; }
+
+    /// <summary>
+    /// Gets the minimum floor of the request. The request executes in this version's epoch or a later one, and any write receives
+    /// a higher version.
+    /// </summary>
+    internal EntryVersion MinFloor
+    {
+        get => _minFloor?.Value ?? EntryVersion.None;
+        init => _minFloor = new(value);
+    }
+
+    internal RequestId Id { get; set; }
+
+    internal int Shard { get; set; }
+
+    internal int Attempt { get; set; }
+
+    internal Ballot FirstAttemptBallot { get; set; }
+
+    internal EntryVersion Floor { get; set; }
+
+    internal RequestMode Mode { get; set; }
+
+    /// <summary>
+    /// Gets or sets the index of the member that received the current attempt, or -1 while the request waits for a retry.
+    /// </summary>
+    internal int Target { get; set; } = -1;
+
+    /// <summary>Gets or sets the number of attempts that timed out.</summary>
+    internal int TimedOutAttempts { get; set; }
+
+    /// <summary>
+    /// Gets or sets the number of times that a busy coordinator rejected the request. Only rejections of large requests are
+    /// counted.
+    /// </summary>
+    internal int BusyRejections { get; set; }
+
+    /// <summary>Gets or sets the number of redirects that the current attempt has followed.</summary>
+    internal int Hops { get; set; }
+
+    /// <summary>
+    /// Gets or sets a value indicating whether an attempt may have been forwarded, in which case attempts can arrive out of
+    /// order.
+    /// </summary>
+    internal bool MayBeReordered { get; set; }
+
+    /// <summary>
+    /// Gets or sets the bit mask of the coordinators that have reported during the current attempt that they have no quorum.
+    /// </summary>
+    internal uint MembersWithoutQuorum { get; set; }
+
+    /// <summary>
+    /// Gets or sets a value indicating whether a coordinator reported no quorum only because some reachable members are
+    /// suspected.
+    /// </summary>
+    internal bool IsQuorumSuspected { get; set; }
+
+    /// <summary>
+    /// Gets or sets a value indicating whether an earlier attempt may have been applied. If so, a failure must be reported as
+    /// unknown instead of refused.
+    /// </summary>
+    internal bool MayHaveRun { get; set; }
+
+    internal long DeadlineMs { get; set; }
+
+    /// <summary>
+    /// Gets or sets the time at which this node received the request, as a
+    /// <see cref="System.Diagnostics.Stopwatch.GetTimestamp"/> value.
+    /// </summary>
+    internal long ReceivedTimestamp { get; set; }
+
+    /// <summary>
+    /// Gets or sets the time that the request spent queued before it reached the gateway, in milliseconds. This time counts
+    /// towards the timeout.
+    /// </summary>
+    internal long QueuedMs { get; set; }
+
+    internal long RetryAtMs { get; set; }
+
+    /// <summary>Called by the gateway before it sends the first attempt.</summary>
+    /// <returns>False if another thread has completed the request, which then must not be sent.</returns>
+    internal virtual bool TryMarkSent() => true;
+
+    /// <summary>Called by the gateway before it refuses the request, because no attempt was or will be applied.</summary>
+    internal virtual void MarkNotApplied() { }
+
+    /// <summary>
+    /// Delivers the result. The gateway calls this method once, on the thread of the hosting actor, so the implementation must
+    /// not block or throw.
+    /// </summary>
+    /// <param name="result">The result of the request.</param>
+    public abstract void Complete(in OperationResult result);
+}

@@ -1,0 +1,151 @@
+// Implements the replica operations in docs/internals/protocol.md without any I/O. Writes go to the store, and the Replica class releases
+// each response only after the store has synced. The output is a deterministic function of the store and the request.
+//
+// Requests come from coordinators and may be delayed, duplicated or lost. The codec has already checked that shards and members
+// are in range.
+//
+// A replica that has lost its state must not receive any request until it has recovered.
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
+
+namespace Firecloud.Protocol.Replicas;
+
+/// <summary>The acceptor role of a replica, which makes promises, accepts records and rejects outdated ballots.</summary>
+/// <param name="store">The replica's record store.</param>
+/// <param name="self">The replica's member index.</param>
+/// <param name="epoch">The epoch of the replica's configuration.</param>
+internal sealed class Acceptor(IRecordStore store, int self, uint epoch)
+{
+    /// <summary>
+    /// Gets the maximum size in bytes of a value that is returned for another member's Read. Larger values are omitted, because
+    /// the requester can usually read them from its own replica.
+    /// </summary>
+    internal int MaxRemoteReadBytes { get; init; } = 4096;
+
+    internal Rules Rules { get; init; } = Rules.Protocol;
+
+    /// <summary>Gets the callback that stores a record received through read repair. See <see cref="AntiEntropy.StoreUnaccepted"/>.</summary>
+    internal Func<Key, Record, bool>? StoreUnaccepted { get; init; }
+
+    /// <summary>Gets the callback that is invoked for each newly accepted record. See <see cref="ChangeLog.Add"/>.</summary>
+    internal Action<Key, EntryVersion>? OnAccepted { get; init; }
+
+    /// <summary>Splits a batch, so that operations that depend only on synced state do not wait for the next sync.</summary>
+    /// <param name="request">The batch of replica operations.</param>
+    /// <returns>
+    /// The operations that can be completed immediately and the operations that must wait for a sync. An empty part is null.
+    /// </returns>
+    public (ReplicaRequest? Immediate, ReplicaRequest? AfterSync) SplitBySyncRequirement(ReplicaRequest request)
+    {
+        var items = request.Items;
+        var immediateCount = 0;
+        for (var i = 0; i < items.Count; i++)
+            immediateCount += CanRespondImmediately(items[i]) ? 1 : 0;
+        if (immediateCount == 0)
+            return (null, request);
+        if (immediateCount == items.Count)
+            return (request, null);
+        return (
+            request with
+            {
+                Items = [.. items.Where(CanRespondImmediately)],
+            },
+            request with
+            {
+                Items = [.. items.Where(i => !CanRespondImmediately(i))],
+            }
+        );
+    }
+
+    private bool CanRespondImmediately(ReplicaItem item) =>
+        item.Operation switch
+        {
+            ReplicaOperation.Read => Rules.IsRecordSynced(store, item),
+            ReplicaOperation.Confirm => Rules.IsPromiseSynced(store, item),
+            ReplicaOperation.Prepare => Rules.IsPromiseSynced(store, item) && Rules.IsRecordSynced(store, item),
+            _ => false,
+        };
+
+    /// <summary>Executes a batch of replica operations.</summary>
+    /// <param name="request">The batch of replica operations.</param>
+    /// <returns>The response to send after the store has synced, or null if the request belongs to another epoch.</returns>
+    public ReplicaResponse? Handle(ReplicaRequest request)
+    {
+        // Requests from another epoch are ignored, because a quorum must never combine responses from different epochs.
+        if (!Rules.IsSameEpoch(request.Epoch, epoch))
+            return null;
+        var items = new List<ReplicaResponseItem>(request.Items.Count);
+        foreach (var item in request.Items)
+        {
+            if (item.Operation == ReplicaOperation.Purge)
+                PurgeTombstone(item);
+            else if (item.Operation == ReplicaOperation.Repair)
+                StoreUnaccepted?.Invoke(item.Key, item.Record!);
+            else if (item.Operation == ReplicaOperation.Read)
+                items.Add(Read(item, request.From));
+            else
+                items.Add(Handle(item));
+        }
+        return new ReplicaResponse(self, epoch, request.Boot, store.CrashVector, items);
+    }
+
+    private ReplicaResponseItem Handle(in ReplicaItem item)
+    {
+        var promised = store.GetPromised(item.Shard);
+        if (item.Ballot < promised)
+            return CreateRejection(item, promised);
+        if (item.Ballot > promised && Rules.MakesPromise(item.Operation))
+            store.SetPromised(item.Shard, item.Ballot);
+        return item.Operation switch
+        {
+            ReplicaOperation.Prepare => CreateRecordResponse(item, store.Get(item.Shard, item.Key)),
+            ReplicaOperation.Accept => Accept(item),
+            _ => CreateOkResponse(item),
+        };
+    }
+
+    private ReplicaResponseItem Accept(in ReplicaItem item)
+    {
+        var record = item.Record;
+        Invariant.That(record is { Exists: true } && record.Version.Ballot == item.Ballot);
+        var local = store.GetMetadata(item.Shard, item.Key);
+        if (Rules.IsTooOld(local, record.Version, store.GetPurgeWatermark(item.Shard)))
+            return new ReplicaResponseItem(ReplicaStatus.TooOld, item.CallId);
+        if (Rules.IsBelowStoredBallot(item.Ballot, local))
+            return CreateRejection(item, local.Version.Ballot);
+        // An Accept for a version that is stored as unaccepted (copied by recovery or repair) marks that version as accepted.
+        var shouldStore = local.Version < record.Version || (local.Version == record.Version && local.IsUnaccepted);
+        if (shouldStore)
+        {
+            store.Replace(item.Shard, item.Key, local, new StoredRecord(record, IsUnaccepted: false));
+            OnAccepted?.Invoke(item.Key, record.Version);
+        }
+        return CreateOkResponse(item);
+    }
+
+    // Purges the tombstone only if the stored version matches exactly. See tombstone purging in docs/internals/protocol.md.
+    private void PurgeTombstone(in ReplicaItem item)
+    {
+        var version = item.Record!.Version;
+        var local = store.GetMetadata(item.Shard, item.Key);
+        if (!local.IsTombstone || local.Version != version)
+            return;
+        store.RaisePurgeWatermark(item.Shard, version);
+        store.Replace(item.Shard, item.Key, local, StoredRecord.None);
+    }
+
+    private ReplicaResponseItem Read(in ReplicaItem item, int from)
+    {
+        var stored = store.Get(item.Shard, item.Key);
+        var isLarge = stored.Record.Value?.Length > MaxRemoteReadBytes;
+        return CreateRecordResponse(item, isLarge && from != self ? stored.WithoutValue() : stored);
+    }
+
+    private ReplicaResponseItem CreateRecordResponse(in ReplicaItem item, in StoredRecord stored) =>
+        ReplicaResponseItem.WithRecord(item.CallId, stored, store.GetPurgeWatermark(item.Shard));
+
+    private static ReplicaResponseItem CreateRejection(in ReplicaItem item, Ballot promised) =>
+        ReplicaResponseItem.Refused(item.CallId, promised);
+
+    private static ReplicaResponseItem CreateOkResponse(in ReplicaItem item) => new(ReplicaStatus.Ok, item.CallId);
+}

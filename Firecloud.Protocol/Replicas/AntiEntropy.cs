@@ -1,0 +1,312 @@
+// Copies missed writes from other replicas (see anti-entropy in docs/internals/protocol.md). Merkle trees identify the differing keys by
+// narrowing down from shards to leaves, versions and records. A replica only pulls records, because every other replica runs its
+// own comparisons.
+//
+// The replica compares with one member at a time in round-robin order. It repeats the comparison soon if records were copied, and
+// otherwise pauses. Every response is bounded in size, so that anti-entropy neither floods a link nor delays voting for long.
+// Messages may be delayed, duplicated or lost.
+//
+// Copied records are stored as unaccepted. A record for a missing key is rejected and reported to the shard owner if its version
+// is at or below the purge watermark.
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
+
+namespace Firecloud.Protocol.Replicas;
+
+/// <summary>The timing and size limits of anti-entropy.</summary>
+/// <param name="PauseMs">The pause after a comparison that found no records to copy, in milliseconds.</param>
+/// <param name="BusyPauseMs">The pause after a comparison that copied records, in milliseconds.</param>
+/// <param name="MessageSize">The approximate maximum size of one response, in bytes.</param>
+internal sealed record AntiEntropyLimits(int PauseMs, int BusyPauseMs, int MessageSize);
+
+/// <summary>Compares the local replica with other replicas and copies the records that it lacks.</summary>
+internal sealed class AntiEntropy(
+    Configuration configuration,
+    int self,
+    IRecordStore store,
+    AntiEntropyLimits limits,
+    Rules? rules = null
+)
+{
+    // The maximum number of shards whose leaf hashes are sent in one response (8 KiB in total).
+    private const int MaxShards = 16;
+    private const int MaxLeaves = 1024; // The maximum number of tree leaves in one request.
+    // The limit for one tree leaf in one response. It holds about 10,000 keys or more and is well below the maximum frame size.
+    private const int MaxLeafBytes = 1 << 20;
+    private const int BytesPerVersion = 48; // The estimated size of one version entry, excluding the key.
+    private const long TimeoutMs = 1000;
+
+    private readonly Rules _rules = rules ?? Rules.Protocol;
+
+    // The last key sent for each tree leaf that did not fit into one response.
+    private readonly Dictionary<(int Member, int Shard, int Leaf), Key> _leafResumeKeys = [];
+    private readonly int[] _differingShards = new int[configuration.Members.Count];
+    private readonly long[] _missingRecords = new long[configuration.Members.Count];
+    private uint _reachable;
+    private ulong _nonce;
+    private int _currentPeer = -1;
+    private int _previousPeer;
+    private long _nowMs;
+    private long _nextComparisonMs;
+    private long _comparisonStartedMs;
+
+    /// <summary>
+    /// Gets the callback that is invoked for each record that anti-entropy or read repair stores. See
+    /// <see cref="ChangeLog.Add"/>.
+    /// </summary>
+    public Action<Key, EntryVersion>? OnCopied { get; init; }
+
+    /// <summary>Gets the messages to send to the other members' replicas.</summary>
+    public List<(int Member, object Message)> Outbox { get; } = [];
+
+    /// <summary>
+    /// Gets the keys whose remote record was rejected because its version is not above the purge watermark. The caller reports
+    /// these keys to their owners and clears the list.
+    /// </summary>
+    public List<Key> TooOldKeys { get; } = [];
+
+    /// <summary>
+    /// Gets the number of shards that differed in the last comparison with each member. An entry is 0 before the first
+    /// comparison.
+    /// </summary>
+    public IReadOnlyList<int> DifferingShards => _differingShards;
+
+    /// <summary>Gets the largest number of records that this replica lacked in its last comparison with any member.</summary>
+    public long MissingRecords => _missingRecords.Max();
+
+    /// <summary>Gets the total number of records copied from other replicas.</summary>
+    public long CopiedRecords { get; private set; }
+
+    /// <summary>
+    /// Gets the number of times that two replicas had different values for the same version of a key. A non-zero count indicates
+    /// corruption or a bug.
+    /// </summary>
+    public long DivergenceCount { get; private set; }
+
+    /// <summary>
+    /// Gets the most recent key for which two replicas had different values under the same version, for logging.
+    /// </summary>
+    public Key LastDivergentKey { get; private set; }
+
+    /// <summary>
+    /// Sets the bit mask of the reachable members that have a complete store. A newly reachable member triggers a comparison
+    /// immediately.
+    /// </summary>
+    public void SetReachable(uint members)
+    {
+        members &= ~(1u << self);
+        if ((members & ~_reachable) != 0)
+            _nextComparisonMs = 0;
+        _reachable = members;
+        if (_currentPeer >= 0 && (members >> _currentPeer & 1) == 0)
+            FinishComparison(limits.PauseMs);
+    }
+
+    public void OnTick(long nowMs)
+    {
+        _nowMs = nowMs;
+        if (_currentPeer >= 0 && nowMs - _comparisonStartedMs > TimeoutMs)
+            FinishComparison(limits.PauseMs);
+        if (_currentPeer < 0 && nowMs >= _nextComparisonMs)
+            StartComparison(SelectNextPeer());
+    }
+
+    // ---- Handling requests from other replicas ----
+
+    public TreeResponse OnRequest(TreeRequest request)
+    {
+        var differing = new List<int>();
+        for (var shard = 0; shard < configuration.Shards && shard < request.Hashes.Count; shard++)
+        {
+            if (MerkleTree.ComputeShardHash(store, shard) != request.Hashes[shard])
+                differing.Add(shard);
+        }
+        // Each response starts at a different shard, so that a shard that cannot be repaired does not block the others.
+        var start = differing.Count <= MaxShards ? 0 : (int)(request.Nonce % (ulong)differing.Count);
+        var selectedShards = Enumerable
+            .Range(0, Math.Min(MaxShards, differing.Count))
+            .Select(i => differing[(start + i) % differing.Count]);
+        return new TreeResponse(self, request.Nonce, differing.Count, [.. selectedShards.Select(GetLeafHashes)]);
+    }
+
+    public VersionsResponse OnRequest(VersionsRequest request)
+    {
+        var versions = new List<KeyVersion>();
+        var bytes = 0;
+        foreach (var (shard, leaf) in request.Leaves)
+        {
+            bytes += AppendLeafVersions(request.From, shard, leaf, versions);
+            if (bytes >= limits.MessageSize)
+                break;
+        }
+        return new VersionsResponse(self, request.Nonce, versions);
+    }
+
+    // A client can craft keys that all hash to one tree leaf. Such a leaf is sent in parts, and each request for the leaf returns
+    // the next part.
+    private int AppendLeafVersions(int requester, int shard, int leaf, List<KeyVersion> versions)
+    {
+        _leafResumeKeys.Remove((requester, shard, leaf), out var last);
+        var keys = store.GetKeys(shard, leaf, last.Length > 0 ? last : null, MaxLeafBytes / BytesPerVersion);
+        var bytes = 0;
+        foreach (var key in keys)
+        {
+            var local = store.GetMetadata(shard, key);
+            versions.Add(new KeyVersion(key, local.Version, local.Digest));
+            bytes += key.Length + BytesPerVersion;
+            if (bytes < MaxLeafBytes)
+                continue;
+            _leafResumeKeys[(requester, shard, leaf)] = key;
+            break;
+        }
+        return bytes;
+    }
+
+    public RecordsResponse OnRequest(RecordsRequest request)
+    {
+        var records = new List<KeyedRecord>();
+        var bytes = 0;
+        foreach (var key in request.Keys)
+        {
+            var stored = store.Get(key.Shard(configuration.Shards), key);
+            if (!stored.Record.Exists)
+                continue;
+            records.Add(new KeyedRecord(key, stored));
+            bytes += Batching.SizeOf(key, stored.Record);
+            if (bytes >= limits.MessageSize)
+                break;
+        }
+        return new RecordsResponse(self, request.Nonce, records);
+    }
+
+    // ---- Pulling records from other replicas ----
+
+    public void OnResponse(TreeResponse response)
+    {
+        if (!IsCurrent(response.From, response.Nonce))
+            return;
+        _differingShards[response.From] = response.DifferingShardCount;
+        var leaves = response.Shards.SelectMany(FindDifferingLeaves).Take(MaxLeaves).ToArray();
+        // Each request starts at a different leaf, because one large leaf can fill the whole response.
+        if (leaves.Length > 1)
+            leaves = [.. leaves[(int)(_nonce % (ulong)leaves.Length)..], .. leaves[..(int)(_nonce % (ulong)leaves.Length)]];
+        if (leaves.Length == 0)
+        {
+            _missingRecords[response.From] = 0;
+            FinishComparison(limits.PauseMs);
+            return;
+        }
+        Outbox.Add((_currentPeer, new VersionsRequest(self, _nonce, leaves)));
+    }
+
+    public void OnResponse(VersionsResponse response)
+    {
+        if (!IsCurrent(response.From, response.Nonce))
+            return;
+        var keysToFetch = new List<Key>();
+        foreach (var remote in response.Versions)
+        {
+            var local = store.GetMetadata(remote.Key.Shard(configuration.Shards), remote.Key);
+            if (local.Version < remote.Version)
+            {
+                if (CanStoreUnaccepted(local, remote.Version, remote.Key))
+                    keysToFetch.Add(remote.Key);
+                else
+                    TooOldKeys.Add(remote.Key);
+            }
+            else if (local.Version == remote.Version && local.Digest != remote.Digest)
+            {
+                DivergenceCount++;
+                LastDivergentKey = remote.Key;
+            }
+        }
+        _missingRecords[response.From] = keysToFetch.Count + TooOldKeys.Count;
+        if (keysToFetch.Count == 0)
+            FinishComparison(limits.PauseMs);
+        else
+            Outbox.Add((_currentPeer, new RecordsRequest(self, _nonce, keysToFetch)));
+    }
+
+    public void OnResponse(RecordsResponse response)
+    {
+        if (!IsCurrent(response.From, response.Nonce))
+            return;
+        foreach (var entry in response.Records)
+            StoreUnaccepted(entry.Key, entry.Stored.Record);
+        FinishComparison(response.Records.Count > 0 ? limits.BusyPauseMs : limits.PauseMs);
+    }
+
+    /// <summary>
+    /// Stores a record from anti-entropy or read repair as unaccepted. The record must be newer than the local record and, for a
+    /// missing key, above the purge watermark.
+    /// </summary>
+    /// <returns>True if the record was stored.</returns>
+    public bool StoreUnaccepted(Key key, Record record)
+    {
+        var shard = key.Shard(configuration.Shards);
+        var local = store.GetMetadata(shard, key);
+        if (record.Version <= local.Version || !CanStoreUnaccepted(local, record.Version, key))
+            return false;
+        if (_rules.PromisesOnCopy)
+            store.RaisePromised(shard, record.Version.Ballot);
+        store.Replace(shard, key, local, new StoredRecord(record, IsUnaccepted: true));
+        CopiedRecords++;
+        OnCopied?.Invoke(key, record.Version);
+        return true;
+    }
+
+    private bool CanStoreUnaccepted(in RecordMetadata local, EntryVersion version, Key key) =>
+        !_rules.IsTooOldToCopy(local, version, store.GetPurgeWatermark(key.Shard(configuration.Shards)));
+
+    private void StartComparison(int member)
+    {
+        if (member < 0)
+            return;
+        _currentPeer = _previousPeer = member;
+        _comparisonStartedMs = _nowMs;
+        _nonce++;
+        var hashes = new ulong[configuration.Shards];
+        for (var shard = 0; shard < hashes.Length; shard++)
+            hashes[shard] = MerkleTree.ComputeShardHash(store, shard);
+        Outbox.Add((member, new TreeRequest(self, _nonce, hashes)));
+    }
+
+    private void FinishComparison(int pauseMs)
+    {
+        // A member that supplied records is selected again for the next comparison.
+        if (pauseMs == limits.BusyPauseMs)
+            _previousPeer = (_currentPeer + configuration.Members.Count - 1) % configuration.Members.Count;
+        _currentPeer = -1;
+        _nextComparisonMs = _nowMs + pauseMs;
+    }
+
+    private int SelectNextPeer()
+    {
+        for (var step = 1; step <= configuration.Members.Count; step++)
+        {
+            var member = (_previousPeer + step) % configuration.Members.Count;
+            if ((_reachable >> member & 1) != 0)
+                return member;
+        }
+        return -1;
+    }
+
+    private bool IsCurrent(int from, ulong nonce) => from == _currentPeer && nonce == _nonce;
+
+    private ShardLeaves GetLeafHashes(int shard)
+    {
+        var hashes = new ulong[MerkleTree.LeafCount];
+        for (var leaf = 0; leaf < hashes.Length; leaf++)
+            hashes[leaf] = store.GetLeafHash(shard, leaf);
+        return new ShardLeaves(shard, hashes);
+    }
+
+    private IEnumerable<(int Shard, int Leaf)> FindDifferingLeaves(ShardLeaves remote)
+    {
+        for (var leaf = 0; leaf < remote.Hashes.Count && leaf < MerkleTree.LeafCount; leaf++)
+        {
+            if (store.GetLeafHash(remote.Shard, leaf) != remote.Hashes[leaf])
+                yield return (remote.Shard, leaf);
+        }
+    }
+}

@@ -1,0 +1,141 @@
+// An ordered log of the keys for which a replica has recently stored a new version. Nodes that have watchers poll the logs of all
+// members (see watches in docs/internals/protocol.md).
+//
+// Every member receives each version, either by an Accept or by anti-entropy. The logs therefore do not depend on which node owns
+// the key or which node fails.
+//
+// An entry does not imply that the write is chosen. Like every replica response, an entry is sent only after it has been synced.
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
+
+namespace Firecloud.Protocol.Replicas;
+
+/// <summary>The size limits of a <see cref="ChangeLog"/>.</summary>
+/// <param name="MaxEntries">
+/// The number of entries retained while a node polls the log. The default holds several seconds of writes at full load.
+/// </param>
+/// <param name="MaxPageBytes">The approximate size of one response. A response holds at least one entry.</param>
+/// <param name="LookBack">
+/// The number of entries retained while no node polls the log. A node that starts polling receives these entries first.
+/// </param>
+internal sealed record ChangeLogLimits(
+    int MaxEntries = 64 * 1024,
+    int MaxPageBytes = 32 * 1024,
+    int LookBack = ChangeLog.LookBack
+);
+
+/// <summary>
+/// A bounded in-memory log of stored versions. Each start of the replica creates an empty log with a new random ID.
+/// </summary>
+/// <param name="random">The random source for the log ID.</param>
+/// <param name="self">The replica's member index.</param>
+/// <param name="limits">The size limits of the log and of its responses.</param>
+/// <param name="rules">The protocol rules, which tests can override.</param>
+internal sealed class ChangeLog(Random random, int self, ChangeLogLimits limits, Rules rules)
+{
+    /// <summary>
+    /// The number of entries retained even when no node polls the log. A node that starts polling receives them, so that it
+    /// learns about writes that are still in flight.
+    /// </summary>
+    public const int LookBack = 4096;
+
+    private const int BytesPerEntry = 24; // The estimated size of one entry in bytes, excluding the key.
+    private const long LongPollTimeoutMs = 1500; // This is half of the polling node's response timeout.
+    private const long FullRetentionAfterPollMs = 60_000;
+
+    private readonly RingBuffer<Change> _changes = new();
+    private readonly ChangesRequest?[] _pendingRequests = new ChangesRequest?[Votes.MaxMembers];
+    private readonly long[] _requestReceivedMs = new long[Votes.MaxMembers];
+    private int _pendingCount; // The number of non-null entries in _pendingRequests.
+    private long _startedMs = -1;
+    private long _nowMs;
+    private long _lastPolledMs = -FullRetentionAfterPollMs;
+
+    private ulong LogId => field != 0 ? field : field = (ulong)random.NextInt64(1, long.MaxValue);
+
+    /// <summary>Gets a value indicating whether a pending poll request is ready for a response.</summary>
+    public bool HasDueResponses { get; private set; }
+
+    /// <summary>Logs a version that the replica has accepted or has copied from another member.</summary>
+    public void Add(Key key, EntryVersion version)
+    {
+        _changes.Add(new Change(key, version));
+        var max = _nowMs - _lastPolledMs < FullRetentionAfterPollMs ? limits.MaxEntries : limits.LookBack;
+        while (_changes.Count > max)
+            _changes.RemoveFirst();
+        HasDueResponses |= _pendingCount > 0;
+    }
+
+    /// <summary>Registers a member's poll request, which replaces any pending request from that member.</summary>
+    public void OnRequest(ChangesRequest request)
+    {
+        if (_pendingRequests[request.From] is null)
+            _pendingCount++;
+        _pendingRequests[request.From] = request;
+        (_requestReceivedMs[request.From], _lastPolledMs) = (_nowMs, _nowMs);
+        HasDueResponses |= IsDue(request);
+    }
+
+    /// <summary>Advances the clock and checks whether a pending poll request is due for a response.</summary>
+    public void OnTick(long nowMs)
+    {
+        if (_startedMs < 0)
+            _startedMs = nowMs;
+        _nowMs = nowMs;
+        HasDueResponses |= Array.Exists(_pendingRequests, q => q is not null && IsDue(q));
+    }
+
+    /// <summary>
+    /// Discards all pending poll requests after an epoch change. The members send new requests in the new epoch.
+    /// </summary>
+    public void ClearPendingRequests()
+    {
+        Array.Clear(_pendingRequests);
+        (_pendingCount, HasDueResponses) = (0, false);
+    }
+
+    /// <summary>Adds a response to the outbox for every pending poll request that is due.</summary>
+    public void SendDueResponses(ReplicaOutbox outbox, uint epoch)
+    {
+        HasDueResponses = false;
+        for (var member = 0; member < _pendingRequests.Length; member++)
+        {
+            if (_pendingRequests[member] is not { } request || !IsDue(request))
+                continue;
+            _pendingRequests[member] = null;
+            _pendingCount--;
+            outbox.Add(ReplicaReceiver.Watcher, member, CreateResponse(request, epoch));
+        }
+    }
+
+    private bool IsDue(ChangesRequest request) =>
+        request.RespondImmediately
+        || !IsPositionRetained(request)
+        || request.After < _changes.Next
+        || _nowMs - _requestReceivedMs[request.From] >= LongPollTimeoutMs;
+
+    private bool IsPositionRetained(ChangesRequest request) =>
+        request.LogId == LogId && request.After >= _changes.First && request.After <= _changes.Next;
+
+    private ChangesResponse CreateResponse(ChangesRequest request, uint epoch)
+    {
+        var lookBack = Math.Min(limits.LookBack, rules.LookBackEntries);
+        var after = IsPositionRetained(request) ? request.After : Math.Max(_changes.First, _changes.Next - lookBack);
+        var changes = new List<Change>();
+        for (var (position, bytes) = (after, 0); position < _changes.Next && bytes < limits.MaxPageBytes; position++)
+        {
+            changes.Add(_changes[position]);
+            bytes += changes[^1].Key.Length + BytesPerEntry;
+        }
+        return new ChangesResponse(
+            self,
+            epoch,
+            request.Nonce,
+            LogId,
+            _nowMs - Math.Max(0, _startedMs),
+            after,
+            changes,
+            IsCaughtUp: after + changes.Count == _changes.Next
+        );
+    }
+}

@@ -1,0 +1,139 @@
+using Firecloud.Protocol.Model;
+
+namespace Firecloud.Protocol.Replicas;
+
+/// <summary>
+/// The state of one replica, as described under replica state in docs/internals/protocol.md. Implementations are not thread-safe.
+/// </summary>
+/// <remarks>
+/// Reads see all earlier writes, whether synced or not. <see cref="Replica"/> withholds every response that depends on unsynced
+/// state. The store's owner opens, syncs and closes it through <c>IOpenStore</c>.
+/// </remarks>
+internal interface IRecordStore
+{
+    /// <summary>Gets or sets the identity of the store. A change becomes durable with the next sync.</summary>
+    StoreIdentity Identity { get; set; }
+
+    /// <summary>
+    /// Gets or sets the latest committed configuration record, or null if the initial configuration has never changed. A change
+    /// becomes durable with the next sync.
+    /// </summary>
+    ConfigurationRecord? Configuration { get; set; }
+
+    /// <summary>
+    /// Gets or sets the crash vector, which holds the latest known incarnation number of each member. The getter is thread-safe.
+    /// </summary>
+    CrashVector CrashVector { get; set; }
+
+    /// <summary>Gets a value indicating whether anything was written since the last sync started.</summary>
+    bool IsDirty { get; }
+
+    /// <summary>Returns the record of a key, or <see cref="StoredRecord.None"/> if the key has no record.</summary>
+    /// <param name="shard">The shard that contains the key.</param>
+    /// <param name="key">The key to look up.</param>
+    StoredRecord Get(int shard, Key key);
+
+    /// <summary>Returns the metadata of a key's record without allocating the record or its value.</summary>
+    /// <param name="shard">The shard that contains the key.</param>
+    /// <param name="key">The key to look up.</param>
+    RecordMetadata GetMetadata(int shard, Key key);
+
+    /// <summary>Replaces the record of a key, or purges a tombstone that every member has accepted.</summary>
+    /// <param name="shard">The shard that contains the key.</param>
+    /// <param name="key">The key to write.</param>
+    /// <param name="before">
+    /// The key's current metadata from <see cref="GetMetadata"/>. The caller passes it in so that the store does not read it again.
+    /// </param>
+    /// <param name="after">
+    /// The new record, or <see cref="StoredRecord.None"/> to purge a tombstone. The record's ballot must not exceed the shard's
+    /// promised ballot.
+    /// </param>
+    /// <exception cref="InvariantViolationException">
+    /// The record's ballot is higher than <see cref="GetPromised"/>, or the call would remove a record that is not a tombstone.
+    /// </exception>
+    void Replace(int shard, Key key, in RecordMetadata before, in StoredRecord after);
+
+    /// <summary>
+    /// Returns the shard's promised ballot, which is the highest ballot seen in a Prepare, Accept or Confirm request or in a
+    /// copied record.
+    /// </summary>
+    /// <param name="shard">The shard index.</param>
+    Ballot GetPromised(int shard);
+
+    /// <summary>Sets the promised ballot of a shard.</summary>
+    /// <param name="shard">The shard index.</param>
+    /// <param name="ballot">The new promised ballot, which must not be lower than the current one.</param>
+    void SetPromised(int shard, Ballot ballot);
+
+    /// <summary>Raises the promised ballot of a shard if <paramref name="ballot"/> is higher.</summary>
+    /// <param name="shard">The shard index.</param>
+    /// <param name="ballot">The ballot to promise. A ballot below the current promise has no effect.</param>
+    void RaisePromised(int shard, Ballot ballot)
+    {
+        if (ballot > GetPromised(shard))
+            SetPromised(shard, ballot);
+    }
+
+    /// <summary>Returns the shard's purge watermark, which is the highest version of any tombstone that was purged.</summary>
+    /// <param name="shard">The shard index.</param>
+    EntryVersion GetPurgeWatermark(int shard);
+
+    /// <summary>Raises the purge watermark of a shard. A version below the current watermark has no effect.</summary>
+    /// <param name="shard">The shard index.</param>
+    /// <param name="version">The version of a purged tombstone.</param>
+    void RaisePurgeWatermark(int shard, EntryVersion version);
+
+    /// <summary>
+    /// Removes a key's record, even if it holds a value. This is allowed only while the store is being filled by a recovery.
+    /// </summary>
+    /// <param name="shard">The shard that contains the key.</param>
+    /// <param name="key">The key to remove.</param>
+    void DiscardRecord(int shard, Key key);
+
+    /// <summary>Returns a snapshot of the keys of a shard, ordered by Merkle tree leaf.</summary>
+    /// <param name="shard">The shard index.</param>
+    IReadOnlyList<Key> GetKeys(int shard);
+
+    /// <summary>Returns a snapshot of the keys in one leaf of a shard's Merkle tree.</summary>
+    /// <param name="shard">The shard index.</param>
+    /// <param name="leaf">The leaf index, from 0 to <see cref="MerkleTree.LeafCount"/> - 1.</param>
+    IReadOnlyList<Key> GetKeys(int shard, int leaf);
+
+    /// <summary>
+    /// Returns one page of the keys in a Merkle tree leaf, in byte order. The cost must not depend on the size of the leaf,
+    /// because a client can craft many keys that hash to one leaf.
+    /// </summary>
+    /// <param name="shard">The shard index.</param>
+    /// <param name="leaf">The leaf index, from 0 to <see cref="MerkleTree.LeafCount"/> - 1.</param>
+    /// <param name="after">The key after which the page starts, or null to start at the first key.</param>
+    /// <param name="maxCount">The maximum number of keys to return.</param>
+    IReadOnlyList<Key> GetKeys(int shard, int leaf, Key? after, int maxCount);
+
+    /// <summary>
+    /// Returns the hash of all records in a Merkle tree leaf. Replicas with the same keys, versions and values have the same
+    /// hash.
+    /// </summary>
+    /// <param name="shard">The shard index.</param>
+    /// <param name="leaf">The leaf index, from 0 to <see cref="MerkleTree.LeafCount"/> - 1.</param>
+    ulong GetLeafHash(int shard, int leaf);
+
+    /// <summary>Returns a sample of the stored tombstones as candidates for purging. See <c>Proposer.Refresh</c>.</summary>
+    /// <param name="maxCount">The maximum number of tombstones to return.</param>
+    IReadOnlyList<(int Shard, Key Key, EntryVersion Version)> GetTombstones(int maxCount);
+
+    /// <summary>Returns a sample of the keys whose values have expired by the given time. See <c>Proposer.Expire</c>.</summary>
+    /// <param name="untilMs">The cutoff time, in milliseconds since the Unix epoch.</param>
+    /// <param name="maxCount">The maximum number of keys to return.</param>
+    IReadOnlyList<Key> GetExpiredKeys(long untilMs, int maxCount);
+
+    /// <summary>Returns true if a response that contains only this key's record does not depend on any unsynced state.</summary>
+    /// <param name="shard">The shard that contains the key.</param>
+    /// <param name="key">The key to check.</param>
+    bool IsSynced(int shard, Key key);
+
+    /// <summary>
+    /// Returns true if a response that contains only the shard's promised ballot does not depend on any unsynced state.
+    /// </summary>
+    /// <param name="shard">The shard index.</param>
+    bool IsPromiseSynced(int shard);
+}

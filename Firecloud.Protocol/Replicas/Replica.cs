@@ -1,0 +1,472 @@
+// Combines the parts of a replica: the acceptor, recovery after a loss of state, anti-entropy for missed writes, and state
+// transfer to recovering members. The class decides which requests are served, which writes a full disk still accepts, when the
+// store is complete, and which responses must wait for a sync. It is hosted by ReplicaActor in production and by SimReplica in
+// the simulator.
+//
+// Inputs are processed in arrival order. When HasOutput is true, the host calls Flush once per batch of inputs, so that the
+// responses are combined into one message per coordinator. Only one sync runs at a time, and writes that arrive during a sync are
+// included in the next one.
+//
+// Flush holds responses back until the sync completes. Only operations that depend solely on synced state bypass the sync.
+using Firecloud.Protocol.Cluster;
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
+
+namespace Firecloud.Protocol.Replicas;
+
+/// <summary>The replica of one member, which stores records and votes in quorums.</summary>
+internal sealed class Replica
+{
+    private readonly int _self;
+    private Member _member; // The member identity under which this replica stores records.
+    private readonly IRecordStore _store;
+    private readonly ReplicaLimits _limits;
+    private readonly Random _random;
+    private readonly Rules _rules;
+    private readonly TombstoneScanner _tombstoneScanner;
+    private readonly ExpirationScanner _expirationScanner;
+    private readonly ChangeLog _changeLog;
+    private readonly ReplicaOutput _output = new();
+
+    // The following fields belong to one epoch and are recreated when the epoch changes.
+    private Configuration _configuration;
+    private Acceptor _acceptor = null!;
+    private AntiEntropy _antiEntropy = null!;
+    private StateTransferServer _stateServer = null!;
+    private StateTransferQueue _stateQueue = null!;
+    private ReplicaOutbox _immediate = null!; // The messages that do not depend on unsynced state.
+    private ReplicaOutbox _afterSync = null!; // The messages that must wait for the next sync.
+
+    private ReplicaView _view = ReplicaView.None;
+    private ConfigurationRecord? _pendingConfiguration; // A new configuration record that is waiting for the next sync.
+    private ConfigurationRecord? _syncingConfiguration; // The configuration record that the current sync is persisting.
+    // True if the replica has voted since it started, which proves that the cluster knew its address.
+    private bool _hasVoted;
+    private bool _isSyncing;
+    private bool _hadRequestsSinceTick; // True if a coordinator has sent a request since the last tick.
+    private long _nowMs;
+
+    /// <param name="configuration">The cluster configuration.</param>
+    /// <param name="self">The replica's member index.</param>
+    /// <param name="store">The replica's record store.</param>
+    /// <param name="limits">The timing and size limits of the replica.</param>
+    /// <param name="random">The random source for recovery nonces and change log IDs.</param>
+    /// <param name="rules">The protocol rules, which tests can override. Null selects the production rules.</param>
+    /// <param name="address">
+    /// The local node's address if it may differ from the address in the configuration, otherwise null.
+    /// </param>
+    public Replica(
+        Configuration configuration,
+        int self,
+        IRecordStore store,
+        ReplicaLimits limits,
+        Random random,
+        Rules? rules = null,
+        Member? address = null
+    )
+    {
+        (_configuration, _self, _store) = (configuration, self, store);
+        (_limits, _random, _rules) = (limits, random, rules ?? Rules.Protocol);
+        _tombstoneScanner = new TombstoneScanner(store, limits.KeysPerScan);
+        _expirationScanner = new ExpirationScanner(store, limits.KeysPerScan);
+        _changeLog = new ChangeLog(random, self, limits.ChangeLog, _rules);
+        StartEpoch(configuration);
+        _member = address is null ? SlotOccupant : address with { JoinedInEpoch = SlotOccupant.JoinedInEpoch };
+    }
+
+    /// <summary>Gets or sets the disk space status that the hosting actor last measured.</summary>
+    public DiskSpaceStatus DiskSpace { get; set; } = DiskSpaceStatus.NoDisk;
+
+    /// <summary>
+    /// Gets a value indicating whether the replica may vote. The node must be in the voting state, and its store must be complete
+    /// and belong to the current occupant of the member slot.
+    /// </summary>
+    public bool CanVote =>
+        _view.State == NodeState.Voting && _store.Identity.IsComplete && _rules.IsStoreOf(_store.Identity, SlotOccupant) && IsMember;
+
+    /// <summary>
+    /// Gets a value indicating whether this replica still occupies its member slot. False if the slot is vacant or was given to
+    /// another member.
+    /// </summary>
+    public bool IsMember => SlotOccupant == _member && SlotOccupant != Member.Vacant;
+
+    /// <summary>Gets the epoch of the installed configuration.</summary>
+    public uint Epoch => _configuration.Epoch;
+
+    /// <summary>
+    /// Gets a value indicating whether state transfer requests from recovering members are queued. The hosting actor should then
+    /// tick more often.
+    /// </summary>
+    public bool HasPendingStateRequests => _stateQueue.HasPendingRequests;
+
+    /// <summary>
+    /// Gets the recovery in progress, for status reports and logging, or null if the replica is not recovering.
+    /// </summary>
+    public Recovery? Recovery { get; private set; }
+
+    /// <summary>Gets the anti-entropy state, for status reports and logging.</summary>
+    public AntiEntropy AntiEntropy => _antiEntropy;
+
+    /// <summary>Gets a value indicating whether <see cref="Flush"/> has messages to return or a sync to request.</summary>
+    public bool HasOutput => !_immediate.IsEmpty || (!_isSyncing && MustSync);
+
+    private bool MustSync => !_afterSync.IsEmpty || HasUnsyncedRecoveryData || _pendingConfiguration is not null || (_changeLog.HasDueResponses && CanVote);
+
+    private Member SlotOccupant => _self < _configuration.Members.Count ? _configuration.Members[_self] : Member.Vacant;
+
+    // A recovery syncs its writes as it goes, because the recovered data may not fit into memory.
+    private bool HasUnsyncedRecoveryData => Recovery is not null && _store.IsDirty;
+
+    /// <summary>Handles a batch of operations from the local coordinator or from another member's coordinator.</summary>
+    public void OnRequest(ReplicaRequest request)
+    {
+        // A replica that cannot vote must not respond, because it may have lost its promises. See recovery in docs/internals/protocol.md.
+        if (!CanVote)
+            return;
+        _hadRequestsSinceTick = true;
+        if (DiskSpace.IsFull)
+            request = FilterByDiskSpace(request);
+        var (immediate, afterSync) = _acceptor.SplitBySyncRequirement(request);
+        ExecuteAndRespond(immediate, _immediate);
+        ExecuteAndRespond(afterSync, _afterSync);
+    }
+
+    /// <summary>Handles a message from another member's coordinator or replica.</summary>
+    /// <returns>False if the message is not a replica message or names this member as its sender.</returns>
+    public bool TryHandle(object message)
+    {
+        var self = _self;
+        switch (message)
+        {
+            case ReplicaRequest m when m.From != self:
+                OnRequest(m);
+                // This is the common case, and it produces no recovery or anti-entropy output to collect.
+                return true;
+            case IncarnationResponse m when m.From != self:
+                Recovery?.OnResponse(m);
+                break;
+            case RegisterIncarnationAck m when m.From != self:
+                Recovery?.OnIncarnationRegistered(m);
+                break;
+            case StateChunk m when m.From != self:
+                if (!DiskSpace.IsFull)
+                    Recovery?.OnChunk(m);
+                break; // If the disk is full, the chunk is dropped and the recovery requests it again.
+            case IncarnationRequest m when m.From != self:
+                if (CanVote)
+                    SendToReplica(m.From, _stateServer.OnRequest(m));
+                break;
+            case RegisterIncarnation m when m.From != self:
+                if (CanVote && !DiskSpace.IsExhausted)
+                    SendToReplica(m.From, _stateServer.OnRegisterIncarnation(m));
+                break;
+            case StateTransferRequest m when m.From != self:
+                _stateQueue.Add(m);
+                ServeStateRequests();
+                break;
+            case TreeRequest m when m.From != self:
+                if (CanVote)
+                    SendToReplica(m.From, _antiEntropy.OnRequest(m));
+                break;
+            case VersionsRequest m when m.From != self:
+                if (CanVote)
+                    SendToReplica(m.From, _antiEntropy.OnRequest(m));
+                break;
+            case RecordsRequest m when m.From != self:
+                if (CanVote)
+                    SendToReplica(m.From, _antiEntropy.OnRequest(m));
+                break;
+            case ChangesRequest m when m.From != self:
+                OnChangesRequest(m);
+                return true;
+            case TreeResponse m when m.From != self:
+                _antiEntropy.OnResponse(m);
+                break;
+            case VersionsResponse m when m.From != self:
+                _antiEntropy.OnResponse(m);
+                break;
+            case RecordsResponse m when m.From != self:
+                _antiEntropy.OnResponse(m);
+                break;
+            default:
+                return false;
+        }
+        CollectOutput();
+        return true;
+    }
+
+    /// <summary>Handles a change log poll from a node that has watchers. The node can be the local node.</summary>
+    public void OnChangesRequest(ChangesRequest request) => _changeLog.OnRequest(request);
+
+    /// <summary>Handles a request for one page of a scan. The result is delivered as a <see cref="ScanPageResult"/> message.</summary>
+    /// <param name="request">The scan request, which specifies the start position.</param>
+    /// <param name="requester">An opaque reference to the requester, which is returned with the result.</param>
+    public void OnScanRequest(ScanRequest request, object requester)
+    {
+        var page = CanVote ? ScanServer.ReadPage(_store, _configuration, _self, request, _limits.FrameSize) : null;
+        _afterSync.Add(ReplicaReceiver.Host, _self, new ScanPageResult(requester, page));
+    }
+
+    /// <summary>
+    /// Stores a committed configuration record if it is newer than the current one. The replica installs the record after the
+    /// next sync and then notifies the hosting actor.
+    /// </summary>
+    public void OnConfigurationCommitted(ConfigurationRecord record)
+    {
+        // The epoch is checked separately, because a newly created store has no configuration record and an old update may arrive
+        // late.
+        if (!record.IsNewerThan(_store.Configuration) || record.Configuration.Epoch < Epoch)
+            return;
+        // A node that has never been a member, or whose address has changed, ignores configurations until one of them includes
+        // it.
+        var isIncluded = record.Configuration.IsInSlot(_member, _self);
+        var hasMoved = !IsMember || (!_hasVoted && IsSameStoreInSlot(record.Configuration));
+        if ((_store.Identity is { IsComplete: false, IsRecovering: false } || hasMoved) && !isIncluded)
+            return;
+        _store.Configuration = record;
+        _pendingConfiguration = record;
+    }
+
+    /// <summary>Updates the replica's view of the cluster and of the local node's state.</summary>
+    /// <param name="view">The current view of the cluster.</param>
+    /// <param name="nowMs">The current time of a monotonic clock, in milliseconds.</param>
+    public void SetView(ReplicaView view, long nowMs)
+    {
+        var couldVote = CanVote;
+        (_view, _nowMs) = (view, nowMs);
+        _hasVoted |= CanVote;
+        if (!couldVote && CanVote)
+            SendPromisesToCoordinator();
+        _antiEntropy.SetReachable(CanVote && !DiskSpace.IsFull ? view.Usable : 0);
+        _stateServer.ReleaseTransfers(view.Voting);
+        if (view.State == NodeState.Joining && !_store.Identity.IsComplete)
+            MarkStoreComplete(new ClusterIdentitySynced());
+        // A complete store does not recover again, because a view that still reports the Recovering state may arrive after the
+        // recovery has finished.
+        if (view.State == NodeState.Recovering && Recovery is null && !_store.Identity.IsComplete)
+        {
+            _store.Identity = _store.Identity with { IsRecovering = true };
+            StartRecovery();
+        }
+        CollectOutput();
+    }
+
+    /// <summary>
+    /// Runs the replica's periodic work, such as retries, anti-entropy, and the scans for old tombstones and expired values.
+    /// </summary>
+    /// <param name="nowMs">The current time of a monotonic clock, in milliseconds.</param>
+    /// <param name="wallMs">The node's wall-clock time, in milliseconds since the Unix epoch.</param>
+    public void OnTick(long nowMs, long wallMs)
+    {
+        _nowMs = nowMs;
+        _changeLog.OnTick(nowMs);
+        Recovery?.OnTick(nowMs);
+        _stateQueue.OnTick(nowMs, _hadRequestsSinceTick);
+        _hadRequestsSinceTick = false;
+        ServeStateRequests();
+        if (CanVote)
+        {
+            _antiEntropy.OnTick(nowMs);
+            SendRefreshRequests([.. _antiEntropy.TooOldKeys], _tombstoneScanner.FindOldTombstones(nowMs), _expirationScanner.FindExpiredKeys(nowMs, wallMs));
+            _antiEntropy.TooOldKeys.Clear();
+        }
+        CollectOutput();
+    }
+
+    /// <summary>
+    /// Forces the running recovery to continue without the unresponsive members. See <see cref="Recovery.Force"/>.
+    /// </summary>
+    public void ForceRecovery()
+    {
+        Recovery?.Force();
+        CollectOutput();
+    }
+
+    /// <summary>Returns the messages produced since the last call, and whether the store must be synced.</summary>
+    /// <returns>The output, which is the same reused instance on every call.</returns>
+    public ReplicaOutput Flush()
+    {
+        _output.Immediate.Clear();
+        _output.AfterSync.Clear();
+        _immediate.MoveTo(_output.Immediate);
+        _output.MustSync = !_isSyncing && MustSync;
+        if (!_output.MustSync)
+            return _output;
+        _isSyncing = true;
+        (_syncingConfiguration, _pendingConfiguration) = (_pendingConfiguration, null);
+        if (_changeLog.HasDueResponses && CanVote)
+            _changeLog.SendDueResponses(_afterSync, Epoch);
+        _afterSync.MoveTo(_rules.SyncsBeforeResponding ? _output.AfterSync : _output.Immediate);
+        return _output;
+    }
+
+    /// <summary>
+    /// Handles the successful completion of the sync that <see cref="Flush"/> requested. New output may be available afterwards.
+    /// </summary>
+    public void OnSynced()
+    {
+        _isSyncing = false;
+        if (_syncingConfiguration is { } record)
+            InstallConfiguration(record);
+        _syncingConfiguration = null;
+    }
+
+    // An epoch change discards all work of the previous epoch, including unsent responses, anti-entropy and recovery progress.
+    // Only the notifications for the hosting actor are kept.
+    private void InstallConfiguration(ConfigurationRecord record)
+    {
+        Invariant.That(record.Configuration.Epoch >= Epoch);
+        if (record.Configuration.Epoch != _configuration.Epoch)
+        {
+            var notifications = _immediate.GetHostNotifications().Concat(_afterSync.GetHostNotifications()).ToArray();
+            StartEpoch(record.Configuration);
+            // A replica without a complete store takes its member identity from the new configuration.
+            if (!_store.Identity.IsComplete && record.Configuration.IsInSlot(_member, _self))
+                _member = SlotOccupant;
+            foreach (var notification in notifications)
+                _afterSync.Add(ReplicaReceiver.Host, _self, notification);
+            _view = _view with { Reachable = 0, Voting = 0 };
+            if (Recovery is { IsForced: var isForced })
+            {
+                StartRecovery();
+                if (isForced)
+                    Recovery?.Force();
+            }
+        }
+        _immediate.Add(ReplicaReceiver.Host, _self, new ReplicaConfigurationInstalled(record));
+    }
+
+    private void StartEpoch(Configuration configuration)
+    {
+        _configuration = configuration;
+        _changeLog.ClearPendingRequests();
+        _antiEntropy = new AntiEntropy(configuration, _self, _store, _limits.AntiEntropy, _rules) { OnCopied = _changeLog.Add };
+        _acceptor = new Acceptor(_store, _self, configuration.Epoch)
+        {
+            Rules = _rules,
+            StoreUnaccepted = _antiEntropy.StoreUnaccepted,
+            OnAccepted = _changeLog.Add,
+            MaxRemoteReadBytes = _limits.MaxRemoteReadBytes,
+        };
+        _stateServer = new StateTransferServer(_store, configuration, _self, _limits.FrameSize, _rules);
+        _stateQueue = new StateTransferQueue();
+        _immediate = new ReplicaOutbox(configuration.Members.Count, _self, _limits.FrameSize);
+        _afterSync = new ReplicaOutbox(configuration.Members.Count, _self, _limits.FrameSize);
+    }
+
+    private bool IsSameStoreInSlot(Configuration configuration) =>
+        _self < configuration.Members.Count && configuration.Members[_self].HasSameStore(_member);
+
+    private void StartRecovery()
+    {
+        Recovery = null;
+        if (!IsMember)
+            return;
+        Recovery = new Recovery(_configuration, _self, _random, _store, _rules, _limits.MaxRecoveryBufferBytes);
+        Recovery.Start(_nowMs);
+    }
+
+    private void ServeStateRequests()
+    {
+        if (!CanVote)
+            _stateQueue.Clear(); // The recovering members will retry their requests.
+        while (_stateQueue.TryDequeue(out var request))
+        {
+            var startedMicros = _limits.NowMicros();
+            SendToReplica(request.From, _stateServer.OnRequest(request));
+            _stateQueue.ChargeTime(_limits.NowMicros() - startedMicros);
+        }
+    }
+
+    private void ExecuteAndRespond(ReplicaRequest? request, ReplicaOutbox outbox)
+    {
+        if (request is not null && _acceptor.Handle(request) is { Items.Count: > 0 } response)
+            outbox.Add(request.From, response);
+    }
+
+    // A replica with a full disk rejects new values if the other members form a quorum without it. Otherwise it accepts them,
+    // because owners then refuse new values and send only required rewrites. A replica with an exhausted disk serves only reads.
+    private ReplicaRequest FilterByDiskSpace(ReplicaRequest request)
+    {
+        var othersFormQuorum = _configuration.Votes.IsQuorum(_view.Usable & ~_view.DiskFull & ~(1u << _self));
+        return request with { Items = [.. request.Items.Where(HasSpaceFor)] };
+
+        bool HasSpaceFor(ReplicaItem item)
+        {
+            if (item.Operation == ReplicaOperation.Read)
+                return true;
+            if (DiskSpace.IsExhausted)
+                return false;
+            return !(othersFormQuorum && item.Operation is ReplicaOperation.Accept or ReplicaOperation.Repair && item.Record?.Value is not null);
+        }
+    }
+
+    // Marks the store as complete. The notification is sent only after the next sync has made the new identity durable.
+    private void MarkStoreComplete(object notification)
+    {
+        _store.Identity = _store.Identity with
+        {
+            ClusterId = _view.ClusterId,
+            InitialStoreIds = _view.InitialStoreIds,
+            JoinedInEpoch = _member.JoinedInEpoch,
+            IsRecovering = false,
+        };
+        _afterSync.Add(ReplicaReceiver.Host, _self, notification);
+    }
+
+    // The local coordinator needs the promised ballots so that its first ballots are higher. Otherwise its first writes would be
+    // rejected.
+    private void SendPromisesToCoordinator()
+    {
+        var promised = new Ballot[_configuration.Shards];
+        for (var shard = 0; shard < promised.Length; shard++)
+            promised[shard] = _store.GetPromised(shard);
+        _immediate.Add(ReplicaReceiver.Coordinator, _self, new PromisedBallots(promised));
+    }
+
+    // Asks the shard owners to rewrite records that are too old to copy, purge old tombstones and delete expired values. Each key
+    // is sent to its shard's preferred member, which is the owner or will become the owner.
+    private void SendRefreshRequests(IReadOnlyList<Key> tooOld, IReadOnlyList<Key> tombstones, IReadOnlyList<Key> expired)
+    {
+        if (tooOld.Count + tombstones.Count + expired.Count == 0)
+            return;
+        var all = new RefreshRequest(_self, tooOld, tombstones) { Expired = expired };
+        foreach (var (owner, request) in all.SplitByOwner(OwnerOf))
+            _afterSync.Add(ReplicaReceiver.Coordinator, owner, request);
+
+        int OwnerOf(Key key) => _configuration.GetPreferredOwner(key.Shard(_configuration.Shards), _view.Usable);
+    }
+
+    private void SendToReplica(int member, object message) => _afterSync.Add(ReplicaReceiver.Replica, member, message);
+
+    private void CollectOutput()
+    {
+        // Recovery requests are sent only after the received data is synced, so that data does not arrive faster than the disk
+        // can write it.
+        if (Recovery is not null)
+            DrainOutbox(Recovery.Outbox);
+        DrainOutbox(_antiEntropy.Outbox);
+        if (Recovery is not { IsDone: true } completed)
+            return;
+        MarkStoreComplete(new RecoveryCompleted(completed.RecordsCopied, completed.Incarnation));
+        Recovery = null;
+        if (completed.IsForced)
+            SkipToLaterEpoch();
+    }
+
+    // A forced recovery skips ahead to a later epoch, because the abandoned members may return with versions higher than any
+    // known here. New writes must take precedence over those versions.
+    private void SkipToLaterEpoch()
+    {
+        var known = _store.Configuration ?? new ConfigurationRecord(_configuration);
+        var epoch = known.Configuration.Epoch + Epochs.ForcedRecoveryJump;
+        _store.Configuration = _pendingConfiguration = known.WithEpoch(epoch) with { Revision = known.Revision };
+    }
+
+    private void DrainOutbox(List<(int Member, object Message)> outbox)
+    {
+        foreach (var (member, message) in outbox)
+            SendToReplica(member, message);
+        outbox.Clear();
+    }
+}

@@ -1,0 +1,83 @@
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
+
+namespace Firecloud.Protocol.Replicas;
+
+/// <summary>Reads pages of a replica's records for a scan. No state is kept between pages.</summary>
+internal static class ScanServer
+{
+    // The replica cannot vote while it reads a page, so the entries, tree leaves and bytes of a page are all limited.
+    private const int MaxEntries = 256;
+    private const int MaxLeaves = 4096;
+    private const int KeyBatchSize = 32;
+
+    /// <summary>
+    /// Reads the page of records that follows the requested position. The hosting actor must sync the store before it sends the
+    /// response.
+    /// </summary>
+    /// <param name="store">The replica's record store.</param>
+    /// <param name="configuration">The cluster configuration.</param>
+    /// <param name="self">The replica's member index.</param>
+    /// <param name="request">The scan request, which specifies the start position and whether to include values.</param>
+    /// <param name="maxBytes">The approximate maximum number of bytes to read for the page.</param>
+    public static ScanResponse ReadPage(IRecordStore store, Configuration configuration, int self, ScanRequest request, int maxBytes)
+    {
+        var entries = new List<ScanEntry>();
+        var promised = Ballot.None;
+        var upTo = request.After;
+        for (var (leaves, bytes) = (0, 0); upTo.Shard < configuration.Shards && leaves < MaxLeaves; leaves++)
+        {
+            if (leaves == 0 || upTo.Leaf == 0)
+                promised = Max(promised, store.GetPromised(upTo.Shard));
+            foreach (var key in KeysAfter(store, upTo))
+            {
+                if (entries.Count >= MaxEntries || bytes >= maxBytes)
+                    return CreateResponse();
+                var stored = store.Get(upTo.Shard, key);
+                entries.Add(CreateEntry(key, stored, request.WithValues));
+                // The value counts towards the limit even if it is not sent, because it was read.
+                bytes += Batching.SizeOf(key, stored.Record);
+                upTo = upTo with { Key = key };
+            }
+            upTo = upTo.NextLeaf();
+        }
+        return CreateResponse();
+
+        ScanResponse CreateResponse() =>
+            new(self, configuration.Epoch, request.Nonce, store.CrashVector, request.After, upTo, promised, entries);
+    }
+
+    // Keys are fetched in small batches, because a client can craft many keys that hash to one tree leaf and a page must not load
+    // them all.
+    private static IEnumerable<Key> KeysAfter(IRecordStore store, ScanPosition position)
+    {
+        while (true)
+        {
+            var keys = store.GetKeys(position.Shard, position.Leaf, position.Key, KeyBatchSize);
+            foreach (var key in keys)
+                yield return key;
+            if (keys.Count < KeyBatchSize)
+                yield break;
+            position = position with { Key = keys[^1] };
+        }
+    }
+
+    private static ScanEntry CreateEntry(Key key, in StoredRecord stored, bool withValue)
+    {
+        var record = stored.Record;
+        return new ScanEntry(
+            key,
+            record.Version,
+            record.Modified,
+            stored.IsUnaccepted,
+            record.IsTombstone,
+            record.ExpiresAt,
+            withValue ? record.Value : null
+        )
+        {
+            LeaseMs = record.LeaseMs,
+        };
+    }
+
+    private static Ballot Max(Ballot left, Ballot right) => left >= right ? left : right;
+}

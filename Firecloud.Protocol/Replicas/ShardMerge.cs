@@ -1,0 +1,184 @@
+// Merges the copies of one shard that several members send during a recovery (see recovery in docs/internals/protocol.md).
+//
+// All members send a shard in the order of its Merkle tree leaves. A leaf is written and released as soon as enough members have
+// sent it, so only the leaves between the slowest and the fastest sender are buffered.
+//
+// A record is stored as unaccepted unless a quorum of the senders has accepted that version.
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
+
+namespace Firecloud.Protocol.Replicas;
+
+/// <summary>The progress of one member's transfer of a shard.</summary>
+internal struct ShardTransferProgress
+{
+    /// <summary>
+    /// The nonce of the requests since the transfer last started. A response with a different nonce refers to a different key
+    /// list.
+    /// </summary>
+    public ulong Nonce;
+
+    /// <summary>The position in the sender's key list at which the next chunk starts.</summary>
+    public int Position;
+
+    /// <summary>The index of the first tree leaf that the member has not sent completely.</summary>
+    public int Leaf;
+
+    /// <summary>True if a request for the next chunk is in flight.</summary>
+    public bool IsRequestInFlight;
+}
+
+/// <summary>Merges the records of one shard from several members and writes the result to the store.</summary>
+/// <param name="shard">The shard index.</param>
+/// <param name="configuration">The cluster configuration.</param>
+/// <param name="store">The store that receives the merged records.</param>
+/// <param name="rules">The protocol rules, which tests can override.</param>
+internal sealed class ShardMerge(int shard, Configuration configuration, IRecordStore store, Rules rules)
+{
+    private readonly Dictionary<Key, Candidate>?[] _leaves = new Dictionary<Key, Candidate>?[MerkleTree.LeafCount];
+    private readonly bool[] _isCleared = new bool[MerkleTree.LeafCount];
+    // For each tree leaf, true if records were written to the store before the leaf was complete.
+    private readonly bool[] _hasEarlyWrites = new bool[MerkleTree.LeafCount];
+    private int _completedLeaves;
+
+    public int Shard { get; } = shard;
+
+    /// <summary>Gets the transfer progress of each member.</summary>
+    public ShardTransferProgress[] Transfers { get; } = new ShardTransferProgress[configuration.Members.Count];
+
+    /// <summary>Gets the approximate size in bytes of the buffered records.</summary>
+    public long BufferedBytes { get; private set; }
+
+    /// <summary>Gets the number of records written to the store.</summary>
+    public long RecordsWritten { get; private set; }
+
+    public bool IsComplete => _completedLeaves == MerkleTree.LeafCount;
+
+    /// <summary>Returns true if the member has not finished sending the next tree leaf to be written.</summary>
+    public bool NeedsDataFrom(int member) => Transfers[member].Leaf <= _completedLeaves;
+
+    /// <summary>
+    /// Returns true if all records of the chunk belong to this shard and are in tree leaf order, on which the merge depends.
+    /// </summary>
+    public bool IsValidChunk(StateChunk chunk)
+    {
+        var leaf = Transfers[chunk.From].Leaf;
+        foreach (var entry in chunk.Records)
+        {
+            if (entry.Key.Leaf < leaf || entry.Key.Shard(configuration.Shards) != Shard)
+                return false;
+            leaf = entry.Key.Leaf;
+        }
+        return true;
+    }
+
+    /// <summary>Merges the next chunk from a member.</summary>
+    /// <param name="chunk">A chunk for which <see cref="IsValidChunk"/> has returned true.</param>
+    /// <param name="canBuffer">
+    /// True if the records may be buffered. If false, they are written to the store immediately as unaccepted.
+    /// </param>
+    public void AddChunk(StateChunk chunk, bool canBuffer)
+    {
+        foreach (var entry in chunk.Records)
+        {
+            if (entry.Key.Leaf < _completedLeaves)
+                continue;
+            if (canBuffer)
+            {
+                BufferRecord(chunk.From, entry);
+                continue;
+            }
+            _hasEarlyWrites[entry.Key.Leaf] = true;
+            Write(entry.Key, entry.Stored with { IsUnaccepted = true });
+        }
+        ref var transfer = ref Transfers[chunk.From];
+        transfer.Position = chunk.Next;
+        if (chunk.Next < 0)
+            transfer.Leaf = MerkleTree.LeafCount;
+        else if (chunk.Records.Count > 0)
+            transfer.Leaf = chunk.Records[^1].Key.Leaf;
+        // The sender must read its purge watermark after these records, so that the watermark covers any record purged in
+        // between.
+        store.RaisePurgeWatermark(Shard, rules.GetPurgeWatermark(chunk));
+    }
+
+    /// <summary>Writes the tree leaves that enough members have sent to the store.</summary>
+    /// <param name="areSourcesSufficient">
+    /// A function that returns true if the members in a bit mask are sufficient as sources for the recovery.
+    /// </param>
+    public void WriteCompletedLeaves(Func<uint, bool> areSourcesSufficient)
+    {
+        while (!IsComplete && areSourcesSufficient(GetSendersOfLeaf(_completedLeaves)))
+        {
+            ClearLeafOnce(_completedLeaves);
+            if (_leaves[_completedLeaves] is { } leaf)
+            {
+                foreach (var (key, candidate) in leaf)
+                {
+                    BufferedBytes -= SizeOf(key, candidate.Stored);
+                    Write(key, candidate.Stored with { IsUnaccepted = !rules.IsQuorum(configuration.Votes, candidate.AcceptedBy) });
+                }
+                _leaves[_completedLeaves] = null;
+            }
+            _completedLeaves++;
+        }
+    }
+
+    private void BufferRecord(int from, in KeyedRecord entry)
+    {
+        var leaf = _leaves[entry.Key.Leaf] ??= [];
+        var isKnown = leaf.TryGetValue(entry.Key, out var known);
+        var order = isKnown ? entry.Stored.Record.Version.CompareTo(known.Stored.Record.Version) : 1;
+        if (order < 0)
+            return;
+        if (order > 0)
+        {
+            BufferedBytes += SizeOf(entry.Key, entry.Stored) - (isKnown ? SizeOf(entry.Key, known.Stored) : 0);
+            known = new Candidate(entry.Stored, 0);
+        }
+        if (rules.CountsAsAccepted(entry.Stored))
+            known = known with { AcceptedBy = known.AcceptedBy | 1u << from };
+        leaf[entry.Key] = known;
+    }
+
+    private void Write(Key key, in StoredRecord stored)
+    {
+        ClearLeafOnce(key.Leaf);
+        // The store lookup is skipped unless the leaf already has early writes. Each key is otherwise written only once, and
+        // lookups of absent keys would dominate the cost.
+        var (local, version) = (_hasEarlyWrites[key.Leaf] ? store.GetMetadata(Shard, key) : default, stored.Record.Version);
+        if (local.Version > version || (local.Version == version && (stored.IsUnaccepted || !local.IsUnaccepted)))
+            return;
+        if (rules.PromisesOnCopy)
+            store.RaisePromised(Shard, version.Ballot);
+        store.Replace(Shard, key, local, stored);
+        RecordsWritten++;
+    }
+
+    // Records from an earlier recovery attempt are removed, because they may have come from a member that has lost its state
+    // since.
+    private void ClearLeafOnce(int leaf)
+    {
+        if (_isCleared[leaf])
+            return;
+        _isCleared[leaf] = true;
+        foreach (var key in store.GetKeys(Shard, leaf))
+            store.DiscardRecord(Shard, key);
+    }
+
+    private uint GetSendersOfLeaf(int leaf)
+    {
+        var members = 0u;
+        for (var i = 0; i < Transfers.Length; i++)
+        {
+            if (Transfers[i].Leaf > leaf)
+                members |= 1u << i;
+        }
+        return members;
+    }
+
+    private static long SizeOf(Key key, in StoredRecord stored) => key.Length + stored.Record.SizeInBytes;
+
+    // The newest version seen for a key, and the bit mask of the members that have accepted that version.
+    private readonly record struct Candidate(StoredRecord Stored, uint AcceptedBy);
+}

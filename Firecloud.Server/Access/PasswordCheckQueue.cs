@@ -1,0 +1,196 @@
+// Password verification is deliberately slow, and unauthenticated clients can request it. To bound the cost, only one check runs
+// at a time, the queue has a fixed capacity, client addresses are served round-robin, and a check is removed from the queue when
+// no client waits for it.
+using System.Net;
+
+namespace Firecloud.Server.Access;
+
+/// <summary>Tracks the login attempts from one client address, for throttling and fair scheduling.</summary>
+/// <param name="address">The client address, as normalized by <see cref="Shared.ConnectionLimiter.NormalizeAddress"/>.</param>
+internal sealed class LoginSource(IPAddress address)
+{
+    /// <summary>
+    /// The number of failed logins that are allowed before throttling starts, so that typing errors cause no delay.
+    /// </summary>
+    public const int FailuresBeforeThrottling = 8;
+
+    private const int InitialDelayMs = 200;
+    private const int MaxDelayMs = 5_000;
+    private const long FailureResetMs = 600_000;
+
+    private int _failures;
+    private long _lastFailureMs;
+    private long _throttledUntilMs;
+
+    public IPAddress Address => address;
+
+    /// <summary>True if a client has logged in successfully from this address.</summary>
+    public bool HasLoggedIn { get; set; }
+
+    /// <summary>
+    /// The position of this address in the round-robin order of password checks. The lowest value is served first.
+    /// </summary>
+    public long ScheduleOrder { get; set; }
+
+    /// <summary>
+    /// Returns the remaining time, in milliseconds, during which passwords from this address are not checked. Zero or less means
+    /// that the address is not throttled.
+    /// </summary>
+    public long GetRemainingDelayMs(long nowMs) => _throttledUntilMs - nowMs;
+
+    /// <summary>
+    /// Records a failed login. After <see cref="FailuresBeforeThrottling"/> failures, each further failure doubles the delay, up to 5
+    /// seconds.
+    /// </summary>
+    public void RecordFailure(long nowMs)
+    {
+        if (nowMs - _lastFailureMs > FailureResetMs)
+            _failures = 0;
+        _lastFailureMs = nowMs;
+        var excessFailures = ++_failures - FailuresBeforeThrottling;
+        if (excessFailures > 0)
+            _throttledUntilMs = nowMs + Math.Min(MaxDelayMs, InitialDelayMs << Math.Min(excessFailures - 1, 10));
+    }
+}
+
+/// <summary>A bounded queue that runs slow password checks one at a time. This class is thread-safe.</summary>
+internal sealed class PasswordCheckQueue
+{
+    /// <summary>The maximum number of queued password checks.</summary>
+    public const int MaxWaiting = 64;
+
+    /// <summary>The maximum number of queued password checks from a single client address.</summary>
+    public const int MaxWaitingPerAddress = 16;
+
+    private readonly Lock _lock = new();
+    private readonly List<Check> _waiting = [];
+    private Check? _running;
+    private bool _isWorking;
+    private long _scheduleOrder = 2;
+
+    /// <summary>True if a password check is running.</summary>
+    public bool IsBusy
+    {
+        get
+        {
+            lock (_lock)
+                return _running is not null;
+        }
+    }
+
+    /// <summary>Queues a password check, or joins a pending check of the same credentials.</summary>
+    /// <param name="password">A digest that identifies the combination of user name and password.</param>
+    /// <param name="source">The address that the login attempt comes from.</param>
+    /// <param name="matches">The slow function that verifies the password.</param>
+    /// <param name="cancellationToken">
+    /// A token that is canceled when the client stops waiting. A check that has already started still returns its result.
+    /// </param>
+    /// <returns>
+    /// A task with the result of the check, or null if the queue is full. The task's result is null if the check was evicted in
+    /// favor of a check from another address.
+    /// </returns>
+    public Task<bool?>? TryEnqueueAsync(string password, LoginSource source, Func<bool> matches, CancellationToken cancellationToken)
+    {
+        lock (_lock)
+        {
+            var check = _running?.Password == password ? _running : _waiting.Find(c => c.Password == password);
+            if (check is null)
+            {
+                var queuedForSource = _waiting.Count(c => c.Source == source);
+                if (queuedForSource >= MaxWaitingPerAddress || (_waiting.Count >= MaxWaiting && !TryEvictCheck(queuedForSource)))
+                    return null;
+                if (source.ScheduleOrder == 0)
+                    source.ScheduleOrder = _scheduleOrder - 1;
+                check = new Check(password, source, matches);
+                _waiting.Add(check);
+                if (!_isWorking)
+                    _ = Task.Run(ProcessQueue, CancellationToken.None);
+                _isWorking = true;
+            }
+            check.WaiterCount++;
+            return WaitAsync(check, cancellationToken);
+        }
+    }
+
+    private async Task<bool?> WaitAsync(Check check, CancellationToken cancellationToken)
+    {
+        try
+        {
+            return await check.Completion.Task.WaitAsync(cancellationToken);
+        }
+        catch (OperationCanceledException) when (!TryRemoveWaiter(check))
+        {
+            return await check.Completion.Task;
+        }
+    }
+
+    // Frees a slot in a full queue by evicting the newest check of the address with the most queued checks. Nothing is evicted
+    // unless that address has more checks than the requesting address would have afterwards.
+    private bool TryEvictCheck(int queuedForSource)
+    {
+        var largestGroup = _waiting.GroupBy(c => c.Source).MaxBy(g => g.Count())!;
+        if (largestGroup.Count() <= queuedForSource + 1)
+            return false;
+        var last = largestGroup.Last();
+        _waiting.Remove(last);
+        last.Completion.SetResult(null);
+        return true;
+    }
+
+    // Removes one waiter from a queued check. Returns false if the check is no longer queued, for example because it has started.
+    private bool TryRemoveWaiter(Check check)
+    {
+        lock (_lock)
+        {
+            if (!_waiting.Contains(check))
+                return false;
+            if (--check.WaiterCount == 0)
+                _waiting.Remove(check);
+            return true;
+        }
+    }
+
+    private void ProcessQueue()
+    {
+        while (DequeueNext() is { } check)
+        {
+            try
+            {
+                check.Completion.SetResult(check.Matches());
+            }
+            catch (Exception e)
+            {
+                check.Completion.SetException(e);
+            }
+        }
+    }
+
+    // Dequeues a check from the address that was served least recently. A new address is ordered after all waiting addresses but
+    // before the one that is being served, because otherwise an attacker that keeps changing its address would always be first.
+    private Check? DequeueNext()
+    {
+        lock (_lock)
+        {
+            _running = _waiting.MinBy(c => c.Source.ScheduleOrder);
+            _isWorking = _running is not null;
+            if (_running is null)
+                return null;
+            _waiting.Remove(_running);
+            _running.Source.ScheduleOrder = _scheduleOrder += 2;
+            return _running;
+        }
+    }
+
+    private sealed class Check(string password, LoginSource source, Func<bool> matches)
+    {
+        public string Password => password;
+
+        public LoginSource Source => source;
+
+        public Func<bool> Matches => matches;
+
+        public int WaiterCount { get; set; }
+
+        public TaskCompletionSource<bool?> Completion { get; } = new(TaskCreationOptions.RunContinuationsAsynchronously);
+    }
+}

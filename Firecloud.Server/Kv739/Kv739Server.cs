@@ -1,0 +1,138 @@
+// Serves the legacy kv739 text protocol (docs/reference/kv739.md) on the node's UDP port.
+//
+// A client address and a request ID together identify a request, regardless of which node receives it. The first node that
+// receives a PUT stores a claim, which is a reserved key that holds the latest known version of the target key's shard. Every
+// node that receives the same ID reads the claim and runs the request as a retry with that version as its floor. The request is
+// therefore applied at most once (see the deduplication watermark rule in docs/internals/protocol.md).
+//
+// Each claim costs one additional write and expires after ten minutes. A datagram that is delayed for longer is treated as a new
+// request.
+using System.Collections.Concurrent;
+using System.IO.Hashing;
+using System.Net;
+using System.Text;
+using Akka.Actor;
+using Firecloud.Actors.Node;
+using Firecloud.Actors.Settings;
+using Firecloud.Protocol.Gateways;
+using Firecloud.Protocol.Model;
+using Firecloud.Transport;
+using Firecloud.Transport.Timing;
+
+namespace Firecloud.Server.Kv739;
+
+/// <summary>Serves GET and PUT datagrams of the legacy kv739 text protocol.</summary>
+internal sealed class Kv739Server : IAsyncDisposable
+{
+    private const int TimeoutMs = 3000;
+    private const int MaxInFlight = 4096;
+    private const long ClaimLifetimeMs = 600_000;
+    private static readonly TimeSpan CleanupInterval = TimeSpan.FromSeconds(30);
+
+    /// <summary>
+    /// The update that creates a claim on a request ID. It sets an expiring value only if the key does not exist.
+    /// </summary>
+    internal static readonly Update CreateClaim = new()
+    {
+        If = UpdateCondition.Absent,
+        Change = UpdateChange.Set,
+        Expiry = ExpiryRule.At,
+    };
+
+    private readonly ActorSystem _system;
+    private readonly FirecloudNode _node;
+    private readonly TimeProvider _time;
+    private readonly ConcurrentDictionary<(IPEndPoint, ulong), bool> _inFlight = new();
+    // The creation times of this node's claims. The claims expire in the store automatically.
+    private readonly ConcurrentQueue<long> _claims = new();
+    private readonly ITimer _cleanupTimer;
+
+    private Kv739Server(ActorSystem system, FirecloudNode node)
+    {
+        (_system, _node, _time) = (system, node, system.Time());
+        _cleanupTimer = _time.CreateTimer(_ => RemoveExpiredClaims(), null, CleanupInterval, CleanupInterval);
+    }
+
+    public static async Task<Kv739Server> StartAsync(ActorSystem system, FirecloudNode node)
+    {
+        var server = new Kv739Server(system, node);
+        await UdpTransport.Manage(system, new SetTextHandler(server.OnText));
+        return server;
+    }
+
+    public async ValueTask DisposeAsync()
+    {
+        await _cleanupTimer.DisposeAsync();
+        if (!_system.WhenTerminated.IsCompleted)
+            await UdpTransport.Manage(_system, new SetTextHandler(null));
+    }
+
+    /// <summary>Starts processing a request datagram. The response is sent asynchronously.</summary>
+    internal void OnText(ReadOnlySpan<byte> text, IDatagramReply reply)
+    {
+        if (Kv739Request.TryParse(text) is not { } request)
+            return;
+        // A duplicate of an in-flight request can be dropped, because the response to the original goes to the same address.
+        if (_inFlight.Count >= MaxInFlight || !_inFlight.TryAdd((reply.From, request.Id), true))
+            return;
+        _ = ProcessRequestAsync(request, reply);
+    }
+
+    private async Task ProcessRequestAsync(Kv739Request request, IDatagramReply reply)
+    {
+        try
+        {
+            var required = request.IsPut ? AccessLevel.Write : AccessLevel.Read;
+            var error =
+                AccessPolicy.Authorize(_node.Settings.Access.TextClient, required, request.Key) == AccessDecision.Allowed
+                    ? _node.Settings.Limits.Validate(new Key(request.Key), request.Value.Length)
+                    : "The request is not authorized.";
+            var result =
+                error is not null ? OperationResult.Refused(RefusalReason.BadRequest, error)
+                : request.IsPut ? await PutAsync(request, reply.From)
+                : await RunAsync(request.Key, Operation.Get);
+            var hasResult = result is { Kind: ResultKind.Done, ValueKnown: true } && Kv739Request.CanEncodeValue(result.Value);
+            byte[] response = hasResult ? [.. Encoding.ASCII.GetBytes($"OK [{request.Id}] ["), .. result.Value ?? [], (byte)']'] : [];
+            reply.Send(hasResult && response.Length <= reply.MaxBytes ? response : Encoding.ASCII.GetBytes($"FL [{request.Id}]"));
+        }
+        finally
+        {
+            _inFlight.TryRemove((reply.From, request.Id), out _);
+        }
+    }
+
+    private async Task<OperationResult> PutAsync(Kv739Request request, IPEndPoint client)
+    {
+        if (_claims.Count >= _node.Settings.Kv739MaxIds)
+            return OperationResult.Refused(RefusalReason.Busy, "The node has reached its limit of tracked kv739 request IDs.");
+        var claim = ReservedKeys.Create($"kv739 {client} {request.Id}");
+        var floor = await _node.FloorAsync(new Key(request.Key));
+        var claimOperation = Operation.FromUpdate(CreateClaim, Encoding.ASCII.GetBytes(floor.ToString()), ClaimLifetimeMs) with { ExpiresFromNow = true };
+        var claimResult = await RunAsync(claim.Bytes, claimOperation);
+        if (claimResult.Kind != ResultKind.Done)
+            return claimResult;
+        if (claimResult.Outcome == Outcome.Applied)
+        {
+            _claims.Enqueue(_time.MonotonicMs());
+        }
+        else if (!claimResult.ValueKnown || !EntryVersion.TryParse(Encoding.ASCII.GetString(claimResult.Value ?? []), out floor))
+        {
+            return OperationResult.Unknown("The deduplication claim for this request ID can no longer be read.");
+        }
+        var id = new RequestId(XxHash3.HashToUInt64(Encoding.ASCII.GetBytes($"kv739 {client}")), request.Id);
+        return await RunAsync(request.Key, Operation.Put(request.Value, returnsOld: true), (id, floor));
+    }
+
+    private Task<OperationResult> RunAsync(byte[] key, Operation operation, (RequestId, EntryVersion)? retry = null)
+    {
+        var call = new PendingCall(new Key(key), operation, TimeoutMs) { RetryOf = retry };
+        _node.Submit(call);
+        return call.Task;
+    }
+
+    private void RemoveExpiredClaims()
+    {
+        while (_claims.TryPeek(out var oldest) && oldest <= _time.MonotonicMs() - ClaimLifetimeMs)
+            _claims.TryDequeue(out _);
+    }
+}

@@ -1,0 +1,85 @@
+using System.Text;
+using Firecloud.Protocol.Gateways;
+using Firecloud.Protocol.Model;
+using Firecloud.Server.Resp.Connections;
+using Firecloud.Server.Resp.Wire;
+
+namespace Firecloud.Server.Resp.Commands;
+
+/// <summary>An invocation of a Redis command by a client, with the context that is needed to execute it.</summary>
+/// <param name="Connection">The connection that received the command.</param>
+/// <param name="Spec">The definition of the command.</param>
+/// <param name="Arguments">
+/// The command name followed by its arguments. The count is checked against the command's arity before the command runs.
+/// </param>
+internal sealed record CommandCall(RespConnection Connection, CommandSpec Spec, byte[][] Arguments)
+{
+    /// <summary>
+    /// The list that collects the command's operations inside a transaction, or null if they are added to the connection's batch.
+    /// </summary>
+    public List<RespRequest>? TransactionRequests { get; init; }
+
+    /// <summary>Gets the node's Redis protocol server.</summary>
+    public RespServer Server => Connection.Server;
+
+    /// <summary>Gets the session state of the client.</summary>
+    public RespSession Session => Connection.Session;
+
+    /// <summary>Gets the number of arguments, including the command name.</summary>
+    public int Count => Arguments.Length;
+
+    /// <summary>True if this is an admin command, which requires the admin permission and is written to the audit log.</summary>
+    public bool IsAdmin =>
+        Spec.Flags.HasFlag(CommandFlags.Admin)
+        || (Spec.AdminSubcommands.Count > 0 && Count > 1 && Spec.AdminSubcommands.Any(name => Is(1, name)));
+
+    /// <summary>Gets the argument at the given index. Index 0 is the command name.</summary>
+    public byte[] this[int index] => Arguments[index];
+
+    /// <summary>Returns the argument at the given index, decoded as UTF-8.</summary>
+    public string Text(int index) => Encoding.UTF8.GetString(Arguments[index]);
+
+    /// <summary>Returns true if the argument at the given index equals the word, ignoring ASCII case.</summary>
+    public bool Is(int index, string word) => Is(Arguments[index], word);
+
+    /// <summary>Returns true if the argument equals the word, ignoring ASCII case.</summary>
+    public static bool Is(ReadOnlySpan<byte> argument, string word) => Ascii.EqualsIgnoreCase(argument, word);
+
+    /// <summary>Parses the argument at the given index as a 64-bit integer.</summary>
+    public bool TryGetInteger(int index, out long number) => RespNumber.TryParse(Arguments[index], out number);
+
+    /// <summary>
+    /// Adds an operation to the connection's batch. If the key or value violates a size limit, the request is refused without
+    /// being sent to the cluster.
+    /// </summary>
+    /// <param name="key">The key to operate on.</param>
+    /// <param name="operation">The operation to perform on the key.</param>
+    public RespRequest Submit(byte[] key, Operation operation)
+    {
+        var settings = Server.Node.Settings;
+        var name = key.Length == 0 ? PlaceholderKey : new Key(key);
+        var violation =
+            key.Length == 0 ? settings.Limits.Validate(0, 0) : settings.Limits.Validate(name, operation.Value?.Length ?? 0);
+        var request = new RespRequest(Connection.Batch, Spec, name, operation, settings.RequestTimeoutMs);
+        if (violation is not null)
+            request.Refuse(violation);
+        else if (TransactionRequests is not null)
+            TransactionRequests.Add(request);
+        else
+            Connection.Batch.Add(request);
+        return request;
+    }
+
+    /// <summary>
+    /// Runs a single operation outside the connection's batch. Commands that consist of several steps use this method.
+    /// </summary>
+    public Task<OperationResult> RunAsync(Key key, Operation operation)
+    {
+        var call = new PendingCall(key, operation, Server.Node.Settings.RequestTimeoutMs);
+        Server.Node.Submit(call);
+        return call.Task.WaitAsync(Server.Stopping);
+    }
+
+    // A placeholder for the empty key, used in requests that are refused before they are sent.
+    private static readonly Key PlaceholderKey = new([0]);
+}

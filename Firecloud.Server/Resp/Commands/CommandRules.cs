@@ -1,0 +1,65 @@
+using Firecloud.Actors.Settings;
+using Firecloud.Server.Resp.Wire;
+
+namespace Firecloud.Server.Resp.Commands;
+
+/// <summary>
+/// Validates a command before it runs. The checks follow the order that Redis uses (arity, authentication, permissions), followed
+/// by Firecloud's limit on the number of keys.
+/// </summary>
+internal static class CommandRules
+{
+    /// <summary>Returns the error with which the command must be rejected, or null if the command may run.</summary>
+    public static string? GetRejectionReason(CommandCall call)
+    {
+        var spec = call.Spec;
+        if (!spec.AcceptsArgumentCount(call.Count))
+            return RespErrors.WrongArity(spec.LowerName);
+        // A subscribed RESP2 client cannot distinguish responses from published messages, so most commands are not allowed in
+        // that state.
+        if (
+            call.Session.Protocol == 2
+            && call.Connection.Notifications.SubscriptionCount > 0
+            && spec.Group != "pubsub"
+            && spec.Name is not ("PING" or "QUIT" or "RESET")
+        )
+        {
+            return $"ERR Can't execute '{spec.LowerName}': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this context";
+        }
+        if (Authorize(call) is { } denied)
+            return denied;
+        if (spec.Keys.First == 0)
+            return null;
+        var maxKeys = call.Server.Settings.MaxPipeline;
+        var keyCount = (call.Count - spec.Keys.First + spec.Keys.Step - 1) / spec.Keys.Step;
+        return spec.Keys.Last < 0 && keyCount > maxKeys
+            ? $"ERR {spec.Name} was called with {keyCount} keys, but the limit is {maxKeys} (firecloud.resp.max-pipeline). Use fewer keys per command."
+            : null;
+    }
+
+    // Checks the user's rights for a command. Commands inside MULTI and scripts are also checked here, before they are queued or
+    // run.
+    private static string? Authorize(CommandCall call)
+    {
+        var (spec, user) = (call.Spec, call.Session.User);
+        var required =
+            spec.Flags.HasFlag(CommandFlags.NoAuth) ? AccessLevel.None
+            : call.IsAdmin ? AccessLevel.Admin
+            : spec.Flags.HasFlag(CommandFlags.Write) ? AccessLevel.Write
+            : AccessLevel.Read;
+        var decision = AccessPolicy.Authorize(user, required);
+        if (decision == AccessDecision.Allowed)
+            return user is { Prefixes.Count: > 0 } ? AuthorizeKeys(user, required, call) : null;
+        if (user is null)
+            return RespErrors.NotLoggedIn;
+        var isSubcommand = call.IsAdmin && spec.AdminSubcommands.Count > 0;
+        var command = isSubcommand ? $"{spec.LowerName}|{call.Text(1).ToLowerInvariant()}" : spec.LowerName;
+        var error = $"NOPERM User {user.Name} has no permissions to run the '{command}' command";
+        return decision == AccessDecision.Unauthenticated ? $"{error}. {AccessPolicy.Remedy}" : error;
+    }
+
+    private static string? AuthorizeKeys(Principal user, AccessLevel required, CommandCall call) =>
+        call.Spec.Keys.GetKeys(call.Arguments).All(key => AccessPolicy.Authorize(user, required, key) == AccessDecision.Allowed)
+            ? null
+            : "NOPERM No permissions to access a key";
+}

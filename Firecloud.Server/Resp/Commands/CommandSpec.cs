@@ -1,0 +1,165 @@
+// Each Redis command is defined as data. The same definition drives command dispatch, the output of COMMAND, and the generated
+// docs/reference/redis-commands.md.
+using Firecloud.Server.Resp.Wire;
+
+namespace Firecloud.Server.Resp.Commands;
+
+/// <summary>The properties of a command, corresponding to the flags that the Redis COMMAND command reports.</summary>
+[Flags]
+internal enum CommandFlags
+{
+    /// <summary>The command has no flags.</summary>
+    None = 0,
+
+    /// <summary>The command may modify keys.</summary>
+    Write = 1,
+
+    /// <summary>The command reads keys but does not modify them.</summary>
+    ReadOnly = 2,
+
+    /// <summary>The command is administrative and requires the admin permission.</summary>
+    Admin = 4,
+
+    /// <summary>The command may run before the client has authenticated.</summary>
+    NoAuth = 8,
+
+    /// <summary>The cost of the command does not grow with the size of the store.</summary>
+    Fast = 16,
+}
+
+/// <summary>The type of value that a command operates on.</summary>
+internal enum ValueKind
+{
+    /// <summary>The command accepts any type of value, or does not access a value.</summary>
+    Any,
+
+    /// <summary>A Redis string, which is a sequence of bytes.</summary>
+    String,
+
+    /// <summary>A Redis hash, which maps fields to values.</summary>
+    Hash,
+}
+
+/// <summary>
+/// Writes the response to a command. The delegate is invoked after all of the command's operations have completed.
+/// </summary>
+/// <param name="writer">The writer for the client's connection.</param>
+internal delegate void ResponseWriter(RespWriter writer);
+
+/// <summary>
+/// The positions of the keys among a command's arguments, in the format of the Redis COMMAND command. Position 0 is the command
+/// name.
+/// </summary>
+/// <param name="First">The position of the first key, or 0 if the command has no keys.</param>
+/// <param name="Last">The position of the last key. A negative value counts from the end.</param>
+/// <param name="Step">The distance between the positions of consecutive keys.</param>
+internal readonly record struct KeyPositions(int First, int Last, int Step)
+{
+    /// <summary>Gets the key positions of a command whose only key is its first argument.</summary>
+    public static KeyPositions One => new(1, 1, 1);
+
+    /// <summary>Gets the key positions of a command whose arguments are all keys.</summary>
+    public static KeyPositions All => new(1, -1, 1);
+
+    /// <summary>Gets the key positions of a command whose arguments are key-value pairs.</summary>
+    public static KeyPositions Pairs => new(1, -1, 2);
+
+    /// <summary>Extracts the keys from a command's arguments.</summary>
+    /// <param name="arguments">The command name followed by its arguments.</param>
+    public IEnumerable<byte[]> GetKeys(byte[][] arguments)
+    {
+        if (First == 0)
+            yield break;
+        var last = Last < 0 ? arguments.Length + Last : Math.Min(Last, arguments.Length - 1);
+        for (var i = First; i <= last; i += Step)
+            yield return arguments[i];
+    }
+}
+
+/// <summary>The definition of a Redis command, including its metadata, documentation and handler.</summary>
+/// <param name="Name">The command name in upper case.</param>
+/// <param name="Arity">The number of arguments, including the command name. A negative value -N means at least N.</param>
+/// <param name="Flags">The flags that classify the command, such as write or admin.</param>
+internal sealed record CommandSpec(string Name, int Arity, CommandFlags Flags)
+{
+    /// <summary>Gets the command name in lower case, as used in error messages and in the output of COMMAND.</summary>
+    public string LowerName { get; } = Name.ToLowerInvariant();
+
+    /// <summary>The human-readable syntax of the command's arguments.</summary>
+    public string Syntax { get; init; } = "";
+
+    /// <summary>A short user-facing description of the command.</summary>
+    public required string Summary { get; init; }
+
+    /// <summary>
+    /// The command group. This is a Redis group (connection, server, string, hash, generic, transactions, scripting or pubsub),
+    /// or "firecloud" for Firecloud's extensions.
+    /// </summary>
+    public required string Group { get; init; }
+
+    /// <summary>
+    /// Gets the type of value that the command requires. On a key of another type, the command returns WRONGTYPE and changes
+    /// nothing.
+    /// </summary>
+    public ValueKind ValueKind =>
+        Group switch
+        {
+            "string" => ValueKind.String,
+            "hash" => ValueKind.Hash,
+            _ => ValueKind.Any,
+        };
+
+    /// <summary>The Redis version that introduced the command, or the Firecloud version for a Firecloud extension.</summary>
+    public string Since { get; init; } = "1.0.0";
+
+    /// <summary>The positions of the keys among the command's arguments.</summary>
+    public KeyPositions Keys { get; init; }
+
+    /// <summary>
+    /// A user-facing description of the command's atomicity, or null if the whole command is atomic on its single key.
+    /// </summary>
+    public string? Atomicity { get; init; }
+
+    /// <summary>
+    /// A user-facing description of the differences from Redis, or null if there are none. Every difference that the
+    /// compatibility tests find must be listed here.
+    /// </summary>
+    public string? Differences { get; init; }
+
+    /// <summary>The subcommand names of a container command such as CLIENT.</summary>
+    public IReadOnlyList<string> Subcommands { get; init; } = [];
+
+    /// <summary>The upper-case names of the subcommands that require the admin permission.</summary>
+    public IReadOnlyList<string> AdminSubcommands { get; init; } = [];
+
+    /// <summary>
+    /// The handler of a pipelined command. The handler adds the command's operations to the connection's batch and returns a
+    /// delegate that writes the response.
+    /// </summary>
+    public Func<CommandCall, ResponseWriter>? Plan { get; init; }
+
+    /// <summary>
+    /// The handler of a command that runs exclusively, after all earlier commands of the connection have completed. Commands that
+    /// modify the session or need several steps use this handler.
+    /// </summary>
+    public Func<CommandCall, Task<ResponseWriter>>? Run { get; init; }
+
+    /// <summary>Returns true if the command accepts the given number of arguments.</summary>
+    /// <param name="count">The number of arguments, including the command name.</param>
+    public bool AcceptsArgumentCount(int count) => Arity >= 0 ? count == Arity : count >= -Arity;
+
+    /// <summary>Returns the names that Redis uses for the command's flags.</summary>
+    public IEnumerable<string> FlagNames()
+    {
+        if (Flags.HasFlag(CommandFlags.Write))
+            yield return "write";
+        if (Flags.HasFlag(CommandFlags.ReadOnly))
+            yield return "readonly";
+        if (Flags.HasFlag(CommandFlags.Admin))
+            yield return "admin";
+        if (Flags.HasFlag(CommandFlags.NoAuth))
+            yield return "no_auth";
+        if (Flags.HasFlag(CommandFlags.Fast))
+            yield return "fast";
+    }
+}

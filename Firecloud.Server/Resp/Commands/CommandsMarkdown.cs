@@ -1,0 +1,135 @@
+using System.Text;
+using Firecloud.Server.Resp.Wire;
+
+namespace Firecloud.Server.Resp.Commands;
+
+/// <summary>
+/// Generates the command reference docs/reference/redis-commands.md from the command table, so that the documentation matches the implementation.
+/// </summary>
+internal static class CommandsMarkdown
+{
+    private static readonly (string Group, string Title)[] Groups =
+    [
+        ("string", "Values"),
+        ("hash", "Hashes"),
+        ("generic", "Keys"),
+        ("transactions", "Transactions"),
+        ("scripting", "Scripts"),
+        ("pubsub", "Keyspace notifications"),
+        ("firecloud", "Firecloud extensions"),
+        ("connection", "Connection"),
+        ("server", "Server"),
+    ];
+
+    private const string Introduction = """
+        # Redis command reference
+
+        This page is generated from the server's command table by `Firecloud.Host commands-md`, and a test checks that it is up to date. To enable
+        the Redis protocol and to configure users, TLS and limits, see [reference.md](reference.md#redis-protocol).
+
+        Every node accepts every command, over both RESP2 and RESP3. A read returns the latest value regardless of which node receives it. All
+        commands on a single key are linearizable ([guarantees.md](guarantees.md)), unless the command's "Atomicity" note states otherwise.
+
+        ## Before you start
+        - **Atomicity is per key.** A multi-key command operates on each key independently. A transaction (MULTI, EXEC, WATCH) is limited to one
+          key. Store data that must change atomically in a single value or a single hash.
+        - **Pipelining.** Pipelined commands run concurrently, and their responses are returned in order. Commands on the same key run in the
+          order in which the client sent them. Commands on different keys may run in any order, so wait for a response if the order matters.
+          Consecutive pipelined SETs of the same key may be coalesced into the last one, and then no client observes the intermediate values.
+        - **Errors.** After an `UNKNOWN` or `PARTIAL` error, or if the connection is lost before the response arrives, the command may have been
+          applied. Read the affected keys before you retry the write. Any other error means that the command was not applied.
+        - **Implicit transactions.** Some client libraries wrap every pipeline in MULTI and EXEC. Disable this for pipelines that use several keys
+          (in Python, use `pipeline(transaction=False)`). Firecloud refuses a multi-key transaction and applies none of its commands.
+        - **Reported version.** Firecloud identifies itself as Redis 8.4, the first version with commands that release a lock safely (DELEX, SET IFEQ).
+        - **Expiration.** The clock of the node that owns a key determines when the key expires, and relative times are measured by that clock too.
+          The clocks of the client and of the node that receives the command do not affect expiration, but TTL and PTTL compute the remaining time
+          with the receiving node's clock. An expired key never reappears (see expiration in [protocol.md](protocol.md)). Setting or removing an
+          expiration is a write and gives the key a new version.
+        - **Locks.** FIRECLOUD.LOCK returns a *fencing token*, a string of 58 characters. In ordinal (bytewise) order, the token is greater than every
+          earlier token for that key, even if the key was deleted or expired in between. A holder that is paused for longer than its lease does not
+          know that it has lost the lock. Pass the token to the protected resource, which should reject any token lower than the highest that it has
+          seen. A lock is an ordinary key whose value is the holder's name, so SET and DEL break the lock. Give each holder a unique name.
+        - **Size limits.** By default, a key can be 1 byte to 1 KiB long, and a value can be up to 1 MiB long. The empty key is refused.
+        - **No Redis Cluster redirects.** Firecloud never returns MOVED or ASK. Use a standalone Redis client, not a Redis Cluster client, and
+          configure one or all nodes as its endpoints.
+
+        """;
+
+    private static readonly (string Package, string Compatibility)[] Packages =
+    [
+        (
+            "StackExchange.Redis",
+            "Supported: strings, hashes, expiration, locks (`LockTake`, `LockExtend`, `LockRelease`), single-key transactions and conditions, `KEYS` and `SCAN`, and keyspace notifications (`__keyspace@0__:…`). "
+                + "Not supported: lists, sets, sorted sets, streams, and publishing messages between clients."
+        ),
+        (
+            "Microsoft.Extensions.Caching.StackExchangeRedis",
+            "Supported, including as the backend of HybridCache. `AddFirecloudCache` in Firecloud.Extensions provides the same interfaces without the Redis protocol."
+        ),
+        (
+            "DistributedLock.Redis",
+            "`RedisDistributedLock` is supported, with one Firecloud cluster as its only database. Reader-writer locks and semaphores are not supported, because they require sets."
+        ),
+        (
+            "RedLock.net",
+            "Supported, with one Firecloud cluster as its only endpoint. The cluster provides the fault tolerance that RedLock otherwise gets from several Redis servers."
+        ),
+    ];
+
+    /// <summary>Returns the complete command reference as Markdown.</summary>
+    public static string Print()
+    {
+        var text = new StringBuilder(Introduction.ReplaceLineEndings("\n"));
+        AppendLine(text, "");
+        AppendLine(text, "## Compatible .NET packages");
+        AppendLine(text, "These NuGet packages work without modification. Tests cover the features that are listed as supported.");
+        AppendLine(text, "");
+        AppendLine(text, "| Package | Compatibility |");
+        AppendLine(text, "| --- | --- |");
+        foreach (var (package, compatibility) in Packages)
+            AppendLine(text, $"| {package} | {compatibility} |");
+        AppendLine(text, "");
+        AppendLine(text, "## Firecloud-specific errors");
+        AppendLine(text, "Redis client libraries do not automatically retry any of these errors.");
+        AppendLine(text, "");
+        AppendLine(text, "| Error prefix | Meaning |");
+        AppendLine(text, "| --- | --- |");
+        foreach (var (word, meaning) in RespErrors.Prefixes)
+            AppendLine(text, $"| `{word}` | {meaning} |");
+        foreach (var (group, title) in Groups)
+        {
+            AppendLine(text, "");
+            AppendLine(text, $"## {title}");
+            foreach (var spec in CommandTable.Supported.Where(s => s.Group == group))
+                Print(text, spec);
+        }
+        AppendLine(text, "");
+        AppendLine(text, "## Unsupported commands");
+        AppendLine(text, "Firecloud recognizes these commands and returns an error that suggests an alternative.");
+        AppendLine(text, "");
+        AppendLine(text, "| Category | Alternative | Commands |");
+        AppendLine(text, "| --- | --- | --- |");
+        foreach (var (family, alternative, names) in UnsupportedCommands.Families)
+            AppendLine(text, $"| {family} | {alternative} | {string.Join(", ", names)} |");
+        return text.ToString();
+    }
+
+    private static void Print(StringBuilder text, CommandSpec spec)
+    {
+        AppendLine(text, "");
+        AppendLine(text, $"### {spec.Name}");
+        AppendLine(text, $"`{(spec.Name + " " + spec.Syntax).Trim()}`: {spec.Summary}");
+        var permission =
+            spec.Flags.HasFlag(CommandFlags.Admin) ? "admin"
+            : spec.Flags.HasFlag(CommandFlags.Write) ? "write"
+            : null;
+        if (permission is not null)
+            AppendLine(text, $"- Required permission: `{permission}`.");
+        if (spec.Atomicity is not null)
+            AppendLine(text, $"- Atomicity: {spec.Atomicity}");
+        if (spec.Differences is not null)
+            AppendLine(text, $"- Differences from Redis: {spec.Differences}");
+    }
+
+    private static void AppendLine(StringBuilder text, string line) => text.Append(line).Append('\n');
+}

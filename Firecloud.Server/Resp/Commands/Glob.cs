@@ -1,0 +1,88 @@
+namespace Firecloud.Server.Resp.Commands;
+
+/// <summary>
+/// Matches the glob patterns of KEYS, SCAN and CONFIG GET. The wildcard * matches any sequence of bytes, ? matches one byte,
+/// [a-c] and [^a-c] match one byte inside or outside a set, and a backslash escapes the next byte.
+/// </summary>
+internal static class Glob
+{
+    /// <summary>
+    /// Returns true if the text matches the pattern. The running time is bounded by the pattern length times the text length,
+    /// because the matcher backtracks only to the most recent asterisk.
+    /// </summary>
+    /// <param name="pattern">The glob pattern.</param>
+    /// <param name="text">The bytes to match against the pattern.</param>
+    /// <param name="ignoreCase">True to ignore the case of ASCII letters.</param>
+    public static bool Matches(ReadOnlySpan<byte> pattern, ReadOnlySpan<byte> text, bool ignoreCase = false)
+    {
+        var (patternIndex, textIndex) = (0, 0);
+        // The backtracking point: the pattern position after the last asterisk, and the end of the text that the asterisk has
+        // consumed.
+        var (afterStar, starTextEnd) = (-1, 0);
+        while (textIndex < text.Length)
+        {
+            if (patternIndex < pattern.Length && pattern[patternIndex] == '*')
+            {
+                (afterStar, starTextEnd) = (++patternIndex, textIndex);
+                continue;
+            }
+            var next = patternIndex;
+            if (patternIndex < pattern.Length && MatchElement(pattern, ref next, text[textIndex], ignoreCase))
+            {
+                (patternIndex, textIndex) = (next, textIndex + 1);
+                continue;
+            }
+            if (afterStar < 0)
+                return false;
+            (patternIndex, textIndex) = (afterStar, ++starTextEnd);
+        }
+        return pattern[patternIndex..].IndexOfAnyExcept((byte)'*') < 0;
+    }
+
+    // Matches one byte against the pattern element at the given position, and advances the position past that element.
+    private static bool MatchElement(ReadOnlySpan<byte> pattern, ref int patternIndex, byte value, bool ignoreCase)
+    {
+        switch (pattern[patternIndex])
+        {
+            case (byte)'?':
+                patternIndex++;
+                return true;
+            case (byte)'[':
+                return MatchCharacterClass(pattern, ref patternIndex, FoldCase(value, ignoreCase), ignoreCase);
+            case (byte)'\\' when patternIndex + 1 < pattern.Length:
+                patternIndex++;
+                break;
+        }
+        return FoldCase(pattern[patternIndex++], ignoreCase) == FoldCase(value, ignoreCase);
+    }
+
+    // Matches one byte against a character class. An unterminated class extends to the end of the pattern.
+    private static bool MatchCharacterClass(ReadOnlySpan<byte> pattern, ref int patternIndex, byte value, bool ignoreCase)
+    {
+        patternIndex++;
+        var negated = patternIndex < pattern.Length && pattern[patternIndex] == '^';
+        if (negated)
+            patternIndex++;
+        var found = false;
+        for (; patternIndex < pattern.Length && pattern[patternIndex] != ']'; patternIndex++)
+        {
+            if (pattern[patternIndex] == '\\' && patternIndex + 1 < pattern.Length)
+                patternIndex++;
+            var (low, high) = (FoldCase(pattern[patternIndex], ignoreCase), FoldCase(pattern[patternIndex], ignoreCase));
+            if (patternIndex + 2 < pattern.Length && pattern[patternIndex + 1] == '-')
+            {
+                patternIndex += 2;
+                high = FoldCase(pattern[patternIndex], ignoreCase);
+                if (low > high)
+                    (low, high) = (high, low);
+            }
+            found |= value >= low && value <= high;
+        }
+        if (patternIndex < pattern.Length)
+            patternIndex++;
+        return found != negated;
+    }
+
+    private static byte FoldCase(byte value, bool ignoreCase) =>
+        ignoreCase && value is >= (byte)'A' and <= (byte)'Z' ? (byte)(value + 32) : value;
+}

@@ -1,0 +1,256 @@
+using Firecloud.Protocol.Model;
+using Firecloud.Server.Resp.Wire;
+
+namespace Firecloud.Server.Resp.Commands;
+
+/// <summary>Implements the generic Redis key commands, such as DEL and EXISTS, which work on values of any type.</summary>
+internal static class KeyCommands
+{
+    private const string Group = "generic";
+    private const string PerKeyAtomicity = "Atomic per key only. Each key is processed independently at some point between the request and the response.";
+
+    private const CommandFlags Write = CommandFlags.Write;
+    private const CommandFlags Read = CommandFlags.ReadOnly;
+    private const CommandFlags Fast = CommandFlags.Fast;
+
+    // This delete reports whether the key existed without returning its value, because many large values could exceed the
+    // client's memory limit.
+    private static readonly Operation DeleteIfExists = Operation.FromUpdate(new Update { Change = UpdateChange.Delete });
+
+    public static readonly CommandSpec[] All =
+    [
+        new("DEL", -2, Write)
+        {
+            Syntax = "key [key …]",
+            Group = Group,
+            Keys = KeyPositions.All,
+            Summary = "Deletes the given keys and returns the number of keys that existed.",
+            Atomicity = PerKeyAtomicity + " If only some of the deletions succeed, the command returns PARTIAL or UNKNOWN.",
+            Plan = Delete,
+        },
+        new("UNLINK", -2, Write | Fast)
+        {
+            Syntax = "key [key …]",
+            Group = Group,
+            Since = "4.0.0",
+            Keys = KeyPositions.All,
+            Summary = "Deletes the given keys. This command is an alias of DEL.",
+            Atomicity = PerKeyAtomicity + " If only some of the deletions succeed, the command returns PARTIAL or UNKNOWN.",
+            Plan = Delete,
+        },
+        new("DELIFEQ", 3, Write | Fast)
+        {
+            Syntax = "key value",
+            Group = Group,
+            Since = "9.0.0",
+            Keys = KeyPositions.One,
+            Summary = "Deletes a key only if it has the given value. Returns 1 if the key was deleted, and 0 otherwise.",
+            Differences = "This command comes from Valkey and does not exist in Redis 7.",
+            Plan = call => StringCommands.RespondWithApplied(call.Submit(call[1], Operation.CompareAndSet(call[2], null))),
+        },
+        new("DELEX", -2, Write | Fast)
+        {
+            Syntax = "key [IFEQ value | IFNE value | IFDEQ digest | IFDNE digest]",
+            Group = Group,
+            Since = "8.4.0",
+            Keys = KeyPositions.One,
+            Summary = "Deletes a key if its value or digest equals (IFEQ, IFDEQ) or differs from (IFNE, IFDNE) the argument. Returns 1 if the key was deleted, and 0 otherwise.",
+            Differences = "This command requires Redis 8.4 or later.",
+            Plan = DeleteIf,
+        },
+        new("EXISTS", -2, Read | Fast)
+        {
+            Syntax = "key [key …]",
+            Group = Group,
+            Keys = KeyPositions.All,
+            Summary = "Returns how many of the given keys exist. A key that is listed twice is counted twice.",
+            Atomicity = PerKeyAtomicity,
+            Plan = CountExisting,
+        },
+        new("TOUCH", -2, Read | Fast)
+        {
+            Syntax = "key [key …]",
+            Group = Group,
+            Since = "3.2.1",
+            Keys = KeyPositions.All,
+            Summary = "Returns how many of the given keys exist, like EXISTS. It has no other effect, because Firecloud never evicts keys.",
+            Atomicity = PerKeyAtomicity,
+            Plan = CountExisting,
+        },
+        new("TYPE", 2, Read | Fast)
+        {
+            Syntax = "key",
+            Group = Group,
+            Keys = KeyPositions.One,
+            Summary = "Returns the type of a key's value: `string`, `hash`, or `none` if the key does not exist.",
+            Plan = Type,
+        },
+        new("RENAME", 3, Write)
+        {
+            Syntax = "key newkey",
+            Group = Group,
+            Keys = new KeyPositions(1, 2, 1),
+            Summary = "Supported only if both names are the same, in which case it returns OK if the key exists. Any other rename is refused.",
+            Atomicity = "The command never modifies a key.",
+            Differences = "Firecloud cannot change two keys atomically. Use COPY followed by DEL instead.",
+            Plan = call => RenameToItself(call, writer => writer.Ok()),
+        },
+        new("RENAMENX", 3, Write | Fast)
+        {
+            Syntax = "key newkey",
+            Group = Group,
+            Keys = new KeyPositions(1, 2, 1),
+            Summary = "Supported only if both names are the same, in which case it returns 0 if the key exists. Any other rename is refused.",
+            Atomicity = "The command never modifies a key.",
+            Differences = "Firecloud cannot change two keys atomically. Use COPY followed by DEL instead.",
+            Plan = call => RenameToItself(call, writer => writer.Flag(false)),
+        },
+        new("COPY", -3, Write)
+        {
+            Syntax = "source destination [DB 0] [REPLACE]",
+            Group = Group,
+            Since = "6.2.0",
+            Keys = new KeyPositions(1, 2, 1),
+            Summary =
+                "Copies a value and its expiration to another key. Returns 1 on success, and 0 if the source does not exist, or if the destination exists and REPLACE is not given.",
+            Atomicity = "Not atomic. The command reads the source and then writes the destination in a second step.",
+            Differences = "In Redis, the copy is atomic. Firecloud has only database 0.",
+            Run = CopyAsync,
+        },
+    ];
+
+    private static ResponseWriter Delete(CommandCall call)
+    {
+        var deletes = call.Arguments[1..].Select(key => call.Submit(key, DeleteIfExists)).ToArray();
+        return writer =>
+        {
+            if (StringCommands.GetMultiKeyWriteError(call.Spec.Name, deletes) is { } error)
+                writer.Error(error);
+            else
+                writer.Integer(deletes.Count(d => d.Applied));
+        };
+    }
+
+    private static ResponseWriter CountExisting(CommandCall call)
+    {
+        var gets = call.Arguments[1..].Select(key => call.Submit(key, Operation.Get)).ToArray();
+        return writer =>
+        {
+            if (StringCommands.FirstError(gets) is { } error)
+                writer.Error(error);
+            else
+                writer.Integer(gets.Count(g => g.Result.Value is not null));
+        };
+    }
+
+    private static ResponseWriter Type(CommandCall call)
+    {
+        var get = call.Submit(call[1], Operation.Get);
+        return writer =>
+        {
+            if (get.Error is { } error)
+                writer.Error(error);
+            else
+                writer.Simple(
+                    get.Result.Value is not { } value ? "none"
+                    : HashValue.IsHash(value) ? "hash"
+                    : "string"
+                );
+        };
+    }
+
+    private static ResponseWriter DeleteIf(CommandCall call)
+    {
+        if (call.Count == 2)
+            return Delete(call);
+        if (call.Count != 4)
+            return Fail(RespErrors.WrongArity("delex"));
+        if (!ValueComparison.TryParse(call, 2, out var comparison, out var error))
+            return Fail(error);
+        var delete = call.Submit(
+            call[1],
+            comparison.ApplyTo(Operation.FromUpdate(new Update { Change = UpdateChange.Delete, FailsOnHash = true }))
+        );
+        return writer =>
+        {
+            if (delete.Failure is { } failure)
+                writer.Error(failure);
+            else if (delete.Result.Outcome == Outcome.NotANumber)
+                writer.Error(RespErrors.WrongType);
+            else
+                writer.Flag(delete.Applied);
+        };
+    }
+
+    private static ResponseWriter RenameToItself(CommandCall call, ResponseWriter writeResponse)
+    {
+        if (!call[1].AsSpan().SequenceEqual(call[2]))
+            return Fail(
+                $"ERR {call.Spec.Name} to a different key is not supported, because Firecloud cannot change two keys atomically. Use COPY followed by DEL instead."
+            );
+        var get = call.Submit(call[1], Operation.Get);
+        return writer =>
+        {
+            if (get.Error is { } error)
+                writer.Error(error);
+            else if (get.Result.Value is null)
+                writer.Error("ERR no such key");
+            else
+                writeResponse(writer);
+        };
+    }
+
+    private static async Task<ResponseWriter> CopyAsync(CommandCall call)
+    {
+        var replace = false;
+        for (var i = 3; i < call.Count; i++)
+        {
+            if (call.Is(i, "REPLACE"))
+            {
+                replace = true;
+            }
+            else if (call.Is(i, "DB") && i + 1 < call.Count)
+            {
+                if (!call.TryGetInteger(++i, out var database))
+                    return Fail(RespErrors.NotAnInteger);
+                if (database != 0)
+                    return Fail("ERR DB index is out of range");
+            }
+            else
+            {
+                return Fail(RespErrors.Syntax);
+            }
+        }
+        if (call[1].AsSpan().SequenceEqual(call[2]))
+            return Fail("ERR source and destination objects are the same");
+        var limits = call.Server.Node.Settings.Limits;
+        foreach (var key in call.Arguments[1..3])
+        {
+            if ((key.Length == 0 ? limits.Validate(0, 0) : limits.Validate(new Key(key), 0)) is { } violation)
+                return Fail($"ERR COPY: {violation}");
+        }
+        var source = await call.RunAsync(new Key(call[1]), Operation.Get with { ReturnsExpiry = true });
+        if (source.Kind != ResultKind.Done)
+            return Fail(RespErrors.FromResult("COPY", source));
+        if (source.Value is not { } value)
+            return writer => writer.Flag(false);
+        var put = await call.RunAsync(new Key(call[2]), CreateCopyOperation(value, source, replace));
+        return put.Kind == ResultKind.Done
+            ? writer => writer.Flag(put.Outcome == Outcome.Applied)
+            : Fail(RespErrors.FromResult("COPY", put));
+    }
+
+    private static Operation CreateCopyOperation(byte[] value, in OperationResult source, bool replace)
+    {
+        var ifAbsent = new Update
+        {
+            If = UpdateCondition.Absent,
+            Change = UpdateChange.Set,
+            Expiry = source.ExpiresAt > 0 ? ExpiryRule.At : ExpiryRule.None,
+        };
+        var put = replace ? Operation.Put(value) : Operation.FromUpdate(ifAbsent, value);
+        return put.WithExpiryOf(source.ExpiresAt, source.LeaseMs);
+    }
+
+    private static ResponseWriter Fail(string error) => writer => writer.Error(error);
+}

@@ -1,0 +1,64 @@
+// A lock is an ordinary key with an expiration, and its value identifies the holder.
+//
+// The fencing token is the version of the write that acquired or renewed the lock, encoded as text that sorts in version order.
+// The versions of a key always increase, even across deletion and expiration, so a later holder always has a higher token. The
+// token does not fit in 64 bits, because half of a version is the ballot's random boot ID, which distinguishes the incarnations
+// of a node.
+using Firecloud.Protocol.Model;
+
+namespace Firecloud.Server.Resp.Commands;
+
+/// <summary>Implements the lock commands FIRECLOUD.LOCK, FIRECLOUD.RENEW and FIRECLOUD.UNLOCK.</summary>
+internal static class LockCommands
+{
+    private const CommandFlags Flags = CommandFlags.Write | CommandFlags.Fast;
+
+    public static readonly CommandSpec[] All =
+    [
+        CreateSpec(
+            "FIRECLOUD.LOCK",
+            4,
+            "key holder milliseconds",
+            "Acquires a lock for the given holder and duration. Returns a fencing token, or null if the lock is already held, even by the same holder.",
+            call => AcquireOrRenew(call, LockOperations.Acquire(call[2]))
+        ),
+        CreateSpec(
+            "FIRECLOUD.RENEW",
+            4,
+            "key holder milliseconds",
+            "Extends a lock to the given duration from now, if the given holder owns it. Returns a new, higher fencing token, or null if the holder does not own the lock. "
+                + "Use this command after an UNKNOWN error to find out whether the lock was acquired.",
+            call => AcquireOrRenew(call, LockOperations.Renew(call[2]))
+        ),
+        CreateSpec("FIRECLOUD.UNLOCK", 3, "key holder", "Releases a lock if the given holder owns it. Returns 1 if the lock was released, and 0 otherwise.", call =>
+            StringCommands.RespondWithApplied(call.Submit(call[1], LockOperations.Release(call[2])))
+        ),
+    ];
+
+    private static CommandSpec CreateSpec(string name, int arity, string syntax, string summary, Func<CommandCall, ResponseWriter> plan) =>
+        new(name, arity, Flags)
+        {
+            Syntax = syntax,
+            Group = "firecloud",
+            Since = RespInfo.Version,
+            Keys = KeyPositions.One,
+            Summary = summary,
+            Plan = plan,
+        };
+
+    private static ResponseWriter AcquireOrRenew(CommandCall call, Operation operation)
+    {
+        if (ExpiryTime.Parse(call, 3, ExpiryFormat.Milliseconds, out var time) is { } timeError)
+            return writer => writer.Error(timeError);
+        var request = call.Submit(call[1], time.ApplyTo(operation));
+        return writer =>
+        {
+            if (request.Error is { } error)
+                writer.Error(error);
+            else if (request.Applied)
+                writer.Bulk(request.Result.Version.ToToken());
+            else
+                writer.Null();
+        };
+    }
+}

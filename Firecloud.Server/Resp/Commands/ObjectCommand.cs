@@ -1,0 +1,67 @@
+using Firecloud.Protocol.Model;
+using Firecloud.Server.Resp.Wire;
+
+namespace Firecloud.Server.Resp.Commands;
+
+/// <summary>Implements the Redis OBJECT command, which Redis tools use to inspect keys.</summary>
+internal static class ObjectCommand
+{
+    private const int MaxEmbstrLength = 44;
+    private const int MaxListpackEntries = 512;
+    private const int MaxListpackValueLength = 64;
+
+    public static readonly CommandSpec[] All =
+    [
+        new("OBJECT", -2, CommandFlags.ReadOnly)
+        {
+            Syntax = "ENCODING key | IDLETIME key | REFCOUNT key | FREQ key",
+            Group = "generic",
+            Since = "2.2.3",
+            Keys = new KeyPositions(2, 2, 1),
+            Subcommands = ["ENCODING", "FREQ", "IDLETIME", "REFCOUNT"],
+            Summary =
+                "Inspects a key. ENCODING returns the encoding that Redis would use for the value. IDLETIME always returns 0, because Firecloud never evicts keys. Returns null if the key does not exist.",
+            Differences = "Firecloud stores every value as plain bytes and derives the encoding from the current value. Redis keeps reporting `raw` after APPEND or SETRANGE.",
+            Plan = Inspect,
+        },
+    ];
+
+    private static ResponseWriter Inspect(CommandCall call)
+    {
+        Action<RespWriter, byte[]>? writeResponse =
+            call.Count != 3 ? null
+            : call.Is(1, "ENCODING") ? (writer, value) => writer.Bulk(GetRedisEncoding(value))
+            : call.Is(1, "IDLETIME") ? (writer, _) => writer.Integer(0)
+            : call.Is(1, "REFCOUNT") ? (writer, _) => writer.Integer(1)
+            : call.Is(1, "FREQ")
+                ? (writer, _) => writer.Error("ERR An LFU maxmemory policy is not selected, access frequency not tracked.")
+            : null;
+        if (writeResponse is null)
+            return Subcommands.HandleUnmatched(call);
+        var get = call.Submit(call[2], Operation.Get);
+        return writer =>
+        {
+            if (get.Error is { } error)
+                writer.Error(error);
+            else if (get.Result.Value is { } value)
+                writeResponse(writer, value);
+            else
+                writer.Null();
+        };
+    }
+
+    private static string GetRedisEncoding(byte[] value)
+    {
+        if (!HashValue.IsHash(value))
+            return RespNumber.TryParse(value, out _) ? "int"
+                : value.Length <= MaxEmbstrLength ? "embstr"
+                : "raw";
+        var count = 0;
+        for (var fields = new HashFields(value); fields.MoveNext(); count++)
+        {
+            if (count == MaxListpackEntries || fields.Name.Length > MaxListpackValueLength || fields.Value.Length > MaxListpackValueLength)
+                return "hashtable";
+        }
+        return "listpack";
+    }
+}

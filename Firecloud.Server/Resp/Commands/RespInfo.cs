@@ -1,0 +1,137 @@
+using System.Diagnostics;
+using System.Globalization;
+using System.Runtime.InteropServices;
+using System.Text;
+using Akka.Actor;
+using Firecloud.Actors.Shared;
+using Firecloud.Protocol.Cluster;
+using Firecloud.Server.Resp.Connections;
+using Firecloud.Transport.Timing;
+
+namespace Firecloud.Server.Resp.Commands;
+
+/// <summary>Implements the Redis INFO command.</summary>
+internal static class RespInfo
+{
+    private static readonly TimeSpan StatusTimeout = TimeSpan.FromSeconds(1);
+
+    private static readonly string[] Sections =
+    [
+        "server",
+        "clients",
+        "memory",
+        "persistence",
+        "stats",
+        "replication",
+        "cpu",
+        "keyspace",
+        "firecloud",
+    ];
+
+    /// <summary>Gets the version of Firecloud, as opposed to the Redis version that is reported to clients.</summary>
+    public static string Version => NodeContext.ProgramVersion;
+
+    public static async Task<ResponseWriter> RunAsync(CommandCall call)
+    {
+        var requestedSections = call.Arguments.Skip(1).Select(a => Encoding.UTF8.GetString(a).ToLowerInvariant()).ToHashSet();
+        var includeAll = requestedSections.Count == 0 || requestedSections.Overlaps(["all", "default", "everything"]);
+        var text = new StringBuilder();
+        foreach (var section in Sections.Where(s => includeAll || requestedSections.Contains(s)))
+        {
+            if (text.Length > 0)
+                text.Append("\r\n");
+            text.Append(CultureInfo.InvariantCulture, $"# {char.ToUpperInvariant(section[0])}{section[1..]}\r\n");
+            foreach (var (name, value) in await GetSectionFieldsAsync(section, call.Server))
+                text.Append(CultureInfo.InvariantCulture, $"{name}:{value}\r\n");
+        }
+        return writer => writer.Verbatim(text.ToString());
+    }
+
+    private static async Task<IReadOnlyList<(string Name, object Value)>> GetSectionFieldsAsync(string section, RespServer server) =>
+        section switch
+        {
+            "server" => GetServerFields(server),
+            "clients" => [("connected_clients", server.ClientCount), ("maxclients", server.MaxClients), ("blocked_clients", 0)],
+            "memory" =>
+            [
+                ("used_memory", GC.GetTotalMemory(false)),
+                ("used_memory_rss", Environment.WorkingSet),
+                ("maxmemory", 0),
+                ("maxmemory_policy", "noeviction"),
+                ("mem_clients_normal", server.Memory.Bytes),
+                ("maxmemory_clients", server.Settings.MemoryBytes),
+            ],
+            "persistence" => [("loading", 0), ("aof_enabled", server.Node.Settings.Storage.IsOnDisk ? 1 : 0)],
+            "stats" =>
+            [
+                ("total_connections_received", server.Counters.Connections),
+                ("total_commands_processed", server.Counters.Commands),
+                ("total_net_output_bytes", server.Counters.Output),
+                ("rejected_connections", server.Counters.Rejected),
+                ("evicted_clients", server.Counters.Evicted),
+                ("protocol_errors", server.Counters.ProtocolErrors),
+            ],
+            "replication" => [("role", "master"), ("connected_slaves", 0)],
+            "cpu" => GetCpuFields(),
+            "keyspace" => server.Node.Counters.Keys is > 0 and var keys ? [("db0", $"keys={keys},expires=0,avg_ttl=0")] : [],
+            _ => await GetFirecloudFieldsAsync(server),
+        };
+
+    private static (string, object)[] GetServerFields(RespServer server)
+    {
+        var uptime = (server.Time.MonotonicMs() - server.StartedMs) / 1000;
+        return
+        [
+            ("redis_version", ServerCommands.RedisVersion),
+            ("firecloud_version", Version),
+            ("redis_mode", "standalone"),
+            ("os", RuntimeInformation.OSDescription),
+            ("arch_bits", 64),
+            ("process_id", Environment.ProcessId),
+            ("tcp_port", server.Address.Port),
+            ("uptime_in_seconds", uptime),
+            ("uptime_in_days", uptime / 86_400),
+        ];
+    }
+
+    private static (string, object)[] GetCpuFields()
+    {
+        using var process = Process.GetCurrentProcess();
+        return
+        [
+            ("used_cpu_sys", process.PrivilegedProcessorTime.TotalSeconds),
+            ("used_cpu_user", process.UserProcessorTime.TotalSeconds),
+        ];
+    }
+
+    internal static async Task<IReadOnlyList<(string, object)>> GetFirecloudFieldsAsync(RespServer server)
+    {
+        NodeStatus status;
+        try
+        {
+            status = await server.Node.StatusAsync(StatusTimeout);
+        }
+        catch (AskTimeoutException)
+        {
+            return [("state", "unresponsive")];
+        }
+        return
+        [
+            ("node", status.Node),
+            ("address", status.Address),
+            ("cluster", status.Cluster ?? "none"),
+            ("state", status.State),
+            ("serving", status.Serving ? 1 : 0),
+            ("votes_reachable", status.VotesReachable),
+            ("votes_needed", status.VotesNeeded),
+            ("members", status.Members.Count),
+            ("members_reachable", status.Members.Count(m => m.Reachable)),
+            ("members_voting", status.Members.Count(m => m is { Reachable: true, Voting: true })),
+            ("members_disk_full", status.Members.Count(m => m is { Reachable: true, Full: true })),
+            ("members_changing", status.Change is null ? 0 : 1),
+            ("shards", status.Shards),
+            ("shards_owned", status.Counters.GetValueOrDefault("shardsOwned")),
+            ("requests_accepted", status.Counters.GetValueOrDefault("requestsSubmitted")),
+        ];
+    }
+}

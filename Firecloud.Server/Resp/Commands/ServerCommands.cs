@@ -1,0 +1,152 @@
+using System.Globalization;
+using System.Text;
+using Firecloud.Protocol.Model;
+using Firecloud.Server.Resp.Connections;
+using Firecloud.Server.Resp.Wire;
+
+namespace Firecloud.Server.Resp.Commands;
+
+/// <summary>Implements the Redis server commands, such as INFO, CONFIG and TIME.</summary>
+internal static class ServerCommands
+{
+    /// <summary>
+    /// The Redis version that Firecloud reports. Client libraries use it to decide which commands are available.
+    /// </summary>
+    public const string RedisVersion = "8.4.0";
+
+    private const string Group = "server";
+
+    // The approximate memory overhead of a record in bytes, excluding its key and value.
+    private const int RecordOverheadBytes = 300;
+
+    public static readonly CommandSpec[] All =
+    [
+        new("INFO", -1, CommandFlags.None)
+        {
+            Syntax = "[section …]",
+            Group = Group,
+            Summary = "Returns information and statistics about this node, in the sections server, clients, memory, persistence, stats, replication, cpu, keyspace and firecloud.",
+            Differences = "Only the fields that apply to Firecloud are returned. Every node reports the role `master`, because every node accepts writes.",
+            Run = RespInfo.RunAsync,
+        },
+        new("CONFIG", -2, CommandFlags.None)
+        {
+            Syntax = "GET pattern …",
+            Group = Group,
+            Since = "2.0.0",
+            Subcommands = ["GET"],
+            Summary = "Returns the Redis configuration parameters that client libraries commonly query.",
+            Differences = "SET, REWRITE and RESETSTAT are refused. Change settings in the node's HOCON configuration file.",
+            Plan = Config,
+        },
+        new("TIME", 1, CommandFlags.Fast)
+        {
+            Group = Group,
+            Since = "2.6.0",
+            Summary = "Returns the current time of this node as a Unix timestamp in seconds, plus microseconds.",
+            Plan = call => writer => WriteTime(writer, call.Server.Time),
+        },
+        new("DBSIZE", 1, CommandFlags.ReadOnly | CommandFlags.Fast)
+        {
+            Group = Group,
+            Summary = "Returns the number of keys in this node's replica.",
+            Atomicity =
+                "Not linearizable. The count is local to this node, may be out of date, and includes deleted keys until their tombstones are purged.",
+            Differences = "Redis returns an exact count.",
+            Plan = call => writer => writer.Integer(call.Server.Node.Counters.Keys),
+        },
+        new("MEMORY", -2, CommandFlags.ReadOnly)
+        {
+            Syntax = "USAGE key [SAMPLES count]",
+            Group = Group,
+            Since = "4.0.0",
+            Keys = new KeyPositions(2, 2, 1),
+            Subcommands = ["USAGE"],
+            Summary = "Returns the approximate number of bytes that a key occupies on each member.",
+            Differences = "The result is a Firecloud-specific estimate. Other subcommands, such as DOCTOR and STATS, are not supported.",
+            Plan = MemoryUsage,
+        },
+    ];
+
+    private static ResponseWriter Config(CommandCall call)
+    {
+        if (call.Is(1, "GET") && call.Count > 2)
+            return ConfigGet(call);
+        return call.Is(1, "SET") || call.Is(1, "REWRITE") || call.Is(1, "RESETSTAT")
+            ? Fail(
+                "ERR Settings cannot be changed at runtime. Edit the firecloud section of the node's HOCON configuration file and restart the node."
+            )
+            : Subcommands.HandleUnmatched(call);
+    }
+
+    private static ResponseWriter ConfigGet(CommandCall call)
+    {
+        var patterns = call.Arguments[2..];
+        var found = GetConfigParameters(call.Server)
+            .Where(s => patterns.Any(p => Glob.Matches(p, Encoding.UTF8.GetBytes(s.Name), ignoreCase: true)))
+            .ToList();
+        return writer =>
+        {
+            writer.Map(found.Count);
+            foreach (var (name, value) in found)
+            {
+                writer.Bulk(name);
+                writer.Bulk(value);
+            }
+        };
+    }
+
+    // Returns the Redis parameters that client libraries query. They are informational and do not affect Firecloud's behavior.
+    private static IEnumerable<(string Name, string Value)> GetConfigParameters(RespServer server) =>
+        [
+            ("appendonly", "yes"),
+            ("databases", "1"),
+            ("maxclients", FormatNumber(server.MaxClients)),
+            ("maxmemory", "0"),
+            ("maxmemory-policy", "noeviction"),
+            ("port", FormatNumber(server.Settings.Listen!.Port)),
+            ("proto-max-bulk-len", FormatNumber(server.Settings.MaxQueryBytes)),
+            ("replica-read-only", "no"),
+            ("save", ""),
+            ("slave-read-only", "no"),
+            ("tcp-keepalive", FormatNumber(server.Settings.KeepAliveMs / 1000)),
+            ("timeout", FormatNumber(server.Settings.IdleTimeoutMs / 1000)),
+        ];
+
+    private static void WriteTime(RespWriter writer, TimeProvider clock)
+    {
+        var micros = (clock.GetUtcNow() - DateTimeOffset.UnixEpoch).Ticks / TimeSpan.TicksPerMicrosecond;
+        writer.Array(2);
+        writer.Bulk(FormatNumber(micros / 1_000_000));
+        writer.Bulk(FormatNumber(micros % 1_000_000));
+    }
+
+    private static ResponseWriter MemoryUsage(CommandCall call)
+    {
+        if (!call.Is(1, "USAGE") || call.Count < 3)
+            return Subcommands.HandleUnmatched(call);
+        if (call.Count > 3)
+        {
+            if (call.Count != 5 || !call.Is(3, "SAMPLES"))
+                return Fail(RespErrors.Syntax);
+            if (!call.TryGetInteger(4, out var samples))
+                return Fail(RespErrors.NotAnInteger);
+            if (samples < 0)
+                return Fail(RespErrors.Syntax);
+        }
+        var get = call.Submit(call[2], Operation.Get);
+        return writer =>
+        {
+            if (get.Error is { } error)
+                writer.Error(error);
+            else if (get.Result.Value is { } value)
+                writer.Integer(value.Length + get.Key.Length + RecordOverheadBytes);
+            else
+                writer.Null();
+        };
+    }
+
+    private static string FormatNumber(long number) => number.ToString(CultureInfo.InvariantCulture);
+
+    private static ResponseWriter Fail(string error) => writer => writer.Error(error);
+}

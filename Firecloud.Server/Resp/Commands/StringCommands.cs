@@ -1,0 +1,337 @@
+using Firecloud.Protocol.Model;
+using Firecloud.Server.Resp.Connections;
+using Firecloud.Server.Resp.Wire;
+
+namespace Firecloud.Server.Resp.Commands;
+
+/// <summary>Implements the Redis commands that read and write string values, such as GET and SET.</summary>
+internal static class StringCommands
+{
+    private const string Group = "string";
+    private const string PerKeyAtomicity = "Atomic per key only. Each key is processed independently at some point between the request and the response.";
+
+    private const CommandFlags Write = CommandFlags.Write;
+    private const CommandFlags Read = CommandFlags.ReadOnly;
+    private const CommandFlags Fast = CommandFlags.Fast;
+
+    private static readonly Update ExpireAndGet = new()
+    {
+        Change = UpdateChange.Keep,
+        Expiry = ExpiryRule.At,
+        ReturnsNew = true,
+        FailsOnHash = true,
+    };
+    private static readonly Update PersistAndGet = ExpiryCommands.RemoveExpiry with { ReturnsNew = true, FailsOnHash = true };
+    private static readonly Update Replace = new()
+    {
+        Change = UpdateChange.Set,
+        Expiry = ExpiryRule.None,
+        FailsOnHash = true,
+    };
+    private static readonly Update Remove = new() { Change = UpdateChange.Delete, FailsOnHash = true };
+
+    public static readonly CommandSpec[] All =
+    [
+        new("GET", 2, Read | Fast)
+        {
+            Syntax = "key",
+            Group = Group,
+            Keys = KeyPositions.One,
+            Summary = "Returns the value of a key, or null if the key does not exist. The read is linearizable on every node.",
+            Plan = call => RespondWithValue(call.Submit(call[1], Operation.Get)),
+        },
+        new("SET", -3, Write)
+        {
+            Syntax =
+                "key value [NX | XX | IFEQ value | IFNE value | IFDEQ digest | IFDNE digest] [GET] [EX seconds | PX milliseconds | EXAT seconds | PXAT milliseconds | KEEPTTL]",
+            Group = Group,
+            Keys = KeyPositions.One,
+            Summary =
+                "Sets the value of a key. The write can be conditional on the key not existing (NX), on the key existing (XX), or on its current value or digest being equal to "
+                + "(IFEQ, IFDEQ) or different from (IFNE, IFDNE) the argument. Returns OK, or null if the condition fails. With GET, returns the previous value instead. "
+                + "Without EX, PX, EXAT, PXAT or KEEPTTL, the key does not expire.",
+            Differences = "IFEQ, IFNE, IFDEQ and IFDNE require Redis 8.4 or later.",
+            Plan = Set,
+        },
+        new("SETEX", 4, Write)
+        {
+            Syntax = "key seconds value",
+            Group = Group,
+            Since = "2.0.0",
+            Keys = KeyPositions.One,
+            Summary = "Sets the value of a key and its time to live in seconds, like SET with EX.",
+            Plan = call => SetWithExpiry(call, ExpiryFormat.Seconds),
+        },
+        new("PSETEX", 4, Write)
+        {
+            Syntax = "key milliseconds value",
+            Group = Group,
+            Since = "2.6.0",
+            Keys = KeyPositions.One,
+            Summary = "Sets the value of a key and its time to live in milliseconds, like SET with PX.",
+            Plan = call => SetWithExpiry(call, ExpiryFormat.Milliseconds),
+        },
+        new("GETSET", 3, Write | Fast)
+        {
+            Syntax = "key value",
+            Group = Group,
+            Keys = KeyPositions.One,
+            Summary = "Sets the value of a key, removes any expiration, and returns the previous value.",
+            Plan = call => RespondWithReturnedValue(call.Submit(call[1], Operation.FromUpdate(Replace, call[2]) with { ReturnsOld = true })),
+        },
+        new("GETDEL", 2, Write | Fast)
+        {
+            Syntax = "key",
+            Group = Group,
+            Since = "6.2.0",
+            Keys = KeyPositions.One,
+            Summary = "Deletes a key and returns its value.",
+            Plan = call => RespondWithReturnedValue(call.Submit(call[1], Operation.FromUpdate(Remove) with { ReturnsOld = true })),
+        },
+        new("GETEX", -2, Write | Fast)
+        {
+            Syntax = "key [EX seconds | PX milliseconds | EXAT seconds | PXAT milliseconds | PERSIST]",
+            Group = Group,
+            Since = "6.2.0",
+            Keys = KeyPositions.One,
+            Summary = "Returns the value of a key, or null if the key does not exist, and optionally sets or removes (PERSIST) its expiration.",
+            Plan = GetEx,
+        },
+        new("SETNX", 3, Write | Fast)
+        {
+            Syntax = "key value",
+            Group = Group,
+            Keys = KeyPositions.One,
+            Summary = "Sets the value only if the key does not exist. Returns 1 if the value was set, and 0 otherwise.",
+            Plan = call => RespondWithApplied(call.Submit(call[1], Operation.CompareAndSet(null, call[2]))),
+        },
+        new("MSETNX", -3, Write)
+        {
+            Syntax = "key value",
+            Group = Group,
+            Since = "1.0.1",
+            Keys = KeyPositions.Pairs,
+            Summary = "Sets the value only if the key does not exist, like SETNX. A call with more than one key is refused.",
+            Atomicity = "Atomic, because the command accepts only one key.",
+            Differences = "Firecloud cannot set several keys atomically. Use SETNX for each key instead.",
+            Plan = MSetNx,
+        },
+        new("DIGEST", 2, Read | Fast)
+        {
+            Syntax = "key",
+            Group = Group,
+            Since = "8.4.0",
+            Keys = KeyPositions.One,
+            Summary = "Returns the XXH3 digest of a value as 16 hexadecimal digits, for use with SET and DELEX. Returns null if the key does not exist.",
+            Differences = "This command requires Redis 8.4 or later.",
+            Plan = Digest,
+        },
+        new("MGET", -2, Read | Fast)
+        {
+            Syntax = "key [key …]",
+            Group = Group,
+            Keys = KeyPositions.All,
+            Summary = "Returns the values of the given keys, with null for each key that does not exist or holds a hash.",
+            Atomicity = PerKeyAtomicity,
+            Differences = "Redis reads all values atomically.",
+            Plan = MGet,
+        },
+        new("MSET", -3, Write)
+        {
+            Syntax = "key value [key value …]",
+            Group = Group,
+            Since = "1.0.1",
+            Keys = KeyPositions.Pairs,
+            Summary = "Sets the values of several keys.",
+            Atomicity =
+                PerKeyAtomicity + " If only some of the writes succeed, the command returns PARTIAL or UNKNOWN. It is safe to retry the same MSET.",
+            Differences = "Redis sets all keys atomically.",
+            Plan = MSet,
+        },
+    ];
+
+    /// <summary>Creates a response that contains the value that a read returned.</summary>
+    public static ResponseWriter RespondWithValue(RespRequest get) =>
+        writer =>
+        {
+            if (get.Error is { } error)
+                writer.Error(error);
+            else
+                writer.Bulk(get.Result.Value);
+        };
+
+    /// <summary>Creates a response of 1 if the operation was applied, or 0 if it was not.</summary>
+    public static ResponseWriter RespondWithApplied(RespRequest request) =>
+        writer =>
+        {
+            if (request.Failure is { } error)
+                writer.Error(error);
+            else
+                writer.Flag(request.Applied);
+        };
+
+    private static ResponseWriter Digest(CommandCall call)
+    {
+        var get = call.Submit(call[1], Operation.Get);
+        return writer =>
+        {
+            if (get.Error is { } error)
+                writer.Error(error);
+            else if (Update.ComputeDigest(get.Result.Value) is { } digest)
+                writer.Bulk(Convert.ToHexStringLower(digest));
+            else
+                writer.Null();
+        };
+    }
+
+    private static ResponseWriter MSetNx(CommandCall call) =>
+        call.Count % 2 == 0 ? Fail(RespErrors.WrongArity("msetnx"))
+        : call.Count > 3
+            ? Fail(
+                "ERR MSETNX with several keys is not supported, because Firecloud cannot change several keys atomically. Use SETNX for each key instead."
+            )
+        : RespondWithApplied(call.Submit(call[1], Operation.CompareAndSet(null, call[2])));
+
+    /// <summary>
+    /// Creates a response that contains the value that an update returned. If the update's condition failed, this is the key's
+    /// current value.
+    /// </summary>
+    public static ResponseWriter RespondWithReturnedValue(RespRequest request) =>
+        writer =>
+        {
+            if (request.Error is { } error)
+                writer.Error(error);
+            else
+                WriteValueIfAvailable(writer, request);
+        };
+
+    // The value can be unavailable after a retry, because later writes may have replaced the result of the first attempt.
+    private static void WriteValueIfAvailable(RespWriter writer, RespRequest request)
+    {
+        if (request.Result.ValueKnown)
+            writer.Bulk(request.Result.Value);
+        else
+            writer.Error(RespErrors.ResultUnavailable);
+    }
+
+    private static ResponseWriter Set(CommandCall call)
+    {
+        if (call.Count == 3)
+            return Ok(call.Submit(call[1], Operation.Put(call[2])));
+        if (SetOptions.TryParse(call, out var error) is not { } options)
+            return Fail(error);
+        var request = call.Submit(call[1], options.ToOperation(call[2]));
+        if (options.ReturnsPreviousValue)
+            return options.ConditionImpliesPreviousValue ? RespondWithPreviousValue(request, options) : RespondWithReturnedValue(request);
+        return options.Condition == UpdateCondition.None ? Ok(request) : OkOrNull(request);
+    }
+
+    private static ResponseWriter SetWithExpiry(CommandCall call, ExpiryFormat format) =>
+        ExpiryTime.Parse(call, 2, format, out var time) is { } argumentError
+            ? Fail(argumentError)
+            : Ok(call.Submit(call[1], time.ApplyTo(Operation.Put(call[3]))));
+
+    private static ResponseWriter Ok(RespRequest request) =>
+        writer =>
+        {
+            if (request.Error is { } error)
+                writer.Error(error);
+            else
+                writer.Ok();
+        };
+
+    private static ResponseWriter OkOrNull(RespRequest request) =>
+        writer =>
+        {
+            if (request.Error is { } error)
+                writer.Error(error);
+            else if (request.Applied)
+                writer.Ok();
+            else
+                writer.Null();
+        };
+
+    // Creates the response to SET with GET. If the write was applied, the condition implies the previous value. Otherwise, the
+    // response is the current value.
+    private static ResponseWriter RespondWithPreviousValue(RespRequest request, SetOptions options) =>
+        writer =>
+        {
+            if (request.Error is { } error)
+                writer.Error(error);
+            else if (request.Applied)
+                writer.Bulk(options.Expected);
+            else
+                WriteValueIfAvailable(writer, request);
+        };
+
+    private static ResponseWriter GetEx(CommandCall call)
+    {
+        if (call.Count == 2)
+            return RespondWithValue(call.Submit(call[1], Operation.Get));
+        if (call.Count == 3 && call.Is(2, "PERSIST"))
+            return RespondWithReturnedValue(call.Submit(call[1], Operation.FromUpdate(PersistAndGet)));
+        if (call.Count != 4 || ExpiryFormat.FromOption(call[2]) is not { } format)
+            return Fail(RespErrors.Syntax);
+        if (ExpiryTime.Parse(call, 3, format, out var time) is { } argumentError)
+            return Fail(argumentError);
+        return RespondWithReturnedValue(call.Submit(call[1], time.ApplyTo(Operation.FromUpdate(ExpireAndGet))));
+    }
+
+    private static ResponseWriter MGet(CommandCall call)
+    {
+        var gets = call.Arguments[1..].Select(key => call.Submit(key, Operation.Get)).ToArray();
+        return writer =>
+        {
+            if (FirstError(gets) is { } error)
+            {
+                writer.Error(error);
+                return;
+            }
+            writer.Array(gets.Length);
+            foreach (var get in gets)
+                writer.Bulk(get.Error is null ? get.Result.Value : null);
+        };
+    }
+
+    private static ResponseWriter MSet(CommandCall call)
+    {
+        if (call.Count % 2 == 0)
+            return Fail(RespErrors.WrongArity("mset"));
+        var puts = Enumerable.Range(0, call.Count / 2).Select(i => (Key: call[1 + (2 * i)], RespondWithValue: call[2 + (2 * i)])).ToArray();
+        // Validate all sizes first, so that an oversized key or value fails the command before any key is written.
+        var limits = call.Server.Node.Settings.Limits;
+        foreach (var (key, value) in puts)
+        {
+            if ((key.Length == 0 ? limits.Validate(0, 0) : limits.Validate(new Key(key), value.Length)) is { } argumentError)
+                return Fail($"ERR MSET: {argumentError}");
+        }
+        var requests = puts.Select(p => call.Submit(p.Key, Operation.Put(p.RespondWithValue))).ToArray();
+        return writer =>
+        {
+            if (GetMultiKeyWriteError("MSET", requests) is { } error)
+                writer.Error(error);
+            else
+                writer.Ok();
+        };
+    }
+
+    /// <summary>Returns the first failure among the requests, or null if none of them failed.</summary>
+    public static string? FirstError(RespRequest[] requests) =>
+        requests.Select(r => r.Failure).FirstOrDefault(e => e is not null);
+
+    /// <summary>
+    /// Returns the error for a multi-key write in which some writes did not complete, or null if all of them completed.
+    /// </summary>
+    public static string? GetMultiKeyWriteError(string command, RespRequest[] requests)
+    {
+        if (FirstError(requests) is not { } error)
+            return null;
+        var completedCount = requests.Count(r => r.Failure is null);
+        var unknown = requests.FirstOrDefault(r => r.Result.Kind == ResultKind.Unknown)?.Error;
+        if (unknown is not null)
+            return $"{unknown} The command completed for {completedCount} of {requests.Length} keys.";
+        return completedCount == 0 ? error : $"PARTIAL {command} completed for only {completedCount} of {requests.Length} keys. First error: {error}";
+    }
+
+    private static ResponseWriter Fail(string error) => writer => writer.Error(error);
+}

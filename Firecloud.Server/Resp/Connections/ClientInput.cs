@@ -1,0 +1,107 @@
+// Kestrel buffers up to MaxReadAhead bytes per connection, which is more than an unauthenticated client may send. While such a
+// client waits for a result, this class therefore keeps reading its input, in order to enforce the limit and to detect a
+// disconnect.
+using System.Buffers;
+using System.IO.Pipelines;
+
+namespace Firecloud.Server.Resp.Connections;
+
+/// <summary>Reads the input of one client and limits how much the client can send before it authenticates.</summary>
+/// <param name="pipe">The input pipe of the connection.</param>
+internal sealed class ClientInput(PipeReader pipe)
+{
+    /// <summary>The maximum number of bytes that a client may send before it authenticates.</summary>
+    public const int MaxUnauthenticatedBytes = 16 * 1024;
+
+    /// <summary>
+    /// The maximum number of bytes that Kestrel reads ahead from a client's socket. These bytes are not counted toward any memory
+    /// limit.
+    /// </summary>
+    public const int MaxReadAhead = RespMemory.GranularityBytes;
+
+    private long _consumedBytes; // The number of bytes that the parser consumed while the client was unauthenticated.
+    // The number of unconsumed bytes examined by read-ahead. The pipe requires later calls to report them as examined.
+    private long _examinedBytes;
+
+    /// <summary>
+    /// Waits for input that has not been examined yet. If the result is marked as canceled, the caller must parse the buffered
+    /// bytes again.
+    /// </summary>
+    public ValueTask<ReadResult> ReadAsync() => pipe.ReadAsync();
+
+    /// <summary>Cancels the pending read, or the next read if none is pending. This method is thread-safe.</summary>
+    public void Wake() => pipe.CancelPendingRead();
+
+    /// <summary>Advances the pipe past the bytes that the parser consumed.</summary>
+    /// <param name="buffer">The buffer that the read returned.</param>
+    /// <param name="remaining">The part of the buffer that the parser did not consume.</param>
+    /// <param name="hasMore">
+    /// True if the remainder may contain complete commands. If false, the next read waits for new input.
+    /// </param>
+    /// <param name="isUnauthenticated">True if the client is unauthenticated, so that the consumed bytes count toward its limit.</param>
+    public void Advance(in ReadOnlySequence<byte> buffer, in ReadOnlySequence<byte> remaining, bool hasMore, bool isUnauthenticated)
+    {
+        var examined = 0L;
+        if (isUnauthenticated || _examinedBytes > 0)
+        {
+            var consumed = buffer.Length - remaining.Length;
+            _consumedBytes += consumed;
+            examined = _examinedBytes = Math.Max(0, _examinedBytes - consumed);
+        }
+        pipe.AdvanceTo(
+            remaining.Start,
+            !hasMore ? remaining.End
+                : examined == 0 ? remaining.Start
+                : remaining.GetPosition(Math.Min(examined, remaining.Length))
+        );
+        if (hasMore && examined > 0)
+            pipe.CancelPendingRead();
+    }
+
+    /// <summary>Returns true if an unauthenticated client has sent more bytes than it is allowed to.</summary>
+    /// <param name="bufferedBytes">The number of buffered bytes that the parser has not consumed yet.</param>
+    public bool ExceedsUnauthenticatedLimit(long bufferedBytes) => _consumedBytes + bufferedBytes > MaxUnauthenticatedBytes;
+
+    /// <summary>Resets the count of unauthenticated bytes after the client logs in or out.</summary>
+    public void ResetUnauthenticatedBytes() => _consumedBytes = 0;
+
+    /// <summary>Awaits an operation for an unauthenticated client while continuing to read the client's input.</summary>
+    /// <param name="operation">
+    /// The operation to await. Its token is canceled if the client disconnects or exceeds the input limit.
+    /// </param>
+    public async Task<T> RunWhileReadingAsync<T>(Func<CancellationToken, Task<T>> operation)
+    {
+        using var cancellation = new CancellationTokenSource();
+        var pending = operation(cancellation.Token);
+        if (pending.IsCompleted)
+            return await pending;
+        var reading = ReadAheadAsync(cancellation);
+        try
+        {
+            return await pending;
+        }
+        finally
+        {
+            pipe.CancelPendingRead();
+            await reading;
+            // Make the next read return immediately, so that input that arrived in the meantime is parsed.
+            pipe.CancelPendingRead();
+        }
+    }
+
+    private async Task ReadAheadAsync(CancellationTokenSource cancellation)
+    {
+        while (true)
+        {
+            var read = await pipe.ReadAsync();
+            _examinedBytes = read.Buffer.Length;
+            pipe.AdvanceTo(read.Buffer.Start, read.Buffer.End);
+            if (read.IsCanceled)
+                return;
+            if (!read.IsCompleted && !ExceedsUnauthenticatedLimit(_examinedBytes))
+                continue;
+            await cancellation.CancelAsync();
+            return;
+        }
+    }
+}

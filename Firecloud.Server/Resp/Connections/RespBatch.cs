@@ -1,0 +1,289 @@
+// A batch holds the operations parsed from one read buffer. They are submitted to the coordinator in one message and run
+// concurrently, except that operations on the same key run sequentially in the client's order. A pipelining client therefore sees
+// its own writes, as in Redis.
+//
+// Consecutive operations of the same kind on one key are coalesced. Consecutive gets become a single get. Of consecutive plain
+// puts, only the last is sent. This is linearizable, because all of the puts were issued before any of them completed, so they
+// may take effect in order at a single instant. All coalesced operations share the outcome (done, refused or unknown) of the
+// operation that was sent.
+//
+// Consecutive increments with the same sign are sent as their sum, and the individual results are derived from the final value.
+// If the sum overflows, each increment is sent separately, because the first few may still succeed.
+//
+// The connection builds the batch, the coordinator's thread completes the requests, and the connection reads the results after
+// all requests have completed.
+using System.Runtime.InteropServices;
+using Firecloud.Actors.Node;
+using Firecloud.Protocol.Gateways;
+using Firecloud.Protocol.Model;
+using Firecloud.Server.Resp.Commands;
+using Firecloud.Server.Resp.Wire;
+
+namespace Firecloud.Server.Resp.Connections;
+
+/// <summary>A single store operation that is issued on behalf of a Redis command.</summary>
+internal sealed class RespRequest : PendingRequest
+{
+    private readonly RespBatch _batch;
+    private readonly CommandSpec _spec;
+    private long _delta; // The amount of this increment alone, excluding coalesced increments.
+    private bool _isSum;
+
+    /// <param name="batch">The batch that the request belongs to.</param>
+    /// <param name="spec">The command that issued the request.</param>
+    /// <param name="key">The key to operate on.</param>
+    /// <param name="operation">The operation to perform on the key.</param>
+    /// <param name="timeoutMs">The timeout in milliseconds, measured from when the request is sent.</param>
+    public RespRequest(RespBatch batch, CommandSpec spec, Key key, Operation operation, int timeoutMs)
+        : base(key, operation, timeoutMs)
+    {
+        _batch = batch;
+        _spec = spec;
+        _delta = operation.Delta;
+    }
+
+    /// <summary>Gets the result of the operation. The result is valid after the batch has completed.</summary>
+    public OperationResult Result { get; private set; }
+
+    /// <summary>True if the operation completed and was applied.</summary>
+    public bool Applied => Result is { Kind: ResultKind.Done, Outcome: Outcome.Applied };
+
+    /// <summary>Gets the Redis error if the operation was refused or its outcome is unknown, or null if it completed.</summary>
+    public string? Failure => Result.Kind == ResultKind.Done ? null : RespErrors.FromResult(_spec.Name, Result);
+
+    /// <summary>
+    /// Gets the error for the client, or null if there is none. This is <see cref="Failure"/>, or WRONGTYPE if the key holds a
+    /// different type than the command requires.
+    /// </summary>
+    public string? Error => Failure ?? (HasWrongType ? RespErrors.WrongType : null);
+
+    // The owner reports a write to a value of the wrong type as NotANumber. Increments get the same outcome if the value has the
+    // right type but is not numeric, so the two cases must be distinguished.
+    private bool HasWrongType
+    {
+        get
+        {
+            if (_spec.ValueKind == ValueKind.Any)
+                return false;
+            var isOtherType = Result.Value is { } value && HashValue.IsHash(value) != (_spec.ValueKind == ValueKind.Hash);
+            var addsNumber =
+                Operation.Kind == OperationKind.Increment
+                || Operation.Update?.Change is UpdateChange.AddDecimal or UpdateChange.HashAdd or UpdateChange.HashAddDecimal;
+            return Result.Outcome == Outcome.NotANumber ? isOtherType || !addsNumber : Operation.IsGet && isOtherType;
+        }
+    }
+
+    /// <summary>The next request for the same key, which is sent after this request completes.</summary>
+    public RespRequest? Next { get; set; }
+
+    /// <summary>
+    /// The next request in the chain of coalesced requests, which share this request's result instead of being sent.
+    /// </summary>
+    public RespRequest? Coalesced { get; set; }
+
+    /// <summary>
+    /// Returns true if this request can be coalesced with the previous one. Gets, puts that do not return the previous value, and
+    /// increments with the same sign can be coalesced.
+    /// </summary>
+    /// <param name="previous">The previous request for the same key.</param>
+    public bool CanCoalesceWith(RespRequest previous) =>
+        Operation.Kind == previous.Operation.Kind
+        && Operation.Kind switch
+        {
+            OperationKind.Get => previous.Operation.ReturnsExpiry == Operation.ReturnsExpiry,
+            OperationKind.Put => !Operation.ReturnsOld && !previous.Operation.ReturnsOld,
+            OperationKind.Increment => CanSumSafely(Operation.Delta, previous.Operation.Delta),
+            _ => false,
+        };
+
+    /// <summary>Coalesces the previous request into this one, so that only this request is sent.</summary>
+    /// <param name="previous">
+    /// The previous request, including any requests already coalesced into it. <see cref="CanCoalesceWith"/> must be true for it.
+    /// </param>
+    public void CoalesceWith(RespRequest previous)
+    {
+        Coalesced = previous;
+        _isSum = Operation.Kind == OperationKind.Increment;
+        if (_isSum)
+            Operation = Operation.Increment(Operation.Delta + previous.Operation.Delta);
+    }
+
+    /// <summary>Refuses the request without sending it. Call this method only before the batch runs.</summary>
+    public void Refuse(string reason) => Result = OperationResult.Refused(RefusalReason.BadRequest, reason);
+
+    /// <summary>Sets the result of a request that was evaluated as part of a transaction instead of being sent.</summary>
+    public void SetResult(in OperationResult result) => Result = result;
+
+    /// <inheritdoc/>
+    public override void Complete(in OperationResult result)
+    {
+        if (
+            _isSum
+            && result.Outcome == Outcome.NotANumber
+            && (result.Value is null || Operation.TryReadNumber(result.Value, out _))
+        )
+        {
+            ResendIndividually();
+            return;
+        }
+        var next = Next;
+        var completedCount = 0;
+        for (var request = this; request is not null; request = request.Coalesced)
+            completedCount++;
+        var retained = _batch.TryReserve((long)completedCount * (result.Value?.Length ?? 0)) ? result : result with { Value = null };
+        for (var request = this; request is not null; request = request.Coalesced)
+        {
+            request.Result = retained;
+            retained = retained with { Number = retained.Number - request._delta };
+        }
+        if (next is not null)
+            _batch.Send(next);
+        _batch.OnCompleted(completedCount);
+    }
+
+    // Resends coalesced increments individually after their sum caused an overflow.
+    private void ResendIndividually()
+    {
+        var (next, count) = (Next, 0);
+        for (RespRequest? request = this, previous; request is not null; request = previous)
+        {
+            (previous, request.Coalesced) = (request.Coalesced, null);
+            var operation = Operation.Increment(request._delta);
+            next = new RespRequest(_batch, _spec, Key, operation, TimeoutMs)
+            {
+                Coalesced = request,
+                Next = next,
+                _delta = 0,
+            };
+            count++;
+        }
+        _batch.SendAdditional(next!, count);
+    }
+
+    // Returns true if both increments have the same sign and their sum does not overflow. Then no intermediate value can overflow
+    // unless the final value does.
+    private static bool CanSumSafely(long delta, long other) =>
+        (delta >= 0) == (other >= 0) && (unchecked(delta + other) >= 0) == (delta >= 0);
+}
+
+/// <summary>A batch of pipelined operations from one client, which are submitted together.</summary>
+/// <param name="node">The node that executes the operations.</param>
+/// <param name="maxBytes">
+/// The maximum total size of the returned values, in bytes. Beyond this limit, further values are discarded and the client is
+/// disconnected.
+/// </param>
+/// <param name="memoryAccount">The client's memory account, which is charged for the returned values.</param>
+internal sealed class RespBatch(FirecloudNode node, long maxBytes, ClientMemoryAccount memoryAccount)
+{
+    private readonly List<RespRequest> _initialRequests = [];
+    private readonly Dictionary<Key, KeyChain> _chains = [];
+    private volatile TaskCompletionSource? _completion;
+    private volatile bool _isAbandoned;
+    private int _pendingCount;
+    private long _bytes;
+
+    /// <summary>Gets the number of operations in the batch.</summary>
+    public int Count { get; private set; }
+
+    /// <summary>Gets the total size of the returned values, in bytes.</summary>
+    public long Bytes => Interlocked.Read(ref _bytes);
+
+    /// <summary>Adds a request to the batch, and coalesces it with the previous request for the same key if possible.</summary>
+    public void Add(RespRequest request)
+    {
+        Count++;
+        ref var chain = ref CollectionsMarshal.GetValueRefOrAddDefault(_chains, request.Key, out var exists);
+        if (!exists)
+        {
+            chain = new KeyChain { FirstIndex = _initialRequests.Count, Last = request };
+            _initialRequests.Add(request);
+        }
+        else if (!request.CanCoalesceWith(chain.Last))
+        {
+            chain.Last.Next = request;
+            (chain.Previous, chain.Last) = (chain.Last, request);
+        }
+        else if (request.Operation.IsGet)
+        {
+            (request.Coalesced, chain.Last.Coalesced) = (chain.Last.Coalesced, request);
+        }
+        else
+        {
+            request.CoalesceWith(chain.Last);
+            chain.Last = request;
+            if (chain.Previous is { } previous)
+                previous.Next = request;
+            else
+                _initialRequests[chain.FirstIndex] = request;
+        }
+    }
+
+    /// <summary>Submits the operations of the batch to the node.</summary>
+    /// <returns>
+    /// A task that completes when all operations have completed. The task is canceled if the batch is abandoned.
+    /// </returns>
+    public Task RunAsync()
+    {
+        if (Count == 0)
+            return Task.CompletedTask;
+        var done = new TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously);
+        (_completion, _pendingCount) = (done, Count);
+        if (_isAbandoned)
+            done.TrySetCanceled();
+        if (_initialRequests.Count == 1)
+            node.Submit(_initialRequests[0]);
+        else
+            // Submit a copy, because the list is cleared when the batch completes, and the node may still be iterating over it.
+            node.Submit(_initialRequests.ToArray());
+        return done.Task;
+    }
+
+    /// <summary>Cancels the wait for the current batch and for all later batches. This method is thread-safe.</summary>
+    public void Abandon()
+    {
+        _isAbandoned = true;
+        _completion?.TrySetCanceled();
+    }
+
+    /// <summary>Resets the batch for reuse and releases the memory that was charged for its values.</summary>
+    public void Clear()
+    {
+        Count = 0;
+        _initialRequests.Clear();
+        _chains.Clear();
+        memoryAccount.Adjust(_bytes, 0);
+        _bytes = 0;
+    }
+
+    internal void Send(RespRequest request) => node.Submit(request);
+
+    /// <summary>Sends a chain of additional requests that are not yet included in the pending count.</summary>
+    /// <param name="first">The first request of the chain. The others are sent in order as each one completes.</param>
+    /// <param name="count">The number of additional requests.</param>
+    internal void SendAdditional(RespRequest first, int count)
+    {
+        Interlocked.Add(ref _pendingCount, count);
+        Send(first);
+    }
+
+    internal bool TryReserve(long bytes)
+    {
+        var totalBytes = Interlocked.Add(ref _bytes, bytes);
+        return totalBytes <= maxBytes && memoryAccount.Adjust(totalBytes - bytes, totalBytes);
+    }
+
+    internal void OnCompleted(int count)
+    {
+        if (Interlocked.Add(ref _pendingCount, -count) == 0)
+            _completion!.TrySetResult();
+    }
+
+    // The state of one key's request chain: the index of its first request in the list of initial requests, and its last two
+    // requests.
+    private struct KeyChain
+    {
+        public int FirstIndex;
+        public RespRequest? Previous;
+        public RespRequest Last;
+    }
+}

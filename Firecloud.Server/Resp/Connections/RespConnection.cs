@@ -1,0 +1,399 @@
+// The connection reads the available input, runs the parsed commands as one batch, writes the responses in order, flushes, and
+// then reads again. Nothing is read while a batch runs, so TCP flow control slows down a client that sends too fast.
+//
+// Per client, memory is limited to max-pipeline in-flight operations, one partially read command of max-query-buffer bytes, and
+// max-output bytes of responses. Exceeding a size limit closes the connection. ClientInput limits unauthenticated clients
+// further, and RespMemory limits all clients together.
+using System.Buffers;
+using System.IO.Pipelines;
+using Firecloud.Actors.Settings;
+using Firecloud.Server.Resp.Commands;
+using Firecloud.Server.Resp.Push;
+using Firecloud.Server.Resp.Wire;
+using Firecloud.Server.Shared;
+using Firecloud.Transport.Timing;
+using Microsoft.AspNetCore.Connections;
+using Microsoft.AspNetCore.Connections.Features;
+
+namespace Firecloud.Server.Resp.Connections;
+
+/// <summary>Serves one Redis protocol client connection.</summary>
+internal sealed class RespConnection
+{
+    private const int FlushThresholdBytes = 64 * 1024;
+
+    // The minimum number of bytes that a client must read per output-timeout. Without this minimum, a client that reads one byte
+    // at a time could hold max-output bytes indefinitely.
+    private const long MinProgressBytes = 64 * 1024;
+
+    private readonly ConnectionContext _context;
+    private readonly ConnectionSlot _slot;
+    private readonly ClientInput _input;
+    private readonly RespParser _parser;
+    private readonly RespWriter _writer;
+    private readonly List<byte[][]> _commands = [];
+    private readonly Queue<(CommandCall Call, ResponseWriter Response)> _responses = [];
+    private readonly CancellationTokenSource _eviction = new();
+    private (byte[] Name, CommandSpec? Spec) _lastLookup = ([], null);
+    private bool _closing;
+
+    // The bytes charged to this client: unprocessed input, commands queued for EXEC, data that a command retains for its
+    // response, and output that the client has not read yet.
+    private long _inputBytes;
+    private long _queuedBytes;
+    private long _retainedBytes;
+    private long _unflushedBytes;
+
+    public RespConnection(RespServer server, ConnectionContext context, ConnectionSlot slot, RespSession session)
+    {
+        (Server, _context, _slot, Session) = (server, context, slot, session);
+        _input = new ClientInput(context.Transport.Input);
+        _parser = new RespParser(server.Settings.MaxQueryBytes);
+        _writer = new RespWriter(context.Transport.Output);
+        MemoryAccount = new ClientMemoryAccount(server.Memory, slot.Address, () => session.User?.Name ?? "", OnEvicted);
+        Batch = new RespBatch(server.Node, server.Settings.MaxOutputBytes, MemoryAccount);
+        Notifications = new ClientNotifications(this, _input.Wake);
+    }
+
+    public RespServer Server { get; }
+
+    public RespSession Session { get; }
+
+    public RespBatch Batch { get; }
+
+    /// <summary>Gets the client's subscriptions and queued push messages.</summary>
+    public ClientNotifications Notifications { get; }
+
+    /// <summary>Gets the account that tracks this client's share of the memory limit for all clients.</summary>
+    public ClientMemoryAccount MemoryAccount { get; }
+
+    /// <summary>True if the connection has been aborted and is closing.</summary>
+    public bool IsAborted { get; private set; }
+
+    /// <summary>True if the connection is waiting for input and has no command in flight.</summary>
+    public bool IsWaiting { get; private set; }
+
+    /// <summary>Closes the connection after the current response has been written.</summary>
+    public void Close() => _closing = true;
+
+    /// <summary>Aborts the connection immediately. This method is thread-safe.</summary>
+    /// <param name="reason">The reason for the abort, which is logged.</param>
+    public void Abort(string reason)
+    {
+        IsAborted = true;
+        _context.Abort(new ConnectionAbortedException(reason)); // Ends any wait for the client.
+        Batch.Abandon(); // Ends any wait for the node.
+    }
+
+    /// <summary>
+    /// Charges the client for the memory that an exclusively running command retains until its response is written.
+    /// </summary>
+    /// <param name="bytes">The total number of bytes that the command retains.</param>
+    /// <returns>False if the client has been evicted, in which case the command must stop.</returns>
+    public bool ChargeRetainedBytes(long bytes) => MemoryAccount.SetUsage(ref _retainedBytes, bytes);
+
+    /// <summary>Charges the client for the memory of the commands that are queued for EXEC.</summary>
+    /// <param name="bytes">The total size of the queued commands, in bytes.</param>
+    public void ChargeQueuedBytes(long bytes) => MemoryAccount.SetUsage(ref _queuedBytes, bytes);
+
+    /// <summary>Marks the connection as authenticated as the given user.</summary>
+    /// <returns>Null on success. If the client limit has been reached, returns an error and closes the connection.</returns>
+    public string? LogIn(Principal user)
+    {
+        if (!Server.Limiter.TryLogIn(_slot))
+        {
+            Close();
+            Server.Counters.CountRejected();
+            return RespErrors.TooManyClients;
+        }
+        _input.ResetUnauthenticatedBytes();
+        if (Session.User is not null && Session.User != user)
+            Notifications.OnUserChanged();
+        Session.User = user;
+        return null;
+    }
+
+    /// <summary>Ends all of the client's subscriptions, tracking and watches.</summary>
+    public Task StopNotificationsAsync()
+    {
+        Notifications.Reset();
+        Server.Watches.UnsubscribeAll(Notifications);
+        return Task.CompletedTask;
+    }
+
+    /// <summary>Returns the connection to the unauthenticated state.</summary>
+    public void LogOut()
+    {
+        Session.User = null;
+        _input.ResetUnauthenticatedBytes();
+        Server.LogOut(_slot);
+    }
+
+    /// <summary>Awaits an operation, such as a password check, that may run before the client has authenticated.</summary>
+    /// <param name="operation">
+    /// The operation to await. Its token is canceled if the client disconnects or exceeds the input limit for unauthenticated
+    /// clients.
+    /// </param>
+    public Task<T> RunWhileReadingAsync<T>(Func<CancellationToken, Task<T>> operation) =>
+        Session.User is null ? _input.RunWhileReadingAsync(operation) : operation(_context.ConnectionClosed);
+
+    /// <summary>Serves the client until the connection closes.</summary>
+    public async Task RunAsync()
+    {
+        try
+        {
+            await ServeAsync();
+        }
+        finally
+        {
+            // Commands that were in flight when the connection closed may have been applied, so they are audited with an unknown
+            // outcome.
+            foreach (var (call, _) in _responses)
+                Server.Audit.Log(call, RespErrors.ConnectionClosedInFlight);
+            // Release everything explicitly, because the node keeps a reference to the batch while any of its operations is in
+            // flight.
+            Notifications.MarkDisconnected();
+            Server.Watches.UnsubscribeAll(Notifications);
+            MemoryAccount.Release();
+            Batch.Clear();
+            if (MemoryAccount.IsEvicted)
+                Server.RecordEviction(Session);
+        }
+    }
+
+    // Called on another thread when the client is evicted. It cancels every wait of the connection, which then notices the
+    // eviction.
+    private void OnEvicted()
+    {
+        _eviction.Cancel();
+        Batch.Abandon();
+        _input.Wake();
+    }
+
+    private async Task ServeAsync()
+    {
+        while (!_closing)
+        {
+            IsWaiting = true;
+            var read = await _input.ReadAsync();
+            IsWaiting = false;
+            Session.LastActivityMs = Server.Time.MonotonicMs();
+            var buffer = read.Buffer;
+            var isUnauthenticated = Session.User is null;
+            var hasMore = Parse(ref buffer, isUnauthenticated);
+            var exceedsInputLimit = isUnauthenticated && _input.ExceedsUnauthenticatedLimit(read.Buffer.Length);
+            var unparsedBytes = buffer.Length;
+            _input.Advance(read.Buffer, buffer, hasMore, isUnauthenticated);
+            MemoryAccount.SetUsage(ref _inputBytes, unparsedBytes + _parser.RetainedBytes);
+            var evictionError = MemoryAccount.IsEvicted ? RespErrors.Evicted : null;
+            try
+            {
+                if (evictionError is null)
+                {
+                    // Usually only the batch completes asynchronously. Awaiting it in this long-running method avoids an
+                    // allocation per batch.
+                    await ExecuteAsync();
+                    await Batch.RunAsync();
+                    await WriteResponsesAsync();
+                }
+            }
+            catch (OperationCanceledException e) when (MemoryAccount.IsEvicted && e is not ConnectionAbortedException)
+            {
+                evictionError = RespErrors.EvictedWithCommandsInFlight;
+            }
+            _parser.Release();
+            MemoryAccount.SetUsage(ref _inputBytes, unparsedBytes + _parser.RetainedBytes);
+            var error = evictionError ?? _parser.Error ?? (exceedsInputLimit && Session.User is null ? RespErrors.UnauthenticatedInputTooLarge : null);
+            if (error is not null && !_closing)
+            {
+                if (evictionError is null)
+                    Server.Counters.CountProtocolError();
+                _writer.Error(error);
+                _closing = true;
+            }
+            (_writer.Protocol, _writer.IsMuted) = (Session.Protocol, false);
+            Notifications.WriteTo(_writer);
+            if (!await FlushAsync() || (read.IsCompleted && !hasMore))
+                break;
+            Session.LastActivityMs = Server.Time.MonotonicMs();
+        }
+    }
+
+    /// <returns>True if parsing stopped at the command limit, so that the buffer may contain more commands.</returns>
+    private bool Parse(ref ReadOnlySequence<byte> buffer, bool isUnauthenticated)
+    {
+        // Parse one command at a time before authentication, because a login changes the limits for the commands that follow.
+        var maxCommands = isUnauthenticated ? 1 : Server.Settings.MaxPipeline;
+        _parser.IsUnauthenticated = isUnauthenticated;
+        while (_commands.Count < maxCommands)
+        {
+            if (_parser.TryRead(ref buffer, out var command) != ParseStatus.Command)
+                return false;
+            _commands.Add(command);
+            if (!HttpGuard.IsHttp(command))
+                continue;
+            // Discard the HTTP request and every command that arrived with it.
+            _commands.Clear();
+            _closing = true;
+            Server.LogHttpRequestWarning(Session);
+            return false;
+        }
+        return true;
+    }
+
+    private async Task ExecuteAsync()
+    {
+        foreach (var arguments in _commands)
+        {
+            if (_closing)
+                break;
+            var spec = FindCommand(arguments[0]);
+            var call = new CommandCall(this, spec ?? CommandTable.Unknown, arguments);
+            if (spec is not null)
+                Session.LastCommand = spec.LowerName;
+            var error = spec is null ? RespErrors.UnknownCommand(arguments) : CommandRules.GetRejectionReason(call);
+            if (Session.Transaction is { } transaction && !TransactionCommands.BypassesQueue(call.Spec))
+            {
+                _responses.Enqueue(transaction.Add(call, error));
+            }
+            else if (error is not null)
+            {
+                _responses.Enqueue((call, RespondWithError(error)));
+            }
+            else if (spec!.Plan is { } plan)
+            {
+                Notifications.TrackReads(spec, arguments);
+                _responses.Enqueue((call, plan(call)));
+                if (Batch.Count >= Server.Settings.MaxPipeline)
+                    await CompleteBatchAsync();
+            }
+            else
+            {
+                await CompleteBatchAsync();
+                _responses.Enqueue((call, _ => { }));
+                Notifications.TrackReads(spec, arguments);
+                var response = await spec.Run!(call).WaitAsync(_eviction.Token);
+                ThrowIfEvicted();
+                _responses.Dequeue();
+                WriteResponse(call, response);
+                ChargeRetainedBytes(0);
+                if (_writer.BytesWritten >= FlushThresholdBytes)
+                    await FlushAsync();
+            }
+        }
+        Server.Counters.CountCommands(_commands.Count);
+        _commands.Clear();
+    }
+
+    // This is a separate method because a lambda in the command loop would allocate a closure for every command.
+    private static ResponseWriter RespondWithError(string error) => writer => writer.Error(error);
+
+    // The parser reuses one name array for consecutive commands with the same name, so a reference comparison can skip the
+    // lookup.
+    private CommandSpec? FindCommand(byte[] name)
+    {
+        if (!ReferenceEquals(name, _lastLookup.Name))
+            _lastLookup = (name, CommandTable.Find(name));
+        return _lastLookup.Spec;
+    }
+
+    private async Task CompleteBatchAsync()
+    {
+        await Batch.RunAsync();
+        await WriteResponsesAsync();
+    }
+
+    private async Task WriteResponsesAsync()
+    {
+        ThrowIfEvicted();
+        if (Batch.Bytes > Server.Settings.MaxOutputBytes)
+        {
+            _closing = true;
+            throw new ConnectionAbortedException(
+                $"The responses contain {Batch.Bytes} bytes of values, but the limit per client is {Server.Settings.MaxOutputBytes} "
+                    + "(firecloud.resp.max-output). Request fewer keys at a time."
+            );
+        }
+        while (_responses.TryDequeue(out var next))
+        {
+            WriteResponse(next.Call, next.Response);
+            // All values have been copied to the output. Release them now, so that they are not counted twice while the client
+            // reads.
+            if (_responses.Count == 0)
+                Batch.Clear();
+            if (_writer.BytesWritten >= FlushThresholdBytes)
+                await FlushAsync();
+        }
+    }
+
+    // No further responses may be written for an evicted client, because some of its values may have been discarded.
+    private void ThrowIfEvicted()
+    {
+        if (MemoryAccount.IsEvicted)
+            throw new OperationCanceledException(RespErrors.EvictedWithCommandsInFlight);
+    }
+
+    private void WriteResponse(CommandCall call, ResponseWriter response)
+    {
+        _writer.Protocol = Session.Protocol;
+        _writer.IsMuted = !Session.WantsReplies || Session.RepliesToSkip > 0;
+        if (Session.RepliesToSkip > 0)
+            Session.RepliesToSkip--;
+        _writer.FirstError = null;
+        response(_writer);
+        Server.Audit.Log(call, _writer.FirstError);
+    }
+
+    private async ValueTask<bool> FlushAsync()
+    {
+        var written = _writer.ResetBytesWritten();
+        Server.Counters.CountOutput(written);
+        var flush = _context.Transport.Output.FlushAsync();
+        if (flush.IsCompletedSuccessfully)
+            return IsConnected(flush.Result);
+        MemoryAccount.SetUsage(ref _unflushedBytes, written);
+        var result = await WaitForFlushAsync(flush.AsTask());
+        MemoryAccount.SetUsage(ref _unflushedBytes, 0);
+        return IsConnected(result);
+
+        static bool IsConnected(FlushResult result) => !result.IsCompleted && !result.IsCanceled;
+    }
+
+    private Task<FlushResult> WaitForFlushAsync(Task<FlushResult> flush) =>
+        // The client may have closed its sending side and still be waiting for the responses.
+        Session.User
+            is null
+            ? _input.RunWhileReadingAsync(cancellationToken => WaitForFlushAsync(flush, cancellationToken))
+            : WaitForFlushAsync(flush, _eviction.Token);
+
+    // Waits for a flush to complete. A slow client is tolerated, but a client that stops reading is disconnected.
+    private async Task<FlushResult> WaitForFlushAsync(Task<FlushResult> flush, CancellationToken cancellationToken)
+    {
+        var socket = _context.Features.Get<IConnectionSocketFeature>()?.Socket;
+        for (var ackedBefore = TcpProgress.GetAcknowledgedBytes(socket); ; )
+        {
+            try
+            {
+                return await flush.WaitAsync(TimeSpan.FromMilliseconds(Server.Settings.OutputTimeoutMs), cancellationToken);
+            }
+            catch (TimeoutException)
+            {
+                var ackedNow = TcpProgress.GetAcknowledgedBytes(socket);
+                if (ackedNow - ackedBefore < MinProgressBytes)
+                {
+                    _closing = true;
+                    throw new ConnectionAbortedException(
+                        $"The client stopped reading responses for {Server.Settings.OutputTimeoutMs} ms (firecloud.resp.output-timeout)."
+                    );
+                }
+                ackedBefore = ackedNow;
+            }
+            catch (OperationCanceledException) when (MemoryAccount.IsEvicted)
+            {
+                _closing = true;
+                // Abort the connection, because that is the only way to free the unread responses.
+                throw new ConnectionAbortedException(RespErrors.Evicted);
+            }
+        }
+    }
+}

@@ -1,0 +1,384 @@
+// Kestrel accepts the connections and handles TLS, and a RespConnection serves each of them. Only Kestrel's transport layer is
+// used. The host does not speak HTTP, reads no configuration from files or the environment, and leaves signal handling to the
+// node (see NoOpHostLifetime).
+using System.Collections.Concurrent;
+using System.Net;
+using System.Net.Sockets;
+using System.Text;
+using Akka.Actor;
+using Akka.Event;
+using Firecloud.Actors.Node;
+using Firecloud.Actors.Settings;
+using Firecloud.Client;
+using Firecloud.Server.Access;
+using Firecloud.Server.Resp.Push;
+using Firecloud.Server.Shared;
+using Firecloud.Server.Web;
+using Firecloud.Storage;
+using Firecloud.Transport.Timing;
+using Microsoft.AspNetCore.Builder;
+using Microsoft.AspNetCore.Connections;
+using Microsoft.AspNetCore.Connections.Features;
+using Microsoft.AspNetCore.Hosting;
+using Microsoft.AspNetCore.Hosting.Server;
+using Microsoft.AspNetCore.Hosting.Server.Features;
+using Microsoft.AspNetCore.Http.Features;
+using Microsoft.AspNetCore.Server.Kestrel.Core;
+using Microsoft.Extensions.DependencyInjection;
+using Microsoft.Extensions.Hosting;
+
+namespace Firecloud.Server.Resp.Connections;
+
+/// <summary>The Redis protocol (RESP) server of a node.</summary>
+internal sealed class RespServer : IAsyncDisposable
+{
+    private static readonly TimeSpan ShutdownTimeout = TimeSpan.FromSeconds(1);
+    private static readonly TimeSpan TimeoutCheckInterval = TimeSpan.FromSeconds(1);
+
+    private readonly ConcurrentDictionary<long, RespConnection> _clients = new();
+    private readonly CancellationTokenSource _stopping = new();
+    private readonly WebApplication _web;
+    private readonly ITimer _timeoutTimer;
+    private readonly RevocationMonitor _revocations;
+    private readonly RateLimitedWarning _httpWarning;
+    private readonly RateLimitedWarning _unauthenticatedDisconnectWarning;
+    private readonly RateLimitedWarning _disconnectWarning;
+    private readonly RateLimitedWarning _evictionWarning;
+    private readonly RateLimitedWarning _certificateWarning;
+    private long _lastId;
+
+    private RespServer(
+        ActorSystem system,
+        FirecloudNode node,
+        RespUsers users,
+        IPEndPoint address,
+        RespTls? tls,
+        TimeProvider time
+    )
+    {
+        var settings = node.Settings.Resp;
+        (Node, Settings, Time) = (node, settings, time);
+        StartedMs = Time.MonotonicMs();
+        Log = Logging.GetLogger(system, "resp");
+        var limits = ComputeConnectionLimits(settings);
+        if (limits.Clients < settings.MaxClients)
+        {
+            Log.Warning(
+                "F304 The Redis protocol server is limited to {MaxClients} clients instead of the configured {ConfiguredMaxClients} (firecloud.resp.max-clients), because the open-file limit of this process is {OpenFileLimit}. "
+                    + "Raise the limit (ulimit -n, or LimitNOFILE in systemd), or lower max-clients",
+                limits.Clients,
+                settings.MaxClients,
+                OpenFiles.GetLimit()
+            );
+        }
+        (MaxClients, Limiter) = (limits.Clients, new ConnectionLimiter(limits));
+        (_httpWarning, _unauthenticatedDisconnectWarning, _disconnectWarning, _evictionWarning) = (
+            new RateLimitedWarning(Log, 306, Time),
+            new RateLimitedWarning(Log, 307, Time),
+            new RateLimitedWarning(Log, 308, Time),
+            new RateLimitedWarning(Log, 309, Time)
+        );
+        Memory = new RespMemory(settings.MemoryBytes);
+        Users = users;
+        var client = new Lazy<FirecloudClient>(() => FirecloudClient.For(system));
+        Watches = new KeyWatches(() => client.Value, Time, new RateLimitedWarning(Log, 315, Time).Log);
+        Audit = new RespAudit(settings.Audit, Log, Time);
+        _certificateWarning = new RateLimitedWarning(Log, 310, Time);
+        _revocations = new RevocationMonitor(tls);
+        AcceptsRemoteClients = !settings.IsProtected || Users.HasUsers || tls?.RequiresClientCertificate == true;
+        _web = CreateHost(address, tls, limits);
+        _timeoutTimer = Time.CreateTimer(_ => CloseTimedOutConnections(), null, TimeoutCheckInterval, TimeoutCheckInterval);
+    }
+
+    public FirecloudNode Node { get; }
+
+    public RespSettings Settings { get; }
+
+    /// <summary>
+    /// Gets the maximum number of concurrent clients. This is lower than the configured value if the open-file limit is too low.
+    /// </summary>
+    public int MaxClients { get; }
+
+    /// <summary>Gets the limiter for authenticated and unauthenticated connections.</summary>
+    public ConnectionLimiter Limiter { get; }
+
+    /// <summary>Gets the memory limit that all clients share.</summary>
+    public RespMemory Memory { get; }
+
+    public RespUsers Users { get; }
+
+    /// <summary>Gets the key watches that supply clients with change notifications.</summary>
+    public KeyWatches Watches { get; }
+
+    public RespAudit Audit { get; }
+
+    public RespCounters Counters { get; } = new();
+
+    public ILoggingAdapter Log { get; }
+
+    /// <summary>The clock of the server.</summary>
+    public TimeProvider Time { get; }
+
+    public long StartedMs { get; }
+
+    /// <summary>Gets a token that is canceled when the server stops.</summary>
+    public CancellationToken Stopping => _stopping.Token;
+
+    /// <summary>
+    /// True if remote clients can connect. False if protected mode restricts the server to loopback connections.
+    /// </summary>
+    public bool AcceptsRemoteClients { get; }
+
+    /// <summary>Gets the endpoint that the server listens on.</summary>
+    public IPEndPoint Address { get; private set; } = new(IPAddress.None, 0);
+
+    /// <summary>Gets the connected clients, ordered by client ID. Aborted connections are excluded.</summary>
+    public IEnumerable<RespConnection> Clients => _clients.Values.Where(c => !c.IsAborted).OrderBy(c => c.Session.Id);
+
+    public int ClientCount => _clients.Count;
+
+    /// <summary>Computes how many connections the open-file limit of this process allows.</summary>
+    /// <exception cref="RespStartException">The limit is too low for any client.</exception>
+    public static ConnectionQuota ComputeConnectionLimits(RespSettings settings) =>
+        ConnectionQuota.Compute(settings, OpenFiles.GetLimit(), OpenFiles.CountOpen() + OpenFiles.StoreLimit + WebServer.MaxConnections);
+
+    /// <summary>Starts listening on the address in the node's settings.</summary>
+    /// <param name="system">The actor system, which provides the log.</param>
+    /// <param name="node">The node, whose settings must contain a listen address.</param>
+    /// <exception cref="RespStartException">The address or the certificates cannot be used.</exception>
+    /// <param name="users">The users shared with the node's other listeners, or null to load them from the settings.</param>
+    /// <param name="time">The clock of the server, or null to use the clock of the actor system.</param>
+    public static async Task<RespServer> StartAsync(
+        ActorSystem system,
+        FirecloudNode node,
+        RespUsers? users = null,
+        TimeProvider? time = null
+    )
+    {
+        time ??= system.Time();
+        var settings = node.Settings.Resp;
+        var tls = RespTls.Load(settings);
+        var server = new RespServer(
+            system,
+            node,
+            users ?? new RespUsers(settings.Users, time),
+            await settings.Listen!.ResolveAsync(),
+            tls,
+            time
+        );
+        try
+        {
+            await server._web.StartAsync();
+            var bound = new Uri(
+                server._web.Services.GetRequiredService<IServer>().Features.Get<IServerAddressesFeature>()!.Addresses.First()
+            );
+            server.Address = new IPEndPoint(IPAddress.Parse(bound.Host), bound.Port);
+            return server;
+        }
+        catch (Exception e) when (e is IOException or SocketException)
+        {
+            await server.DisposeAsync();
+            throw new RespStartException($"Cannot listen on TCP {settings.Listen} (firecloud.resp.listen): {e.Message}", e);
+        }
+    }
+
+    public async ValueTask DisposeAsync()
+    {
+        await _timeoutTimer.DisposeAsync();
+        await _revocations.DisposeAsync();
+        await _stopping.CancelAsync();
+        foreach (var client in Clients)
+            client.Abort("The node is shutting down.");
+        using var shutdownTimeout = new CancellationTokenSource(ShutdownTimeout);
+        await _web.StopAsync(shutdownTimeout.Token);
+        await _web.DisposeAsync();
+        Watches.Dispose();
+        _stopping.Dispose();
+    }
+
+    /// <summary>
+    /// Moves a client that has logged out to an unauthenticated slot, which may evict another unauthenticated connection.
+    /// </summary>
+    public void LogOut(ConnectionSlot slot)
+    {
+        Limiter.LogOut(slot, Time.MonotonicMs(), out var evicted);
+        CloseUnauthenticated(evicted, "the limit firecloud.resp.max-unauthenticated-connections was exceeded");
+    }
+
+    /// <summary>Logs a rate-limited warning that a client sent an HTTP request to the Redis port.</summary>
+    public void LogHttpRequestWarning(RespSession session) =>
+        _httpWarning.Log(
+            $"Disconnected client {session.RemoteEndPoint} because it sent an HTTP request to the Redis protocol port. No commands from the request were run. "
+                + "A web page may be trying to reach this node through a user's browser"
+        );
+
+    /// <summary>Counts and logs the eviction of a client that was disconnected to free memory.</summary>
+    public void RecordEviction(RespSession session)
+    {
+        Counters.CountEvicted();
+        _evictionWarning.Log(
+            $"Disconnected client {session.RemoteEndPoint} because clients used more than {Settings.MemoryBytes} bytes in total (firecloud.resp.memory), "
+                + $"and user {session.User?.Name ?? "(none)"} at this address was the largest consumer"
+        );
+    }
+
+    /// <summary>Connection middleware that holds a connection slot for the lifetime of the connection.</summary>
+    /// <param name="context">The new connection, before the TLS handshake.</param>
+    /// <param name="next">The next middleware in the pipeline.</param>
+    public async Task HoldSlotAsync(ConnectionContext context, ConnectionDelegate next)
+    {
+        TcpProgress.EnableKeepAlive(context.Features.Get<IConnectionSocketFeature>()?.Socket, Settings.KeepAliveMs);
+        var slot = Limiter.Acquire(context, Time.MonotonicMs(), out var evicted);
+        CloseUnauthenticated(evicted, "the limit firecloud.resp.max-unauthenticated-connections was exceeded");
+        context.Features.Set(slot);
+        try
+        {
+            await next(context);
+        }
+        finally
+        {
+            Limiter.Release(slot);
+        }
+    }
+
+    /// <summary>Serves a connection until it closes. The connection must already hold a connection slot.</summary>
+    public async Task ServeAsync(ConnectionContext context)
+    {
+        var session = new RespSession(Time)
+        {
+            Id = Interlocked.Increment(ref _lastId),
+            RemoteEndPoint = context.RemoteEndPoint,
+            LocalEndPoint = context.LocalEndPoint,
+            Anonymous = GetAnonymousPrincipal((context.RemoteEndPoint as IPEndPoint)?.Address),
+        };
+        var connection = new RespConnection(this, context, context.Features.Get<ConnectionSlot>()!, session);
+        var refusal = GetRejectionReason((context.RemoteEndPoint as IPEndPoint)?.Address);
+        if (refusal is not null)
+            Counters.CountRejected();
+        else if ((GetCertificateUser(context) ?? session.Anonymous) is { } user)
+            refusal = connection.LogIn(user);
+        if (refusal is not null)
+        {
+            await context.Transport.Output.WriteAsync(Encoding.UTF8.GetBytes($"-{refusal}\r\n"));
+            return;
+        }
+        _clients[session.Id] = connection;
+        Counters.CountConnection();
+        try
+        {
+            await connection.RunAsync();
+        }
+        catch (ConnectionAbortedException e)
+        {
+            if (session.User is not null && !connection.MemoryAccount.IsEvicted)
+                _disconnectWarning.Log($"Disconnected client {session.RemoteEndPoint}: {e.Message}");
+            context.Abort(e);
+        }
+        catch (Exception e) when (e is OperationCanceledException or IOException)
+        {
+            // The client disconnected, or the node is shutting down.
+        }
+        catch (Exception e)
+        {
+            Log.Error(e, "F305 Disconnected client {ClientAddress} because of an internal error in command {Command}. Please report this bug", session.RemoteEndPoint, session.LastCommand);
+            context.Abort(new ConnectionAbortedException(e.Message));
+        }
+        finally
+        {
+            _clients.TryRemove(session.Id, out _);
+        }
+    }
+
+    /// <summary>Returns the error with which a client at this address is rejected, or null if the client may connect.</summary>
+    internal string? GetRejectionReason(IPAddress? clientAddress)
+    {
+        if (AcceptsRemoteClients || (clientAddress is not null && IPAddress.IsLoopback(clientAddress)))
+            return null;
+        if (Node.Settings.Access.Anonymous.Level < AccessLevel.Read)
+            return $"DENIED Authentication is required, and no user is configured. {AccessPolicy.Remedy}";
+        return "DENIED Firecloud is running in protected mode and accepts only local connections, because no users or client certificates are configured. "
+            + "Set firecloud.resp.users or firecloud.resp.tls.client-ca. On a trusted network, you can instead set "
+            + "firecloud.resp.protected-mode = off.";
+    }
+
+    /// <summary>Returns the principal of a client at this address that has not logged in, or null if it must log in.</summary>
+    internal Principal? GetAnonymousPrincipal(IPAddress? clientAddress)
+    {
+        var anonymous = Node.Settings.Access.Anonymous;
+        var isAdmitted =
+            !Settings.IsProtected || Settings.ClientCa.Length > 0 || (clientAddress is not null && IPAddress.IsLoopback(clientAddress));
+        return isAdmitted && AccessPolicy.Authorize(anonymous, AccessLevel.Read) == AccessDecision.Allowed ? anonymous : null;
+    }
+
+    // Returns the user that the client's certificate identifies, or null.
+    private Principal? GetCertificateUser(ConnectionContext context)
+    {
+        if (!Settings.SubjectIsUser || context.Features.Get<ITlsConnectionFeature>()?.ClientCertificate is not { } certificate)
+            return null;
+        return RespTls.GetCommonName(certificate) is { } name ? Users.Find(name)?.WithoutAdmin() : null;
+    }
+
+    private void CloseTimedOutConnections()
+    {
+        var now = Time.MonotonicMs();
+        foreach (var slot in Limiter.GetUnauthenticatedBefore(now - Settings.LoginTimeoutMs))
+            CloseUnauthenticated(slot, "the client did not log in within firecloud.resp.login-timeout");
+        if (Settings.IdleTimeoutMs == 0)
+            return;
+        foreach (var client in _clients.Values.Where(c => c.IsWaiting && c.Session.LastActivityMs < now - Settings.IdleTimeoutMs))
+        {
+            if (!client.Notifications.IsListening)
+                client.Abort("The connection was idle for longer than firecloud.resp.idle-timeout.");
+        }
+    }
+
+    private void CloseUnauthenticated(ConnectionSlot? slot, string reason)
+    {
+        if (slot is null)
+            return;
+        Counters.CountRejected();
+        _unauthenticatedDisconnectWarning.Log($"Closed an unauthenticated connection from {slot.Context.RemoteEndPoint}: {reason}");
+        slot.Context.Abort(new ConnectionAbortedException(reason));
+    }
+
+    private WebApplication CreateHost(IPEndPoint address, RespTls? tls, ConnectionQuota limits)
+    {
+        var builder = WebApplication.CreateEmptyBuilder(new WebApplicationOptions());
+        builder.Services.AddSingleton<IHostLifetime, NoOpHostLifetime>();
+        builder.Services.AddLogging();
+        // Inline scheduling serves a client on the thread that received its socket event, which is safe because the server never
+        // blocks. Allocating the buffer before data arrives saves one system call per read, at a cost of 4 KiB per idle client.
+        builder
+            .WebHost.UseKestrelCore()
+            .UseSockets(sockets =>
+                (sockets.UnsafePreferInlineScheduling, sockets.WaitForDataBeforeAllocatingBuffer, sockets.MaxReadBufferSize) = (
+                    true,
+                    false,
+                    ClientInput.MaxReadAhead
+                )
+            );
+        builder
+            .WebHost.UseKestrelHttpsConfiguration()
+            .ConfigureKestrel(options =>
+            {
+                options.AddServerHeader = false;
+                // Closing connections are included, because each of them still holds a file descriptor.
+                options.Limits.MaxConcurrentConnections = limits.Clients + limits.Unauthenticated + limits.Closing;
+                options.Listen(address, listen =>
+                {
+                    listen.Protocols = HttpProtocols.None;
+                    listen.Use(next => context => HoldSlotAsync(context, next));
+                    if (tls is not null)
+                    {
+                        listen.UseHttps(tls.CreateKestrelOptions(_certificateWarning.Log));
+                        listen.Use(next => context => _revocations.TrackAsync(context, next));
+                    }
+                    listen.Run(ServeAsync);
+                });
+            });
+        return builder.Build();
+    }
+}
+
+/// <summary>Thrown when the Redis protocol server cannot start. The message states the cause and the remedy.</summary>
+internal sealed class RespStartException(string message, Exception? cause = null) : Exception(message, cause);

@@ -1,0 +1,79 @@
+using System.Globalization;
+using System.Net;
+using Firecloud.Actors.Settings;
+using Firecloud.Server.Resp.Commands;
+using Firecloud.Transport.Timing;
+
+namespace Firecloud.Server.Resp.Connections;
+
+/// <summary>
+/// The state of one client connection. Only that client's commands change it, so CLIENT LIST may read stale values.
+/// </summary>
+/// <param name="time">The clock of the server.</param>
+internal sealed class RespSession(TimeProvider time)
+{
+    /// <summary>The client ID, which the server assigns sequentially, starting at 1.</summary>
+    public required long Id { get; init; }
+
+    /// <summary>The remote endpoint of the connection.</summary>
+    public required EndPoint? RemoteEndPoint { get; init; }
+
+    /// <summary>The local endpoint of the connection.</summary>
+    public required EndPoint? LocalEndPoint { get; init; }
+
+    /// <summary>The monotonic time at which the client connected, in milliseconds.</summary>
+    public long ConnectedMs { get; } = time.MonotonicMs();
+
+    /// <summary>The monotonic time of the last activity on the connection, in milliseconds.</summary>
+    public long LastActivityMs { get; set; } = time.MonotonicMs();
+
+    /// <summary>The RESP protocol version of the connection, 2 or 3.</summary>
+    public int Protocol { get; set; } = 2;
+
+    /// <summary>The connection name that the client set with CLIENT SETNAME.</summary>
+    public string Name { get; set; } = "";
+
+    /// <summary>The name of the client library, as set with CLIENT SETINFO.</summary>
+    public string Library { get; set; } = "";
+
+    /// <summary>The version of the client library, as set with CLIENT SETINFO.</summary>
+    public string LibraryVersion { get; set; } = "";
+
+    /// <summary>The user of the connection, or null if the client has not authenticated.</summary>
+    public Principal? User { get; set; }
+
+    /// <summary>The principal of this client when it is not logged in, or null if it must log in.</summary>
+    public Principal? Anonymous { get; init; }
+
+    /// <summary>The commands of the running EXEC that have not yet been written to the audit log.</summary>
+    public IReadOnlyList<CommandCall>? Executing { get; set; }
+
+    /// <summary>The lower-case name of the client's most recent command.</summary>
+    public string LastCommand { get; set; } = "NULL";
+
+    /// <summary>False if the client has disabled responses with CLIENT REPLY OFF.</summary>
+    public bool WantsReplies { get; set; } = true;
+
+    /// <summary>
+    /// The number of responses, including the current one, that remain to be suppressed after CLIENT REPLY SKIP.
+    /// </summary>
+    public int RepliesToSkip { get; set; }
+
+    /// <summary>The commands queued since MULTI, or null if no transaction is open.</summary>
+    public QueuedCommands? Transaction { get; set; }
+
+    /// <summary>The key that the client watches with the WATCH command, or null if there is none.</summary>
+    public WatchedKey? Watched { get; set; }
+
+    /// <summary>
+    /// Formats the session as a line of CLIENT LIST output. Fields that do not apply to Firecloud are omitted or constant.
+    /// </summary>
+    public string FormatClientInfo(int database = 0) =>
+        string.Create(
+            CultureInfo.InvariantCulture,
+            $"id={Id} addr={RemoteEndPoint} laddr={LocalEndPoint} fd=-1 name={Name} age={SecondsSince(ConnectedMs)} idle={SecondsSince(LastActivityMs)} flags=N db={database} sub=0 psub=0 ssub=0 "
+                + $"multi={Transaction?.Count ?? -1} events=r cmd={LastCommand} user={User?.Name ?? "(none)"} redir=-1 resp={Protocol} lib-name={Library} lib-ver={LibraryVersion}"
+        );
+
+    private long SecondsSince(long sinceMs) => (time.MonotonicMs() - sinceMs) / 1000;
+}

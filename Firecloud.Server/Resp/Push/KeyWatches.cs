@@ -1,0 +1,201 @@
+using Firecloud.Client;
+using Firecloud.Protocol.Owner;
+using Firecloud.Protocol.Watch;
+using Firecloud.Server.Resp.Wire;
+using Firecloud.Transport.Timing;
+
+namespace Firecloud.Server.Resp.Push;
+
+/// <summary>
+/// Receives the change events for a set of key prefixes. Callbacks can run on any thread, are serialized per prefix, and must not
+/// block.
+/// </summary>
+internal interface IKeySubscriber
+{
+    /// <summary>True if the subscriber has disconnected and must not be given new prefixes.</summary>
+    bool IsDisconnected { get; }
+
+    /// <summary>Gets the name of the subscriber's user. All connections of a user share one quota of watched prefixes.</summary>
+    string User { get; }
+
+    /// <summary>Handles a watch event, which reports a changed key or a gap in which changes may have been missed.</summary>
+    /// <param name="prefix">The key prefix of the watch that produced the event.</param>
+    /// <param name="watchEvent">The watch event.</param>
+    void OnWatchEvent(string prefix, in WatchEvent watchEvent);
+
+    /// <summary>Closes the subscriber's connection because an event could not be delivered.</summary>
+    /// <param name="reason">The reason, for the log.</param>
+    void Disconnect(string reason);
+}
+
+/// <summary>
+/// Manages the key watches of one Redis protocol server. All clients that subscribe to the same prefix share a single watch.
+/// </summary>
+/// <param name="client">Reads from the local node, or from other nodes while the local node cannot serve.</param>
+/// <param name="time">The clock that measures how long a released prefix still counts against a quota.</param>
+/// <param name="warn">Logs the reason why a watch failed.</param>
+internal sealed class KeyWatches(Func<FirecloudClient> client, TimeProvider time, Action<string>? warn = null) : IDisposable
+{
+    private const int MaxPrefixes = 512;
+    private const int MaxPrefixesPerClient = 64;
+    private static readonly TimeSpan RetryDelay = TimeSpan.FromSeconds(1);
+
+    // Fail the watch when it stalls, so that its subscribers receive a gap. A partitioned node receives no changes, and its
+    // subscribers would otherwise continue to trust stale caches.
+    private static readonly WatchOptions Options = new() { OnlyChanges = true, OnStall = WatchOptions.FailOnStall };
+
+    private readonly Lock _lock = new();
+    private readonly Dictionary<string, KeyWatch> _byPrefix = [];
+
+    // For each subscriber, maps each of its prefixes to the requester whose quota the prefix counts against.
+    private readonly Dictionary<IKeySubscriber, Dictionary<string, Requester>> _prefixesBySubscriber = [];
+    private readonly UserPrefixQuota _quota = new(MaxPrefixes);
+    private readonly CancellationTokenSource _stopping = new();
+
+    /// <summary>
+    /// Adds prefixes to a subscriber and waits until their watches are established. The subscriber keeps its other prefixes. Call
+    /// <see cref="Retain"/> afterwards to release the prefixes that turn out to be unused.
+    /// </summary>
+    /// <param name="subscriber">The subscriber that receives the events.</param>
+    /// <param name="prefixes">The key prefixes to add.</param>
+    /// <returns>The error for the client, or null if every later change or a gap will be reported.</returns>
+    public async Task<string?> SubscribeAsync(IKeySubscriber subscriber, IReadOnlySet<string> prefixes)
+    {
+        Task<string?>[] established;
+        lock (_lock)
+        {
+            if (subscriber.IsDisconnected)
+                return "ERR The connection is closed.";
+            var ownedPrefixes = _prefixesBySubscriber.GetValueOrDefault(subscriber) ?? [];
+            string[] added = [.. prefixes.Where(p => !ownedPrefixes.ContainsKey(p))];
+            var count = ownedPrefixes.Count + added.Length;
+            if (count > MaxPrefixesPerClient)
+                return $"ERR This client would watch {count} prefixes; the limit is {MaxPrefixesPerClient}.";
+            var user = new Requester(subscriber.User, null, IsTrusted: false);
+            if (_quota.Acquire(user, added, time.MonotonicMs()) is { } reason)
+                return $"ERR {reason}";
+            _prefixesBySubscriber[subscriber] = ownedPrefixes;
+            foreach (var prefix in added)
+            {
+                ownedPrefixes[prefix] = user;
+                if (!_byPrefix.TryGetValue(prefix, out var watch))
+                    _byPrefix[prefix] = watch = new KeyWatch(client, prefix, warn, _stopping.Token);
+                watch.Add(subscriber);
+            }
+            established = [.. prefixes.Select(p => _byPrefix[p].Established)];
+        }
+        return (await Task.WhenAll(established)).FirstOrDefault(e => e is not null) is { } error
+            ? $"NOQUORUM This node cannot watch these keys now; retry later or use another node. {RespErrors.Sanitize(error)}"
+            : null;
+    }
+
+    /// <summary>Releases all prefixes of a subscriber.</summary>
+    public void UnsubscribeAll(IKeySubscriber subscriber) => Retain(subscriber, new HashSet<string>());
+
+    /// <summary>Releases all prefixes of a subscriber except the given ones.</summary>
+    public void Retain(IKeySubscriber subscriber, IReadOnlySet<string> prefixes)
+    {
+        lock (_lock)
+        {
+            if (!_prefixesBySubscriber.TryGetValue(subscriber, out var ownedPrefixes))
+                return;
+            foreach (var (prefix, user) in ownedPrefixes.Where(t => !prefixes.Contains(t.Key)).ToArray())
+            {
+                ownedPrefixes.Remove(prefix);
+                _quota.Release(user, [prefix], time.MonotonicMs());
+                var watch = _byPrefix[prefix];
+                if (watch.Remove(subscriber))
+                    continue;
+                _byPrefix.Remove(prefix);
+                watch.Stop();
+            }
+            if (ownedPrefixes.Count == 0)
+                _prefixesBySubscriber.Remove(subscriber);
+        }
+    }
+
+    public void Dispose()
+    {
+        _stopping.Cancel();
+        _stopping.Dispose();
+    }
+
+    private sealed class KeyWatch
+    {
+        private static readonly WatchEvent Gap = new(WatchEventKind.Gap, default, null);
+
+        private readonly CancellationTokenSource _cancellation;
+        private volatile TaskCompletionSource<string?> _attempt = NewAttempt();
+        private volatile IKeySubscriber[] _subscribers = [];
+
+        public KeyWatch(Func<FirecloudClient> client, string prefix, Action<string>? warn, CancellationToken stopping)
+        {
+            _cancellation = CancellationTokenSource.CreateLinkedTokenSource(stopping);
+            _ = RunAsync(client, prefix, warn, _cancellation.Token);
+        }
+
+        /// <summary>Completes with null when the current attempt has established the watch, or with its error.</summary>
+        public Task<string?> Established => _attempt.Task;
+
+        public void Add(IKeySubscriber subscriber) => _subscribers = [.. _subscribers, subscriber];
+
+        /// <returns>True if the watch still has subscribers.</returns>
+        public bool Remove(IKeySubscriber subscriber) => (_subscribers = [.. _subscribers.Where(f => f != subscriber)]).Length > 0;
+
+        public void Stop()
+        {
+            _cancellation.Cancel();
+            _cancellation.Dispose();
+        }
+
+        private static TaskCompletionSource<string?> NewAttempt() => new(TaskCreationOptions.RunContinuationsAsynchronously);
+
+#pragma warning disable CA1031 // Catch all exceptions: if the loop ended, subscribed clients would silently miss changes.
+        // The loop runs while the watch has subscribers. It reports each failure as a gap and restarts the watch.
+        private async Task RunAsync(Func<FirecloudClient> client, string prefix, Action<string>? warn, CancellationToken stop)
+        {
+            for (var hasFailed = false; !stop.IsCancellationRequested; hasFailed = true)
+            {
+                try
+                {
+                    await foreach (var watchEvent in client().WatchAsync(prefix, Options, stop))
+                    {
+                        // The watch has recovered from a failure that was already reported as a gap. Report another gap, because
+                        // subscribers may have cached keys while the watch was down.
+                        if (hasFailed)
+                            Notify(prefix, Gap);
+                        hasFailed = false;
+                        if (watchEvent.Kind == WatchEventKind.CaughtUp)
+                            _attempt.TrySetResult(null);
+                        Notify(prefix, watchEvent);
+                    }
+                }
+                catch (Exception e)
+                {
+                    Interlocked.Exchange(ref _attempt, NewAttempt()).TrySetResult(e.Message);
+                    Notify(prefix, Gap);
+                    if (!stop.IsCancellationRequested)
+                        warn?.Invoke(e.Message);
+                    await Task.Delay(RetryDelay, stop).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+                }
+            }
+            _attempt.TrySetResult("The watch was stopped.");
+        }
+
+        private void Notify(string prefix, in WatchEvent watchEvent)
+        {
+            foreach (var subscriber in _subscribers)
+            {
+                try
+                {
+                    subscriber.OnWatchEvent(prefix, watchEvent);
+                }
+                catch (Exception e)
+                {
+                    subscriber.Disconnect($"A notification could not be delivered: {e.Message}");
+                }
+            }
+        }
+#pragma warning restore CA1031
+    }
+}

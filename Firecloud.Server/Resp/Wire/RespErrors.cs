@@ -1,0 +1,135 @@
+using System.Net;
+using System.Text;
+using Firecloud.Actors.Settings;
+using Firecloud.Protocol.Model;
+using Firecloud.Server.Resp.Commands;
+
+namespace Firecloud.Server.Resp.Wire;
+
+/// <summary>
+/// The error messages of the Redis protocol server. Clients interpret the first word of an error, so Firecloud avoids the
+/// prefixes that client libraries retry automatically (LOADING, TRYAGAIN, CLUSTERDOWN, MASTERDOWN, READONLY, MOVED, ASK).
+/// </summary>
+internal static class RespErrors
+{
+    public const string Syntax = "ERR syntax error";
+    public const string NotAnInteger = "ERR value is not an integer or out of range";
+    public const string Overflow = "ERR increment or decrement would overflow";
+    public const string NotLoggedIn = "NOAUTH Authentication required. " + AccessPolicy.Remedy;
+    public const string WrongPassword = "WRONGPASS invalid username-password pair or user is disabled.";
+
+    public const string TooManyClients = "ERR max number of clients reached";
+    public const string TooManyLogins = "BUSY Too many login attempts are waiting to be verified. Retry later.";
+    public const string UnauthenticatedInputTooLarge =
+        "ERR Protocol error: the client sent more than 16384 bytes before authenticating. Wait for the response to AUTH before sending more data.";
+
+    /// <summary>The error for a client that is evicted to free memory while it has no commands in flight.</summary>
+    public const string Evicted =
+        "BUSY The memory limit for all clients (firecloud.resp.memory) was exceeded, and your user at this address is the largest consumer. "
+        + "Commands that have not received a response were not applied.";
+
+    /// <summary>The error for a client that is evicted to free memory while it has commands in flight.</summary>
+    public const string EvictedWithCommandsInFlight =
+        "UNKNOWN The memory limit for all clients (firecloud.resp.memory) was exceeded, and your user at this address is the largest "
+        + "consumer. Commands that have not received a response may have been applied.";
+
+    /// <summary>The outcome that the audit log records for a command that was in flight when its connection closed.</summary>
+    public const string ConnectionClosedInFlight = "UNKNOWN";
+
+    public const string WrongType = "WRONGTYPE Operation against a key holding the wrong kind of value";
+
+    public const string NotAFloat = "ERR value is not a valid float";
+
+    /// <summary>
+    /// The error for a command that an earlier internal attempt completed, but whose return value is no longer available.
+    /// </summary>
+    public const string ResultUnavailable =
+        "UNKNOWN The command completed in an earlier internal attempt, but its return value is no longer available because the key has been "
+        + "written since. Read the key before you retry the write.";
+
+    private const int MaxExcerptLength = 128;
+
+    /// <summary>
+    /// Gets the error prefixes that have a Firecloud-specific meaning, with the descriptions that appear in COMMANDS.md.
+    /// </summary>
+    public static IReadOnlyList<(string Prefix, string Meaning)> Prefixes { get; } =
+    [
+        ("NOQUORUM", "The node cannot reach a quorum. The command was not applied. Retry when `FIRECLOUD.NODES` shows enough reachable members."),
+        ("BUSY", "The node is overloaded. The command was not applied. Retry with fewer concurrent commands."),
+        ("TIMEDOUT", "The command did not complete within `request-timeout`. It was not applied and will not be applied later."),
+        ("NOTREADY", "The node has not joined a cluster yet, or is shutting down. The command was not applied. Try another node."),
+        ("DISKFULL", "Too many members have full disks. The command was not applied. Reads and deletes still work."),
+        ("UNKNOWN", "The outcome of a write is unknown. It may have been applied, or may still be applied later. Read the key before you retry the write."),
+        (
+            "PARTIAL",
+            "A multi-key command completed for only some of its keys. The message gives the number of completed keys and the reason for the failure."
+        ),
+        ("EXECABORT", "The transaction was not applied, because one of its commands was refused before EXEC. That command's own error gives the reason."),
+        ("DENIED", "The server is in protected mode and accepts only local connections. The message names the settings to change."),
+        ("NOPERM", "The user has no permission to run this command or to access this key (`firecloud.resp.users`)."),
+    ];
+
+    /// <summary>Formats the Redis error for an operation that was refused or whose outcome is unknown.</summary>
+    /// <param name="command">The name of the command that issued the operation.</param>
+    /// <param name="result">The result of the operation, which must be refused or unknown.</param>
+    public static string FromResult(string command, in OperationResult result)
+    {
+        if (result.Kind == ResultKind.Unknown)
+            return $"UNKNOWN {command} may have been applied: {result.Message}";
+        var prefix = result.Reason switch
+        {
+            RefusalReason.NoQuorum => "NOQUORUM",
+            RefusalReason.Busy => "BUSY",
+            RefusalReason.TimedOut => "TIMEDOUT",
+            RefusalReason.NotReady => "NOTREADY",
+            RefusalReason.DiskFull => "DISKFULL",
+            _ => "ERR",
+        };
+        return $"{prefix} {command}: {result.Message}";
+    }
+
+    /// <summary>
+    /// Returns the error for an update that would exceed the maximum value size. The message starts with the same text as the
+    /// Redis error.
+    /// </summary>
+    public static string ValueTooLong(CommandCall call) =>
+        $"ERR string exceeds maximum allowed size: {call.Spec.Name} would make the value longer than {call.Server.Node.Settings.Limits.MaxValueBytes} bytes (firecloud.limits.value). The value was not changed.";
+
+    /// <summary>Returns the Redis error for an unknown command.</summary>
+    public static string UnknownCommand(byte[][] arguments)
+    {
+        var text = new StringBuilder($"ERR unknown command '{Excerpt(arguments[0])}', with args beginning with: ");
+        for (int i = 1, bytes = 0; i < arguments.Length && bytes < MaxExcerptLength; i++)
+        {
+            text.Append('\'').Append(Excerpt(arguments[i], MaxExcerptLength - bytes)).Append("' ");
+            bytes += arguments[i].Length + 3;
+        }
+        return text.ToString();
+    }
+
+    /// <summary>Returns the error for a login from an address that is throttled after too many failed attempts.</summary>
+    public static string LoginThrottled(IPAddress from, long delayMs) =>
+        $"BUSY Too many failed logins from {from}. Retry in {delayMs} ms.";
+
+    public static string WrongArity(string command) => $"ERR wrong number of arguments for '{command}' command";
+
+    public static string UnknownSubcommand(string command, byte[] name) =>
+        $"ERR unknown subcommand '{Excerpt(name)}'. Try {command} HELP.";
+
+    /// <summary>
+    /// Sanitizes untrusted text for the log. Control characters are replaced so that the text cannot forge a log line, and long
+    /// text is truncated.
+    /// </summary>
+    /// <param name="text">The text to sanitize.</param>
+    /// <param name="maxLength">The maximum number of characters to keep.</param>
+    public static string Sanitize(string text, int maxLength = 2048)
+    {
+        if (text.Length > maxLength)
+            text = $"{text.AsSpan(0, maxLength)}…";
+        return text.Any(char.IsControl) ? string.Concat(text.Select(c => char.IsControl(c) ? ' ' : c)) : text;
+    }
+
+    /// <summary>Decodes client-supplied bytes as UTF-8 for use in an error message, and truncates long input.</summary>
+    public static string Excerpt(byte[] text, int maxLength = MaxExcerptLength) =>
+        Encoding.UTF8.GetString(text.AsSpan(0, Math.Min(maxLength, text.Length)));
+}

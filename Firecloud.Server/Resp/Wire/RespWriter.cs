@@ -1,0 +1,155 @@
+using System.Buffers;
+using System.Buffers.Text;
+using System.Globalization;
+using System.Text;
+
+namespace Firecloud.Server.Resp.Wire;
+
+/// <summary>
+/// Writes responses to one client in the protocol version, RESP2 or RESP3, that the client selected with HELLO.
+/// </summary>
+/// <param name="output">The buffer that receives the encoded responses.</param>
+internal sealed class RespWriter(IBufferWriter<byte> output)
+{
+    private const int MaxHeaderLength = 24; // The maximum length of a type and length header, in bytes.
+    // The maximum size in bytes of a value that is written together with its header in a single span.
+    private const int MaxSingleSpanValueLength = 512;
+
+    private static ReadOnlySpan<byte> Crlf => "\r\n"u8;
+
+    /// <summary>The RESP protocol version to write, 2 or 3.</summary>
+    public int Protocol { get; set; } = 2;
+
+    /// <summary>True if output is discarded because the client has suppressed responses with CLIENT REPLY.</summary>
+    public bool IsMuted { get; set; }
+
+    /// <summary>
+    /// The first error written since this property was last set to null. Errors are recorded even while the writer is muted.
+    /// </summary>
+    public string? FirstError { get; set; }
+
+    /// <summary>Gets the number of bytes written since the last call to <see cref="ResetBytesWritten"/>.</summary>
+    public long BytesWritten { get; private set; }
+
+    /// <summary>Resets <see cref="BytesWritten"/> to zero.</summary>
+    /// <returns>The number of bytes written since the previous reset.</returns>
+    public long ResetBytesWritten()
+    {
+        var written = BytesWritten;
+        BytesWritten = 0;
+        return written;
+    }
+
+    /// <summary>Writes a RESP simple string, such as OK.</summary>
+    /// <param name="text">Trusted text that contains no line breaks.</param>
+    public void Simple(string text) => WriteLine('+', text);
+
+    /// <summary>Writes the simple string OK.</summary>
+    public void Ok() => WriteRaw("+OK\r\n"u8);
+
+    /// <summary>Writes a RESP error. The first word of the message identifies the kind of error.</summary>
+    /// <param name="text">
+    /// The error message. Line breaks are replaced with spaces, because the message may contain client input.
+    /// </param>
+    public void Error(string text)
+    {
+        FirstError ??= text;
+        WriteLine('-', text.Replace('\r', ' ').Replace('\n', ' '));
+    }
+
+    /// <summary>Writes a RESP integer.</summary>
+    public void Integer(long number) => WriteHeader((byte)':', number);
+
+    /// <summary>Writes a Boolean as the integer 1 or 0, as Redis does for all of the commands that Firecloud supports.</summary>
+    public void Flag(bool value) => WriteRaw(value ? ":1\r\n"u8 : ":0\r\n"u8);
+
+    /// <summary>Writes a bulk string, or a RESP null if the value is null.</summary>
+    public void Bulk(byte[]? value)
+    {
+        if (value is null)
+            Null();
+        else
+            Bulk(value.AsSpan());
+    }
+
+    /// <summary>Writes a bulk string.</summary>
+    public void Bulk(ReadOnlySpan<byte> value)
+    {
+        if (value.Length > MaxSingleSpanValueLength || IsMuted)
+        {
+            WriteHeader((byte)'$', value.Length);
+            WriteRaw(value);
+            WriteRaw(Crlf);
+            return;
+        }
+        // Write the header, value and terminator into one span, because each separate write takes the pipe's lock.
+        var destination = output.GetSpan(MaxHeaderLength + value.Length + Crlf.Length);
+        var length = FormatHeader(destination, (byte)'$', value.Length);
+        value.CopyTo(destination[length..]);
+        Crlf.CopyTo(destination[(length + value.Length)..]);
+        length += value.Length + Crlf.Length;
+        output.Advance(length);
+        BytesWritten += length;
+    }
+
+    /// <summary>Writes text as a UTF-8 bulk string.</summary>
+    public void Bulk(string text) => Bulk(Encoding.UTF8.GetBytes(text).AsSpan());
+
+    /// <summary>Writes human-readable text as a RESP3 verbatim string, or as a bulk string in RESP2.</summary>
+    public void Verbatim(string text)
+    {
+        if (Protocol == 2)
+        {
+            Bulk(text);
+            return;
+        }
+        var bytes = Encoding.UTF8.GetBytes(text);
+        WriteHeader((byte)'=', bytes.Length + 4);
+        WriteRaw("txt:"u8);
+        WriteRaw(bytes);
+        WriteRaw(Crlf);
+    }
+
+    /// <summary>Writes a null value.</summary>
+    public void Null() => WriteRaw(Protocol == 2 ? "$-1\r\n"u8 : "_\r\n"u8);
+
+    /// <summary>Writes a null array, which EXEC returns when a watched key has changed.</summary>
+    public void NullArray() => WriteRaw(Protocol == 2 ? "*-1\r\n"u8 : "_\r\n"u8);
+
+    /// <summary>Writes the header of an array with the given number of elements.</summary>
+    public void Array(int count) => WriteHeader((byte)'*', count);
+
+    /// <summary>Writes the header of a push message with the given number of elements. RESP2 encodes it as an array.</summary>
+    public void Push(int count) => WriteHeader(Protocol == 2 ? (byte)'*' : (byte)'>', count);
+
+    /// <summary>Writes the header of a map with the given number of key-value pairs. RESP2 encodes it as a flat array.</summary>
+    public void Map(int pairs) => WriteHeader(Protocol == 2 ? (byte)'*' : (byte)'%', Protocol == 2 ? 2L * pairs : pairs);
+
+    /// <summary>Writes the header of a set with the given number of elements. RESP2 encodes it as an array.</summary>
+    public void Set(int count) => WriteHeader(Protocol == 2 ? (byte)'*' : (byte)'~', count);
+
+    private void WriteLine(char kind, string text) =>
+        WriteRaw(Encoding.UTF8.GetBytes(string.Create(CultureInfo.InvariantCulture, $"{kind}{text}\r\n")));
+
+    private void WriteHeader(byte kind, long number)
+    {
+        Span<byte> line = stackalloc byte[MaxHeaderLength];
+        WriteRaw(line[..FormatHeader(line, kind, number)]);
+    }
+
+    private static int FormatHeader(Span<byte> line, byte kind, long number)
+    {
+        line[0] = kind;
+        Utf8Formatter.TryFormat(number, line[1..], out var digits);
+        Crlf.CopyTo(line[(1 + digits)..]);
+        return digits + 3;
+    }
+
+    private void WriteRaw(ReadOnlySpan<byte> bytes)
+    {
+        if (IsMuted)
+            return;
+        output.Write(bytes);
+        BytesWritten += bytes.Length;
+    }
+}

@@ -1,0 +1,166 @@
+// Authenticated and unauthenticated connections use separate pools of slots, so that a flood of unauthenticated connections
+// cannot displace authenticated clients. A connection occupies an unauthenticated slot from the moment that it is accepted,
+// including during the TLS handshake.
+using System.Net;
+using Firecloud.Actors.Settings;
+using Firecloud.Server.Resp.Connections;
+using Microsoft.AspNetCore.Connections;
+
+namespace Firecloud.Server.Shared;
+
+/// <summary>The slot that one connection occupies in the connection limiter.</summary>
+/// <param name="context">The connection that occupies the slot.</param>
+/// <param name="address">The client address, as normalized by <see cref="ConnectionLimiter.NormalizeAddress"/>.</param>
+internal sealed class ConnectionSlot(ConnectionContext context, IPAddress address)
+{
+    public ConnectionContext Context => context;
+
+    public IPAddress Address => address;
+
+    /// <summary>The monotonic time in milliseconds at which the connection was accepted or last logged out.</summary>
+    public long UnauthenticatedSinceMs { get; set; }
+
+    /// <summary>True if the connection has not authenticated.</summary>
+    public bool IsUnauthenticated { get; set; }
+}
+
+/// <summary>The maximum number of connections of each kind.</summary>
+/// <param name="Clients">The limit for authenticated clients.</param>
+/// <param name="Unauthenticated">The limit for unauthenticated connections.</param>
+/// <param name="Closing">The allowance for connections that were aborted but have not finished closing.</param>
+internal readonly record struct ConnectionQuota(int Clients, int Unauthenticated, int Closing)
+{
+    private const int MinFreeDescriptors = 16;
+    // The file descriptors reserved for other uses, such as logs, sockets and backups.
+    private const int ReservedDescriptors = 64;
+
+    /// <summary>
+    /// Computes the connection limits from the settings, and lowers them if the process has too few file descriptors. Each
+    /// connection needs one descriptor, and the store takes priority.
+    /// </summary>
+    /// <param name="settings">The settings of the Redis protocol server.</param>
+    /// <param name="limit">The maximum number of files that this process can open.</param>
+    /// <param name="descriptorsInUse">The number of file descriptors that are already in use or reserved for the store.</param>
+    /// <exception cref="RespStartException">Too few file descriptors remain to serve clients.</exception>
+    public static ConnectionQuota Compute(RespSettings settings, long limit, int descriptorsInUse)
+    {
+        var free = limit - descriptorsInUse - ReservedDescriptors;
+        if (free < MinFreeDescriptors)
+        {
+            throw new RespStartException(
+                $"The open-file limit of this process is {limit} and the node reserves {descriptorsInUse + ReservedDescriptors}, which leaves too few for "
+                    + $"Redis protocol clients. Raise the limit to at least {descriptorsInUse + ReservedDescriptors + MinFreeDescriptors} (ulimit -n, or LimitNOFILE in systemd)."
+            );
+        }
+        var unauthenticated = (int)Math.Min(settings.MaxUnauthenticatedConnections, free / 4);
+        var closing = (int)Math.Min(32, free / 8);
+        return new ConnectionQuota((int)Math.Min(settings.MaxClients, free - unauthenticated - closing), unauthenticated, closing);
+    }
+}
+
+/// <summary>Limits the number of authenticated and unauthenticated connections. This class is thread-safe.</summary>
+/// <param name="limits">The maximum number of connections of each kind.</param>
+internal sealed class ConnectionLimiter(ConnectionQuota limits)
+{
+    private readonly Lock _lock = new();
+    private readonly List<ConnectionSlot> _unauthenticated = []; // Ordered from oldest to newest.
+    private int _clients;
+
+    /// <summary>
+    /// Assigns an unauthenticated slot to a new connection. If none is free, evicts the oldest connection of the address that has
+    /// the most unauthenticated connections.
+    /// </summary>
+    /// <param name="context">The new connection.</param>
+    /// <param name="nowMs">The current monotonic time, in milliseconds.</param>
+    /// <param name="evicted">
+    /// Receives the evicted slot, or null if none was evicted. The caller must close the evicted connection.
+    /// </param>
+    public ConnectionSlot Acquire(ConnectionContext context, long nowMs, out ConnectionSlot? evicted)
+    {
+        var slot = new ConnectionSlot(context, NormalizeAddress((context.RemoteEndPoint as IPEndPoint)?.Address));
+        lock (_lock)
+        {
+            evicted = AddUnauthenticated(slot, nowMs);
+        }
+        return slot;
+    }
+
+    /// <summary>Moves a connection to an authenticated slot after a successful login.</summary>
+    /// <returns>False if the limit of authenticated clients has been reached.</returns>
+    public bool TryLogIn(ConnectionSlot slot)
+    {
+        lock (_lock)
+        {
+            if (!slot.IsUnauthenticated)
+                return true;
+            if (_clients == limits.Clients)
+                return false;
+            _clients++;
+            slot.IsUnauthenticated = false;
+            _unauthenticated.Remove(slot);
+            return true;
+        }
+    }
+
+    /// <summary>Moves a connection back to an unauthenticated slot after a logout.</summary>
+    /// <inheritdoc cref="Acquire"/>
+    public void LogOut(ConnectionSlot slot, long nowMs, out ConnectionSlot? evicted)
+    {
+        lock (_lock)
+        {
+            evicted = null;
+            if (slot.IsUnauthenticated)
+                return;
+            _clients--;
+            evicted = AddUnauthenticated(slot, nowMs);
+        }
+    }
+
+    /// <summary>Releases the slot of a closed connection.</summary>
+    public void Release(ConnectionSlot slot)
+    {
+        lock (_lock)
+        {
+            if (slot.IsUnauthenticated)
+                _unauthenticated.Remove(slot);
+            else
+                _clients--;
+        }
+    }
+
+    /// <summary>Returns the connections that have been unauthenticated since before the given monotonic time.</summary>
+    public IReadOnlyList<ConnectionSlot> GetUnauthenticatedBefore(long beforeMs)
+    {
+        lock (_lock)
+        {
+            return [.. _unauthenticated.TakeWhile(s => s.UnauthenticatedSinceMs < beforeMs)];
+        }
+    }
+
+    /// <summary>
+    /// Normalizes a client address, so that addresses that a single host can choose freely count as one. All loopback addresses
+    /// are merged, and IPv6 addresses are reduced to their /64 prefix.
+    /// </summary>
+    public static IPAddress NormalizeAddress(IPAddress? address)
+    {
+        if (address is null || IPAddress.IsLoopback(address))
+            return IPAddress.Loopback;
+        if (address.IsIPv4MappedToIPv6)
+            return address.MapToIPv4();
+        var bytes = address.GetAddressBytes();
+        if (bytes.Length == 16)
+            bytes.AsSpan(8).Clear();
+        return new IPAddress(bytes);
+    }
+
+    private ConnectionSlot? AddUnauthenticated(ConnectionSlot slot, long nowMs)
+    {
+        (slot.IsUnauthenticated, slot.UnauthenticatedSinceMs) = (true, nowMs);
+        _unauthenticated.Add(slot);
+        if (_unauthenticated.Count <= limits.Unauthenticated)
+            return null;
+        var evicted = _unauthenticated.GroupBy(s => s.Address).MaxBy(g => g.Count())!.First();
+        _unauthenticated.Remove(evicted);
+        return evicted;
+    }
+}

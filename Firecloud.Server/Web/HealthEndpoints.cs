@@ -1,0 +1,65 @@
+using Akka.Actor;
+using Firecloud.Actors.Node;
+using Firecloud.Protocol.Cluster;
+using Firecloud.Transport.Timing;
+using Microsoft.AspNetCore.Builder;
+using Microsoft.AspNetCore.Http;
+
+namespace Firecloud.Server.Web;
+
+/// <summary>Maps the liveness and readiness endpoints for orchestrators and load balancers.</summary>
+internal static class HealthEndpoints
+{
+    /// <summary>
+    /// The path of the liveness probe, which succeeds if the node's actors respond. A node that fails this probe should be
+    /// restarted.
+    /// </summary>
+    public const string LivenessPath = "/livez";
+
+    /// <summary>
+    /// The path of the readiness probe, which succeeds if the node can serve requests. A node without a quorum is live but not
+    /// ready, because a restart would not restore the quorum.
+    /// </summary>
+    public const string ReadinessPath = "/readyz";
+
+    private const int CacheDurationMs = 500;
+    private static readonly TimeSpan StatusTimeout = TimeSpan.FromSeconds(2);
+
+    public static void Map(WebApplication app, FirecloudNode node, TimeProvider time)
+    {
+        // The probes need no authentication, so cache the status to limit the load to two status requests per second.
+        var (cachedAtMs, cachedStatus) = (long.MinValue / 2, Task.FromResult<NodeStatus>(null!));
+        Task<NodeStatus> GetCachedStatusAsync()
+        {
+            lock (app)
+            {
+                if (time.MonotonicMs() - cachedAtMs >= CacheDurationMs)
+                    (cachedAtMs, cachedStatus) = (time.MonotonicMs(), node.StatusAsync(StatusTimeout));
+                return cachedStatus;
+            }
+        }
+        app.MapGet(LivenessPath, (RequestDelegate)(context => RespondAsync(context, GetCachedStatusAsync(), isLivenessProbe: true)));
+        app.MapGet(ReadinessPath, (RequestDelegate)(context => RespondAsync(context, GetCachedStatusAsync(), isLivenessProbe: false)));
+    }
+
+    private static async Task RespondAsync(HttpContext context, Task<NodeStatus> statusTask, bool isLivenessProbe)
+    {
+        var (isHealthy, body) = (false, "The node is not responding.");
+        try
+        {
+            var status = await statusTask;
+            isHealthy = isLivenessProbe || status.Serving;
+            body =
+                isLivenessProbe ? "ok"
+                : isHealthy ? "serving"
+                : $"The node is not serving requests (reachable votes: {status.VotesReachable}, quorum: {status.VotesNeeded}). {status.NotVotingReason}".TrimEnd();
+        }
+        catch (AskTimeoutException)
+        {
+            // The node's actors did not respond in time, so keep the default failure response.
+        }
+        context.Response.StatusCode = isHealthy ? StatusCodes.Status200OK : StatusCodes.Status503ServiceUnavailable;
+        context.Response.ContentType = "text/plain; charset=utf-8";
+        await context.Response.WriteAsync($"{body}\n", context.RequestAborted);
+    }
+}

@@ -1,0 +1,253 @@
+using System.Diagnostics;
+using System.Globalization;
+using System.Net;
+using System.Text;
+using System.Text.Unicode;
+using Firecloud.Actors.Node;
+using Firecloud.Actors.Settings;
+using Firecloud.Client;
+using Firecloud.Protocol.Model;
+using Microsoft.AspNetCore.Builder;
+using Microsoft.AspNetCore.Http;
+using Microsoft.AspNetCore.Http.Features;
+
+namespace Firecloud.Server.Web;
+
+/// <summary>
+/// Maps the HTTP endpoints with which operators list, read, write and delete keys. The key is part of the URL path and is
+/// percent-encoded.
+/// </summary>
+internal sealed class KeyEndpoints
+{
+    private const string PathPrefix = "/api/v1/keys/";
+    private const int MaxKeysPerPage = 1000;
+    private const int MaxScanRounds = 4;
+    private static readonly TimeSpan ScanTimeLimit = TimeSpan.FromSeconds(1);
+
+    private const int MaxConcurrentRequests = 16; // Limits memory use, because each request may hold several copies of a value.
+
+    private readonly SemaphoreSlim _requestSlots = new(MaxConcurrentRequests);
+    private readonly FirecloudNode _node;
+    private readonly FirecloudClient _client;
+
+    private KeyEndpoints(FirecloudNode node, FirecloudClient client) => (_node, _client) = (node, client);
+
+    public static void Map(WebApplication app, FirecloudNode node, FirecloudClient client)
+    {
+        var keys = new KeyEndpoints(node, client);
+        app.MapGet("/api/v1/keys", (RequestDelegate)keys.ListAsync);
+        app.MapGet(PathPrefix + "{**key}", (RequestDelegate)(c => keys.HandleKeyRequestAsync(c, isWrite: false, keys.GetAsync)));
+        app.MapPut(PathPrefix + "{**key}", (RequestDelegate)(c => keys.HandleKeyRequestAsync(c, isWrite: true, keys.PutAsync)));
+        app.MapDelete(PathPrefix + "{**key}", (RequestDelegate)(c => keys.HandleKeyRequestAsync(c, isWrite: true, keys.DeleteAsync)));
+    }
+
+    private async Task ListAsync(HttpContext context)
+    {
+        var query = context.Request.Query;
+        var (prefix, user) = (Encoding.UTF8.GetBytes(query["prefix"].ToString()), WebAccess.GetUser(context));
+        var maxKeys = int.TryParse(query["count"], CultureInfo.InvariantCulture, out var count)
+            ? Math.Clamp(count, 1, MaxKeysPerPage)
+            : 100;
+        _ = long.TryParse(query["after"], CultureInfo.InvariantCulture, out var cursor);
+        try
+        {
+            // A selective prefix may require scanning many keys, so limit the scan time and return a cursor with which the client
+            // can continue.
+            var (found, stopwatch) = (new List<Key>(), Stopwatch.StartNew());
+            do
+            {
+                var page = await new KeyScan(_node).ReadAsync(
+                    cursor,
+                    prefix.Length == 0 ? maxKeys : MaxKeysPerPage,
+                    MaxScanRounds,
+                    key => key.Span.StartsWith(prefix) && user.CanSeeKey(key.Bytes),
+                    context.RequestAborted
+                );
+                found.AddRange(page.Keys);
+                cursor = page.Cursor;
+            } while (cursor != 0 && found.Count < maxKeys && stopwatch.Elapsed < ScanTimeLimit);
+            await JsonResponses.WriteAsync(context, StatusCodes.Status200OK, json =>
+            {
+                json.WriteStartArray("keys");
+                foreach (var key in found)
+                    json.WriteStringValue(Encoding.UTF8.GetString(key.Span));
+                json.WriteEndArray();
+                // Also return the keys as base64, because the text form above loses bytes of keys that are not valid UTF-8.
+                json.WriteStartArray("keysBase64");
+                foreach (var key in found)
+                    json.WriteBase64StringValue(key.Span);
+                json.WriteEndArray();
+                if (cursor == 0)
+                    json.WriteNull("next");
+                else
+                    json.WriteString("next", cursor.ToString(CultureInfo.InvariantCulture));
+            });
+        }
+        catch (KeyScanException e)
+        {
+            await JsonResponses.WriteErrorAsync(context, StatusCodes.Status503ServiceUnavailable, e.Message);
+        }
+    }
+
+    private async Task HandleKeyRequestAsync(HttpContext context, bool isWrite, Func<HttpContext, byte[], Task> run)
+    {
+        if (GetKey(context) is not { Length: > 0 } key)
+        {
+            await JsonResponses.WriteErrorAsync(context, StatusCodes.Status400BadRequest, $"The key is missing. Use a path of the form {PathPrefix}KEY.");
+            return;
+        }
+        var user = WebAccess.GetUser(context);
+        if (AccessPolicy.Authorize(user, isWrite ? AccessLevel.Write : AccessLevel.Read, key) != AccessDecision.Allowed)
+        {
+            await JsonResponses.WriteErrorAsync(context, StatusCodes.Status403Forbidden, $"User {user.Name} does not have permission to access this key.");
+            return;
+        }
+        await _requestSlots.WaitAsync(context.RequestAborted);
+        try
+        {
+            await run(context, key);
+        }
+        finally
+        {
+            _requestSlots.Release();
+        }
+    }
+
+    private async Task GetAsync(HttpContext context, byte[] key)
+    {
+        var result = await _client.GetAsync(key, cancellationToken: context.RequestAborted);
+        if (result is not Done<Entry?>(var entry))
+        {
+            await WriteFailureAsync(context, result);
+            return;
+        }
+        if (entry is null)
+        {
+            await JsonResponses.WriteErrorAsync(context, StatusCodes.Status404NotFound, "The key does not exist.");
+            return;
+        }
+        await JsonResponses.WriteAsync(context, StatusCodes.Status200OK, json =>
+        {
+            json.WriteString("key", Encoding.UTF8.GetString(key));
+            json.WriteString("text", Utf8.IsValid(entry.Value.Span) ? entry.Text : null);
+            json.WriteBase64String("base64", entry.Value.Span);
+            json.WriteString("version", entry.Version.ToString());
+            if (entry.ExpiresAt is { } time)
+                json.WriteNumber("expiresAtMs", time.ToUnixTimeMilliseconds());
+            else
+                json.WriteNull("expiresAtMs");
+        });
+    }
+
+    private async Task PutAsync(HttpContext context, byte[] key)
+    {
+        var request = context.Request;
+        var expiry = Expiry.Never;
+        var text = request.Query["expiresMs"].ToString();
+        if (text == "keep")
+        {
+            expiry = Expiry.Same;
+        }
+        else if (text.Length > 0)
+        {
+            if (!long.TryParse(text, CultureInfo.InvariantCulture, out var ms) || ms is < 1 or > 3_153_600_000_000)
+            {
+                await JsonResponses.WriteErrorAsync(
+                    context,
+                    StatusCodes.Status400BadRequest,
+                    $"Invalid expiresMs value '{text}'. Specify 1 to 3153600000000 milliseconds, or 'keep'."
+                );
+                return;
+            }
+            expiry = Expiry.After(TimeSpan.FromMilliseconds(ms));
+        }
+        using var value = new MemoryStream();
+        await request.Body.CopyToAsync(value, context.RequestAborted);
+        if (await ParseExpectedVersionAsync(context) is not (true, var expected))
+            return;
+        if (expected is null)
+        {
+            var put = await _client.PutAsync(key, value.ToArray(), expiry);
+            await (put is Done<EntryVersion>(var version) ? WriteVersionAsync(context, version) : WriteFailureAsync(context, put));
+        }
+        else
+        {
+            await WriteCompareAndSetResultAsync(
+                context,
+                await _client.CompareAndSetAsync(key, expected.Value, (StoreValue)value.ToArray(), expiry)
+            );
+        }
+    }
+
+    private async Task DeleteAsync(HttpContext context, byte[] key)
+    {
+        if (await ParseExpectedVersionAsync(context) is not (true, var expected))
+            return;
+        if (expected is null)
+        {
+            var result = await _client.DeleteAsync(key);
+            await (result.IsDone ? WriteVersionAsync(context, EntryVersion.None) : WriteFailureAsync(context, result));
+        }
+        else
+        {
+            await WriteCompareAndSetResultAsync(context, await _client.CompareAndSetAsync(key, expected.Value, null));
+        }
+    }
+
+    // Parses the expected version from the If-Match header. The version is null if the header is absent. If the header is
+    // invalid, this method sends an error response and returns false.
+    private static async Task<(bool, EntryVersion?)> ParseExpectedVersionAsync(HttpContext context)
+    {
+        var text = context.Request.Headers.IfMatch.ToString();
+        if (text.Length == 0)
+            return (true, null);
+        if (EntryVersion.TryParse(text.Trim('"'), out var version))
+            return (true, version);
+        await JsonResponses.WriteErrorAsync(context, StatusCodes.Status400BadRequest, $"The If-Match header '{text}' is not a valid version.");
+        return (false, null);
+    }
+
+    private static Task WriteCompareAndSetResultAsync(HttpContext context, FirecloudResult<CompareAndSetResult> result) =>
+        result is not Done<CompareAndSetResult>(var done) ? WriteFailureAsync(context, result)
+        : done.Swapped ? WriteVersionAsync(context, done.Version)
+        : JsonResponses.WriteErrorAsync(
+            context,
+            StatusCodes.Status412PreconditionFailed,
+            "The key was modified and no longer has the expected version. Read the key again and retry."
+        );
+
+    private static Task WriteVersionAsync(HttpContext context, EntryVersion version) =>
+        JsonResponses.WriteAsync(context, StatusCodes.Status200OK, json => json.WriteString("version", version.ToString()));
+
+    private static Task WriteFailureAsync<T>(HttpContext context, FirecloudResult<T> result) =>
+        result switch
+        {
+            Refused<T> { Reason: RefusalReason.BadRequest } refused => JsonResponses.WriteErrorAsync(
+                context,
+                StatusCodes.Status400BadRequest,
+                refused.Message
+            ),
+            Refused<T> refused => JsonResponses.WriteErrorAsync(context, StatusCodes.Status503ServiceUnavailable, refused.Message),
+            Unknown<T> unknown => JsonResponses.WriteErrorAsync(context, StatusCodes.Status504GatewayTimeout, unknown.Message, "unknown"),
+            _ => throw new InvalidOperationException("A successful result cannot be reported as an error."),
+        };
+
+    /// <summary>Returns the undecoded request path, or null if the path does not refer to a key.</summary>
+    public static string? GetRawPath(HttpContext context) =>
+        context.Features.Get<IHttpRequestFeature>()!.RawTarget.Split('?')[0] is var path
+        && path.StartsWith(PathPrefix, StringComparison.Ordinal)
+            ? path
+            : null;
+
+    // Decodes the key from the raw request path, because the path that routing provides has been normalized and may have lost
+    // bytes.
+    private static byte[]? GetKey(HttpContext context)
+    {
+        if (GetRawPath(context) is not { } path)
+            return null;
+        var text = path[PathPrefix.Length..];
+        // Escape '+' first, because URL decoding would turn it into a space.
+        var encoded = Encoding.ASCII.GetBytes(text.Replace("+", "%2B", StringComparison.Ordinal));
+        return WebUtility.UrlDecodeToBytes(encoded, 0, encoded.Length)!;
+    }
+}

@@ -1,0 +1,101 @@
+using System.Text.Json;
+using System.Text.Json.Nodes;
+using Akka.Actor;
+using Firecloud.Actors.Node;
+using Firecloud.Protocol.Cluster;
+using Firecloud.Protocol.Messages;
+using Microsoft.AspNetCore.Builder;
+using Microsoft.AspNetCore.Http;
+
+namespace Firecloud.Server.Web;
+
+/// <summary>
+/// Maps the HTTP endpoint for membership changes, which is equivalent to the <c>firecloud member</c> command. See
+/// docs/operations/deployment.md.
+/// </summary>
+internal static class MemberEndpoints
+{
+    public const string Path = "/api/v1/members";
+
+    private static readonly TimeSpan CommandTimeout = TimeSpan.FromSeconds(10);
+
+    public static void Map(WebApplication app, FirecloudNode node) =>
+        app.MapPost(Path, (RequestDelegate)(context => HandleCommandAsync(context, node)));
+
+    // This handler needs no authorization check, because the WebAccess middleware requires the admin level for this path.
+    private static async Task HandleCommandAsync(HttpContext context, FirecloudNode node)
+    {
+        if (await ParseRequestAsync(context) is not { } request)
+        {
+            await JsonResponses.WriteErrorAsync(
+                context,
+                StatusCodes.Status400BadRequest,
+                "Invalid request body. Send a JSON object with 'action' (replace, address, add, remove, move-master or abort) and, as needed, 'old' and 'new' (host:port) and 'votes' (0 to 100)."
+            );
+            return;
+        }
+        try
+        {
+            await WriteReplyAsync(context, await node.ExecuteMembershipCommandAsync(request, CommandTimeout));
+        }
+        catch (AskTimeoutException)
+        {
+            await JsonResponses.WriteErrorAsync(
+                context,
+                StatusCodes.Status504GatewayTimeout,
+                "The request timed out, and the change may still be applied. Check the current members on the status page.",
+                "unknown"
+            );
+        }
+    }
+
+    /// <summary>
+    /// Writes the HTTP response for an admin reply: 200 for a dry run, 202 if the change was accepted, 409 if it was refused, or
+    /// 504 if the outcome is unknown.
+    /// </summary>
+    internal static Task WriteReplyAsync(HttpContext context, AdminReply reply)
+    {
+        if (reply.IsUnknown)
+            return JsonResponses.WriteErrorAsync(context, StatusCodes.Status504GatewayTimeout, reply.Message, "unknown");
+        if (!reply.Done)
+            return JsonResponses.WriteErrorAsync(context, StatusCodes.Status409Conflict, reply.Message);
+        return JsonResponses.WriteAsync(context, reply.Committed is null ? StatusCodes.Status200OK : StatusCodes.Status202Accepted, json =>
+        {
+            json.WriteBoolean("done", true);
+            json.WriteString("message", reply.Message);
+            if (reply.Committed is { } record)
+                json.WriteString("goal", MemberChange.FormatMembers(record.Goal ?? record.Configuration));
+        });
+    }
+
+    private static async Task<MemberRequest?> ParseRequestAsync(HttpContext context)
+    {
+        try
+        {
+            var json = await JsonNode.ParseAsync(context.Request.Body, cancellationToken: context.RequestAborted);
+            var (oldAddress, newAddress) = ((string?)json?["old"] ?? "", (string?)json?["new"] ?? "");
+            var votes = (int?)json?["votes"] ?? 1;
+            MemberRequest? request = (string?)json?["action"] switch
+            {
+                "replace" => new MemberRequest(MembershipCommand.Replace, oldAddress, newAddress),
+                "address" => new MemberRequest(MembershipCommand.Move, oldAddress, newAddress),
+                "add" when votes is >= 0 and <= 100 => new MemberRequest(MembershipCommand.Add, "", newAddress, votes),
+                "remove" => new MemberRequest(MembershipCommand.Remove, oldAddress, ""),
+                "move-master" => new MemberRequest(MembershipCommand.MoveMaster, newAddress.Length > 0 ? newAddress : oldAddress, ""),
+                "abort" => new MemberRequest(MembershipCommand.Abort, "", ""),
+                _ => null,
+            };
+            return request is null
+                ? null
+                : request with
+                {
+                    IsDryRun = (bool?)json?["dryRun"] ?? false,
+                    IsForced = (bool?)json?["forced"] ?? false,
+                };
+        }
+        catch (Exception e) when (e is JsonException or InvalidOperationException or FormatException)
+        {
+            return null;
+        }
+    }
+}

@@ -1,0 +1,192 @@
+// Defines the metrics of a node, which follow the OpenTelemetry naming conventions. The values are read from the node status at
+// collection time. docs/reference/metrics.md is generated from these definitions.
+using System.Diagnostics.Metrics;
+using Akka.Actor;
+using Firecloud.Actors.Node;
+using Firecloud.Actors.Shared;
+using Firecloud.Protocol.Cluster;
+using Firecloud.Transport.Timing;
+
+namespace Firecloud.Server.Web;
+
+/// <summary>Registers the observable metric instruments of one node.</summary>
+internal sealed class NodeMetrics : IDisposable
+{
+    private const int CacheDurationMs = 500;
+    private static readonly TimeSpan StatusTimeout = TimeSpan.FromSeconds(1);
+
+    private readonly FirecloudNode _node;
+    private readonly TimeProvider _time;
+    private readonly Meter _meter = new(NodeTelemetry.Name);
+    private readonly Lock _lock = new();
+    private NodeStatus? _status;
+    private long _statusTimeMs = long.MinValue / 2;
+
+    public NodeMetrics(FirecloudNode node, TimeProvider time)
+    {
+        (_node, _time) = (node, time);
+        AddGauge("firecloud.serving", "{node}", "1 if this node can serve requests, otherwise 0.", s => s.Serving ? 1 : 0);
+        AddGauge("firecloud.votes.reachable", "{vote}", "The total votes of the voting members that this node can reach, including its own.", s => s.VotesReachable);
+        AddGauge("firecloud.votes.needed", "{vote}", "The number of votes required for a quorum.", s => s.VotesNeeded);
+        AddGauge(
+            "firecloud.votes.spare",
+            "{vote}",
+            "The reachable votes in excess of a quorum that would remain if the other member with the most votes failed. If negative, that failure would leave this node without a quorum.",
+            s =>
+                s.VotesReachable
+                    - s.VotesNeeded
+                    - s.Members.Where(m => m.Node != s.Node && m is { Reachable: true, Voting: true }).Max(m => (int?)m.Votes)
+                ?? 0
+        );
+        AddGauge("firecloud.keys", "{key}", "The number of keys stored on this node, including tombstones that have not been purged yet.", s => s.Counters["keys"]);
+        AddGauge("firecloud.shards.owned", "{shard}", "The number of shards that this node owns.", s => s.Counters["shardsOwned"]);
+        AddGauge("firecloud.records.behind", "{record}", "The number of records that were missing or outdated on this node at the last anti-entropy comparison.", s =>
+            s.Counters["behind"]
+        );
+        AddGauge("firecloud.store.free", "By", "The free disk space in bytes, or -1 for in-memory storage.", s => s.Store?.FreeBytes ?? -1);
+        AddGauge("firecloud.store.full", "{node}", "1 if the disk is too full to store new values, otherwise 0.", s =>
+            s.Store is { Full: true } ? 1 : 0
+        );
+        AddGauge("firecloud.store.size", "By", "The size of the table files on disk, in bytes.", s => s.Store?.SizeBytes ?? 0);
+        AddGauge("firecloud.store.pending_compaction", "By", "The number of bytes awaiting compaction. A large backlog stalls writes.", s =>
+            s.Store?.PendingCompactionBytes ?? 0
+        );
+        AddGauge("firecloud.recovering", "{node}", "1 if this node is recovering its state from the other members, otherwise 0.", s =>
+            s.State == "recovering" ? 1 : 0
+        );
+        AddGauge("firecloud.recovery.records", "{record}", "The number of records that this node received during its last recovery.", s =>
+            s.Counters["recovered"]
+        );
+        AddGauge("firecloud.members.changing", "{change}", "1 if a membership change is in progress, otherwise 0.", s =>
+            s.Change is null ? 0 : 1
+        );
+        AddGauge("firecloud.requests.pending", "{request}", "The number of client requests in flight on this node.", s =>
+            s.Counters["requestsPending"]
+        );
+        AddCounter(
+            "firecloud.ballot.rejections",
+            "{rejection}",
+            "The number of requests from this node that a replica rejected because it had promised a higher ballot. An increase means that two nodes are competing for a shard.",
+            "ballotRejections"
+        );
+        AddCounter("firecloud.requests.accepted", "{request}", "The number of requests received from Redis clients and in-process clients.", "requestsSubmitted");
+        AddCounter("firecloud.requests.forwarded", "{batch}", "The number of request batches forwarded to shard owners on other nodes.", "requestsForwarded");
+        AddCounter("firecloud.records.repaired", "{record}", "The number of records copied from other members by anti-entropy or read repair.", "recordsRepaired");
+        AddCounter("firecloud.records.divergent", "{key}", "The number of keys found with different values for the same version. Any value above 0 indicates a bug.", "divergent");
+        AddCounter("firecloud.frames.bad", "{frame}", "The number of frames dropped because they could not be decoded.", "badFrames");
+        AddCounter("firecloud.datagrams.forged", "{datagram}", "The number of datagrams dropped because they failed authentication.", "datagramsForged");
+        AddCounter("firecloud.datagrams.replayed", "{datagram}", "The number of datagrams dropped as duplicates or replays.", "datagramsReplayed");
+        AddCounter(
+            "firecloud.datagrams.dropped",
+            "{datagram}",
+            "The number of datagrams that the kernel dropped because the receive buffer was full.",
+            "datagramsDroppedByKernel"
+        );
+        AddCounter("firecloud.datagrams.relayed", "{datagram}", "The number of datagrams that this node relayed for other nodes.", "relayed");
+        AddCounter("firecloud.routes.changed", "{route}", "The number of times that the route to a member changed.", "routeChanges");
+        AddCounter("firecloud.suspicions", "{suspicion}", "The number of times that this node suspected an unresponsive member of having failed.", "suspicions");
+        AddMemberGauge("firecloud.member.reachable", "{member}", "1 if the member is reachable from this node, otherwise 0.", m =>
+            m.Reachable ? 1 : 0
+        );
+        AddMemberGauge("firecloud.member.voting", "{member}", "1 if the member is reachable from this node and is voting, otherwise 0.", m =>
+            m is { Reachable: true, Voting: true } ? 1 : 0
+        );
+        AddMemberGauge(
+            "firecloud.link.relays",
+            "{node}",
+            "The number of relay nodes on the route to the member: 0 for a direct link, or -1 if there is no route.",
+            GetRelayCount
+        );
+        AddMemberGauge("firecloud.link.round_trip", "s", "The smoothed round-trip time to the member, in seconds.", m =>
+            m.Link is { RoundTripMicros: > 0 and var micros } ? micros / 1e6 : null
+        );
+        AddLinkCounter("firecloud.link.datagrams", "{datagram}", "The number of datagrams sent to the member.", l => l.DatagramsOut);
+        AddLinkCounter("firecloud.link.datagrams.lost", "{datagram}", "The number of datagrams sent to the member that were lost.", l => l.DatagramsLost);
+        AddLinkCounter("firecloud.link.sent", "By", "The number of bytes sent to the member.", l => l.BytesOut);
+        AddLinkCounter("firecloud.link.received", "By", "The number of bytes received from the member.", l => l.BytesIn);
+    }
+
+    public void Dispose() => _meter.Dispose();
+
+    /// <summary>Fetches the node status asynchronously before a metrics collection starts.</summary>
+    /// <remarks>
+    /// Instrument callbacks are synchronous, so without a prefetched status they would block a thread pool thread. The pool would
+    /// then add a thread and keep it for a long time, and having more threads than cores slows down every request.
+    /// </remarks>
+    public async Task PrefetchStatusAsync()
+    {
+        if (_time.MonotonicMs() - Volatile.Read(ref _statusTimeMs) < CacheDurationMs)
+            return;
+        var status = await TryGetStatusAsync();
+        lock (_lock)
+            (_status, _statusTimeMs) = (status, _time.MonotonicMs());
+    }
+
+    private async Task<NodeStatus?> TryGetStatusAsync()
+    {
+        try
+        {
+            return await _node.StatusAsync(StatusTimeout);
+        }
+        catch (AskTimeoutException)
+        {
+            return null;
+        }
+    }
+
+    private static double? GetRelayCount(MemberStatus member) =>
+        member.Route switch
+        {
+            null or "direct" => 0,
+            "none" => -1,
+            var route => route.Split(" and ").Length,
+        };
+
+    private void AddGauge(string name, string unit, string description, Func<NodeStatus, long> value) =>
+        _meter.CreateObservableGauge(name, () => Measure<long>(status => [new Measurement<long>(value(status))]), unit, description);
+
+    private void AddCounter(string name, string unit, string description, string counter) =>
+        _meter.CreateObservableCounter(
+            name,
+            () => Measure<long>(status => [new Measurement<long>(Math.Max(0, status.Counters[counter]))]),
+            unit,
+            description
+        );
+
+    private void AddMemberGauge(string name, string unit, string description, Func<MemberStatus, double?> value) =>
+        _meter.CreateObservableGauge(
+            name,
+            () => Measure(status => GetOtherMembers(status).Where(m => value(m) is not null).Select(m => Measure(m, value(m)!.Value))),
+            unit,
+            description
+        );
+
+    private void AddLinkCounter(string name, string unit, string description, Func<LinkStatus, long> value) =>
+        _meter.CreateObservableCounter(
+            name,
+            () => Measure(status => GetOtherMembers(status).Where(m => m.Link is not null).Select(m => Measure(m, value(m.Link!)))),
+            unit,
+            description
+        );
+
+    private static IEnumerable<MemberStatus> GetOtherMembers(NodeStatus status) => status.Members.Where(m => m.Node != status.Node);
+
+    private static Measurement<T> Measure<T>(MemberStatus member, T value)
+        where T : struct => new(value, new KeyValuePair<string, object?>("firecloud.member", member.Address));
+
+    // Caches the status, because a collector invokes the callbacks of all instruments in quick succession.
+    private IEnumerable<Measurement<T>> Measure<T>(Func<NodeStatus, IEnumerable<Measurement<T>>> values)
+        where T : struct
+    {
+        lock (_lock)
+        {
+            if (_time.MonotonicMs() - _statusTimeMs >= CacheDurationMs)
+            {
+                // Blocking is acceptable here, because the push exporter runs on a dedicated thread.
+                _status = TryGetStatusAsync().GetAwaiter().GetResult();
+                _statusTimeMs = _time.MonotonicMs();
+            }
+            return _status is null ? [] : values(_status);
+        }
+    }
+}

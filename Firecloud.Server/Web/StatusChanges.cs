@@ -1,0 +1,66 @@
+using Firecloud.Protocol.Cluster;
+
+namespace Firecloud.Server.Web;
+
+/// <summary>Describes the differences between two consecutive statuses of a node as human-readable events.</summary>
+internal static class StatusChanges
+{
+    /// <param name="before">The previous status, or null if the node did not respond at that time.</param>
+    /// <param name="after">The current status, or null if the node is not responding.</param>
+    /// <returns>The event descriptions, each with a flag that is true if the event may require action by an operator.</returns>
+    public static IEnumerable<(string Text, bool IsWarning)> Describe(NodeStatus? before, NodeStatus? after)
+    {
+        if (after is null)
+            return before is null ? [] : [("The node stopped responding.", true)];
+        if (before is null)
+            return [("The node started responding.", false), .. DescribeState(after)];
+        return
+        [
+            .. after.UptimeMs < before.UptimeMs ? [("The node restarted.", false)] : Array.Empty<(string, bool)>(),
+            .. before.Serving == after.Serving && before.State == after.State ? [] : DescribeState(after),
+            .. DescribeMemberChanges(before, after),
+            .. DescribeOtherChanges(before, after),
+        ];
+    }
+
+    private static IEnumerable<(string, bool)> DescribeState(NodeStatus status)
+    {
+        if (status.State == "recovering")
+            yield return ("The node is recovering its state from the other members.", false);
+        yield return status.Serving
+            ? ("The node is serving requests.", false)
+            : ($"The node is not serving requests (reachable votes: {status.VotesReachable}, quorum: {status.VotesNeeded}).", true);
+    }
+
+    private static IEnumerable<(string, bool)> DescribeMemberChanges(NodeStatus before, NodeStatus after)
+    {
+        foreach (var current in after.Members.Where(m => m.Node != after.Node))
+        {
+            if (before.Members.FirstOrDefault(m => m.Address == current.Address) is not { } previous)
+                yield return ($"{current.Address} joined the cluster.", false);
+            else if (previous.Reachable != current.Reachable)
+                yield return current.Reachable
+                    ? ($"{current.Address} became reachable.", false)
+                    : ($"{current.Address} became unreachable.", true);
+            else if (current.Reachable && previous.Route != current.Route && current.Route is { } route)
+                yield return route == "direct"
+                    ? ($"The direct link to {current.Address} was restored.", false)
+                    : (route == "none" ? $"There is no route to {current.Address}." : $"Traffic to {current.Address} is relayed {route}.", true);
+        }
+        foreach (var removed in before.Members.Where(m => after.Members.All(n => n.Address != m.Address)))
+            yield return ($"{removed.Address} was removed from the cluster.", false);
+    }
+
+    private static IEnumerable<(string, bool)> DescribeOtherChanges(NodeStatus before, NodeStatus after)
+    {
+        var (previous, current) = (before.Members.FirstOrDefault(m => m.Master), after.Members.FirstOrDefault(m => m.Master));
+        if (current is not null && previous?.Address != current.Address)
+            yield return ($"{current.Address} became the master.", false);
+        if (before.Change is null != after.Change is null)
+            yield return after.Change is null ? ("The membership change ended.", false) : (after.Change, false);
+        if (before.Store?.Full != after.Store?.Full)
+            yield return after.Store is { Full: true }
+                ? ("The disk is full, so the node cannot store new values.", true)
+                : ("The disk has free space again.", false);
+    }
+}

@@ -1,0 +1,158 @@
+using System.Text;
+using System.Text.Json;
+using System.Text.Unicode;
+using Firecloud.Client;
+using Firecloud.Protocol.Owner;
+using Firecloud.Protocol.Watch;
+using Firecloud.Server.Shared;
+using Firecloud.Transport.Timing;
+using Microsoft.AspNetCore.Builder;
+using Microsoft.AspNetCore.Http;
+
+namespace Firecloud.Server.Web;
+
+/// <summary>
+/// Streams key changes as server-sent events. Each event ID is a resume token, so a client that reconnects continues after the
+/// last event that it received.
+/// </summary>
+internal sealed class WatchEndpoint
+{
+    private const int MaxConcurrentWatches = 64;
+    private const int MaxPrefixes = 128; // This limit also counts prefixes whose watches were closed recently.
+    private const int KeepAliveMs = 15_000;
+
+    private readonly FirecloudClient _client;
+    private readonly RateLimitedWarning _failures;
+    private readonly CancellationToken _stopping;
+    private readonly Lock _lock = new();
+    private readonly FairQuota _watchQuota = new(MaxConcurrentWatches);
+    private readonly UserPrefixQuota _prefixes = new(MaxPrefixes);
+
+    private WatchEndpoint(FirecloudClient client, RateLimitedWarning failures, CancellationToken stopping) =>
+        (_client, _failures, _stopping) = (client, failures, stopping);
+
+    public static void Map(WebApplication app, FirecloudClient client, RateLimitedWarning failures, CancellationToken stopping) =>
+        app.MapGet("/api/v1/watch", (RequestDelegate)new WatchEndpoint(client, failures, stopping).StreamChangesAsync);
+
+    private async Task StreamChangesAsync(HttpContext context)
+    {
+        var (user, query) = (WebAccess.GetUser(context), context.Request.Query);
+        var token = context.Request.Headers["Last-Event-ID"].ToString() is { Length: > 0 } lastEventId
+            ? lastEventId
+            : query["after"].ToString();
+        using var cancellation = CancellationTokenSource.CreateLinkedTokenSource(context.RequestAborted, _stopping);
+        var keepAliveAtMs = 0L;
+        var options = new WatchOptions
+        {
+            OnlyChanges = query.ContainsKey("changes"),
+            ResumeAfter = token.Length > 0 ? token : null,
+            OnStall = WatchOptions.FailOnStall,
+            // Send a periodic keep-alive comment in the event stream, so that the client can distinguish an idle stream from a
+            // dead connection.
+            OnProgress = () =>
+                _client.Time.MonotonicMs() < keepAliveAtMs ? Task.CompletedTask : SendAsync([.. ": keep-alive\n\n"u8]),
+        };
+        var (requester, prefix) = (new Requester(user.Name, null, IsTrusted: false), query["prefix"].ToString());
+        if (!user.CanSeeAnyKeyWithPrefix(Encoding.UTF8.GetBytes(prefix)))
+        {
+            await JsonResponses.WriteErrorAsync(context, StatusCodes.Status403Forbidden, "This user does not have permission to access keys with this prefix.");
+            return;
+        }
+        if (ReserveQuota(requester, prefix) is { } rejection)
+        {
+            await JsonResponses.WriteErrorAsync(context, StatusCodes.Status503ServiceUnavailable, rejection);
+            return;
+        }
+        try
+        {
+            await foreach (var watchEvent in _client.WatchAsync(prefix, options, cancellation.Token))
+            {
+                if (watchEvent.Key.Bytes is null || user.CanSeeKey(watchEvent.Key.Bytes))
+                    await SendAsync(FormatEvent(watchEvent));
+            }
+        }
+        catch (ArgumentException e) when (!context.Response.HasStarted)
+        {
+            await JsonResponses.WriteErrorAsync(context, StatusCodes.Status400BadRequest, e.Message);
+        }
+        catch (FirecloudException e)
+        {
+            // Report the error and end the stream, so that the client can reconnect to this or another node and resume from its
+            // last event ID.
+            _failures.Log(e.Message);
+            var error = JsonResponses.Serialize(json => json.WriteString("error", e.Message));
+            if (context.Response.HasStarted)
+                await SendAsync([.. "event: error\ndata: "u8, .. error, .. "\n\n"u8]);
+            else
+                await JsonResponses.WriteErrorAsync(context, StatusCodes.Status503ServiceUnavailable, e.Message);
+        }
+        catch (OperationCanceledException)
+        {
+            // The client disconnected, or the node is shutting down.
+        }
+        finally
+        {
+            ReleaseQuota(requester, prefix);
+        }
+
+        async Task SendAsync(byte[] message)
+        {
+            context.Response.ContentType ??= "text/event-stream";
+            keepAliveAtMs = _client.Time.MonotonicMs() + KeepAliveMs;
+            await context.Response.BodyWriter.WriteAsync(message, cancellation.Token);
+        }
+    }
+
+    // Reserves quota for a new watch. Returns null on success, or an error message if a limit has been reached.
+    private string? ReserveQuota(Requester requester, string prefix)
+    {
+        lock (_lock)
+        {
+            if (_watchQuota.RemainingFor(requester) == 0)
+                return $"Too many watches. This node allows {MaxConcurrentWatches} concurrent HTTP watches, and one user may use at most half of them. Close a watch or use another node.";
+            var rejection = _prefixes.Acquire(requester, [prefix], _client.Time.MonotonicMs());
+            if (rejection is null)
+                _watchQuota.Acquire(requester);
+            return rejection;
+        }
+    }
+
+    private void ReleaseQuota(Requester requester, string prefix)
+    {
+        lock (_lock)
+        {
+            _watchQuota.Release(requester);
+            _prefixes.Release(requester, [prefix], _client.Time.MonotonicMs());
+        }
+    }
+
+    private static byte[] FormatEvent(in WatchEvent watchEvent)
+    {
+        var output = new MemoryStream();
+        using (var json = new Utf8JsonWriter(output))
+        {
+            json.WriteStartObject();
+            if (watchEvent.Key.Bytes is { } key)
+            {
+                if (Utf8.IsValid(key))
+                    json.WriteString("key", key);
+                else
+                    json.WriteBase64String("keyBase64", key);
+            }
+            if (watchEvent.Entry is { } entry)
+            {
+                if (Utf8.IsValid(entry.Value.Span))
+                    json.WriteString("value", entry.Value.Span);
+                else
+                    json.WriteBase64String("base64", entry.Value.Span);
+                json.WriteString("version", $"{entry.Version}");
+                if (entry.ExpiresAt is { } expires)
+                    json.WriteString("expires", expires);
+            }
+            json.WriteEndObject();
+        }
+        var id = watchEvent.ResumeToken is null ? "" : $"id: {watchEvent.ResumeToken}\n";
+        var head = $"{id}event: {watchEvent.Kind.ToString().ToLowerInvariant()}\ndata: ";
+        return [.. Encoding.UTF8.GetBytes(head), .. output.ToArray(), .. "\n\n"u8];
+    }
+}

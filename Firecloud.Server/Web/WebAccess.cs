@@ -1,0 +1,206 @@
+// Authentication and authorization for the HTTP server. Users log in with HTTP Basic authentication, and AccessPolicy determines
+// the permissions of users and anonymous clients.
+//
+// To prevent cross-site request forgery, every request that changes state must carry a custom header, which browsers allow only
+// on same-origin requests.
+//
+// To prevent DNS rebinding, anonymous requests are served only if the Host header is an IP address, localhost or a name of this
+// node.
+using System.Net;
+using System.Net.Http.Headers;
+using System.Text;
+using Firecloud.Actors.Settings;
+using Firecloud.Server.Access;
+using Microsoft.AspNetCore.Http;
+
+namespace Firecloud.Server.Web;
+
+/// <summary>The middleware that authenticates, authorizes and audits HTTP requests.</summary>
+/// <param name="settings">The settings of the node.</param>
+/// <param name="users">The users that may log in.</param>
+/// <param name="audit">The audit log for failed logins and for requests that change state.</param>
+/// <param name="requiresClientCertificate">True if clients must present a TLS certificate.</param>
+internal sealed class WebAccess(NodeSettings settings, RespUsers users, RespAudit audit, bool requiresClientCertificate)
+{
+    /// <summary>
+    /// The name of the header that every state-changing request must carry, as protection against cross-site request forgery.
+    /// </summary>
+    public const string CsrfHeader = "X-Firecloud";
+
+    private const string LoginRequired = "Authentication required. " + AccessPolicy.Remedy;
+
+    // These headers indicate a proxied request. A proxy on this machine would otherwise make remote clients appear to be local.
+    private static readonly string[] ProxyHeaders = ["Forwarded", "Via", "X-Forwarded-For", "X-Forwarded-Host", "X-Real-IP"];
+
+    /// <summary>Returns the principal that this middleware assigned to a request.</summary>
+    public static Principal GetUser(HttpContext context) => (Principal)context.Items[typeof(Principal)]!;
+
+    /// <summary>
+    /// Passes an authorized request to the next middleware, and rejects any other request with an error response.
+    /// </summary>
+    public async Task InvokeAsync(HttpContext context, RequestDelegate next)
+    {
+        var headers = context.Response.Headers;
+        headers.ContentSecurityPolicy = "default-src 'self'; frame-ancestors 'none'; form-action 'self'; base-uri 'none'";
+        headers.XContentTypeOptions = "nosniff";
+        headers.CacheControl = "no-store";
+        var request = context.Request;
+        if (request.Path == HealthEndpoints.LivenessPath || request.Path == HealthEndpoints.ReadinessPath)
+        {
+            // Health probes need no authentication, because they reveal no sensitive information.
+            await next(context);
+            return;
+        }
+        if (requiresClientCertificate && context.Connection.ClientCertificate is null)
+        {
+            await JsonResponses.WriteErrorAsync(
+                context,
+                StatusCodes.Status403Forbidden,
+                "A client certificate is required. Present a certificate that was issued by the CA in firecloud.resp.tls.client-ca."
+            );
+            return;
+        }
+        var changesState = !HttpMethods.IsGet(request.Method) && !HttpMethods.IsHead(request.Method);
+        if (changesState && !request.Headers.ContainsKey(CsrfHeader))
+        {
+            await JsonResponses.WriteErrorAsync(
+                context,
+                StatusCodes.Status403Forbidden,
+                $"Requests that change state must include the header '{CsrfHeader}: 1'."
+            );
+            return;
+        }
+        if (await AuthenticateAsync(context) is not { } user)
+            return;
+        context.Items[typeof(Principal)] = user;
+        var required = GetRequiredLevel(request.Path, changesState);
+        // The status for the audit log defaults to 504 (outcome unknown), which applies if the handler throws.
+        var status = StatusCodes.Status504GatewayTimeout;
+        try
+        {
+            await (
+                AccessPolicy.Authorize(user, required) switch
+                {
+                    AccessDecision.Allowed => next(context),
+                    AccessDecision.Unauthenticated => ChallengeAsync(context, LoginRequired),
+                    _ => JsonResponses.WriteErrorAsync(
+                        context,
+                        StatusCodes.Status403Forbidden,
+                        $"User {user.Name} does not have permission to {(required == AccessLevel.Admin ? "administer the cluster" : "write")}. See firecloud.resp.users."
+                    ),
+                }
+            );
+            status = context.Response.StatusCode;
+        }
+        catch (BadHttpRequestException e)
+        {
+            status = e.StatusCode;
+            throw;
+        }
+        finally
+        {
+            // Audit requests that change state. Skip clients that have no rights at all, so that they cannot flood the log.
+            if (changesState && user.Level > AccessLevel.None)
+            {
+                // Log the raw path of a key write. ASP.NET Core removes "." and ".." segments from Request.Path, but they are
+                // part of the key.
+                var keyPath = required == AccessLevel.Write ? KeyEndpoints.GetRawPath(context) : null;
+                audit.Log(
+                    user,
+                    context.Connection.RemoteIpAddress,
+                    $"{request.Method} {keyPath ?? request.Path.ToString()}",
+                    isAdmin: required == AccessLevel.Admin,
+                    status
+                );
+            }
+        }
+    }
+
+    // Returns the access level that a request requires. The path comparisons ignore case and a trailing slash, as routing does.
+    // An API path that is not listed here requires Read, or Write if the request changes state.
+    private static AccessLevel GetRequiredLevel(PathString path, bool changesState) =>
+        path.StartsWithSegments(MemberEndpoints.Path) ? AccessLevel.Admin
+        : changesState ? AccessLevel.Write
+        : !path.StartsWithSegments("/api") || path == "/api/v1/status" || path == "/api/v1/events" ? AccessLevel.Status
+        : AccessLevel.Read;
+
+    // Returns the principal of the request. If authentication fails, sends an error response and returns null.
+    private async Task<Principal?> AuthenticateAsync(HttpContext context)
+    {
+        if (GetCertificateUser(context) is { } certificateUser)
+            return certificateUser;
+        if (
+            users.HasUsers
+            && AuthenticationHeaderValue.TryParse(context.Request.Headers.Authorization, out var authorization)
+            && authorization is { Scheme: "Basic", Parameter: { } credentials }
+            && TryDecodeCredentials(credentials, out var name, out var password)
+        )
+        {
+            var remoteAddress = context.Connection.RemoteIpAddress;
+            var login = await users.LogInAsync(name, password, remoteAddress, context.RequestAborted);
+            if (login.User is not null)
+                // A successful login is not audited, because HTTP Basic logs in on every request. Requests that change state are
+                // audited separately.
+                return login.User;
+            audit.LogLogin(remoteAddress, name, login);
+            await ChallengeAsync(context, login.Error!);
+            return null;
+        }
+        var anonymous = settings.Access.Anonymous;
+        if (anonymous.Level == AccessLevel.None || requiresClientCertificate || CheckAnonymousOrigin(context) is not { } reason)
+            return anonymous;
+        await ChallengeAsync(context, users.HasUsers ? LoginRequired : reason);
+        return null;
+    }
+
+    // Responds with 401 and a Basic challenge, or with 403 if no users are configured. In that case, a challenge would make the
+    // browser hide the error message and prompt for a password that does not exist.
+    private Task ChallengeAsync(HttpContext context, string error)
+    {
+        if (!users.HasUsers)
+            return JsonResponses.WriteErrorAsync(context, StatusCodes.Status403Forbidden, error);
+        context.Response.Headers.WWWAuthenticate = "Basic realm=\"Firecloud\", charset=\"UTF-8\"";
+        return JsonResponses.WriteErrorAsync(context, StatusCodes.Status401Unauthorized, error);
+    }
+
+    private Principal? GetCertificateUser(HttpContext context) =>
+        settings.Resp.SubjectIsUser
+        && context.Connection.ClientCertificate is { } certificate
+        && RespTls.GetCommonName(certificate) is { } name
+            ? users.Find(name)?.WithoutAdmin()
+            : null;
+
+    // Returns the reason why this request is not eligible for anonymous access, or null if it is eligible.
+    private string? CheckAnonymousOrigin(HttpContext context)
+    {
+        var connection = context.Connection;
+        var isLocal =
+            connection.RemoteIpAddress is not { } remoteAddress || IPAddress.IsLoopback(remoteAddress) || remoteAddress.Equals(connection.LocalIpAddress);
+        if (settings.Resp.IsProtected && (!isLocal || ProxyHeaders.Any(context.Request.Headers.ContainsKey)))
+        {
+            return "Firecloud is running in protected mode and accepts only local clients, because no users or client certificates are configured. "
+                + "To allow remote clients, set firecloud.resp.users.";
+        }
+        var host = context.Request.Host.Host;
+        return
+            host == "localhost"
+            || host.Equals(settings.Address.Host, StringComparison.OrdinalIgnoreCase)
+            || host.Equals(Environment.MachineName, StringComparison.OrdinalIgnoreCase)
+            || IPAddress.TryParse(host.Trim('[', ']'), out _)
+            ? null
+            : $"The host name '{host}' is not allowed for anonymous access. Use the IP address of the node, or configure firecloud.resp.users and log in.";
+    }
+
+    private static bool TryDecodeCredentials(string text, out string name, out byte[] password)
+    {
+        (name, password) = ("", []);
+        var bytes = new byte[text.Length];
+        if (
+            !Convert.TryFromBase64String(text, bytes, out var length)
+            || bytes.AsSpan(0, length).IndexOf((byte)':') is not (>= 0 and var end)
+        )
+            return false;
+        (name, password) = (Encoding.UTF8.GetString(bytes, 0, end), bytes[(end + 1)..length]);
+        return true;
+    }
+}

@@ -1,0 +1,207 @@
+// The HTTP server provides the web UI, metrics, health probes, and the status, key and membership APIs. It shares its users and
+// TLS certificates with the Redis listener.
+using System.Collections;
+using System.Collections.Concurrent;
+using System.Diagnostics.Metrics;
+using System.Net;
+using System.Net.Sockets;
+using Akka.Actor;
+using Akka.Event;
+using Firecloud.Actors.Node;
+using Firecloud.Actors.Shared;
+using Firecloud.Client;
+using Firecloud.Server.Access;
+using Firecloud.Server.Resp.Connections;
+using Firecloud.Server.Shared;
+using Firecloud.Transport.Timing;
+using Microsoft.AspNetCore.Builder;
+using Microsoft.AspNetCore.Connections;
+using Microsoft.AspNetCore.Hosting;
+using Microsoft.AspNetCore.Hosting.Server;
+using Microsoft.AspNetCore.Hosting.Server.Features;
+using Microsoft.AspNetCore.Http;
+using Microsoft.AspNetCore.Server.Kestrel.Core;
+using Microsoft.AspNetCore.Server.Kestrel.Https;
+using Microsoft.Extensions.Configuration;
+using Microsoft.Extensions.DependencyInjection;
+using Microsoft.Extensions.Hosting;
+using OpenTelemetry.Metrics;
+using OpenTelemetry.Resources;
+using OpenTelemetry.Trace;
+
+namespace Firecloud.Server.Web;
+
+/// <summary>The HTTP server of a node.</summary>
+internal sealed class WebServer : IAsyncDisposable
+{
+    /// <summary>
+    /// The maximum number of concurrent connections. The limit is low, because the server is intended for operators and
+    /// monitoring rather than for applications.
+    /// </summary>
+    public const int MaxConnections = 256;
+
+    private const int MaxConnectionsPerAddress = MaxConnections / 4;
+    private static readonly MinDataRate MinTransferRate = new(bytesPerSecond: 10_000, gracePeriod: TimeSpan.FromSeconds(5));
+    private static readonly TimeSpan IdleTimeout = TimeSpan.FromSeconds(30);
+    private static readonly TimeSpan ShutdownTimeout = TimeSpan.FromSeconds(1);
+
+    private readonly WebApplication _app;
+    private readonly ClusterStatusPoller _statusPoller;
+    private readonly NodeMetrics _metrics;
+    private readonly RevocationMonitor _revocations;
+    private readonly ConcurrentDictionary<IPAddress, int> _connectionsByAddress = [];
+
+    private WebServer(ActorSystem system, FirecloudNode node, RespUsers users, IPEndPoint address, RespTls? tls)
+    {
+        // The client does not need to be disposed, because it stops with the actor system.
+        var client = FirecloudClient.For(system);
+        (_statusPoller, _metrics) = (new ClusterStatusPoller(node, client), new NodeMetrics(node, system.Time()));
+        _revocations = new RevocationMonitor(tls);
+        var builder = WebApplication.CreateEmptyBuilder(new WebApplicationOptions());
+        builder.Services.AddSingleton<IHostLifetime, NoOpHostLifetime>();
+        builder.Services.AddLogging().AddRoutingCore();
+        AddTelemetry(builder);
+        builder
+            .WebHost.UseKestrelCore()
+            .UseKestrelHttpsConfiguration()
+            .ConfigureKestrel(options =>
+            {
+                options.AddServerHeader = false;
+                options.Limits.MaxConcurrentConnections = MaxConnections;
+                options.Limits.MaxRequestBodySize = Math.Max(node.Settings.Limits.MaxValueBytes, 10_000);
+                (options.Limits.MinRequestBodyDataRate, options.Limits.MinResponseDataRate) = (MinTransferRate, MinTransferRate);
+                (options.Limits.KeepAliveTimeout, options.Limits.RequestHeadersTimeout) = (IdleTimeout, IdleTimeout);
+                options.Listen(address, listen =>
+                {
+                    listen.Protocols = HttpProtocols.Http1;
+                    listen.Use(next => context => LimitConnectionsAsync(context, next));
+                    if (tls is null)
+                        return;
+                    var https = tls.CreateKestrelOptions(_ => { });
+                    // Make the certificate optional in the TLS handshake, because health probes have none. WebAccess requires a
+                    // certificate for all other requests.
+                    if (tls.RequiresClientCertificate)
+                        https.ClientCertificateMode = ClientCertificateMode.AllowCertificate;
+                    listen.UseHttps(https);
+                    listen.Use(next => context => _revocations.TrackAsync(context, next));
+                });
+            });
+        _app = builder.Build();
+        var audit = new RespAudit(node.Settings.Resp.Audit, Logging.GetLogger(system, "http"), system.Time());
+        var access = new WebAccess(node.Settings, users, audit, tls?.RequiresClientCertificate == true);
+        _app.Use(next => context => access.InvokeAsync(context, next));
+        _app.UseRouting();
+        HealthEndpoints.Map(_app, node, system.Time());
+        StatusEndpoints.Map(_app, _statusPoller);
+        KeyEndpoints.Map(_app, node, client);
+        WatchEndpoint.Map(_app, client, new RateLimitedWarning(Logging.GetLogger(system, "http"), 315, system.Time()), _statusPoller.Stopping);
+        MemberEndpoints.Map(_app, node);
+        PageFiles.Map(_app);
+        _app.MapPrometheusScrapingEndpoint(
+            "/metrics",
+            meterProvider: null,
+            configureBranchedPipeline: branch => branch.Use(next => context => PrefetchMetricsAsync(context, next)),
+            optionsName: null
+        );
+    }
+
+    /// <summary>Gets the endpoint on which the server listens.</summary>
+    public IPEndPoint Address { get; private set; } = new(IPAddress.None, 0);
+
+    /// <summary>Starts the server on the address in firecloud.http.listen.</summary>
+    /// <exception cref="RespStartException">
+    /// The server cannot listen on the address, or the TLS certificates cannot be loaded.
+    /// </exception>
+    /// <param name="system">The actor system of the node.</param>
+    /// <param name="node">The node to serve. Its settings must specify an HTTP listen address.</param>
+    /// <param name="users">
+    /// The user registry that is shared with the other listeners, or null to create one from the settings.
+    /// </param>
+    public static async Task<WebServer> StartAsync(ActorSystem system, FirecloudNode node, RespUsers? users = null)
+    {
+        var listen = node.Settings.Http!;
+        users ??= new RespUsers(node.Settings.Resp.Users, system.Time());
+        var server = new WebServer(system, node, users, await listen.ResolveAsync(), RespTls.Load(node.Settings.Resp));
+        try
+        {
+            await server._app.StartAsync();
+            var bound = new Uri(
+                server._app.Services.GetRequiredService<IServer>().Features.Get<IServerAddressesFeature>()!.Addresses.First()
+            );
+            server.Address = new IPEndPoint(IPAddress.Parse(bound.Host.Trim('[', ']')), bound.Port);
+            return server;
+        }
+        catch (Exception e) when (e is IOException or SocketException)
+        {
+            await server.DisposeAsync();
+            throw new RespStartException($"Cannot listen on TCP address {listen} (firecloud.http.listen): {e.Message}", e);
+        }
+    }
+
+    private async Task PrefetchMetricsAsync(HttpContext context, RequestDelegate next)
+    {
+        await _metrics.PrefetchStatusAsync();
+        await next(context);
+    }
+
+    // Limits the connections per IP address, so that a single client cannot occupy all connection slots.
+    private async Task LimitConnectionsAsync(ConnectionContext context, ConnectionDelegate next)
+    {
+        var remoteAddress = (context.RemoteEndPoint as IPEndPoint)?.Address ?? IPAddress.None;
+        try
+        {
+            if (_connectionsByAddress.AddOrUpdate(remoteAddress, 1, (_, count) => count + 1) <= MaxConnectionsPerAddress)
+                await next(context);
+            else
+                context.Abort();
+        }
+        finally
+        {
+            if (_connectionsByAddress.AddOrUpdate(remoteAddress, 0, (_, count) => count - 1) == 0)
+                _connectionsByAddress.TryRemove(KeyValuePair.Create(remoteAddress, 0));
+        }
+    }
+
+    // Configures the Prometheus exporter. If OTEL_EXPORTER_OTLP_ENDPOINT is set, metrics and traces are also pushed over OTLP.
+    private static void AddTelemetry(WebApplicationBuilder builder)
+    {
+        var variables = Environment
+            .GetEnvironmentVariables()
+            .Cast<DictionaryEntry>()
+            .Select(v => KeyValuePair.Create($"{v.Key}", v.Value as string));
+        builder.Configuration.AddInMemoryCollection(variables.Where(v => v.Key.StartsWith("OTEL_", StringComparison.Ordinal)));
+        var isOtlpEnabled = builder.Configuration["OTEL_EXPORTER_OTLP_ENDPOINT"] is { Length: > 0 };
+        var telemetry = builder
+            .Services.AddOpenTelemetry()
+            .ConfigureResource(resource => resource.AddService("firecloud"))
+            .WithMetrics(metrics =>
+            {
+                metrics.AddMeter(NodeTelemetry.Name, "System.Runtime").AddView(RemoveCountSuffix).AddPrometheusExporter();
+                if (isOtlpEnabled)
+                    metrics.AddOtlpExporter();
+            });
+        if (isOtlpEnabled)
+        {
+            // Include the ASP.NET Core source, so that a trace context in an incoming HTTP request is continued.
+            telemetry.WithTracing(traces =>
+                traces.AddSource("Microsoft.AspNetCore", ClientTelemetry.Name, NodeTelemetry.Name).AddOtlpExporter()
+            );
+        }
+    }
+
+    // Removes the ".count" suffix from metric names, because Prometheus reserves that suffix for histograms and summaries.
+    private static MetricStreamConfiguration? RemoveCountSuffix(Instrument instrument) =>
+        instrument.Name.EndsWith(".count", StringComparison.Ordinal)
+            ? new MetricStreamConfiguration { Name = instrument.Name[..^".count".Length] }
+            : null;
+
+    public async ValueTask DisposeAsync()
+    {
+        await _revocations.DisposeAsync();
+        await _statusPoller.DisposeAsync();
+        using var deadline = new CancellationTokenSource(ShutdownTimeout);
+        await _app.StopAsync(deadline.Token);
+        await _app.DisposeAsync();
+        _metrics.Dispose();
+    }
+}

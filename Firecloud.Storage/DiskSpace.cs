@@ -1,0 +1,125 @@
+// This class tracks the free disk space of a store and manages a reserve, which is a preallocated file whose space no other
+// process can use. When the disk is nearly full, the file is deleted and the replica stops accepting new values. The freed space
+// is used for work that must continue, such as promises, tombstones and RocksDB flushes.
+//
+// The following thresholds apply to the free space, where W is the size of one write buffer.
+//
+// Below 3 W plus the pending batch, the disk is full, because two buffers may await a flush while a third is being logged. At the
+// reserve size plus 6 W, the reserve is recreated and the disk is no longer full.
+//
+// Below 2 W plus the pending batch, the disk is exhausted and the replica stops all writes, because the next sync could fail. At
+// 3 W plus the pending batch, the disk is no longer exhausted.
+//
+// The reserve requires a file system that honors fallocate. On a file system that compresses data or does not support the call,
+// the file occupies no space and there is no reserve.
+namespace Firecloud.Storage;
+
+internal sealed class DiskSpace
+{
+    public const string ReserveFileName = "reserve";
+    public const string TemporaryFileName = "reserve.new";
+
+    private readonly Lock _lock = new();
+    private readonly string _path;
+    private readonly string _temporaryPath;
+    private readonly long _reserveBytes;
+    private readonly long _writeBufferBytes;
+    private readonly Func<long> _getFreeBytes;
+    private long _freeBytes;
+    private volatile bool _isFull;
+    private volatile bool _isExhausted;
+
+    /// <summary>
+    /// Checks the free space and creates the reserve file if there is enough space. Tests can supply a function that simulates
+    /// the free space.
+    /// </summary>
+    public DiskSpace(string directory, long reserveBytes, long writeBufferBytes, Func<long>? free = null)
+    {
+        (_path, _temporaryPath) = (Path.Combine(directory, ReserveFileName), Path.Combine(directory, TemporaryFileName));
+        (_reserveBytes, _writeBufferBytes) = (reserveBytes, writeBufferBytes);
+        _getFreeBytes = free ?? CreateFreeSpaceQuery(directory);
+        File.Delete(_temporaryPath);
+        if (new FileInfo(_path) is { Exists: true } existing && existing.Length != _reserveBytes)
+            existing.Delete();
+        // The refresh below clears this flag if there is enough space to create the reserve.
+        _isFull = !File.Exists(_path);
+        Refresh(0);
+    }
+
+    /// <summary>Gets the number of free bytes at the most recent check.</summary>
+    public long FreeBytes => Interlocked.Read(ref _freeBytes);
+
+    /// <summary>
+    /// Gets a value indicating whether the disk is full, which means that the reserve has been released and new values are
+    /// refused.
+    /// </summary>
+    public bool IsFull => _isFull;
+
+    /// <summary>
+    /// Gets a value indicating whether the disk lacks space even for essential writes such as promises and tombstones.
+    /// </summary>
+    public bool IsExhausted => _isExhausted;
+
+    private long LowThresholdBytes => 3 * _writeBufferBytes;
+
+    /// <summary>Checks the free space and releases or recreates the reserve as needed. This method is thread-safe.</summary>
+    /// <param name="pendingBytes">The number of bytes that are about to be written.</param>
+    public void Refresh(long pendingBytes)
+    {
+        lock (_lock)
+        {
+            var free = _getFreeBytes();
+            if (!_isFull && free < LowThresholdBytes + pendingBytes)
+            {
+                _isFull = true;
+                File.Delete(_path);
+                free = _getFreeBytes();
+            }
+            else if (_isFull && free >= _reserveBytes + 2 * LowThresholdBytes && TryCreateReserve())
+            {
+                _isFull = false;
+                free = _getFreeBytes();
+            }
+            _isExhausted = free < (_isExhausted ? LowThresholdBytes : LowThresholdBytes - _writeBufferBytes) + pendingBytes;
+            Interlocked.Exchange(ref _freeBytes, free);
+        }
+    }
+
+    private static Func<long> CreateFreeSpaceQuery(string directory)
+    {
+        var disk = new DriveInfo(Path.GetFullPath(directory));
+        return () =>
+        {
+            try
+            {
+                return disk.AvailableFreeSpace;
+            }
+            catch (Exception e) when (e is IOException or UnauthorizedAccessException)
+            {
+                return 0; // Treat a disk that cannot be queried as full.
+            }
+        };
+    }
+
+    private bool TryCreateReserve()
+    {
+        try
+        {
+            var options = new FileStreamOptions
+            {
+                Mode = FileMode.Create,
+                Access = FileAccess.Write,
+                PreallocationSize = _reserveBytes,
+            };
+            using (var file = new FileStream(_temporaryPath, options))
+                file.SetLength(_reserveBytes);
+            File.Move(_temporaryPath, _path, overwrite: true);
+            return true;
+        }
+        catch (IOException)
+        {
+            File.Delete(_temporaryPath); // Another process used the free space first. The next check tries again.
+            return false;
+        }
+    }
+}

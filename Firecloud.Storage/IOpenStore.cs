@@ -1,0 +1,55 @@
+using Firecloud.Protocol.Replicas;
+
+namespace Firecloud.Storage;
+
+/// <summary>
+/// Represents an open store from the perspective of the actor that owns it. State machines only read and write records, while the
+/// owner also syncs the store, monitors the disk and disposes of the store.
+/// </summary>
+internal interface IOpenStore : IRecordStore, IDisposable
+{
+    /// <summary>
+    /// Gets a human-readable reason why the store has no data from an earlier run. The text is a clause that follows the words
+    /// "this node".
+    /// </summary>
+    string EmptyReason { get; }
+
+    /// <summary>
+    /// Gets the number of the most recently synced batch, or 0 if the store is not durable. The value never decreases and can be
+    /// read from any thread.
+    /// </summary>
+    ulong SyncedBatch => 0;
+
+    /// <summary>Gets the number of stored keys, including tombstones.</summary>
+    long Count { get; }
+
+    /// <summary>Makes all previous writes durable.</summary>
+    /// <returns>
+    /// A task that completes when the writes are durable. The task is already complete if there is nothing to sync.
+    /// </returns>
+    ValueTask SyncAsync();
+
+    /// <summary>
+    /// Checks the disk space and performs periodic maintenance. The owner calls this method several times per second, even when
+    /// nothing is written.
+    /// </summary>
+    /// <returns>The current disk space status.</returns>
+    DiskSpaceStatus Poll();
+
+    /// <summary>Returns the size of the store on disk and the number of bytes that await compaction.</summary>
+    (long SizeBytes, long PendingCompactionBytes) GetSize() => default;
+
+    /// <summary>
+    /// Starts a background scrub that repeatedly reads the entire store, so that corruption is detected before the data is
+    /// needed.
+    /// </summary>
+    /// <param name="onFailure">A callback that is invoked once, on another thread, with the error that the scrub found.</param>
+    void StartScrub(Action<Exception> onFailure);
+
+    /// <summary>
+    /// Marks the store as untrustworthy, so that it is never used again, even after a restart. The caller may only dispose of the
+    /// store afterwards.
+    /// </summary>
+    /// <param name="reason">A human-readable description of the problem.</param>
+    void Abandon(string reason);
+}

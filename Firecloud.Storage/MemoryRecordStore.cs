@@ -1,0 +1,220 @@
+using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Replicas;
+
+namespace Firecloud.Storage;
+
+/// <summary>
+/// Stores records in memory only. All data is lost on restart, and the replica then cannot vote until it has recovered from the
+/// other members.
+/// </summary>
+internal sealed class MemoryRecordStore : IOpenStore
+{
+    private readonly RecordHeap _heap = new();
+    // Records are indexed by shard and Merkle tree leaf, because anti-entropy requests the keys of one leaf at a time.
+    private readonly LeafIndex?[] _records;
+    private readonly MerkleTree[] _trees;
+    private readonly Ballot[] _promised;
+    private readonly EntryVersion[] _purgeWatermarks;
+    private readonly Dictionary<Key, int> _tombstones = []; // Maps the key of each tombstone to its shard.
+    private readonly SortedSet<(long At, Key Key)> _expiring = new(Comparer<(long At, Key Key)>.Create(Compare));
+
+    /// <summary>Creates an empty store.</summary>
+    /// <param name="shards">The number of shards in the cluster.</param>
+    /// <param name="members">The number of members in the cluster.</param>
+    public MemoryRecordStore(int shards, int members)
+    {
+        _records = new LeafIndex?[shards * MerkleTree.LeafCount];
+        _trees = new MerkleTree[shards];
+        for (var i = 0; i < shards; i++)
+            _trees[i] = new MerkleTree();
+        _promised = new Ballot[shards];
+        _purgeWatermarks = new EntryVersion[shards];
+        CrashVector = new CrashVector(members);
+    }
+
+    /// <summary>
+    /// Gets a value indicating whether a record's ballot may exceed its shard's promise. Tests set this property to exercise the
+    /// redundant checks of that invariant.
+    /// </summary>
+    internal bool AllowsBallotAbovePromise { get; init; }
+
+    /// <summary>Gets the total size of the arrays that hold the records, in bytes. Only tests read this property.</summary>
+    internal long HeapBytes => _heap.Bytes;
+
+    /// <inheritdoc/>
+    public StoreIdentity Identity { get; set; } = new(0);
+
+    /// <inheritdoc/>
+    public string EmptyReason => "kept its records in memory only and was restarted";
+
+    /// <inheritdoc/>
+    public ConfigurationRecord? Configuration { get; set; }
+
+    /// <inheritdoc/>
+    public CrashVector CrashVector { get; set; }
+
+    /// <inheritdoc/>
+    public long Count { get; private set; }
+
+    /// <inheritdoc/>
+    public bool IsDirty => false;
+
+    /// <inheritdoc/>
+    public StoredRecord Get(int shard, Key key) =>
+        FindAddress(shard, key) is var address and > 0 ? _heap.Read(address) : StoredRecord.None;
+
+    /// <inheritdoc/>
+    public RecordMetadata GetMetadata(int shard, Key key) =>
+        FindAddress(shard, key) is var address and > 0 ? _heap.MetadataAt(address, key) : default;
+
+    /// <inheritdoc/>
+    public void Replace(int shard, Key key, in RecordMetadata before, in StoredRecord after)
+    {
+        Invariant.That(AllowsBallotAbovePromise || after.Record.Version.Ballot <= _promised[shard]);
+        Invariant.That(after.Record.Exists || before.IsTombstone);
+        ApplyChange(shard, key, before, after);
+    }
+
+    /// <inheritdoc/>
+    public void DiscardRecord(int shard, Key key) => ApplyChange(shard, key, GetMetadata(shard, key), StoredRecord.None);
+
+    /// <inheritdoc/>
+    public Ballot GetPromised(int shard) => _promised[shard];
+
+    /// <inheritdoc/>
+    public void SetPromised(int shard, Ballot ballot)
+    {
+        Invariant.That(ballot >= _promised[shard]);
+        _promised[shard] = ballot;
+    }
+
+    /// <inheritdoc/>
+    public EntryVersion GetPurgeWatermark(int shard) => _purgeWatermarks[shard];
+
+    /// <inheritdoc/>
+    public void RaisePurgeWatermark(int shard, EntryVersion version) => _purgeWatermarks[shard] = EntryVersion.Max(_purgeWatermarks[shard], version);
+
+    /// <inheritdoc/>
+    public IReadOnlyList<Key> GetKeys(int shard) => [.. Enumerable.Range(0, MerkleTree.LeafCount).SelectMany(leaf => GetKeys(shard, leaf))];
+
+    /// <inheritdoc/>
+    public IReadOnlyList<Key> GetKeys(int shard, int leaf) => [.. EnumerateKeys(shard, leaf)];
+
+    /// <inheritdoc/>
+    public IReadOnlyList<Key> GetKeys(int shard, int leaf, Key? after, int maxCount)
+    {
+        if (maxCount == 0)
+            return [];
+        // A bounded max-heap keeps the smallest keys. Only the keys that are returned are copied, because a leaf may hold a
+        // million keys.
+        var smallest = new PriorityQueue<long, long>(
+            Comparer<long>.Create((left, right) => _heap.KeyAt(right).SequenceCompareTo(_heap.KeyAt(left)))
+        );
+        foreach (var address in At(shard, leaf)?.Addresses ?? [])
+        {
+            if (after is { } last && _heap.KeyAt(address).SequenceCompareTo(last.Span) <= 0)
+                continue;
+            if (smallest.Count < maxCount)
+                smallest.Enqueue(address, address);
+            else
+                smallest.EnqueueDequeue(address, address);
+        }
+        var keys = new Key[smallest.Count];
+        for (var i = keys.Length - 1; i >= 0; i--)
+            keys[i] = ReadKey(smallest.Dequeue());
+        return keys;
+    }
+
+    /// <inheritdoc/>
+    public ulong GetLeafHash(int shard, int leaf) => _trees[shard][leaf];
+
+    /// <inheritdoc/>
+    public IReadOnlyList<(int Shard, Key Key, EntryVersion Version)> GetTombstones(int maxCount) =>
+        [.. _tombstones.Take(maxCount).Select(t => (t.Value, t.Key, Get(t.Value, t.Key).Record.Version))];
+
+    /// <inheritdoc/>
+    public IReadOnlyList<Key> GetExpiredKeys(long untilMs, int maxCount) =>
+        [.. _expiring.TakeWhile(e => e.At <= untilMs).Take(maxCount).Select(e => e.Key)];
+
+    /// <inheritdoc/>
+    public bool IsSynced(int shard, Key key) => true;
+
+    public bool IsPromiseSynced(int shard) => true;
+
+    /// <inheritdoc/>
+    public DiskSpaceStatus Poll() => DiskSpaceStatus.NoDisk;
+
+    /// <inheritdoc/>
+    public void StartScrub(Action<Exception> onFailure) { }
+
+    /// <inheritdoc/>
+    public void Abandon(string reason) { }
+
+    /// <inheritdoc/>
+    public ValueTask SyncAsync() => ValueTask.CompletedTask;
+
+    /// <inheritdoc/>
+    public void Dispose() { }
+
+    private void ApplyChange(int shard, Key key, in RecordMetadata before, in StoredRecord after)
+    {
+        Invariant.That(key.Shard(_promised.Length) == shard);
+        var leaf = At(shard, key.Leaf) ??= new LeafIndex(_heap);
+        var slot = leaf.Find(key);
+        Invariant.That(before.Version == (slot < 0 ? EntryVersion.None : _heap.VersionAt(leaf[slot])));
+        var metadata = RecordMetadata.From(key, after);
+        Count += (after.Record.Exists ? 1 : 0) - (slot < 0 ? 0 : 1);
+        if (after.Record.Exists && slot < 0)
+            leaf.Add(key, _heap.Put(key, after, 0));
+        else if (after.Record.Exists)
+            leaf[slot] = _heap.Put(key, after, leaf[slot]);
+        else if (slot >= 0)
+            Remove(leaf, slot);
+        _trees[shard].Replace(key.Leaf, before.Digest, metadata.Digest);
+        if (metadata.IsTombstone)
+            _tombstones[key] = shard;
+        else if (before.IsTombstone)
+            _tombstones.Remove(key);
+        if (before.Expires != 0)
+            _expiring.Remove((before.Expires, key));
+        if (metadata.Expires != 0)
+            _expiring.Add((metadata.Expires, key));
+        CompactOneSegment();
+    }
+
+    private void Remove(LeafIndex leaf, int slot)
+    {
+        _heap.Remove(leaf[slot]);
+        leaf.RemoveAt(slot);
+    }
+
+    // Compacts at most one heap segment per call, so that no write is delayed for long.
+    private void CompactOneSegment()
+    {
+        if (_heap.FindSparseSegment() is not (var segment and > 0))
+            return;
+        foreach (var address in _heap.GetAddresses(segment))
+        {
+            var key = ReadKey(address);
+            var leaf = At(key.Shard(_promised.Length), key.Leaf);
+            if (leaf?.Find(key) is { } slot and >= 0 && leaf[slot] == address)
+                leaf[slot] = _heap.Move(address);
+        }
+        _heap.Clear(segment);
+    }
+
+    private long FindAddress(int shard, Key key) =>
+        At(shard, key.Leaf) is { } leaf && leaf.Find(key) is var slot and >= 0 ? leaf[slot] : 0;
+
+    private Key ReadKey(long address) => new(_heap.KeyAt(address).ToArray());
+
+    private IEnumerable<Key> EnumerateKeys(int shard, int leaf) => At(shard, leaf)?.Addresses.Select(ReadKey) ?? [];
+
+    private static int Compare((long At, Key Key) left, (long At, Key Key) right)
+    {
+        var order = left.At.CompareTo(right.At);
+        return order != 0 ? order : left.Key.Span.SequenceCompareTo(right.Key.Span);
+    }
+
+    private ref LeafIndex? At(int shard, int leaf) => ref _records[shard * MerkleTree.LeafCount + leaf];
+}

@@ -1,0 +1,63 @@
+// This encoding is never persisted or sent over the network, so it may change in any release.
+//
+// Most records are the result of a plain blind Put, for which only the version, the request ID and the value are encoded. All
+// other records use the on-disk encoding of RecordCodec.
+using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Replicas;
+using Firecloud.Protocol.Wire;
+
+namespace Firecloud.Storage;
+
+/// <summary>Encodes and decodes a record and its unaccepted flag in the compact in-memory format.</summary>
+internal static class PackedRecord
+{
+    private const byte BlindPutFlag = 0x80; // RecordCodec does not use this bit.
+
+    /// <param name="writer">The writer that receives the encoded record.</param>
+    /// <param name="stored">The record to encode, which must exist and include its value.</param>
+    public static void Write(ByteWriter writer, in StoredRecord stored)
+    {
+        var record = stored.Record;
+        if (!record.IsBlindPut(out var request))
+        {
+            RecordCodec.Write(writer, stored);
+            return;
+        }
+        writer.WriteByte((byte)(BlindPutFlag | (stored.IsUnaccepted ? RecordCodec.UnacceptedFlag : 0)));
+        writer.WriteVersion(record.Version);
+        writer.WriteRequestId(request);
+        writer.WriteBytes(record.Value);
+    }
+
+    /// <summary>Decodes a record that <see cref="Write"/> encoded.</summary>
+    public static StoredRecord Read(ref ByteReader reader)
+    {
+        if (reader.NextByte < BlindPutFlag)
+            return RecordCodec.Read(ref reader);
+        var isUnaccepted = IsUnaccepted(reader.ReadByte());
+        return new StoredRecord(Record.ForBlindPut(reader.ReadVersion(), reader.ReadRequestId(), reader.ReadBytes()), isUnaccepted);
+    }
+
+    /// <summary>Decodes only the version of a record. Both encodings start with a flags byte followed by the version.</summary>
+    public static EntryVersion ReadVersion(ref ByteReader reader)
+    {
+        reader.ReadByte();
+        return reader.ReadVersion();
+    }
+
+    /// <summary>Decodes only the metadata of a record, which every write needs.</summary>
+    public static RecordMetadata ReadMetadata(ref ByteReader reader, Key key)
+    {
+        if (reader.NextByte < BlindPutFlag)
+            return RecordCodec.ReadMetadata(ref reader, key);
+        var (isUnaccepted, version, _) = (IsUnaccepted(reader.ReadByte()), reader.ReadVersion(), reader.ReadRequestId());
+        var value = reader.ReadSpan();
+        return new RecordMetadata(version, MerkleTree.ComputeDigest(key, version, value, isTombstone: false, expiresAt: 0))
+        {
+            IsUnaccepted = isUnaccepted,
+            ValueBytes = value.Length,
+        };
+    }
+
+    private static bool IsUnaccepted(byte flags) => (flags & RecordCodec.UnacceptedFlag) != 0;
+}

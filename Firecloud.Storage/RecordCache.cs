@@ -1,0 +1,115 @@
+// Recently used records are cached because every write first reads the key's current record.
+//
+// The records are serialized into one circular byte array, so that the garbage collector has no objects to trace or move. A
+// four-way set-associative index locates each key and evicts the oldest entry of a set. The circular log and lossy index follow
+// Lim, Han, Andersen and Kaminsky, "MICA", NSDI 2014.
+using System.Buffers.Binary;
+using System.Numerics;
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Replicas;
+using Firecloud.Protocol.Wire;
+
+namespace Firecloud.Storage;
+
+/// <summary>Caches the latest record of recently used keys, including the fact that a key has no record.</summary>
+/// <param name="bytes">
+/// The size of the record log in bytes, at least 4096. The size is rounded down to a power of two, and the index adds one eighth.
+/// </param>
+internal sealed class RecordCache(int bytes)
+{
+    private const int Ways = 4;
+    private const int BytesPerSlot = 128;
+    // The header holds the length of the entry, which consists of the key and, if one exists, the record.
+    private const int HeaderBytes = 4;
+    // Entries are padded to this size, so that a record that grows slightly can be updated in place.
+    private const int UnitBytes = 32;
+    // The log must fit this many records, so that one large record cannot evict many others.
+    private const int MinRecordsInLog = 512;
+
+    private readonly byte[] _log = GC.AllocateUninitializedArray<byte>(1 << BitOperations.Log2((uint)bytes), pinned: true);
+    private readonly Slot[] _slots = new Slot[(1 << BitOperations.Log2((uint)bytes)) / BytesPerSlot];
+    private readonly ByteWriter _writer = new(Votes.MaxMembers, 0);
+    // The write position only increases. It starts above 0 because position 0 marks an empty slot.
+    private long _writePosition = UnitBytes;
+
+    /// <summary>Gets the latest record of a key. Returns false if the key is not cached.</summary>
+    public bool TryGet(Key key, out StoredRecord stored)
+    {
+        var isCached = TryFind(key, out var reader);
+        stored = isCached && !reader.AtEnd ? RecordCodec.Read(ref reader) : StoredRecord.None;
+        return isCached;
+    }
+
+    /// <summary>
+    /// Gets the metadata of a key's latest record without allocating the record. Returns false if the key is not cached.
+    /// </summary>
+    public bool TryGetMetadata(Key key, out RecordMetadata metadata)
+    {
+        var isCached = TryFind(key, out var reader);
+        metadata = isCached && !reader.AtEnd ? RecordCodec.ReadMetadata(ref reader, key) : default;
+        return isCached;
+    }
+
+    /// <summary>Caches the latest record of a key. If the record is too large to cache, the key is evicted instead.</summary>
+    public void Set(Key key, in StoredRecord stored)
+    {
+        ref var slot = ref FindSlot(key);
+        if (Batching.SizeOf(key, stored.Record) > Math.Max(1024, _log.Length / MinRecordsInLog))
+        {
+            if (slot.Hash == key.Hash)
+                slot = default;
+            return;
+        }
+        _writer.Reset();
+        _writer.WriteKey(key);
+        if (stored.Record.Exists)
+            RecordCodec.Write(_writer, stored);
+        var entrySize = GetEntrySize(_writer.Length);
+        if (!IsLiveEntry(slot, key) || GetEntrySize(GetEntry(slot.Position).Length) < entrySize)
+            slot = new Slot(key.Hash, Allocate(entrySize));
+        BinaryPrimitives.WriteInt32LittleEndian(GetSpan(slot.Position), _writer.Length);
+        _writer.WrittenSpan.CopyTo(GetSpan(slot.Position)[HeaderBytes..]);
+    }
+
+    private bool TryFind(Key key, out ByteReader reader)
+    {
+        var slot = FindSlot(key);
+        reader = new ByteReader(IsLiveEntry(slot, key) ? GetEntry(slot.Position) : [], Votes.MaxMembers, 0);
+        return !reader.AtEnd && reader.ReadSpan().SequenceEqual(key.Span);
+    }
+
+    // Returns the slot with the key's hash, or else the oldest slot in the set. The set is selected by other hash bits than the
+    // shard and the leaf, so that the keys of one leaf are spread over all sets.
+    private ref Slot FindSlot(Key key)
+    {
+        var ways = _slots.AsSpan((int)(key.Hash >> 14 & (uint)(_slots.Length / Ways - 1)) * Ways, Ways);
+        ref var oldest = ref ways[0];
+        foreach (ref var slot in ways)
+        {
+            if (slot.Hash == key.Hash && slot.Position != 0)
+                return ref slot;
+            if (slot.Position < oldest.Position)
+                oldest = ref slot;
+        }
+        return ref oldest;
+    }
+
+    private bool IsLiveEntry(in Slot slot, Key key) => slot.Hash == key.Hash && slot.Position != 0 && _writePosition - slot.Position <= _log.Length;
+
+    private long Allocate(int entrySize)
+    {
+        if (GetSpan(_writePosition).Length < entrySize)
+            _writePosition += GetSpan(_writePosition).Length;
+        _writePosition += entrySize;
+        return _writePosition - entrySize;
+    }
+
+    private static int GetEntrySize(int length) => (HeaderBytes + length + UnitBytes - 1) & -UnitBytes;
+
+    private Span<byte> GetSpan(long position) => _log.AsSpan((int)(position & (_log.Length - 1)));
+
+    private Span<byte> GetEntry(long position) => GetSpan(position).Slice(HeaderBytes, BinaryPrimitives.ReadInt32LittleEndian(GetSpan(position)));
+
+    private readonly record struct Slot(ulong Hash, long Position);
+}

@@ -1,0 +1,68 @@
+using Firecloud.Protocol.Wire;
+using RocksDbSharp;
+
+namespace Firecloud.Storage;
+
+/// <summary>
+/// Builds the RocksDB write batch for one sync. A store reuses one instance for all syncs, so that adding a record allocates no
+/// memory.
+/// </summary>
+internal sealed class RocksBatch(int members, int shards) : IDisposable
+{
+    private const int MaxRetainedBufferBytes = 1 << 20;
+
+    private ByteWriter _value = new(members, shards);
+    private byte[] _key = new byte[256];
+    private int _keyLength;
+
+    public int Members => members;
+
+    public WriteBatch Batch { get; } = new();
+
+    /// <summary>Gets the size of the batch, in bytes.</summary>
+    public long Size
+    {
+        get
+        {
+            _ = Native.Instance.rocksdb_writebatch_data(Batch.Handle, out var size);
+            return (long)size;
+        }
+    }
+
+    /// <summary>Removes all entries, so that the batch can be reused.</summary>
+    public void Clear()
+    {
+        Batch.Clear();
+        if (_value.Length > MaxRetainedBufferBytes)
+            _value = new ByteWriter(members, shards);
+    }
+
+    /// <summary>Starts an entry. The caller writes the payload to the returned writer and then calls <see cref="EndEntry"/>.</summary>
+    public ByteWriter BeginEntry(RocksTable table, int shard, int leaf, ReadOnlySpan<byte> key)
+    {
+        _keyLength = RocksLayout.PrefixLength + key.Length;
+        if (_key.Length < _keyLength)
+            _key = new byte[2 * _keyLength];
+        RocksLayout.WriteKey(_key, table, shard, leaf, key);
+        _value.Reset();
+        _value.WriteFixed64(0); // Reserve space for the checksum.
+        return _value;
+    }
+
+    /// <summary>Computes the checksum of the current entry and adds the entry to the batch.</summary>
+    public void EndEntry()
+    {
+        var key = _key.AsSpan(0, _keyLength);
+        _value.OverwriteFirst64(RocksLayout.ComputeChecksum(key, _value.WrittenSpan[RocksLayout.ChecksumLength..]));
+        Batch.Put(key, _value.WrittenSpan);
+    }
+
+    /// <summary>
+    /// Adds an entry with a checksum. This method allocates memory, so it is intended for rarely written entries.
+    /// </summary>
+    public void Put(byte[] key, ByteWriter payload) => Batch.Put(key, RocksLayout.AddChecksum(key, payload));
+
+    public void Delete(byte[] key) => Batch.Delete(key);
+
+    public void Dispose() => Batch.Dispose();
+}

@@ -1,0 +1,123 @@
+using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Replicas;
+
+namespace Firecloud.Storage;
+
+/// <summary>
+/// Collects the changes between two syncs, keeping only the latest value of each item. An instance is not modified after its sync
+/// has started.
+/// </summary>
+internal sealed class RocksChanges
+{
+    // A dictionary with capacity for more records than this is discarded instead of reused.
+    private const int MaxReusedCapacity = 1024;
+
+    /// <summary>A pending change to the record of a key.</summary>
+    /// <param name="Shard">The shard that contains the key.</param>
+    /// <param name="Stored">The new record. If the record does not exist, the key is deleted from the store.</param>
+    /// <param name="WasTombstone">
+    /// True if an earlier record of the key was a tombstone, so that its row in the Tombstone table may need to be deleted.
+    /// </param>
+    /// <param name="PreviousExpiry">
+    /// The expiration time of the value before these changes, or 0 if that value did not expire. The time identifies the row to
+    /// delete from the Expiry table.
+    /// </param>
+    public readonly record struct Entry(int Shard, StoredRecord Stored, bool WasTombstone, long PreviousExpiry);
+
+    public Dictionary<Key, Entry> Records { get; private init; } = [];
+
+    /// <summary>Gets the changed Merkle tree leaves, by the leaf index that <see cref="LeafJournal"/> defines.</summary>
+    public Dictionary<int, LeafState> Leaves { get; private init; } = [];
+
+    public Dictionary<int, Ballot> Promised { get; } = [];
+
+    public Dictionary<int, EntryVersion> PurgeWatermarks { get; } = [];
+
+    public CrashVector? CrashVector { get; set; }
+
+    public ConfigurationRecord? Configuration { get; set; }
+
+    public RocksHeader? Header { get; set; }
+
+    /// <summary>Gets or sets the approximate size of the records that were replaced or removed, in bytes.</summary>
+    public long GarbageBytes { get; set; }
+
+    /// <summary>Estimates the number of bytes of garbage that a replaced or removed record leaves on disk.</summary>
+    public static long EstimateGarbageBytes(Key key, in RecordMetadata before) => 100 + key.Length + before.ValueBytes;
+
+    /// <summary>
+    /// Returns an empty change set for use after this one has been synced. The dictionaries are reused unless they have grown
+    /// large.
+    /// </summary>
+    public RocksChanges Recycle()
+    {
+        if (Records.Capacity > MaxReusedCapacity)
+            return new RocksChanges();
+        Records.Clear();
+        Leaves.Clear();
+        return new RocksChanges { Records = Records, Leaves = Leaves };
+    }
+
+    public bool IsEmpty =>
+        Records.Count == 0
+        && Promised.Count == 0
+        && PurgeWatermarks.Count == 0
+        && CrashVector is null
+        && Configuration is null
+        && Header is null;
+
+    /// <summary>Returns true if none of these changes affects the result of reading the key.</summary>
+    public bool IsSynced(int shard, Key key) => CrashVector is null && !PurgeWatermarks.ContainsKey(shard) && !Records.ContainsKey(key);
+
+    /// <summary>Returns true if none of these changes affects the promise of the shard.</summary>
+    public bool IsPromiseSynced(int shard) => CrashVector is null && !Promised.ContainsKey(shard);
+
+    /// <summary>Adds all changes except the Merkle tree leaves to a write batch.</summary>
+    public void WriteTo(RocksBatch batch)
+    {
+        if (Header is { } header)
+            batch.Put(RocksLayout.KeyOf(RocksTable.Header), RocksLayout.Header(header));
+        if (CrashVector is not null)
+            batch.Put(RocksLayout.KeyOf(RocksTable.CrashVector), RocksLayout.CrashVector(CrashVector));
+        if (Configuration is not null)
+            batch.Put(RocksLayout.KeyOf(RocksTable.Configuration), RocksLayout.Configuration(Configuration));
+        foreach (var (shard, ballot) in Promised)
+            batch.Put(RocksLayout.KeyOf(RocksTable.Promised, shard), RocksLayout.Ballot(batch.Members, ballot));
+        foreach (var (shard, version) in PurgeWatermarks)
+            batch.Put(RocksLayout.KeyOf(RocksTable.PurgeWatermark, shard), RocksLayout.Version(batch.Members, version));
+        foreach (var (key, entry) in Records)
+            WriteRecord(batch, key, entry);
+    }
+
+    private static void WriteRecord(RocksBatch batch, Key key, in Entry entry)
+    {
+        var record = entry.Stored.Record;
+        if (record.Exists)
+        {
+            RecordCodec.Write(batch.BeginEntry(RocksTable.Record, entry.Shard, key.Leaf, key.Span), entry.Stored);
+            batch.EndEntry();
+        }
+        else
+        {
+            batch.Delete(RocksLayout.KeyOf(RocksTable.Record, entry.Shard, key.Leaf, key.Span));
+        }
+        if (entry.PreviousExpiry != record.EffectiveExpiresAt)
+            WriteExpiry(batch, key, entry);
+        if (!record.IsTombstone && !entry.WasTombstone)
+            return;
+        var tombstone = RocksLayout.KeyOf(RocksTable.Tombstone, entry.Shard, key.Leaf, key.Span);
+        if (record.IsTombstone)
+            batch.Put(tombstone, RocksLayout.Version(batch.Members, record.Version));
+        else
+            batch.Delete(tombstone);
+    }
+
+    private static void WriteExpiry(RocksBatch batch, Key key, in Entry entry)
+    {
+        var time = entry.Stored.Record.EffectiveExpiresAt;
+        if (entry.PreviousExpiry != 0)
+            batch.Delete(RocksLayout.ExpiryKey(entry.PreviousExpiry, entry.Shard, key.Leaf, key.Span));
+        if (time != 0)
+            batch.Put(RocksLayout.ExpiryKey(time, entry.Shard, key.Leaf, key.Span), RocksLayout.EmptyPayload());
+    }
+}

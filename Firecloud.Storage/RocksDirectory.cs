@@ -1,0 +1,421 @@
+// This class opens the RocksDB database in a data directory, verifies that it belongs to this member, and performs all reads.
+// Every read is checked here, so that corrupt data is reported with its location and is never mistaken for a missing key.
+using System.Diagnostics;
+using System.Globalization;
+using System.Text;
+using System.Security.Cryptography;
+using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Replicas;
+using Firecloud.Protocol.Wire;
+using RocksDbSharp;
+
+namespace Firecloud.Storage;
+
+internal sealed class RocksDirectory : IDisposable
+{
+    private readonly string _directory;
+    private readonly SyncMarker _syncMarker;
+    private readonly RocksDb _db;
+    private readonly WriteOptions _syncWriteOptions = new WriteOptions().SetSync(true);
+    private readonly ReadOptions _uncachedReadOptions = new ReadOptions().SetFillCache(false).SetVerifyChecksums(true);
+    private readonly RocksBatch _batch;
+    private readonly bool _isReadOnly;
+    private readonly long _writeBufferBytes;
+    private readonly TimeSpan _idleFlushDelay;
+    private readonly Stopwatch _sinceFlush = Stopwatch.StartNew();
+    private long _bufferedBytes; // An estimate of the bytes written since the write buffer was last flushed.
+    private ulong _lastSyncedBatch;
+    private long _garbageBytes; // An estimate of the bytes of records that were replaced since the last flush.
+
+    public RocksDirectory(RocksStoreOptions options, bool isReadOnly = false)
+    {
+        _isReadOnly = isReadOnly;
+        _batch = new RocksBatch(Votes.MaxMembers, options.Shards);
+        Leaves = new LeafJournal(options.Shards, options.LeafRows, options.LeavesPerRow);
+        (_directory, _writeBufferBytes, _idleFlushDelay) = (options.DataDirectory, options.EffectiveWriteBufferBytes, options.IdleFlushDelay);
+        CheckFormatBeforeOpening(options);
+        var syncMarker = StoreDirectory.Prepare(_directory, isReadOnly);
+        try
+        {
+            var tuning = RocksTuning.CreateOptions(options, createIfMissing: !isReadOnly && syncMarker is { Number: 0 });
+            _db = isReadOnly ? RocksDb.OpenReadOnly(tuning, _directory, false) : RocksDb.Open(tuning, _directory);
+            _syncMarker = RequireSyncMarker(syncMarker);
+            Header = CheckHeader(options);
+            ThrowIfTruncated();
+            if (isReadOnly)
+                return;
+            Space = new DiskSpace(_directory, options.ReserveBytes, _writeBufferBytes);
+            if (_syncMarker.Number < LastSyncedBatch)
+                // Opening the database has made all batches that were replayed from the log durable.
+                _syncMarker.Write(LastSyncedBatch);
+        }
+        catch (Exception e)
+        {
+            _db?.Dispose();
+            syncMarker?.Dispose();
+            _batch.Dispose();
+            if (e is RocksDbException or IOException or UnauthorizedAccessException)
+                throw RocksErrors.FromOpenError(_directory, e);
+            throw;
+        }
+    }
+
+    /// <summary>
+    /// Opens a data directory. If the store's recovery was interrupted, the store is replaced with an empty one, because it may
+    /// contain keys whose tombstones the other members have since purged.
+    /// </summary>
+    public static RocksDirectory OpenDiscardingIncomplete(RocksStoreOptions options)
+    {
+        var directory = new RocksDirectory(options);
+        if (directory.Header.Identity.IsRecovering)
+        {
+            directory.Dispose();
+            StoreDirectory.MoveIncompleteAside(options.DataDirectory);
+            directory = new RocksDirectory(options);
+        }
+        StoreDirectory.DeleteIncomplete(options.DataDirectory);
+        return directory;
+    }
+
+    /// <summary>Checks whether a store can be opened, without writing to its directory.</summary>
+    /// <returns>The stored membership and the store's identity, or null if the node would start with an empty store.</returns>
+    /// <exception cref="StoreRefusedException">The node would refuse to start with this data directory.</exception>
+    /// <exception cref="StoreCorruptedException">The store is corrupt, and the node would move it aside at startup.</exception>
+    public static (ConfigurationRecord? Record, StoreIdentity Identity)? Inspect(RocksStoreOptions options)
+    {
+        options.Validate();
+        if (!StoreDirectory.HasDatabase(options.DataDirectory))
+        {
+            if (Path.Exists(options.DataDirectory))
+                StoreDirectory.Prepare(options.DataDirectory, isReadOnly: true)?.Dispose();
+            return null;
+        }
+        using var directory = new RocksDirectory(options, isReadOnly: true);
+        if (directory.Header.Identity.IsRecovering)
+            return null;
+        var key = RocksLayout.KeyOf(RocksTable.Configuration);
+        return (directory.Read(key, Votes.MaxMembers, options.Shards, ConfigurationCodec.Read), directory.Header.Identity);
+    }
+
+    public RocksHeader Header { get; }
+
+    // This property stays null when Inspect opens the store read-only. That is safe, because Inspect never uses it.
+    public DiskSpace Space { get; } = null!;
+
+    public LeafJournal Leaves { get; }
+
+    /// <summary>Gets a value indicating whether any write buffer is waiting to be flushed.</summary>
+    public bool IsFlushPending => GetProperty("rocksdb.num-immutable-mem-table") is not (null or "0");
+
+    /// <summary>Gets the number of the most recently synced batch. This property can be read from any thread.</summary>
+    public ulong LastSyncedBatch
+    {
+        get => Volatile.Read(ref _lastSyncedBatch);
+        private set => Volatile.Write(ref _lastSyncedBatch, value);
+    }
+
+    public void Dispose()
+    {
+        _db.Dispose();
+        _syncMarker.Dispose();
+        _batch.Dispose();
+    }
+
+    /// <summary>Writes a batch atomically. The batch is durable when the method returns.</summary>
+    public void Write(RocksChanges changes)
+    {
+        _batch.Clear();
+        changes.WriteTo(_batch);
+        Leaves.WriteChanges(changes.Leaves, LastSyncedBatch + 1, _batch);
+        _batch.Put(RocksLayout.KeyOf(RocksTable.Batch), RocksLayout.Batch(LastSyncedBatch + 1));
+        var size = _batch.Size;
+        Space?.Refresh(size);
+        _db.Write(_batch.Batch, _syncWriteOptions);
+        _syncMarker.Write(++LastSyncedBatch);
+        FlushIfMuchGarbage(size, changes.GarbageBytes);
+    }
+
+    public string? GetProperty(string name) => _db.GetProperty(name);
+
+    /// <summary>Returns the total size of all table files and the number of bytes that await compaction.</summary>
+    public (long SizeBytes, long PendingCompactionBytes) GetSize()
+    {
+        return (GetNumericProperty("rocksdb.total-sst-files-size"), GetNumericProperty("rocksdb.estimate-pending-compaction-bytes"));
+
+        long GetNumericProperty(string name) => long.TryParse(GetProperty(name), CultureInfo.InvariantCulture, out var number) ? number : 0;
+    }
+
+    /// <summary>Starts flushing the write buffer to a table file without waiting for the flush to complete.</summary>
+    public void Flush()
+    {
+        if (IsFlushPending)
+            return;
+        var options = new FlushOptions().SetWaitForFlush(false);
+        // Without this option, the call would block until the flush could run without stalling writes.
+        Native.Instance.rocksdb_flushoptions_set_allow_write_stall(options.Handle, 1);
+        _db.Flush(options);
+        (_bufferedBytes, _garbageBytes) = (0, 0);
+        _sinceFlush.Restart();
+    }
+
+    /// <summary>
+    /// Starts a flush if buffered writes have made enough data on disk obsolete and the last flush was long enough ago. This
+    /// method must not be called while a batch is being written.
+    /// </summary>
+    public void FlushIdleGarbage()
+    {
+        if (_garbageBytes >= _writeBufferBytes / 8 && _sinceFlush.Elapsed >= _idleFlushDelay)
+            Flush();
+    }
+
+    // Flushes early if buffered writes have made much data obsolete. Otherwise small deletes would stay in the write buffer until
+    // it fills, and the deleted data would stay on disk.
+    private void FlushIfMuchGarbage(long writtenBytes, long garbageBytes)
+    {
+        _bufferedBytes += writtenBytes;
+        _garbageBytes += garbageBytes;
+        if (_bufferedBytes >= _writeBufferBytes)
+            // RocksDB flushes automatically at about this point, because the write buffer is full.
+            (_bufferedBytes, _garbageBytes) = (0, 0);
+        if (_garbageBytes >= 2 * _writeBufferBytes)
+            Flush();
+    }
+
+    /// <summary>Reads and decodes the value of a key, or returns the default value if the key does not exist.</summary>
+    public T? Read<T>(byte[] key, int members, int shards, PayloadReader<T> read)
+    {
+        try
+        {
+            return _db.Get(key) is { } value ? Parse(key, value, members, shards, read) : default;
+        }
+        catch (RocksDbException e)
+        {
+            throw RocksErrors.FromReadError(DescribeRow(key), e);
+        }
+    }
+
+    /// <summary>
+    /// Enumerates the entries whose keys start with a prefix, in key order, optionally starting at a given key.
+    /// </summary>
+    public IEnumerable<(byte[] Key, byte[] Value)> Scan(byte[] prefix, byte[]? from = null) =>
+        Iterate(prefix, from ?? prefix).Select(entry => (entry.Key, entry.Iterator.Value()));
+
+    /// <summary>Enumerates the keys that start with a prefix, in order, starting at a given key.</summary>
+    public IEnumerable<byte[]> ScanKeys(byte[] prefix, byte[] from) => Iterate(prefix, from).Select(entry => entry.Key);
+
+    private IEnumerable<(byte[] Key, Iterator Iterator)> Iterate(byte[] prefix, byte[] from)
+    {
+        using var iterator = _db.NewIterator();
+        iterator.Seek(from);
+        for (; iterator.Valid(); iterator.Next())
+        {
+            var key = iterator.Key();
+            if (!key.AsSpan().StartsWith(prefix))
+                yield break;
+            yield return (key, iterator);
+        }
+        ThrowIfTruncated(iterator, prefix);
+    }
+
+    /// <summary>
+    /// Enumerates all entries in key order, starting at a given key. The scan does not fill the block cache, so that it does not
+    /// evict frequently used blocks.
+    /// </summary>
+    public IEnumerable<(byte[] Key, byte[] Value)> ScanAll(byte[] from)
+    {
+        using var iterator = _db.NewIterator(readOptions: _uncachedReadOptions);
+        iterator.Seek(from);
+        for (; iterator.Valid(); iterator.Next())
+            yield return (iterator.Key(), iterator.Value());
+        ThrowIfTruncated(iterator, from);
+    }
+
+    /// <summary>Verifies the checksum of a stored value, which also covers its key.</summary>
+    public void VerifyChecksum(byte[] key, byte[] value)
+    {
+        try
+        {
+            RocksLayout.VerifyChecksum(key, value);
+        }
+        catch (MalformedBytesException e)
+        {
+            throw new StoreCorruptedException($"{DescribeRow(key)} is corrupt. {e.Message}", e);
+        }
+    }
+
+    /// <summary>Verifies the checksum of a stored value and decodes its payload.</summary>
+    /// <exception cref="StoreCorruptedException">The checksum does not match.</exception>
+    /// <exception cref="StoreRefusedException">
+    /// The checksum matches, but the payload has a format that this version cannot decode.
+    /// </exception>
+    public T Parse<T>(byte[] key, byte[] value, int members, int shards, PayloadReader<T> read)
+    {
+        VerifyChecksum(key, value);
+        try
+        {
+            var reader = new ByteReader(value.AsSpan(RocksLayout.ChecksumLength), members, shards);
+            var result = read(ref reader);
+            return reader.AtEnd ? result : throw new MalformedBytesException("The value has unexpected trailing bytes.");
+        }
+        catch (MalformedBytesException e)
+        {
+            throw RocksErrors.UnknownFormat(DescribeRow(key), e.Message);
+        }
+    }
+
+    // A RocksDB iterator that reaches a corrupt block stops as if there were no more keys, so its status must be checked
+    // explicitly.
+    private void ThrowIfTruncated(Iterator iterator, byte[] prefix)
+    {
+        try
+        {
+            Native.Instance.rocksdb_iter_get_error(iterator.Handle);
+        }
+        catch (RocksDbException e)
+        {
+            throw RocksErrors.FromReadError($"{DescribeRow(prefix)} or a later row", e);
+        }
+    }
+
+    private string DescribeRow(byte[] key)
+    {
+        if (key.Length == 0)
+            return $"The first row in {_directory}";
+        var table = (RocksTable)key[0];
+        if (table == RocksTable.Expiry)
+            return $"{table} {Convert.ToHexString(key)} in {_directory}";
+        var shard = key.Length >= 5 ? $" of shard {RocksLayout.ShardOf(key)}" : "";
+        var name = key.AsSpan(Math.Min(key.Length, RocksLayout.PrefixLength));
+        return name.IsEmpty
+            ? $"{table}{shard} in {_directory}"
+            : $"{table}{shard}, key \"{Encoding.UTF8.GetString(name)}\" ({Convert.ToHexString(name)}), in {_directory}";
+    }
+
+    // Opening a database for writing rewrites its log and manifest. The format is therefore checked through a read-only handle
+    // first, so that an unsupported directory stays byte for byte as the other version of the program left it.
+    private void CheckFormatBeforeOpening(RocksStoreOptions options)
+    {
+        if (!StoreDirectory.HasDatabase(_directory))
+            return;
+        try
+        {
+            using var db = RocksDb.OpenReadOnly(RocksTuning.CreateOptions(options, createIfMissing: false), _directory, false);
+            var key = RocksLayout.KeyOf(RocksTable.Header);
+            if (db.Get(key) is { } value)
+                CheckFormat(RocksLayout.ReadHeader(RocksLayout.VerifyChecksum(key, value)));
+        }
+        catch (Exception e) when (e is RocksDbException or MalformedBytesException)
+        {
+            // Leave the error to the read-write open. A read-only handle does not take the directory lock, so it cannot
+            // distinguish corruption from concurrent writes by another process.
+        }
+    }
+
+    private void CheckFormat(RocksHeader header)
+    {
+        if (header.Format == RocksLayout.Format)
+            return;
+        throw new StoreRefusedException(
+            $"The data directory {_directory} has storage format {header.Format}, but this program supports only format "
+                + $"{RocksLayout.Format}. Run the version of Firecloud that wrote the directory. Alternatively, move the "
+                + "directory aside so that the node recovers from the other members, or restore a backup into a new cluster."
+        );
+    }
+
+    // Every Firecloud store has a sync marker file. A database without the file either belongs to another program or has lost the
+    // file.
+    private SyncMarker RequireSyncMarker(SyncMarker? syncMarker)
+    {
+        if (syncMarker is not null)
+            return syncMarker;
+        if (_db.Get(RocksLayout.KeyOf(RocksTable.Header)) is null)
+        {
+            throw new StoreRefusedException(
+                $"{_directory} contains a database that is not a Firecloud store. Specify an empty data directory."
+            );
+        }
+        throw new StoreCorruptedException($"The file {SyncMarker.FileName} is missing from {_directory}, so the last synced batch is unknown.");
+    }
+
+    private void ThrowIfTruncated()
+    {
+        if (_syncMarker.Number <= LastSyncedBatch)
+            return;
+        throw new StoreCorruptedException(
+            $"The write-ahead log in {_directory} is truncated: it ends with batch {LastSyncedBatch}, but batch {_syncMarker.Number} was synced."
+        );
+    }
+
+    private RocksHeader CheckHeader(RocksStoreOptions options)
+    {
+        var key = RocksLayout.KeyOf(RocksTable.Header);
+        var expected = new RocksHeader(
+            RocksLayout.Format,
+            options.Member,
+            options.Shards,
+            options.Votes,
+            new StoreIdentity(NewStoreId()) { ReplacesLostStore = StoreDirectory.GetPreviousStores(_directory).Count > 0 }
+        );
+        byte[]? value;
+        try
+        {
+            value = _db.Get(key);
+            LastSyncedBatch = Read(RocksLayout.KeyOf(RocksTable.Batch), 0, 0, (ref r) => r.ReadFixed64());
+            if (value is null)
+                return InitializeStore(expected);
+        }
+        catch (RocksDbException e)
+        {
+            throw RocksErrors.FromReadError($"The header of {_directory}", e);
+        }
+        VerifyChecksum(key, value);
+        RocksHeader header;
+        try
+        {
+            header = RocksLayout.ReadHeader(value.AsSpan(RocksLayout.ChecksumLength));
+        }
+        catch (MalformedBytesException e)
+        {
+            throw RocksErrors.UnknownFormat(DescribeRow(key), e.Message);
+        }
+        CheckHeader(header, expected);
+        return header;
+    }
+
+    private void CheckHeader(RocksHeader stored, RocksHeader expected)
+    {
+        CheckFormat(stored);
+        if (stored.Member != expected.Member)
+            throw Mismatch($"belongs to member {stored.Member}, but this node is configured as member {expected.Member}.");
+        if (stored.Shards != expected.Shards)
+            throw Mismatch($"has {stored.Shards} shards, but {expected.Shards} are configured. The number of shards cannot be changed.");
+        // After a membership change, the stored configuration takes precedence over the votes in the settings.
+        var hasChanged = _db.Get(RocksLayout.KeyOf(RocksTable.Configuration)) is not null;
+        if (!hasChanged && !stored.Votes.SequenceEqual(expected.Votes))
+        {
+            throw Mismatch(
+                $"belongs to a cluster with votes [{string.Join(", ", stored.Votes)}], but [{string.Join(", ", expected.Votes)}] are configured. "
+                    + "To change the votes of an existing cluster, use 'firecloud master move' or 'firecloud member'. A new cluster needs its own data directory."
+            );
+        }
+
+        StoreRefusedException Mismatch(string detail) => new($"{_directory} {detail}");
+    }
+
+    private RocksHeader InitializeStore(RocksHeader expected)
+    {
+        foreach (var (key, _) in Scan([]))
+            throw new StoreCorruptedException($"The store in {_directory} has no header, although it contains the row {DescribeRow(key)}.");
+        ThrowIfTruncated();
+        if (!_isReadOnly)
+            Write(new RocksChanges { Header = expected });
+        return expected;
+    }
+
+    /// <summary>Decodes the payload of a stored value, which is the part after the checksum.</summary>
+    public delegate T PayloadReader<out T>(ref ByteReader reader);
+
+    // The protocol reserves the store IDs 0 and ulong.MaxValue.
+    private static ulong NewStoreId() =>
+        Math.Clamp(BitConverter.ToUInt64(RandomNumberGenerator.GetBytes(sizeof(ulong))), 1, ulong.MaxValue - 1);
+}

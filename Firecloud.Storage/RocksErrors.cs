@@ -1,0 +1,56 @@
+namespace Firecloud.Storage;
+
+/// <summary>
+/// Translates RocksDB errors into store exceptions. Errors are classified by message text, because the .NET binding exposes no
+/// error codes.
+/// </summary>
+internal static class RocksErrors
+{
+    /// <summary>
+    /// Returns true if the error means that data is corrupt or files are missing, in which case the store is considered lost.
+    /// </summary>
+    /// <param name="message">The RocksDB error message, which starts with the kind of error.</param>
+    public static bool IsCorruption(string message)
+    {
+        if (message.Contains("Permission denied", StringComparison.Ordinal) || IsNewerFormat(message))
+            return false;
+        return message.StartsWith("Corruption", StringComparison.Ordinal)
+            || (
+                message.StartsWith("IO error", StringComparison.Ordinal)
+                && message.Contains("No such file", StringComparison.Ordinal)
+            );
+    }
+
+    /// <summary>
+    /// Creates the exception for data that has a valid checksum but an unknown format. Such data is not reported as corrupt,
+    /// because the member would then discard an intact store.
+    /// </summary>
+    /// <param name="location">A description of the location of the data.</param>
+    /// <param name="detail">A description of the part that could not be decoded.</param>
+    public static StoreRefusedException UnknownFormat(string location, string detail) =>
+        new(
+            $"{location} has a valid checksum but cannot be decoded: {detail} A newer version of Firecloud wrote this data. Run that version. Nothing was changed."
+        );
+
+    // RocksDB reports a table file in a newer format as corruption.
+    private static bool IsNewerFormat(string message) => message.Contains("newer version of RocksDB", StringComparison.Ordinal);
+
+    public static Exception FromOpenError(string directory, Exception e)
+    {
+        if (
+            e.Message.Contains("lock hold by", StringComparison.Ordinal)
+            || e.Message.Contains("While lock file", StringComparison.Ordinal)
+        )
+        {
+            return new StoreRefusedException($"The data directory {directory} is in use by this process or another one. Stop the node that uses it first.", e);
+        }
+        return IsCorruption(e.Message)
+            ? new StoreCorruptedException($"The store in {directory} is corrupt: {e.Message}", e)
+            : new StoreRefusedException($"The store in {directory} cannot be opened: {e.Message}", e);
+    }
+
+    public static Exception FromReadError(string location, Exception e) =>
+        IsNewerFormat(e.Message) ? UnknownFormat(location, e.Message)
+        : IsCorruption(e.Message) ? new StoreCorruptedException($"{location} cannot be read: {e.Message}", e)
+        : new StoreFailedException($"{location} cannot be read: {e.Message}", e);
+}

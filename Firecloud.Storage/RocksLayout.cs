@@ -1,0 +1,233 @@
+// This file maps the store's logical tables to RocksDB keys and values. Any change to the layout requires a new format number.
+//
+// A key starts with the table (1 byte). Rows that belong to a shard continue with the shard (4 bytes, big-endian), the leaf (1
+// byte) and the user key. In the Expiry table, the shard is preceded by the time (8 bytes, big-endian, with the sign bit
+// inverted).
+//
+// A value is a 64-bit XXH3 checksum (8 bytes, little-endian) followed by the payload, which uses the primitives in
+// docs/internals/wire-format.md. The checksum is seeded with the hash of the key, so that a value found under the wrong key fails the
+// check.
+using System.Buffers.Binary;
+using System.IO.Hashing;
+using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Replicas;
+using Firecloud.Protocol.Wire;
+
+namespace Firecloud.Storage;
+
+internal enum RocksTable : byte
+{
+    Header = (byte)'H', // Holds the format, member index, shard count, votes and store identity.
+    Batch = (byte)'N', // Holds the number of the last batch, starting at 1.
+    CrashVector = (byte)'L', // Holds the crash vector, with one incarnation number per member.
+    Configuration = (byte)'C', // Holds the most recently installed cluster configuration.
+    Promised = (byte)'P', // Maps a shard to its promised ballot.
+    PurgeWatermark = (byte)'D', // Maps a shard to its tombstone purge watermark.
+    Leaf = (byte)'F', // Maps a shard and leaf to the leaf's hash, its key count and the batch that wrote the row.
+    // Holds the ring of LeafJournal rows, each with a batch number and the leaves that the batch changed.
+    Leaves = (byte)'J',
+    Record = (byte)'R', // Maps a shard, leaf and key to the record and its unaccepted flag.
+    Tombstone = (byte)'T', // Maps the shard, leaf and key of each tombstone to its version.
+    Expiry = (byte)'E', // Indexes expiring records by time, shard, leaf and key. The payload is empty.
+}
+
+/// <summary>The header of a store, which identifies its format, its cluster layout and the member that it belongs to.</summary>
+internal sealed record RocksHeader(ulong Format, int Member, int Shards, IReadOnlyList<int> Votes, StoreIdentity Identity);
+
+internal static class RocksLayout
+{
+    /// <summary>The storage format. A data directory of any other format is refused.</summary>
+    public const ulong Format = 5;
+
+    public const int PrefixLength = 6;
+    public const int ExpiryPrefixLength = 14;
+    public const int ChecksumLength = 8;
+
+    private const byte IsRecovering = 1;
+    private const byte ReplacesLost = 2;
+    // The member joined after the first epoch, and the header ends with the epoch in which it joined.
+    private const byte JoinedLater = 4;
+
+    public static byte[] KeyOf(RocksTable table) => [(byte)table];
+
+    public static byte[] KeyOf(RocksTable table, int shard)
+    {
+        var key = new byte[5];
+        key[0] = (byte)table;
+        BinaryPrimitives.WriteInt32BigEndian(key.AsSpan(1), shard);
+        return key;
+    }
+
+    public static byte[] KeyOf(RocksTable table, int shard, int leaf, ReadOnlySpan<byte> key = default)
+    {
+        var rowKey = new byte[PrefixLength + key.Length];
+        WriteKey(rowKey, table, shard, leaf, key);
+        return rowKey;
+    }
+
+    public static void WriteKey(Span<byte> destination, RocksTable table, int shard, int leaf, ReadOnlySpan<byte> key)
+    {
+        destination[0] = (byte)table;
+        BinaryPrimitives.WriteInt32BigEndian(destination[1..], shard);
+        destination[5] = (byte)leaf;
+        key.CopyTo(destination[PrefixLength..]);
+    }
+
+    /// <summary>Builds a key for the Expiry table. The keys sort by time, including times before 1970.</summary>
+    public static byte[] ExpiryKey(long time, int shard = 0, int leaf = 0, ReadOnlySpan<byte> key = default)
+    {
+        var rowKey = new byte[ExpiryPrefixLength + key.Length];
+        rowKey[0] = (byte)RocksTable.Expiry;
+        BinaryPrimitives.WriteUInt64BigEndian(rowKey.AsSpan(1), (ulong)time ^ 1UL << 63);
+        BinaryPrimitives.WriteInt32BigEndian(rowKey.AsSpan(9), shard);
+        rowKey[13] = (byte)leaf;
+        key.CopyTo(rowKey.AsSpan(ExpiryPrefixLength));
+        return rowKey;
+    }
+
+    public static long ExpiryTimeOf(ReadOnlySpan<byte> key) => (long)(BinaryPrimitives.ReadUInt64BigEndian(key[1..]) ^ 1UL << 63);
+
+    public static int ShardOf(ReadOnlySpan<byte> key) => BinaryPrimitives.ReadInt32BigEndian(key[1..]);
+
+    /// <summary>Returns the shard that a row key belongs to and validates its range.</summary>
+    /// <exception cref="StoreRefusedException">The shard index is out of range.</exception>
+    public static int ShardOf(ReadOnlySpan<byte> key, int shards)
+    {
+        var shard = ShardOf(key);
+        return shard >= 0 && shard < shards
+            ? shard
+            : throw RocksErrors.UnknownFormat($"A row of shard {shard}", $"the store has only {shards} shards.");
+    }
+
+    public static byte[] AddChecksum(ReadOnlySpan<byte> key, ByteWriter payload)
+    {
+        var content = payload.ToArray();
+        var value = new byte[ChecksumLength + content.Length];
+        content.CopyTo(value, ChecksumLength);
+        BinaryPrimitives.WriteUInt64LittleEndian(value, ComputeChecksum(key, content));
+        return value;
+    }
+
+    /// <summary>Verifies the checksum of a stored value and returns its payload.</summary>
+    /// <exception cref="MalformedBytesException">
+    /// The value is too short, or its checksum does not match the key and payload.
+    /// </exception>
+    public static ReadOnlySpan<byte> VerifyChecksum(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value)
+    {
+        if (value.Length < ChecksumLength)
+            throw new MalformedBytesException($"The value has {value.Length} bytes, but the checksum alone requires {ChecksumLength}.");
+        var storedChecksum = BinaryPrimitives.ReadUInt64LittleEndian(value);
+        var content = value[ChecksumLength..];
+        var computedChecksum = ComputeChecksum(key, content);
+        return computedChecksum == storedChecksum ? content : throw new MalformedBytesException($"The computed checksum is {computedChecksum:x16}, but the stored checksum is {storedChecksum:x16}.");
+    }
+
+    public static ByteWriter Header(RocksHeader header)
+    {
+        var writer = new ByteWriter(0, 0, 96);
+        var joinedLater = header.Identity.JoinedInEpoch > Firecloud.Protocol.Model.Configuration.FirstEpoch;
+        writer.WriteVarint(header.Format);
+        writer.WriteVarint((ulong)header.Member);
+        writer.WriteVarint((ulong)header.Shards);
+        writer.WriteVarint((ulong)header.Votes.Count);
+        foreach (var votes in header.Votes)
+            writer.WriteVarint((ulong)votes);
+        writer.WriteFixed64(header.Identity.Id);
+        writer.WriteFixed64(header.Identity.ClusterId);
+        writer.WriteByte(
+            (byte)(
+                (header.Identity.IsRecovering ? IsRecovering : 0)
+                | (header.Identity.ReplacesLostStore ? ReplacesLost : 0)
+                | (joinedLater ? JoinedLater : 0)
+            )
+        );
+        writer.WriteVarint((ulong)header.Identity.InitialStoreIds.Count);
+        foreach (var storeId in header.Identity.InitialStoreIds)
+            writer.WriteFixed64(storeId);
+        if (joinedLater)
+            writer.WriteVarint(header.Identity.JoinedInEpoch);
+        return writer;
+    }
+
+    /// <summary>Reads a header. If the format is unsupported, only the format number is read.</summary>
+    public static RocksHeader ReadHeader(ReadOnlySpan<byte> payload)
+    {
+        var reader = new ByteReader(payload, 0, 0);
+        var format = reader.ReadVarint();
+        if (format != Format)
+            return new RocksHeader(format, 0, 0, [], new StoreIdentity(0));
+        var (member, shards) = (reader.ReadInt32(), reader.ReadInt32());
+        var votes = new int[reader.ReadCount(1)];
+        for (var i = 0; i < votes.Length; i++)
+            votes[i] = reader.ReadInt32();
+        var (storeId, clusterId, flags) = (
+            reader.ReadFixed64(),
+            reader.ReadFixed64(),
+            reader.ReadFlags(IsRecovering | ReplacesLost | JoinedLater)
+        );
+        var identity = new StoreIdentity(storeId)
+        {
+            ClusterId = clusterId,
+            IsRecovering = (flags & IsRecovering) != 0,
+            ReplacesLostStore = (flags & ReplacesLost) != 0,
+        };
+        var initialStoreIds = new ulong[reader.ReadCount(8)];
+        for (var i = 0; i < initialStoreIds.Length; i++)
+            initialStoreIds[i] = reader.ReadFixed64();
+        if ((flags & JoinedLater) != 0)
+            identity = identity with { JoinedInEpoch = reader.ReadEpoch() };
+        return reader.AtEnd
+            ? new RocksHeader(format, member, shards, votes, identity with { InitialStoreIds = initialStoreIds })
+            : throw new MalformedBytesException("The header has unexpected trailing bytes.");
+    }
+
+    public static ByteWriter CrashVector(CrashVector crashVector)
+    {
+        var writer = new ByteWriter(crashVector.Count, 0, 16);
+        for (var i = 0; i < crashVector.Count; i++)
+            writer.WriteIncarnation(crashVector[i]);
+        return writer;
+    }
+
+    public static CrashVector ReadCrashVector(ref ByteReader reader)
+    {
+        Span<long> crashVector = stackalloc long[reader.MemberCount];
+        var count = 0;
+        while (!reader.AtEnd && count < crashVector.Length)
+            crashVector[count++] = reader.ReadIncarnation();
+        return new CrashVector(crashVector[..count]);
+    }
+
+    public static ByteWriter Configuration(ConfigurationRecord record)
+    {
+        var writer = new ByteWriter(Votes.MaxMembers, 0, 256);
+        ConfigurationCodec.Write(writer, record);
+        return writer;
+    }
+
+    public static ByteWriter Batch(ulong number)
+    {
+        var writer = new ByteWriter(0, 0, 8);
+        writer.WriteFixed64(number);
+        return writer;
+    }
+
+    public static ByteWriter Ballot(int members, Ballot ballot)
+    {
+        var writer = new ByteWriter(members, 0, 32);
+        writer.WriteBallot(ballot);
+        return writer;
+    }
+
+    public static ByteWriter Version(int members, EntryVersion version)
+    {
+        var writer = new ByteWriter(members, 0, 48);
+        writer.WriteVersion(version);
+        return writer;
+    }
+
+    public static ByteWriter EmptyPayload() => new(0, 0, 1);
+
+    public static ulong ComputeChecksum(ReadOnlySpan<byte> key, ReadOnlySpan<byte> payload) =>
+        XxHash3.HashToUInt64(payload, unchecked((long)XxHash3.HashToUInt64(key)));
+}

@@ -1,0 +1,475 @@
+// Writes are collected in memory and go to disk as one atomic batch per sync, on a dedicated thread. Writes that arrive during a
+// sync go into the next batch. Reads check the pending changes first, then the batch that is being synced, and then the disk.
+//
+// Promises, purge watermarks, the crash vector and the Merkle trees (12 bytes per leaf) are kept in memory, as are recently used
+// records. The hash and key count of each leaf are written in the same batch as its records, so that opening the store reads no
+// records.
+//
+// A failed sync makes the store permanently unusable, because RocksDB may or may not have kept the batch.
+using System.Runtime.InteropServices;
+using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Replicas;
+using Firecloud.Protocol.Wire;
+
+namespace Firecloud.Storage;
+
+/// <summary>
+/// Stores the state of a replica on disk with RocksDB. A data directory belongs to one member and can be opened by only one
+/// process at a time.
+/// </summary>
+internal sealed class RocksRecordStore : IOpenStore
+{
+    private readonly RocksDirectory _directory;
+    private readonly string _directoryPath;
+    private readonly int _members;
+    private readonly int _shards;
+    private readonly MerkleTree[] _trees;
+    private readonly int[] _keyCountByLeaf; // Holds the number of keys in each Merkle tree leaf of each shard.
+    private readonly Ballot[] _promised;
+    private readonly EntryVersion[] _purgeWatermarks;
+    private readonly TombstoneCache _tombstones;
+    // No stored record expires before this time, so that scans can skip the deleted index rows before it.
+    private long _earliestExpiryMs = long.MinValue;
+    private readonly long _scrubBytesPerSecond;
+    private RocksHeader _header;
+    private CrashVector _crashVector;
+    private ConfigurationRecord? _configuration;
+    private long _count;
+    private RocksChanges _pending = new();
+    // Holds the changes of the most recent sync, which may still be in progress.
+    private RocksChanges _syncing = new();
+    private readonly RecordCache _cache;
+    private readonly SyncThread _syncThread;
+    private Task _syncTask = Task.CompletedTask;
+    private volatile Exception? _failure;
+    private volatile bool _isExhausted;
+    private RocksScrub? _scrub;
+    private bool _disposed;
+
+    /// <summary>Opens the store in a data directory, or creates a new store.</summary>
+    /// <param name="options">The options, which specify the data directory and the member that owns the store.</param>
+    /// <exception cref="StoreRefusedException">
+    /// The data directory is in use, belongs to another member, or is on a failing disk.
+    /// </exception>
+    /// <exception cref="StoreCorruptedException">Data that is needed to open the store is corrupt or missing.</exception>
+    public RocksRecordStore(RocksStoreOptions options)
+    {
+        ArgumentNullException.ThrowIfNull(options);
+        (_directoryPath, _members, _shards) = (options.DataDirectory, Votes.MaxMembers, options.Shards);
+        _trees = [.. Enumerable.Range(0, _shards).Select(_ => new MerkleTree())];
+        _keyCountByLeaf = new int[_shards * MerkleTree.LeafCount];
+        _promised = new Ballot[_shards];
+        _purgeWatermarks = new EntryVersion[_shards];
+        _scrubBytesPerSecond = options.ScrubBytesPerSecond;
+        _tombstones = new TombstoneCache(options.MaxCachedTombstones);
+        _cache = new RecordCache(options.RecordCacheBytes);
+        options.Validate();
+        _directory = RocksDirectory.OpenDiscardingIncomplete(options);
+        try
+        {
+            _header = _directory.Header;
+            EmptyReason = options.EmptyReason
+                ?? (
+                    _header.Identity.ReplacesLostStore
+                        ? $"started with a new store in {_directoryPath} after its previous store was lost"
+                        : $"started with the empty data directory {_directoryPath}"
+                );
+            _crashVector = Load();
+            _syncThread = new SyncThread();
+        }
+        catch
+        {
+            _directory.Dispose();
+            throw;
+        }
+    }
+
+    /// <inheritdoc/>
+    public StoreIdentity Identity
+    {
+        get => EnsureUsable(_header).Identity;
+        set => _header = EnsureUsable(_pending).Header = _header with { Identity = value };
+    }
+
+    /// <inheritdoc/>
+    public string EmptyReason { get; }
+
+    /// <inheritdoc/>
+    public ulong SyncedBatch => _directory.LastSyncedBatch;
+
+    /// <inheritdoc/>
+    public CrashVector CrashVector
+    {
+        get => _crashVector;
+        set => _crashVector = EnsureUsable(_pending).CrashVector = value;
+    }
+
+    /// <inheritdoc/>
+    public ConfigurationRecord? Configuration
+    {
+        get => _configuration;
+        set => _configuration = EnsureUsable(_pending).Configuration = value;
+    }
+
+    /// <inheritdoc/>
+    public long Count => EnsureUsable(_count);
+
+    /// <inheritdoc/>
+    public bool IsDirty => !EnsureUsable(_pending).IsEmpty;
+
+    /// <summary>
+    /// Gets a value indicating whether the disk is too full to accept new values. The store itself still performs all writes.
+    /// This property can be read from any thread.
+    /// </summary>
+    public bool IsFull => _directory.Space.IsFull;
+
+    /// <summary>
+    /// Gets a value indicating whether a sync could fail for lack of disk space, in which case the caller must not write. This
+    /// property can be read from any thread.
+    /// </summary>
+    public bool IsExhausted => _isExhausted || _directory.Space.IsExhausted;
+
+    /// <summary>
+    /// Gets the number of free bytes on the disk at the most recent check. This property can be read from any thread.
+    /// </summary>
+    public long FreeBytes => _directory.Space.FreeBytes;
+
+    /// <summary>Gets the number of times that the disk was scanned for tombstones.</summary>
+    internal int TombstoneScans => _tombstones.Scans;
+
+    /// <summary>Gets the number of record lookups that were passed to RocksDB.</summary>
+    internal long RecordsRead { get; private set; }
+
+    /// <summary>Gets or sets a test hook that runs on the sync thread before each batch is written.</summary>
+    internal Action? BeforeWrite { get; set; }
+
+    /// <inheritdoc/>
+    /// <exception cref="StoreCorruptedException">The stored record is corrupt.</exception>
+    public StoredRecord Get(int shard, Key key)
+    {
+        if (EnsureUsable(_cache).TryGet(key, out var stored))
+            return stored;
+        if (_pending.Records.TryGetValue(key, out var entry) || _syncing.Records.TryGetValue(key, out entry))
+            return entry.Stored;
+        var rowKey = RocksLayout.KeyOf(RocksTable.Record, shard, key.Leaf, key.Span);
+        stored = _directory.Read(rowKey, _members, _shards, RecordCodec.Read);
+        if (stored.Record is null)
+            stored = StoredRecord.None;
+        RecordsRead++;
+        _cache.Set(key, stored);
+        return stored;
+    }
+
+    /// <inheritdoc/>
+    /// <exception cref="StoreCorruptedException">The stored record is corrupt.</exception>
+    public RecordMetadata GetMetadata(int shard, Key key) =>
+        EnsureUsable(_cache).TryGetMetadata(key, out var metadata) ? metadata : RecordMetadata.From(key, Get(shard, key));
+
+    /// <inheritdoc/>
+    public void Replace(int shard, Key key, in RecordMetadata before, in StoredRecord after)
+    {
+        Invariant.That(after.Record.Exists || before.IsTombstone);
+        Invariant.That(after.Record.Version.Ballot <= EnsureUsable(_promised)[shard]);
+        ApplyChange(shard, key, before, after);
+    }
+
+    /// <inheritdoc/>
+    /// <exception cref="StoreCorruptedException">The stored record is corrupt.</exception>
+    public void DiscardRecord(int shard, Key key)
+    {
+        var before = GetMetadata(shard, key);
+        if (before.Exists)
+            ApplyChange(shard, key, before, StoredRecord.None);
+    }
+
+    /// <inheritdoc/>
+    public Ballot GetPromised(int shard) => EnsureUsable(_promised)[shard];
+
+    /// <inheritdoc/>
+    public void SetPromised(int shard, Ballot ballot)
+    {
+        Invariant.That(ballot >= EnsureUsable(_promised)[shard]);
+        _pending.Promised[shard] = _promised[shard] = ballot;
+    }
+
+    /// <inheritdoc/>
+    public EntryVersion GetPurgeWatermark(int shard) => EnsureUsable(_purgeWatermarks)[shard];
+
+    /// <inheritdoc/>
+    public void RaisePurgeWatermark(int shard, EntryVersion version)
+    {
+        if (version > EnsureUsable(_purgeWatermarks)[shard])
+            _pending.PurgeWatermarks[shard] = _purgeWatermarks[shard] = version;
+    }
+
+    /// <inheritdoc/>
+    public IReadOnlyList<Key> GetKeys(int shard) => [.. Enumerable.Range(0, MerkleTree.LeafCount).SelectMany(leaf => GetKeys(shard, leaf))];
+
+    /// <inheritdoc/>
+    public IReadOnlyList<Key> GetKeys(int shard, int leaf) => GetKeys(shard, leaf, null, int.MaxValue);
+
+    /// <inheritdoc/>
+    public IReadOnlyList<Key> GetKeys(int shard, int leaf, Key? after, int maxCount)
+    {
+        if (EnsureUsable(_keyCountByLeaf)[GetLeafIndex(shard, leaf)] == 0)
+            return [];
+        var changed = _syncing
+            .Records.Concat(_pending.Records)
+            .Where(c => c.Value.Shard == shard && c.Key.Leaf == leaf)
+            .GroupBy(c => c.Key, c => c.Value.Stored.Record.Exists)
+            .ToDictionary(c => c.Key, c => c.Last());
+        var from = RocksLayout.KeyOf(RocksTable.Record, shard, leaf, after is { } afterKey ? afterKey.Span : default);
+        var onDisk = _directory
+            .ScanKeys(RocksLayout.KeyOf(RocksTable.Record, shard, leaf), from)
+            .Select(rowKey => new Key(rowKey[RocksLayout.PrefixLength..]))
+            .Where(key => key != after && !changed.ContainsKey(key))
+            .Take(maxCount);
+        var unsynced = changed
+            .Where(c => c.Value && (after is null || Key.ByBytes.Compare(c.Key, after.Value) > 0))
+            .Select(c => c.Key);
+        return [.. onDisk.Concat(unsynced).Order(Key.ByBytes).Take(maxCount)];
+    }
+
+    /// <inheritdoc/>
+    public ulong GetLeafHash(int shard, int leaf) => EnsureUsable(_trees)[shard][leaf];
+
+    /// <inheritdoc/>
+    public IReadOnlyList<(int Shard, Key Key, EntryVersion Version)> GetTombstones(int maxCount)
+    {
+        var unsynced = EnsureUsable(_pending)
+            .Records.Concat(_syncing.Records.Where(w => !_pending.Records.ContainsKey(w.Key)))
+            .Where(u => u.Value.Stored.Record.IsTombstone)
+            .Select(u => (u.Value.Shard, u.Key, u.Value.Stored.Record.Version));
+        return _tombstones.Take(maxCount, unsynced, ScanTombstones, key =>
+            _pending.Records.ContainsKey(key) || _syncing.Records.ContainsKey(key)
+        );
+    }
+
+    /// <inheritdoc/>
+    public IReadOnlyList<Key> GetExpiredKeys(long untilMs, int maxCount)
+    {
+        var (keys, earliestExpiry) = (new List<Key>(), untilMs == long.MaxValue ? untilMs : untilMs + 1);
+        foreach (
+            var (key, entry) in EnsureUsable(_pending).Records.Concat(_syncing.Records.Where(w => !_pending.Records.ContainsKey(w.Key)))
+        )
+        {
+            var time = entry.Stored.Record.EffectiveExpiresAt;
+            if (time == 0 || time > untilMs)
+                continue;
+            earliestExpiry = Math.Min(earliestExpiry, time);
+            if (keys.Count < maxCount)
+                keys.Add(key);
+        }
+        foreach (var (rowKey, value) in _directory.Scan(RocksLayout.KeyOf(RocksTable.Expiry), RocksLayout.ExpiryKey(_earliestExpiryMs)))
+        {
+            var time = RocksLayout.ExpiryTimeOf(rowKey);
+            if (time > untilMs)
+                break;
+            earliestExpiry = Math.Min(earliestExpiry, time);
+            if (keys.Count >= maxCount)
+                break;
+            _directory.VerifyChecksum(rowKey, value);
+            var key = new Key(rowKey[RocksLayout.ExpiryPrefixLength..]);
+            if (!_pending.Records.ContainsKey(key) && !_syncing.Records.ContainsKey(key))
+                keys.Add(key);
+        }
+        _earliestExpiryMs = earliestExpiry;
+        return keys;
+    }
+
+    /// <inheritdoc/>
+    /// <remarks>
+    /// This method also flushes buffered deletes, so that the disk space of the deleted values can be reclaimed.
+    /// </remarks>
+    public DiskSpaceStatus Poll()
+    {
+        EnsureUsable(_directory).Space.Refresh(0);
+        // After a flush fails for lack of space, RocksDB blocks all writes until it has retried the flush. The store therefore
+        // stays exhausted until no flush is pending.
+        _isExhausted = _directory.Space.IsExhausted || (_isExhausted && _directory.IsFlushPending);
+        if (_syncTask.IsCompleted && !_isExhausted)
+            _directory.FlushIdleGarbage();
+        return new DiskSpaceStatus(IsFull, IsExhausted, FreeBytes);
+    }
+
+    /// <inheritdoc/>
+    public (long SizeBytes, long PendingCompactionBytes) GetSize() => EnsureUsable(_directory).GetSize();
+
+    /// <inheritdoc/>
+    public bool IsSynced(int shard, Key key) =>
+        EnsureUsable(_pending).IsSynced(shard, key) && (_syncTask.IsCompleted || _syncing.IsSynced(shard, key));
+
+    /// <inheritdoc/>
+    public bool IsPromiseSynced(int shard) =>
+        EnsureUsable(_pending).IsPromiseSynced(shard) && (_syncTask.IsCompleted || _syncing.IsPromiseSynced(shard));
+
+    /// <inheritdoc/>
+    public void Abandon(string reason) => StoreDirectory.MarkCorrupt(_directoryPath, reason);
+
+    /// <inheritdoc/>
+    /// <exception cref="StoreFailedException">
+    /// The batch could not be written. All further operations on the store fail.
+    /// </exception>
+    /// <exception cref="StoreCorruptedException">RocksDB detected corruption. All further operations on the store fail.</exception>
+    public ValueTask SyncAsync()
+    {
+        if (EnsureUsable(_pending).IsEmpty)
+            return new ValueTask(_syncTask);
+        Invariant.That(_syncTask.IsCompleted); // Only one sync may be in progress at a time.
+        (_syncing, _pending) = (_pending, _syncing.Recycle());
+        var changes = _syncing;
+        _syncTask = _syncThread.RunAsync(() => Write(changes));
+        return new ValueTask(_syncTask);
+    }
+
+    /// <inheritdoc/>
+    /// <remarks>
+    /// The scrub runs at the configured rate and is disabled if that rate is 0. The <paramref name="onFailure"/> callback receives
+    /// the first <see cref="StoreCorruptedException"/> or <see cref="StoreFailedException"/> and must not dispose of the store.
+    /// </remarks>
+    public void StartScrub(Action<Exception> onFailure) => StartScrub(onFailure, passInterval: null);
+
+    /// <summary>
+    /// Starts the scrub with a custom pause between passes, so that tests do not have to wait for the default of one hour.
+    /// </summary>
+    internal RocksScrub? StartScrub(Action<Exception> onFailure, TimeSpan? passInterval)
+    {
+        Invariant.That(_scrub is null);
+        if (_scrubBytesPerSecond == 0)
+            return null;
+        return _scrub = new RocksScrub(EnsureUsable(_directory), _scrubBytesPerSecond, onFailure, passInterval);
+    }
+
+    /// <summary>Returns the value of a RocksDB property. Tests and benchmarks use this method.</summary>
+    internal string? GetProperty(string name) => _directory.GetProperty(name);
+
+    /// <summary>Starts flushing the RocksDB write buffer. Only tests use this method.</summary>
+    internal void Flush() => _directory.Flush();
+
+    /// <summary>
+    /// Waits for any sync in progress and closes the store. Changes that were not synced are lost, as in a crash.
+    /// </summary>
+    public void Dispose()
+    {
+        if (_disposed)
+            return;
+        _disposed = true;
+        _scrub?.Dispose();
+        _syncThread.Dispose();
+        _directory.Dispose();
+    }
+
+    /// <summary>
+    /// Opens the store in a data directory. If the store is corrupt, its directory is moved aside and an empty store is created
+    /// in its place.
+    /// </summary>
+    /// <param name="options">The options, which specify the data directory and the member that owns the store.</param>
+    /// <exception cref="StoreRefusedException">
+    /// The data directory cannot be used, or it is corrupt and cannot be moved aside.
+    /// </exception>
+    public static RocksRecordStore OpenOrRecreate(RocksStoreOptions options)
+    {
+        try
+        {
+            return new RocksRecordStore(options);
+        }
+        catch (StoreCorruptedException e)
+        {
+            var movedTo = StoreDirectory.MoveAside(options.DataDirectory, e.Message);
+            return new RocksRecordStore(
+                options with
+                {
+                    EmptyReason = $"found its store corrupt and moved it aside to {movedTo}: {e.Message}",
+                }
+            );
+        }
+    }
+
+    private static EntryVersion ReadVersion(ref ByteReader reader) => reader.ReadVersion();
+
+    private static int GetLeafIndex(int shard, int leaf) => shard * MerkleTree.LeafCount + leaf;
+
+    private IEnumerable<(byte[] RowKey, int Shard, Key Key, EntryVersion Version)> ScanTombstones(byte[] from)
+    {
+        foreach (var (rowKey, value) in _directory.Scan(RocksLayout.KeyOf(RocksTable.Tombstone), from))
+        {
+            var version = _directory.Parse(rowKey, value, _members, _shards, ReadVersion);
+            yield return (rowKey, RocksLayout.ShardOf(rowKey), new Key(rowKey[RocksLayout.PrefixLength..]), version);
+        }
+    }
+
+    private void ApplyChange(int shard, Key key, in RecordMetadata before, in StoredRecord after)
+    {
+        Invariant.That(key.Shard(_shards) == shard);
+        var leafIndex = GetLeafIndex(shard, key.Leaf);
+        var countDelta = (after.Record.Exists ? 1 : 0) - (before.Exists ? 1 : 0);
+        _keyCountByLeaf[leafIndex] += countDelta;
+        _count += countDelta;
+        _trees[shard].Replace(key.Leaf, before.Digest, RecordMetadata.From(key, after).Digest);
+        ref var entry = ref CollectionsMarshal.GetValueRefOrAddDefault(_pending.Records, key, out var hasPendingEntry);
+        var wasTombstone = before.IsTombstone || (hasPendingEntry && entry.WasTombstone);
+        entry = new RocksChanges.Entry(shard, after, wasTombstone, hasPendingEntry ? entry.PreviousExpiry : before.Expires);
+        if (after.Record.EffectiveExpiresAt != 0)
+            _earliestExpiryMs = Math.Min(_earliestExpiryMs, after.Record.EffectiveExpiresAt);
+        _pending.Leaves[leafIndex] = new LeafState(_trees[shard][key.Leaf], _keyCountByLeaf[leafIndex]);
+        if (before.Exists)
+            _pending.GarbageBytes += RocksChanges.EstimateGarbageBytes(key, before);
+        if (after.Record.IsTombstone)
+            _tombstones.Put(shard, key, after.Record.Version);
+        else if (wasTombstone)
+            _tombstones.Remove(key);
+        _cache.Set(key, after);
+    }
+
+    private void Write(RocksChanges changes)
+    {
+        try
+        {
+            BeforeWrite?.Invoke();
+            _directory.Write(changes);
+        }
+        catch (Exception e)
+        {
+            _failure = e;
+            throw CreateSyncException(e);
+        }
+    }
+
+    private CrashVector Load()
+    {
+        foreach (var (key, value) in _directory.Scan(RocksLayout.KeyOf(RocksTable.Promised)))
+        {
+            var ballot = _directory.Parse(key, value, _members, _shards, (ref r) => r.ReadBallot());
+            _promised[RocksLayout.ShardOf(key, _shards)] = ballot;
+        }
+        foreach (var (key, value) in _directory.Scan(RocksLayout.KeyOf(RocksTable.PurgeWatermark)))
+        {
+            var version = _directory.Parse(key, value, _members, _shards, ReadVersion);
+            _purgeWatermarks[RocksLayout.ShardOf(key, _shards)] = version;
+        }
+        _directory.Leaves.Load(_directory, _members, _shards);
+        for (var leafIndex = 0; leafIndex < _keyCountByLeaf.Length; leafIndex++)
+        {
+            var leaf = _directory.Leaves.Leaves[leafIndex];
+            _trees[leafIndex / MerkleTree.LeafCount].Restore(leafIndex % MerkleTree.LeafCount, leaf.Hash);
+            _keyCountByLeaf[leafIndex] = leaf.Count;
+            _count += leaf.Count;
+        }
+        _configuration = _directory.Read(RocksLayout.KeyOf(RocksTable.Configuration), _members, _shards, ConfigurationCodec.Read);
+        return _directory.Read(RocksLayout.KeyOf(RocksTable.CrashVector), _members, _shards, RocksLayout.ReadCrashVector) ?? new CrashVector(_members);
+    }
+
+    private T EnsureUsable<T>(T state)
+    {
+        ObjectDisposedException.ThrowIf(_disposed, this);
+        return _failure is null ? state : throw CreateSyncException(_failure);
+    }
+
+    private Exception CreateSyncException(Exception cause)
+    {
+        var message = $"The store in {_directoryPath} could not be synced and can no longer be used: {cause.Message}";
+        return RocksErrors.IsCorruption(cause.Message)
+            ? new StoreCorruptedException(message, cause)
+            : new StoreFailedException(message, cause);
+    }
+}

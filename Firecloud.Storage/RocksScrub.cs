@@ -1,0 +1,90 @@
+// The scrub slowly and repeatedly reads the entire store, so that silent disk corruption is found while the other replicas still
+// have intact copies.
+//
+// Each step resumes where the previous step ended and uses a new iterator, because a long-lived iterator would prevent RocksDB
+// from deleting compacted files. RocksDB verifies the block checksums, and this class verifies the checksum of each value. The
+// scrub does not cover cached blocks, obsolete entries or the write-ahead log.
+namespace Firecloud.Storage;
+
+/// <summary>
+/// Reads a store in the background to detect corruption. The scrub stops at the first error or when it is disposed.
+/// </summary>
+internal sealed class RocksScrub : IDisposable
+{
+    private const int StepBytes = 256 << 10;
+    private static readonly TimeSpan DefaultPassInterval = TimeSpan.FromHours(1);
+
+    private readonly RocksDirectory _directory;
+    private readonly long _bytesPerSecond;
+    private readonly TimeSpan _passInterval;
+    private readonly Action<Exception> _onFailure;
+    private readonly ManualResetEventSlim _stop = new();
+    private readonly Thread _thread;
+    private byte[] _nextKey = [];
+    private long _bytesRead;
+    private long _completedPasses;
+
+    /// <summary>Starts the scrub immediately on a low-priority thread.</summary>
+    internal RocksScrub(RocksDirectory directory, long bytesPerSecond, Action<Exception> onFailure, TimeSpan? passInterval = null)
+    {
+        (_directory, _bytesPerSecond, _onFailure, _passInterval) = (directory, bytesPerSecond, onFailure, passInterval ?? DefaultPassInterval);
+        _thread = new Thread(Run)
+        {
+            IsBackground = true,
+            Priority = ThreadPriority.Lowest,
+            Name = "firecloud-scrub",
+        };
+        _thread.Start();
+    }
+
+    /// <summary>Gets the total number of key and value bytes read so far. This property can be read from any thread.</summary>
+    public long BytesRead => Interlocked.Read(ref _bytesRead);
+
+    /// <summary>Gets the number of completed passes over the store. This property can be read from any thread.</summary>
+    public long CompletedPasses => Interlocked.Read(ref _completedPasses);
+
+    /// <summary>
+    /// Stops the scrub and waits for the current step to finish. This method must not be called from the failure callback.
+    /// </summary>
+    public void Dispose()
+    {
+        _stop.Set();
+        _thread.Join();
+        _stop.Dispose();
+    }
+
+    private void Run()
+    {
+        try
+        {
+            for (var pause = TimeSpan.Zero; !_stop.Wait(pause); pause = Step()) { }
+        }
+        catch (Exception e) when (e is StoreCorruptedException or StoreFailedException)
+        {
+            _onFailure(e);
+        }
+    }
+
+    // Verifies the next chunk of the store and returns the delay before the following step.
+    private TimeSpan Step()
+    {
+        var bytes = 0L;
+        byte[]? resumeKey = null;
+        foreach (var (key, value) in _directory.ScanAll(_nextKey))
+        {
+            if (bytes >= StepBytes)
+            {
+                resumeKey = key;
+                break;
+            }
+            _directory.VerifyChecksum(key, value);
+            bytes += key.Length + value.Length;
+        }
+        Interlocked.Add(ref _bytesRead, bytes);
+        _nextKey = resumeKey ?? [];
+        if (resumeKey is null)
+            Interlocked.Increment(ref _completedPasses);
+        var delay = TimeSpan.FromSeconds((double)bytes / _bytesPerSecond);
+        return resumeKey is not null || delay > _passInterval ? delay : _passInterval;
+    }
+}

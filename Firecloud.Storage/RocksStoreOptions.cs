@@ -1,0 +1,129 @@
+using System.Globalization;
+
+namespace Firecloud.Storage;
+
+/// <summary>Specifies the location of a RocksDB store, the member that owns it, and its resource limits.</summary>
+internal sealed record RocksStoreOptions
+{
+    /// <summary>Gets the path of the data directory, which is created if it does not exist.</summary>
+    public required string DataDirectory { get; init; }
+
+    /// <summary>Gets the index of the member that owns the store.</summary>
+    public required int Member { get; init; }
+
+    /// <summary>
+    /// Gets the initial votes of each member. The value must not change for an existing store, because quorums of the old and the
+    /// new votes might not overlap.
+    /// </summary>
+    public required IReadOnlyList<int> Votes { get; init; }
+
+    /// <summary>Gets the number of shards in the cluster.</summary>
+    public required int Shards { get; init; }
+
+    /// <summary>
+    /// Gets the text that a new store reports as <see cref="IOpenStore.EmptyReason"/>, or null to report that the data directory was
+    /// empty.
+    /// </summary>
+    internal string? EmptyReason { get; init; }
+
+    /// <summary>
+    /// Gets the size of the block cache in bytes, including index and filter blocks. The minimum is 1 MiB. A larger cache reduces
+    /// disk reads.
+    /// </summary>
+    /// <exception cref="ArgumentOutOfRangeException">The value is less than 1 MiB.</exception>
+    public long BlockCacheBytes
+    {
+        get;
+        init => field = AtLeastOneMiB(value);
+    } = 64L << 20;
+
+    /// <summary>
+    /// Gets the size of each of the two write buffers, in bytes. The minimum is 1 MiB. Larger buffers cause fewer compactions but
+    /// lengthen the log replay after a crash.
+    /// </summary>
+    /// <exception cref="ArgumentOutOfRangeException">The value is less than 1 MiB.</exception>
+    public long WriteBufferBytes
+    {
+        get;
+        init => field = AtLeastOneMiB(value);
+    } = 32L << 20;
+
+    /// <summary>
+    /// Gets the write buffer size that this member actually uses, which is reduced by up to three eighths depending on the member
+    /// index. All members receive the same writes, so equal buffers would make them flush and compact simultaneously and slow
+    /// down every quorum.
+    /// </summary>
+    internal long EffectiveWriteBufferBytes => WriteBufferBytes - WriteBufferBytes / 8 * (Member % 4);
+
+    /// <summary>
+    /// Gets the size in bytes of the file that reserves disk space for essential writes when the disk fills up. A larger reserve
+    /// lets deletes continue for longer. The minimum is three write buffers: two that await a flush and the log of a third. The
+    /// default is 128 MiB or that minimum, whichever is larger.
+    /// </summary>
+    public long ReserveBytes
+    {
+        get => field == 0 ? Math.Max(128L << 20, 3 * WriteBufferBytes) : field;
+        init;
+    }
+
+    /// <summary>
+    /// Gets the rate limit for flushes and compactions in bytes per second, which is at least 1 MiB, or 0 for no limit. A lower
+    /// limit leaves more disk bandwidth for syncs. Writes stall if the limit is below the write rate times the write
+    /// amplification.
+    /// </summary>
+    /// <exception cref="ArgumentOutOfRangeException">The value is neither 0 nor at least 1 MiB.</exception>
+    public long CompactionBytesPerSecond
+    {
+        get;
+        init => field = value == 0 ? 0 : AtLeastOneMiB(value);
+    } = 64L << 20;
+
+    /// <summary>
+    /// Gets the rate at which the background scrub reads the store, in bytes per second. The value is at least 1 MiB, or 0 to
+    /// disable the scrub.
+    /// </summary>
+    /// <exception cref="ArgumentOutOfRangeException">The value is neither 0 nor at least 1 MiB.</exception>
+    public long ScrubBytesPerSecond
+    {
+        get;
+        init => field = value == 0 ? 0 : AtLeastOneMiB(value);
+    } = 4L << 20;
+
+    /// <summary>Gets the size of the <see cref="RecordCache"/>, in bytes.</summary>
+    internal int RecordCacheBytes => (int)Math.Min(BlockCacheBytes / 8, 128 << 20);
+
+    /// <summary>Gets the maximum number of tombstones that are cached in memory.</summary>
+    internal int MaxCachedTombstones { get; init; } = 10_000;
+
+    /// <summary>
+    /// Gets the number of rows in the ring of the <see cref="LeafJournal"/>. The number is part of the storage format and must
+    /// never decrease.
+    /// </summary>
+    internal int LeafRows { get; init; } = 4096;
+
+    /// <summary>Gets the maximum number of Merkle tree leaves in one journal row.</summary>
+    internal int LeavesPerRow { get; init; } = 512;
+
+    /// <summary>
+    /// Gets the time since the last flush after which buffered deletes are flushed, even if the write buffer is not full.
+    /// </summary>
+    internal TimeSpan IdleFlushDelay { get; init; } = TimeSpan.FromMinutes(1);
+
+    /// <summary>Validates the constraints that involve more than one option.</summary>
+    /// <exception cref="ArgumentOutOfRangeException">The reserve is too small for the write buffers.</exception>
+    internal void Validate()
+    {
+        if (ReserveBytes >= 3 * WriteBufferBytes)
+            return;
+        throw new ArgumentOutOfRangeException(
+            nameof(ReserveBytes),
+            ReserveBytes,
+            string.Create(CultureInfo.InvariantCulture, $"The reserve must be at least 3 times the write buffer size ({3 * WriteBufferBytes} bytes).")
+        );
+    }
+
+    private static long AtLeastOneMiB(long value) =>
+        value >= 1 << 20
+            ? value
+            : throw new ArgumentOutOfRangeException(nameof(value), value, "The value must be at least 1 MiB (1048576 bytes).");
+}

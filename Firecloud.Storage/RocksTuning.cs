@@ -1,0 +1,82 @@
+// This file defines the RocksDB options and explains why they differ from the defaults.
+using RocksDbSharp;
+
+namespace Firecloud.Storage;
+
+internal static class RocksTuning
+{
+    // A table file is compacted if any window of 1024 consecutive keys contains at least 512 deletions. The compaction reclaims
+    // space and saves scans from skipping deletion markers.
+    private const int DeletionWindow = 1024;
+    private const int DeletionTrigger = 512;
+
+    // RocksDB splits a 64 MiB cache into 64 shards by default and does not cache a block that is larger than a shard, such as a
+    // block with a large value. Four shards are enough because few threads use the cache.
+    private const int CacheShardBits = 2;
+    private const int TwoLevelIndexType = 2;
+    private const ulong MetadataBlockBytes = 4096;
+
+    // The memtable Bloom filter takes this fraction of the write buffer size.
+    private const double MemtableBloomRatio = 0.01;
+
+    private const long RefillMicroseconds = 100_000;
+    private const int Fairness = 10;
+
+    public static DbOptions CreateOptions(RocksStoreOptions options, bool createIfMissing)
+    {
+        var tables = new BlockBasedTableOptions()
+            .SetCacheIndexAndFilterBlocks(true)
+            .SetPinL0FilterAndIndexBlocksInCache(true)
+            .SetFilterPolicy(BloomFilterPolicy.Create(10, false));
+        var native = Native.Instance;
+        // Use partitioned indexes and filters. Unpartitioned ones grow to several megabytes and had to be read again for every
+        // record.
+        native.rocksdb_block_based_options_set_index_type(tables.Handle, TwoLevelIndexType);
+        native.rocksdb_block_based_options_set_partition_filters(tables.Handle, 1);
+        native.rocksdb_block_based_options_set_pin_top_level_index_and_filter(tables.Handle, 1);
+        native.rocksdb_block_based_options_set_metadata_block_size(tables.Handle, MetadataBlockBytes);
+        var cacheOptions = native.rocksdb_lru_cache_options_create();
+        native.rocksdb_lru_cache_options_set_capacity(cacheOptions, (nuint)options.BlockCacheBytes);
+        native.rocksdb_lru_cache_options_set_num_shard_bits(cacheOptions, CacheShardBits);
+        var cache = native.rocksdb_cache_create_lru_opts(cacheOptions);
+        native.rocksdb_lru_cache_options_destroy(cacheOptions);
+        native.rocksdb_block_based_options_set_block_cache(tables.Handle, cache);
+        native.rocksdb_cache_destroy(cache); // The table options keep their own reference to the cache.
+        // Log files are recycled, because appending to a file costs an extra file system commit per sync and overwriting does
+        // not.
+        //
+        // A recycled log contains old batches after the new ones, so replay cannot distinguish an incomplete, unacknowledged
+        // batch from a corrupt one. Replay stops at either and discards the rest. The sync marker file detects whether a synced
+        // batch was lost this way.
+        //
+        // Replayed batches are flushed to a synced table file before the open completes, because a killed process may have left
+        // the log unsynced.
+        var database = new DbOptions()
+            .SetCreateIfMissing(createIfMissing)
+            .SetParanoidChecks(true)
+            .SetWalRecoveryMode(RocksDbSharp.Recovery.PointInTime)
+            .SetRecycleLogFileNum(1)
+            .SetBlockBasedTableFactory(tables)
+            .SetCompression(Compression.Lz4)
+            .SetWriteBufferSize((ulong)options.EffectiveWriteBufferBytes)
+            .SetMaxWriteBufferNumber(2)
+            .SetMaxOpenFiles(OpenFiles.StoreLimit)
+            .SetMaxLogFileSize(1 << 20)
+            .SetKeepLogFileNum(4);
+        // Enable a memtable Bloom filter, because most keys are not in the write buffer and unsuccessful searches took a quarter
+        // of the read time.
+        native.rocksdb_options_set_memtable_prefix_bloom_size_ratio(database.Handle, MemtableBloomRatio);
+        native.rocksdb_options_set_memtable_whole_key_filtering(database.Handle, 1);
+        native.rocksdb_options_set_avoid_flush_during_recovery(database.Handle, 0);
+        native.rocksdb_options_set_track_and_verify_wals_in_manifest(database.Handle, 1);
+        native.rocksdb_options_add_compact_on_deletion_collector_factory(database.Handle, DeletionWindow, DeletionTrigger);
+        if (options.CompactionBytesPerSecond > 0)
+        {
+            var limiter = native.rocksdb_ratelimiter_create(options.CompactionBytesPerSecond, RefillMicroseconds, Fairness);
+            native.rocksdb_options_set_ratelimiter(database.Handle, limiter);
+            // The database options keep their own reference to the rate limiter.
+            native.rocksdb_ratelimiter_destroy(limiter);
+        }
+        return database;
+    }
+}

@@ -1,0 +1,86 @@
+namespace Firecloud.Storage;
+
+/// <summary>
+/// The exception that is thrown when a data directory cannot be used although it is not known to be corrupt. The directory may be
+/// in use, belong to another program or member, have an unsupported format, be inaccessible, or be on a failing disk. The message
+/// names the directory, the cause and the remedy.
+/// </summary>
+public sealed class StoreRefusedException : Exception
+{
+    /// <summary>Initializes a new instance with a default message.</summary>
+    public StoreRefusedException() { }
+
+    /// <summary>Initializes a new instance with the specified message.</summary>
+    /// <param name="message">A message that names the data directory, the problem and the remedy.</param>
+    public StoreRefusedException(string message)
+        : base(message) { }
+
+    /// <summary>Initializes a new instance with the specified message and inner exception.</summary>
+    /// <param name="message">A message that names the data directory, the problem and the remedy.</param>
+    /// <param name="innerException">The exception that caused this exception.</param>
+    public StoreRefusedException(string message, Exception innerException)
+        : base(message, innerException) { }
+}
+
+/// <summary>
+/// The exception that is thrown when a store is corrupt, for example because bytes have changed, files are missing or the log is
+/// truncated. Corrupt data is never served. The store is moved aside by <see cref="StoreDirectory.MoveAside"/>, and the replica
+/// recovers from the other members.
+/// </summary>
+internal sealed class StoreCorruptedException : Exception
+{
+    /// <summary>Initializes a new instance with a default message.</summary>
+    public StoreCorruptedException() { }
+
+    /// <summary>Initializes a new instance with the specified message.</summary>
+    /// <param name="message">
+    /// A message that names the data directory and the location of the corruption, including the key if a record is affected.
+    /// </param>
+    public StoreCorruptedException(string message)
+        : base(message) { }
+
+    /// <summary>Initializes a new instance with the specified message and inner exception.</summary>
+    /// <param name="message">
+    /// A message that names the data directory and the location of the corruption, including the key if a record is affected.
+    /// </param>
+    /// <param name="innerException">The exception that caused this exception.</param>
+    public StoreCorruptedException(string message, Exception innerException)
+        : base(message, innerException) { }
+}
+
+/// <summary>
+/// The exception that is thrown when the disk fails while the store is open. After a failed sync, written data may be lost, so
+/// all further operations on the store fail.
+/// </summary>
+internal sealed class StoreFailedException : Exception
+{
+    /// <summary>Initializes a new instance with a default message.</summary>
+    public StoreFailedException() { }
+
+    /// <summary>Initializes a new instance with the specified message.</summary>
+    /// <param name="message">A message that names the data directory and the failure.</param>
+    public StoreFailedException(string message)
+        : base(message) { }
+
+    /// <summary>Initializes a new instance with the specified message and inner exception.</summary>
+    /// <param name="message">A message that names the data directory and the failure.</param>
+    /// <param name="innerException">The exception that caused the failure.</param>
+    public StoreFailedException(string message, Exception innerException)
+        : base(message, innerException) { }
+
+    /// <summary>
+    /// Converts an exception to a store failure if it means that the store is unusable, for example because its directory or disk
+    /// was removed. Returns null for any other exception.
+    /// </summary>
+    internal static StoreFailedException? FromException(Exception exception, string directory) =>
+        exception switch
+        {
+            StoreFailedException failed => failed,
+            StoreRefusedException refused => new StoreFailedException(refused.Message, refused),
+            IOException or UnauthorizedAccessException => new StoreFailedException(
+                $"The data directory {directory} can no longer be used: {exception.Message}",
+                exception
+            ),
+            _ => null,
+        };
+}

@@ -1,0 +1,75 @@
+// A mailbox for actors on the inline dispatcher that may block on disk I/O. Only messages that the actor has declared
+// non-blocking run inline. At the first other message, the actor moves to the thread pool. Message order is preserved.
+using System.Collections.Concurrent;
+using Akka.Actor;
+using Akka.Configuration;
+using Akka.Dispatch;
+using Akka.Dispatch.MessageQueues;
+
+namespace Firecloud.Transport.Dispatching;
+
+/// <summary>A mailbox type that keeps potentially blocking messages off the receive thread.</summary>
+/// <remarks>Akka instantiates this type by the name configured in akka.conf.</remarks>
+internal sealed class BlockingActorMailbox(Settings settings, Config config)
+    : MailboxType(settings, config),
+        IProducesMessageQueue<BlockingActorQueue>
+{
+    /// <summary>The ID of this mailbox type in the Akka configuration.</summary>
+    public const string Id = "akka.actor.firecloud-blocking-mailbox";
+
+    /// <summary>
+    /// Sets the predicate that identifies the messages an actor handles without blocking. By default, every message is assumed to
+    /// block. The call has no effect if the actor uses another mailbox type.
+    /// </summary>
+    /// <param name="actor">The context of the calling actor.</param>
+    /// <param name="isNonBlocking">
+    /// A predicate that returns true for non-blocking messages. The predicate may be called on any thread and must not throw.
+    /// </param>
+    public static void SetNonBlockingFilter(IActorContext actor, Predicate<object> isNonBlocking)
+    {
+        if (((ActorCell)actor).Mailbox?.MessageQueue is BlockingActorQueue queue)
+            queue.IsNonBlocking = isNonBlocking;
+    }
+
+    public override IMessageQueue Create(IActorRef owner, ActorSystem system) => new BlockingActorQueue();
+}
+
+/// <summary>
+/// A message queue that appears empty to an inline thread while its next message may block, so that Akka reschedules the actor.
+/// </summary>
+internal sealed class BlockingActorQueue : IMessageQueue, IUnboundedMessageQueueSemantics
+{
+    private readonly ConcurrentQueue<Envelope> _queue = new();
+
+    // The next message, which the thread that schedules or runs the actor dequeues for inspection. TryPeek is avoided because it
+    // makes ConcurrentQueue retain references to dequeued messages and grow.
+    private Envelope _next;
+    private volatile bool _hasNext;
+
+    public Predicate<object> IsNonBlocking { get; set; } = _ => false;
+
+    public bool IsNextNonBlocking => TryTakeNext() && IsNonBlocking(_next.Message);
+
+    public bool HasMessages => _hasNext || !_queue.IsEmpty;
+
+    public int Count => _queue.Count + (_hasNext ? 1 : 0);
+
+    public void Enqueue(IActorRef receiver, Envelope envelope) => _queue.Enqueue(envelope);
+
+    public bool TryDequeue(out Envelope envelope)
+    {
+        envelope = default;
+        if (!(InlineWorkQueue.IsInlineThread ? IsNextNonBlocking : TryTakeNext()))
+            return false;
+        (envelope, _next, _hasNext) = (_next, default, false);
+        return true;
+    }
+
+    public void CleanUp(IActorRef owner, IMessageQueue deadletters)
+    {
+        for (; TryTakeNext(); _hasNext = false)
+            deadletters.Enqueue(owner, _next);
+    }
+
+    private bool TryTakeNext() => _hasNext = _hasNext || _queue.TryDequeue(out _next);
+}

@@ -1,0 +1,31 @@
+using Akka.Configuration;
+using Akka.Dispatch;
+
+namespace Firecloud.Transport.Dispatching;
+
+/// <summary>
+/// Configures an executor that runs an actor inline on the thread that received its message, and otherwise on the thread pool.
+/// </summary>
+/// <remarks>Akka instantiates this type by the name configured in akka.conf.</remarks>
+public sealed class InlineExecutorConfigurator(Config config, IDispatcherPrerequisites prerequisites)
+    : ExecutorServiceConfigurator(config, prerequisites)
+{
+    /// <inheritdoc/>
+    public override ExecutorService Produce(string id) => new InlineExecutor(id);
+
+    private sealed class InlineExecutor(string id) : ExecutorService(id)
+    {
+        public override void Execute(IRunnable run)
+        {
+            if (run is Mailbox { MessageQueue: BlockingActorQueue queue })
+            {
+                if (!InlineWorkQueue.IsInlineThread || !queue.IsNextNonBlocking || !InlineWorkQueue.TryAdd(run))
+                    ThreadPool.UnsafeQueueUserWorkItem(run, preferLocal: false);
+            }
+            else if (!InlineWorkQueue.TryAdd(run))
+                InlineWorkQueue.QueueOnPool(run);
+        }
+
+        public override void Shutdown() { }
+    }
+}

@@ -1,0 +1,101 @@
+// Runs actors inline on the receive thread. At the end of each iteration of the receive loop, the actors process the messages
+// received in that iteration, and their responses are sent together with the acknowledgements. No other thread is woken between a
+// request and its response.
+//
+// Each queue belongs to one thread. An actor that receives a message from within the process runs on the thread pool. While that
+// actor runs, the pool thread has its own queue for the actors to which the actor sends messages.
+using System.Diagnostics;
+using Akka.Dispatch;
+using Firecloud.Transport.Links;
+
+namespace Firecloud.Transport.Dispatching;
+
+/// <summary>
+/// A per-thread queue of actor work and deferred sends, which is drained at the end of a receive loop iteration.
+/// </summary>
+internal sealed class InlineWorkQueue
+{
+    /// <summary>
+    /// The maximum time that the thread spends on inline work per iteration. The remaining work moves to the thread pool.
+    /// </summary>
+    public static readonly TimeSpan DefaultTimeLimit = TimeSpan.FromMilliseconds(1);
+
+    [ThreadStatic]
+    private static InlineWorkQueue? _current;
+
+    [ThreadStatic]
+    private static InlineWorkQueue? _poolThreadQueue;
+
+    private readonly Queue<IRunnable> _work = new();
+    private readonly List<SendPump> _pumps = [];
+
+    /// <summary>Gets the time limit for inline work. Tests use this property to override <see cref="DefaultTimeLimit"/>.</summary>
+    public TimeSpan TimeLimit { get; init; } = DefaultTimeLimit;
+
+    /// <summary>Gets whether the calling thread runs actors inline and therefore must not block.</summary>
+    public static bool IsInlineThread => _current is not null;
+
+    /// <summary>Binds this queue to the calling receive thread.</summary>
+    public void BindToCurrentThread() => _current = this;
+
+    /// <summary>Queues work to run at the end of the calling thread's current iteration.</summary>
+    /// <returns>False if the calling thread has no inline work queue.</returns>
+    public static bool TryAdd(IRunnable work)
+    {
+        if (_current is not { } queue)
+            return false;
+        queue._work.Enqueue(work);
+        return true;
+    }
+
+    /// <summary>Runs work on the thread pool with an inline work queue for any work that it triggers.</summary>
+    public static void QueueOnPool(IRunnable work) => ThreadPool.UnsafeQueueUserWorkItem(RunOnPool, work, preferLocal: false);
+
+    /// <summary>Defers a send until the end of the current receive loop iteration.</summary>
+    /// <returns>False if the calling thread is not a receive thread.</returns>
+    public static bool TryDefer(SendPump pump)
+    {
+        // A pool thread has no acknowledgements to combine with the send.
+        if (_current is not { } queue || queue == _poolThreadQueue)
+            return false;
+        if (!queue._pumps.Contains(pump))
+            queue._pumps.Add(pump);
+        return true;
+    }
+
+    /// <summary>Runs the queued work and then the deferred sends.</summary>
+    public void Run()
+    {
+        var startTimestamp = _work.Count == 0 ? 0 : Stopwatch.GetTimestamp();
+        while (_work.TryDequeue(out var work))
+        {
+            work.Run();
+            if (_work.Count > 0 && Stopwatch.GetElapsedTime(startTimestamp) > TimeLimit)
+                MoveToThreadPool();
+        }
+        for (var i = 0; i < _pumps.Count; i++)
+            _pumps[i].RequestNow(inline: true);
+        _pumps.Clear();
+        MoveToThreadPool(); // Sending may have ended a session and queued notifications for its actors.
+    }
+
+    private static void RunOnPool(IRunnable work)
+    {
+        var queue = _current = _poolThreadQueue ??= new InlineWorkQueue();
+        try
+        {
+            queue._work.Enqueue(work);
+            queue.Run();
+        }
+        finally
+        {
+            _current = null;
+        }
+    }
+
+    private void MoveToThreadPool()
+    {
+        while (_work.TryDequeue(out var work))
+            ThreadPool.UnsafeQueueUserWorkItem(work, preferLocal: false);
+    }
+}

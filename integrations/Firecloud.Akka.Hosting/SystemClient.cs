@@ -1,0 +1,59 @@
+using Akka.Actor;
+using Akka.Configuration;
+using Firecloud.Client;
+using Firecloud.Protocol.Gateways;
+using Firecloud.Transport;
+
+namespace Firecloud.Hosting;
+
+/// <summary>
+/// An Akka extension that holds the shared Firecloud client of an actor system. The client connects to the nodes listed in
+/// <c>akka.firecloud.nodes</c>, or uses the node that runs in the actor system if that list is empty.
+/// </summary>
+public sealed class SystemClient : IExtension
+{
+    internal const string Section = "akka.firecloud";
+
+    private static readonly Config Defaults = ConfigurationFactory.ParseString(
+        $"{Section} {{ nodes = [], secret = \"\", allow-insecure = off, fast-path = on }}"
+    );
+
+    private SystemClient(ActorSystem system)
+    {
+        SettingTypes.Check(system.Settings.Config, Defaults);
+        var config = system.Settings.Config.WithFallback(Defaults).GetConfig(Section);
+        var nodes = SettingTypes.GetStrings(config, "nodes");
+        if (nodes.Count == 0 && LocalGateways.Find(system) is null)
+        {
+            throw new ConfigurationException(
+                $"The actor system {system.Name} does not know where Firecloud is running. Pass the node addresses to WithFirecloud, or run a node with WithFirecloudNode."
+            );
+        }
+        var secret = config.GetString("secret", "");
+        var options = new FirecloudClientOptions
+        {
+            Secret = secret.Length == 0 ? null : secret,
+            AllowInsecure = ReadBoolean(config, "allow-insecure"),
+            FastPath = ReadBoolean(config, "fast-path"),
+        };
+        Client = FirecloudClient.For(system, options, [.. nodes]);
+    }
+
+    /// <summary>Gets the client, which is closed when the actor system terminates.</summary>
+    public FirecloudClient Client { get; }
+
+    internal static SystemClient Get(ActorSystem system) => system.WithExtension<SystemClient, Provider>();
+
+    private static bool ReadBoolean(Config config, string key) =>
+        config.GetString(key) switch
+        {
+            "on" or "true" or "yes" => true,
+            "off" or "false" or "no" => false,
+            _ => throw SettingTypes.CreateMismatchError($"{Section}.{key}", config.GetValue(key), "on or off"),
+        };
+
+    private sealed class Provider : ExtensionIdProvider<SystemClient>
+    {
+        public override SystemClient CreateExtension(ExtendedActorSystem system) => new(system);
+    }
+}
