@@ -42,6 +42,7 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
     private ReachabilityView _reachability = new(0, -1, UnresponsiveAfterMs);
     private readonly WarmingUpMembers _warmingUpMembers = new();
     private uint _votingMask; // A bit mask of the members whose last heartbeat response reported that they can vote.
+
     // A bit mask of the members that are still warming up, which the gateway avoids if possible.
     private uint _warmingUpMask;
     private ulong _serial;
@@ -182,7 +183,9 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
         _gateway?.Cancel(request);
         if (_awaitingConnection.RemoveAll(w => w.Request == request) > 0)
         {
-            request.Complete(OperationResult.Refused(RefusalReason.Cancelled, "The operation was cancelled. Nothing was written."));
+            request.Complete(
+                OperationResult.Refused(RefusalReason.Cancelled, "The operation was cancelled. Nothing was written.")
+            );
         }
     }
 
@@ -324,7 +327,10 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
     private void UpdateRouting()
     {
         _warmingUpMask = GetWarmingUpMask();
-        _gateway!.SetReachable(ServingMask != 0 ? ServingMask : _reachability.Reachable, _reachability.Suspected | _warmingUpMask);
+        _gateway!.SetReachable(
+            ServingMask != 0 ? ServingMask : _reachability.Reachable,
+            _reachability.Suspected | _warmingUpMask
+        );
         _publish(Membership.From(MembersByHealth().Select(m => _configuration!.Members[m]), _sizeLimits));
     }
 
@@ -337,7 +343,8 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
             .ThenBy(m => _reachability.Suspected >> m & 1)
             .ThenBy(m => HashCode.Combine(_clientId, m));
 
-    private uint GetWarmingUpMask() => _warmingUpMembers.Update(ServingMask, _reachability.Suspected, _configuration!.Votes, NowMs);
+    private uint GetWarmingUpMask() =>
+        _warmingUpMembers.Update(ServingMask, _reachability.Suspected, _configuration!.Votes, NowMs);
 
     private void OnTick()
     {

@@ -86,7 +86,10 @@ internal static class ClientSystem
     public static List<Member> ParseAddresses(IReadOnlyList<string> nodes)
     {
         if (nodes.Count == 0)
-            throw new ArgumentException("No node address was specified. Specify at least one address as host:port.", nameof(nodes));
+            throw new ArgumentException(
+                "No node address was specified. Specify at least one address as host:port.",
+                nameof(nodes)
+            );
         var members = new List<Member>();
         foreach (var text in nodes)
         {

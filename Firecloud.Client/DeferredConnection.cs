@@ -21,7 +21,9 @@ internal sealed class DeferredConnection : IClusterConnection
     private readonly Lock _gate = new();
     private readonly List<(PendingRequest Request, long DeadlineMs)> _waiting = [];
     private readonly CancellationTokenSource _closing = new();
-    private readonly TaskCompletionSource<RemoteConnection> _connectionSource = new(TaskCreationOptions.RunContinuationsAsynchronously);
+    private readonly TaskCompletionSource<RemoteConnection> _connectionSource = new(
+        TaskCreationOptions.RunContinuationsAsynchronously
+    );
     private readonly Task _starting;
     private volatile RemoteConnection? _connection;
     private volatile Exception? _lastError; // The most recent error that prevented the connection from being created.
@@ -59,7 +61,9 @@ internal sealed class DeferredConnection : IClusterConnection
         lock (_gate)
         {
             if (_waiting.RemoveAll(w => w.Request == request) > 0)
-                request.Complete(OperationResult.Refused(RefusalReason.Cancelled, "The operation was cancelled. Nothing was written."));
+                request.Complete(
+                    OperationResult.Refused(RefusalReason.Cancelled, "The operation was cancelled. Nothing was written.")
+                );
         }
         _connection?.Cancel(request);
     }
@@ -76,7 +80,9 @@ internal sealed class DeferredConnection : IClusterConnection
         }
         catch (TimeoutException e)
         {
-            throw _lastError is { } lastError ? new FirecloudException(lastError.Message, e) : RemoteConnection.CreateConnectTimeoutError(_nodes, timeout);
+            throw _lastError is { } lastError
+                ? new FirecloudException(lastError.Message, e)
+                : RemoteConnection.CreateConnectTimeoutError(_nodes, timeout);
         }
         await connection.WaitUntilConnectedAsync(timeout, cancellationToken).ConfigureAwait(false);
     }
@@ -110,7 +116,12 @@ internal sealed class DeferredConnection : IClusterConnection
             else if (_waiting.Count < MaxWaiting)
                 _waiting.Add((request, _time.MonotonicMs() + request.TimeoutMs));
             else
-                request.Complete(OperationResult.Refused(RefusalReason.Busy, $"{MaxWaiting} requests are already waiting for the client to connect to a node."));
+                request.Complete(
+                    OperationResult.Refused(
+                        RefusalReason.Busy,
+                        $"{MaxWaiting} requests are already waiting for the client to connect to a node."
+                    )
+                );
             return null;
         }
     }
@@ -158,7 +169,9 @@ internal sealed class DeferredConnection : IClusterConnection
                 if (connection is not null)
                     connection.Submit(request);
                 else
-                    request.Complete(OperationResult.Refused(RefusalReason.NotReady, $"{_lastError!.Message} Nothing was written."));
+                    request.Complete(
+                        OperationResult.Refused(RefusalReason.NotReady, $"{_lastError!.Message} Nothing was written.")
+                    );
             }
             _waiting.Clear();
             _connection = connection;

@@ -8,7 +8,8 @@ public readonly record struct Expiry
     // Milliseconds since the Unix epoch, or a duration if IsFromNow is true. 0 means no expiration.
     private readonly long _ms;
 
-    private Expiry(long ms, bool isFromNow, bool keepsExisting) => (_ms, IsFromNow, KeepsExisting) = (ms, isFromNow, keepsExisting);
+    private Expiry(long ms, bool isFromNow, bool keepsExisting) =>
+        (_ms, IsFromNow, KeepsExisting) = (ms, isFromNow, keepsExisting);
 
     /// <summary>
     /// Creates a sliding expiration. The value expires when the given time has passed since the value was written or last read

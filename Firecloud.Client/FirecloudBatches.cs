@@ -24,7 +24,14 @@ public static class FirecloudBatches
         IEnumerable<StoreKey> keys,
         TimeSpan? timeout = null,
         CancellationToken cancellationToken = default
-    ) => RunAsync(client, keys.Select(k => (k, FirecloudClient.GetOperation)), ResultConverter.CreateEntry, timeout, cancellationToken);
+    ) =>
+        RunAsync(
+            client,
+            keys.Select(k => (k, FirecloudClient.GetOperation)),
+            ResultConverter.CreateEntry,
+            timeout,
+            cancellationToken
+        );
 
     /// <summary>Sets the values of multiple keys. The writes are not atomic as a group.</summary>
     /// <param name="client">The client that executes the operations.</param>

@@ -72,7 +72,10 @@ public sealed class FirecloudClient : IAsyncDisposable, IDisposable
     public static FirecloudClient Create(IReadOnlyList<string> nodes, FirecloudClientOptions? options = null)
     {
         options ??= new FirecloudClientOptions();
-        return new FirecloudClient(new DeferredConnection(ClientSystem.ParseAddresses(nodes), options, TimeProvider.System), options);
+        return new FirecloudClient(
+            new DeferredConnection(ClientSystem.ParseAddresses(nodes), options, TimeProvider.System),
+            options
+        );
     }
 
     /// <summary>Validates the node addresses and the operation timeout without creating a client.</summary>
@@ -365,10 +368,14 @@ public sealed class FirecloudClient : IAsyncDisposable, IDisposable
                 );
             }
             var expected = existing?.Version ?? EntryVersion.None;
-            switch (await CompareAndSetAsync(key, expected, value, Expiry.Same, remaining, cancellationToken).ConfigureAwait(false))
+            switch (
+                await CompareAndSetAsync(key, expected, value, Expiry.Same, remaining, cancellationToken).ConfigureAwait(false)
+            )
             {
                 case Done<CompareAndSetResult> { Value: { Swapped: true } swap }:
-                    var entry = value is null ? null : new Entry(value.Value.Bytes, swap.Version) { ExpiresAt = existing?.ExpiresAt };
+                    var entry = value is null
+                        ? null
+                        : new Entry(value.Value.Bytes, swap.Version) { ExpiresAt = existing?.ExpiresAt };
                     return new Done<Entry?>(entry);
                 case Done<CompareAndSetResult> { Value.Current: { } current }:
                     readResult = new Done<Entry?>(current);
@@ -481,14 +488,18 @@ public sealed class FirecloudClient : IAsyncDisposable, IDisposable
     {
         var timeoutMs = GetTimeoutMs(timeout);
         var calls = operations
-            .Select(o => o.Key.Bytes is { Length: > 0 } ? RegisterCall(o.Key, o.Operation, ResultConverter.Identity, timeoutMs) : null)
+            .Select(o =>
+                o.Key.Bytes is { Length: > 0 } ? RegisterCall(o.Key, o.Operation, ResultConverter.Identity, timeoutMs) : null
+            )
             .ToArray();
         PendingRequest[] sent = [.. calls.OfType<PendingRequest>()];
         if (GetEarlyRefusal(cancellationToken) is { } refusal)
             Array.ForEach(sent, call => call.Complete(refusal));
         else
             _connection.Submit(sent);
-        await using var registration = cancellationToken.Register(() => Array.ForEach(sent, _connection.Cancel)).ConfigureAwait(false);
+        await using var registration = cancellationToken
+            .Register(() => Array.ForEach(sent, _connection.Cancel))
+            .ConfigureAwait(false);
         var results = new OperationResult[calls.Length];
         for (var i = 0; i < calls.Length; i++)
             results[i] = calls[i] is { } call ? await call.Task.ConfigureAwait(false) : EmptyKeyResult;
@@ -547,11 +558,15 @@ public sealed class FirecloudClient : IAsyncDisposable, IDisposable
     private int GetTimeoutMs(TimeSpan? timeout) =>
         (int)
             (
-                timeout is null ? _options.OperationTimeout : FirecloudClientOptions.ValidateTimeout(timeout.Value, nameof(timeout))
+                timeout is null
+                    ? _options.OperationTimeout
+                    : FirecloudClientOptions.ValidateTimeout(timeout.Value, nameof(timeout))
             ).TotalMilliseconds;
 
     internal static Operation CreatePut(StoreValue value, Expiry expires) =>
-        expires.KeepsExisting ? CreateConditionalSet(UpdateCondition.None, value, expires) : expires.ApplyTo(Operation.Put(value.Bytes ?? []));
+        expires.KeepsExisting
+            ? CreateConditionalSet(UpdateCondition.None, value, expires)
+            : expires.ApplyTo(Operation.Put(value.Bytes ?? []));
 
     private static Operation CreateConditionalSet(UpdateCondition condition, StoreValue value, Expiry expires) =>
         expires.ApplyTo(

@@ -86,5 +86,9 @@ public sealed record FirecloudClientOptions
     internal static TimeSpan ValidateTimeout(TimeSpan value, string name) =>
         value >= MinTimeout && value <= TimeSpan.FromMinutes(10)
             ? value
-            : throw new ArgumentOutOfRangeException(name, value, "The value must be between 10 ms and 10 minutes, for example 5 s.");
+            : throw new ArgumentOutOfRangeException(
+                name,
+                value,
+                "The value must be between 10 ms and 10 minutes, for example 5 s."
+            );
 }

@@ -28,7 +28,11 @@ public sealed record LockOptions
             field =
                 value >= TimeSpan.FromSeconds(1) && value <= TimeSpan.FromHours(1)
                     ? value
-                    : throw new ArgumentOutOfRangeException(nameof(Lease), value, "The lease must be between 1 s and 1 hour, for example 15 s.");
+                    : throw new ArgumentOutOfRangeException(
+                        nameof(Lease),
+                        value,
+                        "The lease must be between 1 s and 1 hour, for example 15 s."
+                    );
     } = TimeSpan.FromSeconds(15);
 
     /// <summary>
@@ -88,7 +92,9 @@ public sealed class FirecloudLock : IAsyncDisposable
     /// the lock was lost or released.
     /// </summary>
     public bool IsHeld =>
-        !_lost.IsCancellationRequested && !_released.IsCancellationRequested && _time.GetTimestamp() < Volatile.Read(ref _heldUntil);
+        !_lost.IsCancellationRequested
+        && !_released.IsCancellationRequested
+        && _time.GetTimestamp() < Volatile.Read(ref _heldUntil);
 
     /// <summary>
     /// Gets the fencing token. In ordinal string order, the token is greater than the token of every earlier holder. Pass the

@@ -31,7 +31,9 @@ public static class FirecloudLocks
         options ??= new LockOptions();
         var result = await client.LockUnlessCancelledAsync(name, options, cancellationToken).ConfigureAwait(false);
         return result.Result
-            ?? throw new FirecloudException($"The lock was not acquired within {options.Wait.TotalSeconds:0.###} s, because another holder has it.");
+            ?? throw new FirecloudException(
+                $"The lock was not acquired within {options.Wait.TotalSeconds:0.###} s, because another holder has it."
+            );
     }
 
     /// <summary>

@@ -80,6 +80,7 @@ public static class FirecloudWatches
 {
     private const int ReadBatchSize = 256;
     private static readonly TimeSpan RetryDelay = TimeSpan.FromMilliseconds(200);
+
     // A healthy node responds within 3 s, even if no key has changed.
     private static readonly TimeSpan AttemptTimeout = TimeSpan.FromSeconds(4);
 
@@ -140,7 +141,9 @@ public static class FirecloudWatches
         using var stop = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken);
         try
         {
-            await foreach (var next in ReadEventsAsync(client, watchRequest, options ?? new WatchOptions(), stop.Token).ConfigureAwait(false))
+            await foreach (
+                var next in ReadEventsAsync(client, watchRequest, options ?? new WatchOptions(), stop.Token).ConfigureAwait(false)
+            )
                 yield return next;
         }
         finally
@@ -156,7 +159,10 @@ public static class FirecloudWatches
         [EnumeratorCancellation] CancellationToken cancellationToken
     )
     {
-        var (nodes, monitor) = (new NodeFailover(client, AttemptTimeout), new StallMonitor(client, watchRequest, options.OnStall));
+        var (nodes, monitor) = (
+            new NodeFailover(client, AttemptTimeout),
+            new StallMonitor(client, watchRequest, options.OnStall)
+        );
         var reader = new WatchReader(watchRequest with { Token = WatchTokens.Parse(options.ResumeAfter) });
         for (var isFirst = options.ResumeAfter is null; ; isFirst = false)
         {

@@ -105,7 +105,9 @@ internal sealed class LockKey(StoreKey key, byte[] holder, TimeSpan lease)
     /// <exception cref="FirecloudException">The client was closed.</exception>
     public async Task WaitUntilRemovedAsync(FirecloudClient client, CancellationToken stop)
     {
-        await foreach (var watchEvent in client.WatchKeyAsync(key, new WatchOptions { OnlyChanges = true }, stop).ConfigureAwait(false))
+        await foreach (
+            var watchEvent in client.WatchKeyAsync(key, new WatchOptions { OnlyChanges = true }, stop).ConfigureAwait(false)
+        )
         {
             if (watchEvent.Entry is { } entry && entry.Value.Span.SequenceEqual(holder))
                 continue; // The event is a renewal by this holder.

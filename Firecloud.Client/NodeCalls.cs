@@ -52,12 +52,20 @@ internal sealed class NodeCalls(IClusterConnection connection, FirecloudClientOp
             : throw new FirecloudException($"{node} did not return its status. Check that the node runs a compatible version.");
 
     /// <summary>Sends an admin command to a node.</summary>
-    public Task<AdminReply> ExecuteCommandAsync(string node, AdminCommand command, TimeSpan timeout, CancellationToken stop = default) =>
-        SendCommandAsync(node, new AdminRequest(command), timeout, stop);
+    public Task<AdminReply> ExecuteCommandAsync(
+        string node,
+        AdminCommand command,
+        TimeSpan timeout,
+        CancellationToken stop = default
+    ) => SendCommandAsync(node, new AdminRequest(command), timeout, stop);
 
     /// <summary>Sends a membership command to a node.</summary>
-    public Task<AdminReply> ExecuteCommandAsync(string node, MemberRequest command, TimeSpan timeout, CancellationToken stop = default) =>
-        SendCommandAsync(node, command, timeout, stop);
+    public Task<AdminReply> ExecuteCommandAsync(
+        string node,
+        MemberRequest command,
+        TimeSpan timeout,
+        CancellationToken stop = default
+    ) => SendCommandAsync(node, command, timeout, stop);
 
     /// <returns>The node's response, which states whether the command was executed or refused.</returns>
     /// <exception cref="FirecloudException">The command was not sent, or its outcome is unknown; see
@@ -85,7 +93,10 @@ internal sealed class NodeCalls(IClusterConnection connection, FirecloudClientOp
         {
             AdminReply { IsUnknown: true } unknown => throw new FirecloudException(unknown.Message, isOutcomeUnknown: true),
             AdminReply reply => reply,
-            _ => throw new FirecloudException($"{node} sent an unexpected response. Check that the node runs a compatible version.", changesState),
+            _ => throw new FirecloudException(
+                $"{node} sent an unexpected response. Check that the node runs a compatible version.",
+                changesState
+            ),
         };
     }
 
@@ -106,7 +117,10 @@ internal sealed class NodeCalls(IClusterConnection connection, FirecloudClientOp
         }
         catch (MalformedBytesException e)
         {
-            throw new FirecloudException($"The response of {node} cannot be decoded. Check that the node runs a compatible version. {e.Message}", e);
+            throw new FirecloudException(
+                $"The response of {node} cannot be decoded. Check that the node runs a compatible version. {e.Message}",
+                e
+            );
         }
     }
 

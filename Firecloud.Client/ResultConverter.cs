@@ -8,11 +8,15 @@ internal static class ResultConverter
     // The delegates are cached in static fields so that operations do not allocate them.
     public static readonly Func<OperationResult, OperationResult> Identity = r => r;
     public static readonly Func<OperationResult, FirecloudResult<Entry?>> ToEntry = r => ToResult(r, CreateEntry);
-    public static readonly Func<OperationResult, FirecloudResult<EntryVersion>> ToVersion = r => ToResult(r, done => done.Version);
-    public static readonly Func<OperationResult, FirecloudResult<ReplaceResult>> ToReplaceResult = r => ToResult(r, CreateReplaceResult);
-    public static readonly Func<OperationResult, FirecloudResult<CompareAndSetResult>> ToCompareAndSetResult = r => ToResult(r, CreateCompareAndSetResult);
+    public static readonly Func<OperationResult, FirecloudResult<EntryVersion>> ToVersion = r =>
+        ToResult(r, done => done.Version);
+    public static readonly Func<OperationResult, FirecloudResult<ReplaceResult>> ToReplaceResult = r =>
+        ToResult(r, CreateReplaceResult);
+    public static readonly Func<OperationResult, FirecloudResult<CompareAndSetResult>> ToCompareAndSetResult = r =>
+        ToResult(r, CreateCompareAndSetResult);
     public static readonly Func<OperationResult, FirecloudResult<bool>> ToDone = r => ToResult(r, _ => true);
-    public static readonly Func<OperationResult, FirecloudResult<bool>> ToApplied = r => ToResult(r, done => done.Outcome == Outcome.Applied);
+    public static readonly Func<OperationResult, FirecloudResult<bool>> ToApplied = r =>
+        ToResult(r, done => done.Outcome == Outcome.Applied);
     public static readonly Func<OperationResult, FirecloudResult<long>> ToSum = r =>
         r is { Kind: ResultKind.Done, Outcome: Outcome.NotANumber }
             ? new Refused<long>(

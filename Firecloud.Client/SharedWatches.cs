@@ -29,7 +29,9 @@ internal sealed class SharedWatches(NodeCalls nodes)
     {
         if (request.Channel != 0)
         {
-            var response = await GetOrStartRequest(node, request, timeout, out var isInitiator).WaitAsync(stop).ConfigureAwait(false);
+            var response = await GetOrStartRequest(node, request, timeout, out var isInitiator)
+                .WaitAsync(stop)
+                .ConfigureAwait(false);
             // A response that opens a new channel depends on the resume token of the watch that sent the request. Other watches
             // cannot use that response and send their own request.
             if (isInitiator || response is not WatchResponse { IsNewChannel: true })

@@ -5,7 +5,9 @@ using System.CommandLine.Invocation;
 using Firecloud.Host;
 using Firecloud.Host.Commands;
 
-var root = new RootCommand("Firecloud is a strongly consistent, replicated key-value store. Without a command, this program runs a node.");
+var root = new RootCommand(
+    "Firecloud is a strongly consistent, replicated key-value store. Without a command, this program runs a node."
+);
 RunCommand.AddTo(root);
 foreach (
     var command in (Command[])
@@ -57,7 +59,9 @@ try
 }
 catch (Exception e) when (e is IOException or UnauthorizedAccessException)
 {
-    Printer.PrintError($"Failed to write the complete result to standard output ({e.Message}). Any changes that the command made remain in effect.");
+    Printer.PrintError(
+        $"Failed to write the complete result to standard output ({e.Message}). Any changes that the command made remain in effect."
+    );
     return ExitCodes.OutputFailed;
 }
 catch (Exception e)

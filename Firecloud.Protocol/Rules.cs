@@ -222,7 +222,12 @@ internal class Rules
         if (request.Attempt == 1)
             return request.Floor.Ballot;
         var requiresHigherBallot = (request.Mode & RequestMode.RequireHigherBallot) != 0 && !request.FirstAttemptBallot.IsNone;
-        var requested = requiresHigherBallot ? request.FirstAttemptBallot with { Boot = ulong.MaxValue } : request.FirstAttemptBallot;
+        var requested = requiresHigherBallot
+            ? request.FirstAttemptBallot with
+            {
+                Boot = ulong.MaxValue,
+            }
+            : request.FirstAttemptBallot;
         return requested > request.Floor.Ballot ? requested : request.Floor.Ballot;
     }
 
@@ -241,7 +246,8 @@ internal class Rules
     /// been evicted, an older first attempt could arrive after its retry has executed. Mutant: IgnoreGatewayEviction.
     /// </summary>
     public virtual bool WasSentSince(Request request, ulong trackedSinceSequence) =>
-        trackedSinceSequence == 0 || (request.Floor.Ballot == request.FirstAttemptBallot && request.Floor.Sequence > trackedSinceSequence);
+        trackedSinceSequence == 0
+        || (request.Floor.Ballot == request.FirstAttemptBallot && request.Floor.Sequence > trackedSinceSequence);
 
     /// <summary>
     /// Creates the record for a blind write, which starts a new deduplication list and sets the deduplication watermark to cover
@@ -266,7 +272,8 @@ internal class Rules
     /// Returns true if the gateway may treat a failed condition as final. A failure that is not stored in the record is final
     /// only if no second attempt has been sent. Mutant: TrustUnrecordedFailedCondition.
     /// </summary>
-    public virtual bool IsFailedConditionFinal(Reply reply, int attempts) => reply.IsOutcomeRecorded || (attempts == 1 && reply.Attempt == 1);
+    public virtual bool IsFailedConditionFinal(Reply reply, int attempts) =>
+        reply.IsOutcomeRecorded || (attempts == 1 && reply.Attempt == 1);
 
     // ---- Recovery ----
 
@@ -328,7 +335,8 @@ internal class Rules
     /// Returns true if the value has expired according to the local clock. The clocks of other nodes are never used. Mutants:
     /// ExpireTooEarly, NeverExpireValues.
     /// </summary>
-    public virtual bool IsExpired(Record record, long wallMs) => record.EffectiveExpiresAt != 0 && record.EffectiveExpiresAt <= wallMs;
+    public virtual bool IsExpired(Record record, long wallMs) =>
+        record.EffectiveExpiresAt != 0 && record.EffectiveExpiresAt <= wallMs;
 
     /// <summary>
     /// Returns the time against which an owner checks a value's expiration. For a lease, the time is derived from the monotonic

@@ -24,8 +24,10 @@ internal sealed class LeafJournal
 {
     private readonly int _maxLeavesPerRow;
     private readonly LeafState[] _leaves; // Holds the state of each leaf after the most recent batch.
+
     // For each leaf, the batch whose ring row holds the leaf's latest state, or 0 if no ring row does.
     private readonly ulong[] _ringBatchByLeaf;
+
     // For each leaf, the batch that wrote the leaf's dedicated row, or 0 if there is no such row.
     private readonly ulong[] _dedicatedBatchByLeaf;
     private readonly (ulong Batch, int[] LeafIndexes)[] _ring;
@@ -40,7 +42,12 @@ internal sealed class LeafJournal
     public LeafJournal(int shards, int rows, int maxLeavesPerRow)
     {
         var leafCount = shards * MerkleTree.LeafCount;
-        (_maxLeavesPerRow, _leaves, _ringBatchByLeaf, _dedicatedBatchByLeaf) = (maxLeavesPerRow, new LeafState[leafCount], new ulong[leafCount], new ulong[leafCount]);
+        (_maxLeavesPerRow, _leaves, _ringBatchByLeaf, _dedicatedBatchByLeaf) = (
+            maxLeavesPerRow,
+            new LeafState[leafCount],
+            new ulong[leafCount],
+            new ulong[leafCount]
+        );
         _ring = new (ulong, int[])[rows];
         Array.Fill(_ring, (0ul, []));
     }
@@ -84,7 +91,10 @@ internal sealed class LeafJournal
             var (state, batch) = directory.Parse(key, value, members, shards, (ref r) => (ReadState(ref r), r.ReadVarint()));
             var leafIndex = RocksLayout.ShardOf(key) * MerkleTree.LeafCount + key[^1];
             if (!IsValidLeafIndex(leafIndex))
-                throw RocksErrors.UnknownFormat($"A leaf of shard {RocksLayout.ShardOf(key)}", $"the store has only {shards} shards.");
+                throw RocksErrors.UnknownFormat(
+                    $"A leaf of shard {RocksLayout.ShardOf(key)}",
+                    $"the store has only {shards} shards."
+                );
             (_leaves[leafIndex], _dedicatedBatchByLeaf[leafIndex]) = (state, batch);
         }
         foreach (var (key, value) in directory.Scan(RocksLayout.KeyOf(RocksTable.Leaves)))
@@ -111,7 +121,9 @@ internal sealed class LeafJournal
         {
             var leafIndex = reader.ReadInt32();
             if (!IsValidLeafIndex(leafIndex))
-                throw new MalformedBytesException($"The leaf index {leafIndex} is out of range, because the store has {_leaves.Length} leaves.");
+                throw new MalformedBytesException(
+                    $"The leaf index {leafIndex} is out of range, because the store has {_leaves.Length} leaves."
+                );
             leaves[i] = (leafIndex, ReadState(ref reader));
         }
         return (batch, leaves);
@@ -124,7 +136,12 @@ internal sealed class LeafJournal
     private void WriteDedicatedRow(int leafIndex, ulong batch, RocksBatch writeBatch)
     {
         (_ringBatchByLeaf[leafIndex], _dedicatedBatchByLeaf[leafIndex]) = (0, batch);
-        var payload = writeBatch.BeginEntry(RocksTable.Leaf, leafIndex / MerkleTree.LeafCount, leafIndex % MerkleTree.LeafCount, []);
+        var payload = writeBatch.BeginEntry(
+            RocksTable.Leaf,
+            leafIndex / MerkleTree.LeafCount,
+            leafIndex % MerkleTree.LeafCount,
+            []
+        );
         Write(payload, _leaves[leafIndex]);
         payload.WriteVarint(batch);
         writeBatch.EndEntry();

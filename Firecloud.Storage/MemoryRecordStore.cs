@@ -10,6 +10,7 @@ namespace Firecloud.Storage;
 internal sealed class MemoryRecordStore : IOpenStore
 {
     private readonly RecordHeap _heap = new();
+
     // Records are indexed by shard and Merkle tree leaf, because anti-entropy requests the keys of one leaf at a time.
     private readonly LeafIndex?[] _records;
     private readonly MerkleTree[] _trees;
@@ -92,10 +93,12 @@ internal sealed class MemoryRecordStore : IOpenStore
     public EntryVersion GetPurgeWatermark(int shard) => _purgeWatermarks[shard];
 
     /// <inheritdoc/>
-    public void RaisePurgeWatermark(int shard, EntryVersion version) => _purgeWatermarks[shard] = EntryVersion.Max(_purgeWatermarks[shard], version);
+    public void RaisePurgeWatermark(int shard, EntryVersion version) =>
+        _purgeWatermarks[shard] = EntryVersion.Max(_purgeWatermarks[shard], version);
 
     /// <inheritdoc/>
-    public IReadOnlyList<Key> GetKeys(int shard) => [.. Enumerable.Range(0, MerkleTree.LeafCount).SelectMany(leaf => GetKeys(shard, leaf))];
+    public IReadOnlyList<Key> GetKeys(int shard) =>
+        [.. Enumerable.Range(0, MerkleTree.LeafCount).SelectMany(leaf => GetKeys(shard, leaf))];
 
     /// <inheritdoc/>
     public IReadOnlyList<Key> GetKeys(int shard, int leaf) => [.. EnumerateKeys(shard, leaf)];

@@ -35,7 +35,10 @@ internal static class PackedRecord
         if (reader.NextByte < BlindPutFlag)
             return RecordCodec.Read(ref reader);
         var isUnaccepted = IsUnaccepted(reader.ReadByte());
-        return new StoredRecord(Record.ForBlindPut(reader.ReadVersion(), reader.ReadRequestId(), reader.ReadBytes()), isUnaccepted);
+        return new StoredRecord(
+            Record.ForBlindPut(reader.ReadVersion(), reader.ReadRequestId(), reader.ReadBytes()),
+            isUnaccepted
+        );
     }
 
     /// <summary>Decodes only the version of a record. Both encodings start with a flags byte followed by the version.</summary>

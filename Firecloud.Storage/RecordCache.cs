@@ -20,16 +20,20 @@ internal sealed class RecordCache(int bytes)
 {
     private const int Ways = 4;
     private const int BytesPerSlot = 128;
+
     // The header holds the length of the entry, which consists of the key and, if one exists, the record.
     private const int HeaderBytes = 4;
+
     // Entries are padded to this size, so that a record that grows slightly can be updated in place.
     private const int UnitBytes = 32;
+
     // The log must fit this many records, so that one large record cannot evict many others.
     private const int MinRecordsInLog = 512;
 
     private readonly byte[] _log = GC.AllocateUninitializedArray<byte>(1 << BitOperations.Log2((uint)bytes), pinned: true);
     private readonly Slot[] _slots = new Slot[(1 << BitOperations.Log2((uint)bytes)) / BytesPerSlot];
     private readonly ByteWriter _writer = new(Votes.MaxMembers, 0);
+
     // The write position only increases. It starts above 0 because position 0 marks an empty slot.
     private long _writePosition = UnitBytes;
 
@@ -95,7 +99,8 @@ internal sealed class RecordCache(int bytes)
         return ref oldest;
     }
 
-    private bool IsLiveEntry(in Slot slot, Key key) => slot.Hash == key.Hash && slot.Position != 0 && _writePosition - slot.Position <= _log.Length;
+    private bool IsLiveEntry(in Slot slot, Key key) =>
+        slot.Hash == key.Hash && slot.Position != 0 && _writePosition - slot.Position <= _log.Length;
 
     private long Allocate(int entrySize)
     {
@@ -109,7 +114,8 @@ internal sealed class RecordCache(int bytes)
 
     private Span<byte> GetSpan(long position) => _log.AsSpan((int)(position & (_log.Length - 1)));
 
-    private Span<byte> GetEntry(long position) => GetSpan(position).Slice(HeaderBytes, BinaryPrimitives.ReadInt32LittleEndian(GetSpan(position)));
+    private Span<byte> GetEntry(long position) =>
+        GetSpan(position).Slice(HeaderBytes, BinaryPrimitives.ReadInt32LittleEndian(GetSpan(position)));
 
     private readonly record struct Slot(ulong Hash, long Position);
 }

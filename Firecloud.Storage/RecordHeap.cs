@@ -24,6 +24,7 @@ internal sealed class RecordHeap
     internal const int MaxPackedBytes = 4096;
 
     private const int UnitBytes = 8;
+
     // The low bits of an address are the offset within a segment, which holds 32,768 units (256 KiB).
     private const int SegmentBits = 15;
     private const int MinSegmentBytes = 2 * MaxPackedBytes; // This size fits the largest block, including its metadata.
@@ -99,7 +100,8 @@ internal sealed class RecordHeap
     /// <summary>
     /// Returns the key of the record at an address. The span is valid until the next call to <see cref="Put"/>.
     /// </summary>
-    public ReadOnlySpan<byte> KeyAt(long address) => IsObject(address) ? ObjectAt(address).Key.Span : ReaderAt(address).ReadSpan();
+    public ReadOnlySpan<byte> KeyAt(long address) =>
+        IsObject(address) ? ObjectAt(address).Key.Span : ReaderAt(address).ReadSpan();
 
     /// <summary>Decodes the record at an address.</summary>
     public StoredRecord Read(long address)

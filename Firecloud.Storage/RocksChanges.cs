@@ -67,7 +67,8 @@ internal sealed class RocksChanges
         && Header is null;
 
     /// <summary>Returns true if none of these changes affects the result of reading the key.</summary>
-    public bool IsSynced(int shard, Key key) => CrashVector is null && !PurgeWatermarks.ContainsKey(shard) && !Records.ContainsKey(key);
+    public bool IsSynced(int shard, Key key) =>
+        CrashVector is null && !PurgeWatermarks.ContainsKey(shard) && !Records.ContainsKey(key);
 
     /// <summary>Returns true if none of these changes affects the promise of the shard.</summary>
     public bool IsPromiseSynced(int shard) => CrashVector is null && !Promised.ContainsKey(shard);

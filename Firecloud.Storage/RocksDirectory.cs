@@ -2,8 +2,8 @@
 // Every read is checked here, so that corrupt data is reported with its location and is never mistaken for a missing key.
 using System.Diagnostics;
 using System.Globalization;
-using System.Text;
 using System.Security.Cryptography;
+using System.Text;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Replicas;
 using Firecloud.Protocol.Wire;
@@ -32,7 +32,11 @@ internal sealed class RocksDirectory : IDisposable
         _isReadOnly = isReadOnly;
         _batch = new RocksBatch(Votes.MaxMembers, options.Shards);
         Leaves = new LeafJournal(options.Shards, options.LeafRows, options.LeavesPerRow);
-        (_directory, _writeBufferBytes, _idleFlushDelay) = (options.DataDirectory, options.EffectiveWriteBufferBytes, options.IdleFlushDelay);
+        (_directory, _writeBufferBytes, _idleFlushDelay) = (
+            options.DataDirectory,
+            options.EffectiveWriteBufferBytes,
+            options.IdleFlushDelay
+        );
         CheckFormatBeforeOpening(options);
         var syncMarker = StoreDirectory.Prepare(_directory, isReadOnly);
         try
@@ -140,9 +144,13 @@ internal sealed class RocksDirectory : IDisposable
     /// <summary>Returns the total size of all table files and the number of bytes that await compaction.</summary>
     public (long SizeBytes, long PendingCompactionBytes) GetSize()
     {
-        return (GetNumericProperty("rocksdb.total-sst-files-size"), GetNumericProperty("rocksdb.estimate-pending-compaction-bytes"));
+        return (
+            GetNumericProperty("rocksdb.total-sst-files-size"),
+            GetNumericProperty("rocksdb.estimate-pending-compaction-bytes")
+        );
 
-        long GetNumericProperty(string name) => long.TryParse(GetProperty(name), CultureInfo.InvariantCulture, out var number) ? number : 0;
+        long GetNumericProperty(string name) =>
+            long.TryParse(GetProperty(name), CultureInfo.InvariantCulture, out var number) ? number : 0;
     }
 
     /// <summary>Starts flushing the write buffer to a table file without waiting for the flush to complete.</summary>
@@ -334,7 +342,9 @@ internal sealed class RocksDirectory : IDisposable
                 $"{_directory} contains a database that is not a Firecloud store. Specify an empty data directory."
             );
         }
-        throw new StoreCorruptedException($"The file {SyncMarker.FileName} is missing from {_directory}, so the last synced batch is unknown.");
+        throw new StoreCorruptedException(
+            $"The file {SyncMarker.FileName} is missing from {_directory}, so the last synced batch is unknown."
+        );
     }
 
     private void ThrowIfTruncated()
@@ -388,7 +398,9 @@ internal sealed class RocksDirectory : IDisposable
         if (stored.Member != expected.Member)
             throw Mismatch($"belongs to member {stored.Member}, but this node is configured as member {expected.Member}.");
         if (stored.Shards != expected.Shards)
-            throw Mismatch($"has {stored.Shards} shards, but {expected.Shards} are configured. The number of shards cannot be changed.");
+            throw Mismatch(
+                $"has {stored.Shards} shards, but {expected.Shards} are configured. The number of shards cannot be changed."
+            );
         // After a membership change, the stored configuration takes precedence over the votes in the settings.
         var hasChanged = _db.Get(RocksLayout.KeyOf(RocksTable.Configuration)) is not null;
         if (!hasChanged && !stored.Votes.SequenceEqual(expected.Votes))
@@ -405,7 +417,9 @@ internal sealed class RocksDirectory : IDisposable
     private RocksHeader InitializeStore(RocksHeader expected)
     {
         foreach (var (key, _) in Scan([]))
-            throw new StoreCorruptedException($"The store in {_directory} has no header, although it contains the row {DescribeRow(key)}.");
+            throw new StoreCorruptedException(
+                $"The store in {_directory} has no header, although it contains the row {DescribeRow(key)}."
+            );
         ThrowIfTruncated();
         if (!_isReadOnly)
             Write(new RocksChanges { Header = expected });

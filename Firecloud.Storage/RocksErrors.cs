@@ -42,7 +42,10 @@ internal static class RocksErrors
             || e.Message.Contains("While lock file", StringComparison.Ordinal)
         )
         {
-            return new StoreRefusedException($"The data directory {directory} is in use by this process or another one. Stop the node that uses it first.", e);
+            return new StoreRefusedException(
+                $"The data directory {directory} is in use by this process or another one. Stop the node that uses it first.",
+                e
+            );
         }
         return IsCorruption(e.Message)
             ? new StoreCorruptedException($"The store in {directory} is corrupt: {e.Message}", e)

@@ -24,6 +24,7 @@ internal enum RocksTable : byte
     Promised = (byte)'P', // Maps a shard to its promised ballot.
     PurgeWatermark = (byte)'D', // Maps a shard to its tombstone purge watermark.
     Leaf = (byte)'F', // Maps a shard and leaf to the leaf's hash, its key count and the batch that wrote the row.
+
     // Holds the ring of LeafJournal rows, each with a batch number and the leaves that the batch changed.
     Leaves = (byte)'J',
     Record = (byte)'R', // Maps a shard, leaf and key to the record and its unaccepted flag.
@@ -45,6 +46,7 @@ internal static class RocksLayout
 
     private const byte IsRecovering = 1;
     private const byte ReplacesLost = 2;
+
     // The member joined after the first epoch, and the header ends with the epoch in which it joined.
     private const byte JoinedLater = 4;
 
@@ -115,11 +117,17 @@ internal static class RocksLayout
     public static ReadOnlySpan<byte> VerifyChecksum(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value)
     {
         if (value.Length < ChecksumLength)
-            throw new MalformedBytesException($"The value has {value.Length} bytes, but the checksum alone requires {ChecksumLength}.");
+            throw new MalformedBytesException(
+                $"The value has {value.Length} bytes, but the checksum alone requires {ChecksumLength}."
+            );
         var storedChecksum = BinaryPrimitives.ReadUInt64LittleEndian(value);
         var content = value[ChecksumLength..];
         var computedChecksum = ComputeChecksum(key, content);
-        return computedChecksum == storedChecksum ? content : throw new MalformedBytesException($"The computed checksum is {computedChecksum:x16}, but the stored checksum is {storedChecksum:x16}.");
+        return computedChecksum == storedChecksum
+            ? content
+            : throw new MalformedBytesException(
+                $"The computed checksum is {computedChecksum:x16}, but the stored checksum is {storedChecksum:x16}."
+            );
     }
 
     public static ByteWriter Header(RocksHeader header)

@@ -28,6 +28,7 @@ internal sealed class RocksRecordStore : IOpenStore
     private readonly Ballot[] _promised;
     private readonly EntryVersion[] _purgeWatermarks;
     private readonly TombstoneCache _tombstones;
+
     // No stored record expires before this time, so that scans can skip the deleted index rows before it.
     private long _earliestExpiryMs = long.MinValue;
     private readonly long _scrubBytesPerSecond;
@@ -36,6 +37,7 @@ internal sealed class RocksRecordStore : IOpenStore
     private ConfigurationRecord? _configuration;
     private long _count;
     private RocksChanges _pending = new();
+
     // Holds the changes of the most recent sync, which may still be in progress.
     private RocksChanges _syncing = new();
     private readonly RecordCache _cache;
@@ -203,7 +205,8 @@ internal sealed class RocksRecordStore : IOpenStore
     }
 
     /// <inheritdoc/>
-    public IReadOnlyList<Key> GetKeys(int shard) => [.. Enumerable.Range(0, MerkleTree.LeafCount).SelectMany(leaf => GetKeys(shard, leaf))];
+    public IReadOnlyList<Key> GetKeys(int shard) =>
+        [.. Enumerable.Range(0, MerkleTree.LeafCount).SelectMany(leaf => GetKeys(shard, leaf))];
 
     /// <inheritdoc/>
     public IReadOnlyList<Key> GetKeys(int shard, int leaf) => GetKeys(shard, leaf, null, int.MaxValue);
@@ -250,7 +253,8 @@ internal sealed class RocksRecordStore : IOpenStore
     {
         var (keys, earliestExpiry) = (new List<Key>(), untilMs == long.MaxValue ? untilMs : untilMs + 1);
         foreach (
-            var (key, entry) in EnsureUsable(_pending).Records.Concat(_syncing.Records.Where(w => !_pending.Records.ContainsKey(w.Key)))
+            var (key, entry) in EnsureUsable(_pending)
+                .Records.Concat(_syncing.Records.Where(w => !_pending.Records.ContainsKey(w.Key)))
         )
         {
             var time = entry.Stored.Record.EffectiveExpiresAt;
@@ -260,7 +264,9 @@ internal sealed class RocksRecordStore : IOpenStore
             if (keys.Count < maxCount)
                 keys.Add(key);
         }
-        foreach (var (rowKey, value) in _directory.Scan(RocksLayout.KeyOf(RocksTable.Expiry), RocksLayout.ExpiryKey(_earliestExpiryMs)))
+        foreach (
+            var (rowKey, value) in _directory.Scan(RocksLayout.KeyOf(RocksTable.Expiry), RocksLayout.ExpiryKey(_earliestExpiryMs))
+        )
         {
             var time = RocksLayout.ExpiryTimeOf(rowKey);
             if (time > untilMs)
@@ -456,7 +462,8 @@ internal sealed class RocksRecordStore : IOpenStore
             _count += leaf.Count;
         }
         _configuration = _directory.Read(RocksLayout.KeyOf(RocksTable.Configuration), _members, _shards, ConfigurationCodec.Read);
-        return _directory.Read(RocksLayout.KeyOf(RocksTable.CrashVector), _members, _shards, RocksLayout.ReadCrashVector) ?? new CrashVector(_members);
+        return _directory.Read(RocksLayout.KeyOf(RocksTable.CrashVector), _members, _shards, RocksLayout.ReadCrashVector)
+            ?? new CrashVector(_members);
     }
 
     private T EnsureUsable<T>(T state)

@@ -27,7 +27,12 @@ internal sealed class RocksScrub : IDisposable
     /// <summary>Starts the scrub immediately on a low-priority thread.</summary>
     internal RocksScrub(RocksDirectory directory, long bytesPerSecond, Action<Exception> onFailure, TimeSpan? passInterval = null)
     {
-        (_directory, _bytesPerSecond, _onFailure, _passInterval) = (directory, bytesPerSecond, onFailure, passInterval ?? DefaultPassInterval);
+        (_directory, _bytesPerSecond, _onFailure, _passInterval) = (
+            directory,
+            bytesPerSecond,
+            onFailure,
+            passInterval ?? DefaultPassInterval
+        );
         _thread = new Thread(Run)
         {
             IsBackground = true,

@@ -118,7 +118,10 @@ internal sealed record RocksStoreOptions
         throw new ArgumentOutOfRangeException(
             nameof(ReserveBytes),
             ReserveBytes,
-            string.Create(CultureInfo.InvariantCulture, $"The reserve must be at least 3 times the write buffer size ({3 * WriteBufferBytes} bytes).")
+            string.Create(
+                CultureInfo.InvariantCulture,
+                $"The reserve must be at least 3 times the write buffer size ({3 * WriteBufferBytes} bytes)."
+            )
         );
     }
 

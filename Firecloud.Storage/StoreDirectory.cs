@@ -101,7 +101,12 @@ internal static partial class StoreDirectory
         var parent = Path.GetDirectoryName(directory);
         return !Directory.Exists(parent)
             ? []
-            : [.. Directory.GetDirectories(parent, Path.GetFileName(directory) + MovedAsideSuffix + "*").Order(StringComparer.Ordinal)];
+            :
+            [
+                .. Directory
+                    .GetDirectories(parent, Path.GetFileName(directory) + MovedAsideSuffix + "*")
+                    .Order(StringComparer.Ordinal),
+            ];
     }
 
     /// <summary>
@@ -109,7 +114,9 @@ internal static partial class StoreDirectory
     /// state before.
     /// </summary>
     internal static IReadOnlyList<string> GetPreviousStores(string directory) =>
-        Directory.Exists(GetIncompletePath(directory)) ? [GetIncompletePath(directory), .. GetMovedAside(directory)] : GetMovedAside(directory);
+        Directory.Exists(GetIncompletePath(directory))
+            ? [GetIncompletePath(directory), .. GetMovedAside(directory)]
+            : GetMovedAside(directory);
 
     private static string GetIncompletePath(string directory) => Path.TrimEndingDirectorySeparator(directory) + ".unfinished";
 
@@ -146,7 +153,9 @@ internal static partial class StoreDirectory
             }
             var corruptionMarker = Path.Combine(directory, CorruptionMarkerFileName);
             if (File.Exists(corruptionMarker))
-                throw new StoreCorruptedException($"The store in {directory} was marked as corrupt: {File.ReadAllText(corruptionMarker)}");
+                throw new StoreCorruptedException(
+                    $"The store in {directory} was marked as corrupt: {File.ReadAllText(corruptionMarker)}"
+                );
             return HasDatabase(directory) ? SyncMarker.Open(directory) : PrepareNew(directory, isReadOnly);
         }
         catch (Exception e) when (e is IOException or UnauthorizedAccessException)
@@ -186,7 +195,9 @@ internal static partial class StoreDirectory
             return;
         var descriptor = Libc.open(Encoding.UTF8.GetBytes(directory + '\0'), 0);
         if (descriptor < 0)
-            throw new IOException($"The directory {directory} cannot be opened for syncing (errno {Marshal.GetLastPInvokeError()}).");
+            throw new IOException(
+                $"The directory {directory} cannot be opened for syncing (errno {Marshal.GetLastPInvokeError()})."
+            );
         var result = Libc.fsync(descriptor);
         var error = Marshal.GetLastPInvokeError();
         _ = Libc.close(descriptor);
@@ -241,7 +252,9 @@ internal static partial class StoreDirectory
         syncMarker?.Dispose();
         if (syncMarker is { Number: > 0 } || (syncMarker is not null && names.Exists(DatabaseFileRegex().IsMatch)))
         {
-            throw new StoreCorruptedException($"The file CURRENT is missing from {directory}, although the directory contains {unexpectedFile ?? SyncMarker.FileName}.");
+            throw new StoreCorruptedException(
+                $"The file CURRENT is missing from {directory}, although the directory contains {unexpectedFile ?? SyncMarker.FileName}."
+            );
         }
         throw new StoreRefusedException(
             $"{directory} contains {unexpectedFile} but no store (the file CURRENT is missing). Specify an empty data directory."

@@ -94,6 +94,8 @@ internal sealed class SyncMarker : IDisposable
         if (highest is { } found)
             return found;
         _file.Dispose();
-        throw new StoreCorruptedException($"Both slots of the sync marker file {path} are corrupt, so the last synced batch is unknown.");
+        throw new StoreCorruptedException(
+            $"Both slots of the sync marker file {path} are corrupt, so the last synced batch is unknown."
+        );
     }
 }

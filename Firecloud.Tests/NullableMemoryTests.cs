@@ -58,7 +58,8 @@ public sealed class NullableMemoryTests
         instruction.OpCode == OpCodes.Ldnull
             ? ConvertsArray(NextExecutedInstruction(instruction))
             : ConvertsArray(instruction)
-                && NextExecutedInstruction(instruction).Operand is MethodReference { Name: ".ctor", DeclaringType.Name: "Nullable`1" };
+                && NextExecutedInstruction(instruction).Operand
+                    is MethodReference { Name: ".ctor", DeclaringType.Name: "Nullable`1" };
 
     private static bool ConvertsArray(Instruction instruction) =>
         instruction.Operand is MethodReference { Name: "op_Implicit", Parameters: [{ ParameterType.IsArray: true }] } method

@@ -138,7 +138,9 @@ public partial class RepositoryConventionTests
         }
 
         static string DirectoryOf(string? name) =>
-            name?.StartsWith($"{ActorsProject}.", StringComparison.Ordinal) == true ? name[(ActorsProject.Length + 1)..].Split('.')[0] : "";
+            name?.StartsWith($"{ActorsProject}.", StringComparison.Ordinal) == true
+                ? name[(ActorsProject.Length + 1)..].Split('.')[0]
+                : "";
     }
 
     // The architecture test infers a type's directory from its namespace, so the two must match.
@@ -203,9 +205,7 @@ public partial class RepositoryConventionTests
             $"{string.Join(", ", tooLong.Select(s => $"{s.Path} has {s.Lines.Length} lines"))}; "
                 + $"a file must have fewer than {MaxLines} lines. Split the file, or add it to LongFiles with a reason."
         );
-        Assert.All(LongFiles.Keys, path =>
-            Assert.True(File.ReadAllLines(Path.Combine(Root, path)).Length < MaxLines + 50, path)
-        );
+        Assert.All(LongFiles.Keys, path => Assert.True(File.ReadAllLines(Path.Combine(Root, path)).Length < MaxLines + 50, path));
     }
 
     // A type may be partial for a source generator, but it must have only one hand-written declaration.
@@ -272,7 +272,10 @@ public partial class RepositoryConventionTests
             var listed =
                 document.Contains($"## {(byte)kind} {kind}")
                 || document.Any(l => l.StartsWith($"| {(byte)kind} {kind} |", StringComparison.Ordinal));
-            Assert.True(listed, $"docs/internals/wire-format.md does not document {(byte)kind} {kind}. Add a heading or a table row for it.");
+            Assert.True(
+                listed,
+                $"docs/internals/wire-format.md does not document {(byte)kind} {kind}. Add a heading or a table row for it."
+            );
         }
         Assert.DoesNotContain(document, l =>
             KindHeading().Match(l) is { Success: true } m && !Enum.IsDefined((MessageKind)byte.Parse(m.Groups[1].Value, null))
@@ -305,7 +308,13 @@ public partial class RepositoryConventionTests
             "DiskSpace.cs",
         ];
         Assert.All(format, file => Assert.Contains($"{file}`", document.Split("\n\n")[1], StringComparison.Ordinal));
-        string[] files = [SyncMarker.FileName, DiskSpace.ReserveFileName, StoreDirectory.CorruptionMarkerFileName, StoreDirectory.ReasonFileName];
+        string[] files =
+        [
+            SyncMarker.FileName,
+            DiskSpace.ReserveFileName,
+            StoreDirectory.CorruptionMarkerFileName,
+            StoreDirectory.ReasonFileName,
+        ];
         Assert.All(files, file => Assert.Contains($"| `{file}` |", document, StringComparison.Ordinal));
     }
 

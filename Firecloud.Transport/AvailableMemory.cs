@@ -15,7 +15,8 @@ internal static class AvailableMemory
     /// <param name="maxBytes">The upper limit in bytes.</param>
     /// <param name="divisor">The divisor of the available memory. For example, 4 selects a quarter.</param>
     /// <param name="availableBytes">The available memory in bytes.</param>
-    public static long GetFraction(long maxBytes, int divisor, long availableBytes) => Math.Clamp(availableBytes / divisor, MiB, maxBytes);
+    public static long GetFraction(long maxBytes, int divisor, long availableBytes) =>
+        Math.Clamp(availableBytes / divisor, MiB, maxBytes);
 
     /// <inheritdoc cref="GetFraction(long, int, long)"/>
     public static long GetFraction(long maxBytes, int divisor) => GetFraction(maxBytes, divisor, Bytes);

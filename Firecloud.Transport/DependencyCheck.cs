@@ -16,11 +16,7 @@ internal static class DependencyCheck
     /// </summary>
     /// <param name="library">The assembly whose references are checked.</param>
     /// <param name="load">The function that loads a referenced assembly.</param>
-    [UnconditionalSuppressMessage(
-        "Trimming",
-        "IL2026",
-        Justification = "Trimming only removes references that are unused."
-    )]
+    [UnconditionalSuppressMessage("Trimming", "IL2026", Justification = "Trimming only removes references that are unused.")]
     public static string? FindError(Assembly library, Func<AssemblyName, Assembly> load)
     {
         // A native AOT build links all assemblies into one file, so no reference can be missing.

@@ -40,7 +40,8 @@ public sealed class FrameFastPath
 
     /// <summary>Returns the fast path instance of an actor system.</summary>
     /// <param name="system">An actor system that has remoting enabled.</param>
-    public static FrameFastPath For(ActorSystem system) => Instances.GetValue(system, s => new FrameFastPath((ExtendedActorSystem)s));
+    public static FrameFastPath For(ActorSystem system) =>
+        Instances.GetValue(system, s => new FrameFastPath((ExtendedActorSystem)s));
 
     /// <summary>Registers an actor to receive frames directly from the transport.</summary>
     /// <param name="actor">
@@ -109,7 +110,8 @@ public sealed class FrameFastPath
     internal IActorRef? Find(ReadOnlySpan<byte> path) => _registeredActors.GetValueOrDefault(Encoding.UTF8.GetString(path));
 
     /// <summary>Resolves the sender path of a received frame to an actor reference that uses the fast path.</summary>
-    internal IActorRef ResolveSender(ReadOnlySpan<byte> path) => Wrap(_system.Provider.ResolveActorRef(Encoding.UTF8.GetString(path)));
+    internal IActorRef ResolveSender(ReadOnlySpan<byte> path) =>
+        Wrap(_system.Provider.ResolveActorRef(Encoding.UTF8.GetString(path)));
 
     internal IActorRef DeadLetters => _system.DeadLetters;
 

@@ -24,7 +24,10 @@ internal static class HoconValidator
             if (open.Count == 0 && !char.IsWhiteSpace(text[index]) && text[index] != '#' && !rest.StartsWith("//"))
             {
                 if (first == '{')
-                    throw SyntaxError(line, "the text after the outermost '}' would be ignored. Move the text inside the braces.");
+                    throw SyntaxError(
+                        line,
+                        "the text after the outermost '}' would be ignored. Move the text inside the braces."
+                    );
                 first ??= text[index];
             }
             switch (text[index])
@@ -73,12 +76,18 @@ internal static class HoconValidator
                     if (!open.TryPop(out var last))
                         throw SyntaxError(line, $"unexpected '{text[index]}' without a matching opening bracket.");
                     if (last.Closing != text[index])
-                        throw SyntaxError(line, $"found '{text[index]}', but expected '{last.Closing}' to close the bracket on line {last.Line}.");
+                        throw SyntaxError(
+                            line,
+                            $"found '{text[index]}', but expected '{last.Closing}' to close the bracket on line {last.Line}."
+                        );
                     break;
             }
         }
         if (open.TryPop(out var missing))
-            throw SyntaxError(missing.Line, $"the bracket opened on this line is never closed. Add the missing '{missing.Closing}'.");
+            throw SyntaxError(
+                missing.Line,
+                $"the bracket opened on this line is never closed. Add the missing '{missing.Closing}'."
+            );
 
         ConfigurationException SyntaxError(int lineNumber, string message) => new($"{file}, line {lineNumber}: {message}");
     }

@@ -39,7 +39,8 @@ internal sealed class PeerEventPublisher(ActorSystem system, ILoggingAdapter log
         if (_isStopped)
             return;
         PeerDirectory.For(system).SetReachable(change.Peer, false);
-        const string Template = "F106 Peer {Peer} is unreachable over UDP: no round trip completed for {SuppressionIntervalMs:0} ms.";
+        const string Template =
+            "F106 Peer {Peer} is unreachable over UDP: no round trip completed for {SuppressionIntervalMs:0} ms.";
         var (peer, silentMs) = (change.Peer, change.SilentFor.TotalMilliseconds);
         // A client disconnect is not a warning, because it is routine: every CLI command connects as a short-lived client.
         if (settings.Members.Count > 0 && !settings.Members.Contains($"{peer.Host}:{peer.Port}"))
@@ -70,6 +71,10 @@ internal sealed class PeerEventPublisher(ActorSystem system, ILoggingAdapter log
     public void OnInternalError(Exception cause, string context)
     {
         Interlocked.Increment(ref _internalErrors);
-        log.Error(cause, "F108 Internal error in the UDP transport ({Context}). The affected session is restarted. Please report this bug.", context);
+        log.Error(
+            cause,
+            "F108 Internal error in the UDP transport ({Context}). The affected session is restarted. Please report this bug.",
+            context
+        );
     }
 }

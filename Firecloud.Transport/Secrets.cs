@@ -24,7 +24,8 @@ internal static class Secrets
     /// A member secret in configuration syntax: either the secret itself, or "file:PATH" to use the first secret in a file.
     /// </param>
     /// <exception cref="ConfigurationException">The file cannot be read, or the secret is too weak.</exception>
-    public static string DeriveClientSecret(string memberSecret) => KeyRing.DeriveClientSecret(ResolveEntry("the secret", memberSecret).First());
+    public static string DeriveClientSecret(string memberSecret) =>
+        KeyRing.DeriveClientSecret(ResolveEntry("the secret", memberSecret).First());
 
     /// <summary>
     /// Checks that a secret encodes at least 32 bytes in hexadecimal, base64 or base64url. Weak secrets are rejected because an
@@ -132,12 +133,16 @@ internal static class Secrets
         {
             if (key is "name" or "secret")
                 continue;
-            throw new ConfigurationException($"{settingPath}.{key} is not a known setting. A client entry supports only name and secret.");
+            throw new ConfigurationException(
+                $"{settingPath}.{key} is not a known setting. A client entry supports only name and secret."
+            );
         }
         var (name, source) = (ReadString("name"), ReadString("secret"));
         if (name.Length is 0 or > MaxNameLength || !name.All(c => char.IsAsciiLetterOrDigit(c) || c is '.' or '_' or '-'))
         {
-            throw new ConfigurationException($"{settingPath}.name must consist of 1 to {MaxNameLength} letters, digits, dots, dashes or underscores.");
+            throw new ConfigurationException(
+                $"{settingPath}.name must consist of 1 to {MaxNameLength} letters, digits, dots, dashes or underscores."
+            );
         }
         if (name is "members" or KeyRing.DefaultClientName)
         {
@@ -178,7 +183,9 @@ internal static class Secrets
         }
         var secrets = lines.Select(line => line.Trim()).Where(line => line.Length > 0).ToList();
         if (secrets.Count == 0)
-            throw new ConfigurationException($"{name}: the file {path} is empty. The file must contain one secret per line, newest first.");
+            throw new ConfigurationException(
+                $"{name}: the file {path} is empty. The file must contain one secret per line, newest first."
+            );
         return [.. secrets.Select((secret, i) => Validate($"{name}, {path} line {i + 1}", secret))];
     }
 

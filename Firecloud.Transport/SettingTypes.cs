@@ -45,10 +45,13 @@ internal static class SettingTypes
 
     /// <summary>Returns the items of a list, without the phantom item that Akka's parser creates for <c>[ ]</c>.</summary>
     public static List<HoconValue> GetItems(HoconValue? list) =>
-        list is null ? [] : [.. GetElements(list).OfType<HoconArray>().SelectMany(a => a).Where(v => GetShape(v) != Shape.Missing)];
+        list is null
+            ? []
+            : [.. GetElements(list).OfType<HoconArray>().SelectMany(a => a).Where(v => GetShape(v) != Shape.Missing)];
 
     /// <summary>Returns the items of a list that has passed <see cref="Check(Config, Config, string)"/> as strings.</summary>
-    public static List<string> GetStrings(Config config, string path) => [.. GetItems(Find(config, path)).Select(v => v.GetString())];
+    public static List<string> GetStrings(Config config, string path) =>
+        [.. GetItems(Find(config, path)).Select(v => v.GetString())];
 
     /// <summary>Creates the error for a value of the wrong type. The message never contains a secret.</summary>
     public static ConfigurationException CreateMismatchError(string path, HoconValue value, string expected)

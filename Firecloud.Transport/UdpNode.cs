@@ -39,7 +39,11 @@ internal sealed class UdpNode
     public UdpNode(UdpSettings settings, ActorSystem system, IPAddress bindAddress, ILoggingAdapter log)
     {
         (Settings, Log) = (settings, log);
-        _socket = new UdpSocket(new IPEndPoint(bindAddress, settings.Port), settings.ReceiveBufferBytes, settings.SendBufferBytes);
+        _socket = new UdpSocket(
+            new IPEndPoint(bindAddress, settings.Port),
+            settings.ReceiveBufferBytes,
+            settings.SendBufferBytes
+        );
         LocalAddress = new Address(UdpTransport.Scheme, system.Name, settings.Hostname, _socket.Local.Port);
         Rejections = new RejectionTracker(log, settings.Ring is not null);
         Clients = settings.Ring is null ? null : new ClientBudgets(settings.ClientBufferBytes);

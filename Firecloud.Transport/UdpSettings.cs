@@ -80,7 +80,12 @@ internal sealed class UdpSettings
         RelayBytesPerSecond = ReadByteSize("relay-rate", 0, 16L << 30);
         AllowInsecure = ReadBoolean("allow-insecure");
         Ring = Secrets.Read(config, ReadBoolean("derived-client-secret"));
-        ClientBufferBytes = ReadMemorySize("client-buffers", 1 << 20, 1L << 40, AvailableMemory.GetFraction(256 << 20, divisor: 4));
+        ClientBufferBytes = ReadMemorySize(
+            "client-buffers",
+            1 << 20,
+            1L << 40,
+            AvailableMemory.GetFraction(256 << 20, divisor: 4)
+        );
         MaxClientAssociations = (int)ReadInteger("client-max-associations", 2, 10_000);
         ClientPermissions = new MessagePermissions(ReadStrings("client-paths"), ReadIntegers("client-serializers"), []);
         MemberPermissions = new MessagePermissions([], ReadIntegers("member-serializers"), ReadStrings("member-manifests"))
@@ -92,7 +97,11 @@ internal sealed class UdpSettings
         {
             // Reject an empty list, because it disables the restriction and would give clients the same access as members.
             if (Ring is { Clients.Count: > 0 } && ReadStrings(key).Count == 0)
-                throw InvalidSetting(key, "[]", "must not be empty when client secrets are accepted; list the values that clients may use");
+                throw InvalidSetting(
+                    key,
+                    "[]",
+                    "must not be empty when client secrets are accepted; list the values that clients may use"
+                );
         }
         if (IPAddress.TryParse(Hostname, out var bindAddress))
             RequireSecretUnlessLoopback(bindAddress);
@@ -239,7 +248,12 @@ internal sealed class UdpSettings
             : throw InvalidSetting("members", text, "each entry must have the form host:port");
 
     private string ReadString(string key) =>
-        _config.GetString(key, null) ?? throw InvalidSetting(key, "(missing)", "must be set; use UdpTransport.DefaultConfig() as a fallback to get the defaults");
+        _config.GetString(key, null)
+        ?? throw InvalidSetting(
+            key,
+            "(missing)",
+            "must be set; use UdpTransport.DefaultConfig() as a fallback to get the defaults"
+        );
 
     private List<string> ReadStrings(string key) => SettingTypes.GetStrings(_config, key);
 

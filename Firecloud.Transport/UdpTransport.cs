@@ -73,7 +73,9 @@ public sealed class UdpTransport : Akka.Remote.Transport.Transport
         ArgumentNullException.ThrowIfNull(system);
         try
         {
-            var commandTask = ((IRemoteActorRefProvider)((ExtendedActorSystem)system).Provider).Transport.ManagementCommand(command);
+            var commandTask = ((IRemoteActorRefProvider)((ExtendedActorSystem)system).Provider).Transport.ManagementCommand(
+                command
+            );
             // Also wait for termination, because Akka would wait 30 s for a response if the actor system terminates in the
             // meantime.
             await Task.WhenAny(commandTask, system.WhenTerminated).ConfigureAwait(false);

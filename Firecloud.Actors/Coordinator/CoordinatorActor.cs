@@ -30,6 +30,7 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
     private const int IdleTickMs = 250;
 
     private const int IdleAfterMs = 1000;
+
     // The limit applies per frame. The client library sends at most 500 requests in a frame.
     private const int MaxRequestsPerClientFrame = 1024;
     private static readonly TimeSpan RecheckDelay = TimeSpan.FromMilliseconds(5);
@@ -133,7 +134,9 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
                 break;
             case CancelRequest cancel:
                 if (_startupRequests.Remove(cancel.Pending))
-                    cancel.Pending.Complete(OperationResult.Refused(RefusalReason.Cancelled, "The operation was cancelled. Nothing was written."));
+                    cancel.Pending.Complete(
+                        OperationResult.Refused(RefusalReason.Cancelled, "The operation was cancelled. Nothing was written.")
+                    );
                 _coordinator.Gateway.Cancel(cancel.Pending);
                 break;
             case Tick:
@@ -290,7 +293,10 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
         {
             batch = batch with
             {
-                Requests = [.. batch.Requests.Select(r => r with { ValidationError = r.ValidationError ?? ValidateRequest(r, isMember) })],
+                Requests =
+                [
+                    .. batch.Requests.Select(r => r with { ValidationError = r.ValidationError ?? ValidateRequest(r, isMember) }),
+                ],
             };
         }
         _traces.StartOwnerActivities(batch);

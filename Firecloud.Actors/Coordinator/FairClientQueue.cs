@@ -73,7 +73,10 @@ internal sealed class FairClientQueue(int maxBytesPerFlush, long maxQueuedBytes)
         if (!_machines.TryGetValue(host, out var machine))
             machine = new Machine(host);
         var length = frame.Bytes.Length;
-        if (_queuedBytes + length > maxQueuedBytes && machine.QueuedBytes + length > maxQueuedBytes / Math.Max(1, _machines.Count))
+        if (
+            _queuedBytes + length > maxQueuedBytes
+            && machine.QueuedBytes + length > maxQueuedBytes / Math.Max(1, _machines.Count)
+        )
             return;
         if (!machine.Clients.TryGetValue(address, out var client))
         {

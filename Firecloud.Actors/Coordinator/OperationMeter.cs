@@ -14,7 +14,9 @@ internal sealed class OperationMeter
     private const int SummaryIntervalMs = 1000;
     private const long MaxLatencyMicros = 600_000_000; // This value equals the longest allowed operation timeout.
 
-    private readonly OperationStatistics?[] _statisticsByKind = new OperationStatistics?[Enum.GetValues<OperationKind>().Max(k => (int)k) + 1];
+    private readonly OperationStatistics?[] _statisticsByKind = new OperationStatistics?[
+        Enum.GetValues<OperationKind>().Max(k => (int)k) + 1
+    ];
     private long _windowStartMs;
     private long _lastSummaryMs;
     private bool _hasNewSamples;

@@ -77,7 +77,11 @@ internal sealed class RequestTraces
             return;
         foreach (var item in request.Items)
         {
-            if (_replicaCalls.Count >= MaxActivities || _replicaCalls.ContainsKey((item.CallId, member)) || FindParentActivity(item) is not { } parent)
+            if (
+                _replicaCalls.Count >= MaxActivities
+                || _replicaCalls.ContainsKey((item.CallId, member))
+                || FindParentActivity(item) is not { } parent
+            )
                 continue;
             if (Start("replica", item.Operation, parent.Id) is { } activity)
                 _replicaCalls.Add((item.CallId, member), activity.SetTag("server.address", node.GetMemberAddress(member)));

@@ -81,7 +81,9 @@ internal sealed class MasterActor : UntypedActor, IWithTimers
                 break;
             case TransportStatisticsReceived received:
                 received.ReplyTo.Tell(
-                    received.AsFrame ? _node.Encode(new StatusReply(BuildStatus(received.Transport).ToJson())) : BuildStatus(received.Transport),
+                    received.AsFrame
+                        ? _node.Encode(new StatusReply(BuildStatus(received.Transport).ToJson()))
+                        : BuildStatus(received.Transport),
                     Self
                 );
                 break;
@@ -156,7 +158,12 @@ internal sealed class MasterActor : UntypedActor, IWithTimers
         var replyTo = Sender;
         UdpTransport
             .GetStatisticsAsync(Context.System)
-            .PipeTo(Self, Self, transport => new TransportStatisticsReceived(replyTo, asFrame, transport), _ => new TransportStatisticsReceived(replyTo, asFrame, null));
+            .PipeTo(
+                Self,
+                Self,
+                transport => new TransportStatisticsReceived(replyTo, asFrame, transport),
+                _ => new TransportStatisticsReceived(replyTo, asFrame, null)
+            );
     }
 
     private ConfigurationReply BuildConfigurationReply()
@@ -168,7 +175,11 @@ internal sealed class MasterActor : UntypedActor, IWithTimers
             _node.Self,
             configuration.Epoch,
             configuration.Shards,
-            [.. configuration.Members.Select((m, i) => m == Member.Vacant ? ConfigurationReply.GetVacantSlotAddress(i) : m.ToString())],
+            [
+                .. configuration.Members.Select(
+                    (m, i) => m == Member.Vacant ? ConfigurationReply.GetVacantSlotAddress(i) : m.ToString()
+                ),
+            ],
             votes,
             limits.MaxKeyBytes,
             limits.MaxValueBytes,

@@ -36,7 +36,8 @@ internal sealed class MembershipChangeRunner(NodeContext node, IActorRef self)
     /// <summary>Gets a human-readable description of the membership change in progress, or null if there is none.</summary>
     public string? Progress =>
         !IsInProgress ? null
-        : _reconfigurator.ReReplication is { } reReplication ? $"re-replicating all keys to a quorum of the new configuration, {100 * reReplication.Progress:0} %"
+        : _reconfigurator.ReReplication is { } reReplication
+            ? $"re-replicating all keys to a quorum of the new configuration, {100 * reReplication.Progress:0} %"
         : LatestRecord.Goal is { } goal ? $"changing the membership to {MemberChange.FormatMembers(goal)}"
         : "re-replicating all keys to a quorum of the new configuration";
 
@@ -72,7 +73,10 @@ internal sealed class MembershipChangeRunner(NodeContext node, IActorRef self)
     }
 
     private static AdminReply NoQuorum { get; } =
-        new(false, "The membership could not be read from a quorum. Run 'firecloud status' to see which members are reachable. Nothing was changed.")
+        new(
+            false,
+            "The membership could not be read from a quorum. Run 'firecloud status' to see which members are reachable. Nothing was changed."
+        )
         {
             IsRetryable = true,
         };
@@ -116,7 +120,8 @@ internal sealed class MembershipChangeRunner(NodeContext node, IActorRef self)
     // Rejects an address that is not in canonical form. Member addresses are compared and printed as text, so two spellings of
     // one address would be treated as two different members.
     private static string? ValidateAddress(MemberRequest request) =>
-        request.Command is MembershipCommand.Add or MembershipCommand.Replace or MembershipCommand.Move && !HostPort.IsCanonical(request.Address)
+        request.Command is MembershipCommand.Add or MembershipCommand.Replace or MembershipCommand.Move
+        && !HostPort.IsCanonical(request.Address)
             ? $"'{Escaping.Line(request.Address)}' is not a valid address. Write host:port, with a host name or an IPv4 address "
                 + "and a port from 1 to 65535 without leading zeros. Nothing was changed."
             : null;
@@ -129,7 +134,12 @@ internal sealed class MembershipChangeRunner(NodeContext node, IActorRef self)
             var requests = _reconfigurator.Requests.ToArray();
             _reconfigurator.Requests.Clear();
             foreach (var operation in requests)
-                _node.Peers[_node.Self].Coordinator.Tell(new ReconfigurationRequest(operation, self) { MinFloor = operation.MinFloor }, ActorRefs.NoSender);
+                _node
+                    .Peers[_node.Self]
+                    .Coordinator.Tell(
+                        new ReconfigurationRequest(operation, self) { MinFloor = operation.MinFloor },
+                        ActorRefs.NoSender
+                    );
         }
         if (_reconfigurator.ReReplication is { } reReplication)
         {
@@ -160,6 +170,7 @@ internal sealed class MembershipChangeRunner(NodeContext node, IActorRef self)
     private sealed class ReconfigurationRequest(PendingRequest pending, IActorRef self)
         : PendingRequest(pending.Key, pending.Operation, pending.TimeoutMs)
     {
-        public override void Complete(in OperationResult result) => self.Tell(new OperationCompleted(pending, result), ActorRefs.NoSender);
+        public override void Complete(in OperationResult result) =>
+            self.Tell(new OperationCompleted(pending, result), ActorRefs.NoSender);
     }
 }

@@ -34,7 +34,10 @@ public sealed class FirecloudNode : IExtension, ILocalGateway
         _context = new NodeContext(settings, store.Configuration, boot, log, system.Time());
         var (context, reopenStore) = (_context, (Func<IOpenStore>)(() => OpenStore(settings, boot)));
         var onContextChanged = (Action<NodeContext>)(next => _context = next);
-        _actor = system.ActorOf(Props.Create(() => new NodeActor(context, store, reopenStore, onContextChanged)), ActorNames.Node);
+        _actor = system.ActorOf(
+            Props.Create(() => new NodeActor(context, store, reopenStore, onContextChanged)),
+            ActorNames.Node
+        );
         LocalGateways.Add(system, this);
     }
 
@@ -169,7 +172,8 @@ public sealed class FirecloudNode : IExtension, ILocalGateway
         (await _actor.Ask<AdminReply>(new AdminRequest(AdminCommand.ForceRecovery), timeout)).Message;
 
     /// <summary>Executes a membership command and returns the reply.</summary>
-    internal Task<AdminReply> ExecuteMembershipCommandAsync(MemberRequest request, TimeSpan timeout) => _actor.Ask<AdminReply>(request, timeout);
+    internal Task<AdminReply> ExecuteMembershipCommandAsync(MemberRequest request, TimeSpan timeout) =>
+        _actor.Ask<AdminReply>(request, timeout);
 
     /// <summary>Requests a page of keys from the replica of a member, which may be the local member.</summary>
     /// <param name="member">The index of the member to query.</param>
@@ -215,7 +219,10 @@ public sealed class FirecloudNode : IExtension, ILocalGateway
         var members = record.Configuration.Members;
         var configuredMember = settings.Self < members.Count ? members[settings.Self] : Firecloud.Protocol.Model.Member.Vacant;
         var slot = members.ToList().FindIndex(m => m.HasSameAddress(settings.Address));
-        var (isInConfiguredSlot, isCurrentStore) = (slot == settings.Self, identity.IsComplete && identity.JoinedInEpoch == configuredMember.JoinedInEpoch);
+        var (isInConfiguredSlot, isCurrentStore) = (
+            slot == settings.Self,
+            identity.IsComplete && identity.JoinedInEpoch == configuredMember.JoinedInEpoch
+        );
         if (isInConfiguredSlot && (isCurrentStore || !identity.IsComplete))
             return null;
         // The member's store has moved to a new address. The node may start, and waits until the cluster configuration contains

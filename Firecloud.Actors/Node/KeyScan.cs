@@ -47,7 +47,13 @@ internal sealed class KeyScan(FirecloudNode node)
     /// <param name="filter">A predicate that selects the keys to return.</param>
     /// <param name="cancellationToken">A token that cancels the scan.</param>
     /// <exception cref="KeyScanException">The members that respond do not form a quorum.</exception>
-    public async Task<KeyPage> ReadAsync(long cursor, int count, int maxPages, Predicate<Key> filter, CancellationToken cancellationToken)
+    public async Task<KeyPage> ReadAsync(
+        long cursor,
+        int count,
+        int maxPages,
+        Predicate<Key> filter,
+        CancellationToken cancellationToken
+    )
     {
         var leafCount = GetLeafCount(node);
         if (cursor < 0 || cursor >= leafCount)
@@ -132,7 +138,8 @@ internal sealed class KeyScan(FirecloudNode node)
             .Range(0, node.Configuration.Members.Count)
             .Where(m => (scan.Members >> m & 1) != 0 && scan.NeedsPage(m))
             .ToArray();
-        var pages = await Task.WhenAll(members.Select(m => GetPageAsync(m, scan.GetNextPosition(m), cancellationToken))).ConfigureAwait(false);
+        var pages = await Task.WhenAll(members.Select(m => GetPageAsync(m, scan.GetNextPosition(m), cancellationToken)))
+            .ConfigureAwait(false);
         for (var i = 0; i < members.Length; i++)
         {
             if (pages[i] is not { } page || !scan.AddPage(page))
@@ -145,12 +152,7 @@ internal sealed class KeyScan(FirecloudNode node)
     {
         try
         {
-            var request = new ScanRequest(
-                node.Configuration.Epoch,
-                Interlocked.Increment(ref _nonce),
-                after,
-                WithValues: false
-            );
+            var request = new ScanRequest(node.Configuration.Epoch, Interlocked.Increment(ref _nonce), after, WithValues: false);
             return await node.ScanPageAsync(member, request, RequestTimeout).WaitAsync(cancellationToken).ConfigureAwait(false);
         }
         catch (AskTimeoutException)
@@ -160,7 +162,12 @@ internal sealed class KeyScan(FirecloudNode node)
     }
 
     // Builds the result page. A key on which the members disagree is resolved with a regular Get operation.
-    private async Task<KeyPage> GetPageAsync(List<Key> found, List<Key> undecided, long cursor, CancellationToken cancellationToken)
+    private async Task<KeyPage> GetPageAsync(
+        List<Key> found,
+        List<Key> undecided,
+        long cursor,
+        CancellationToken cancellationToken
+    )
     {
         foreach (var chunk in undecided.Chunk(BatchSize))
         {

@@ -28,6 +28,7 @@ internal sealed class MembershipActor : UntypedActor, IWithTimers
     private const int IdleHeartbeatIntervalMs = 1000;
 
     private NodeContext _node;
+
     // This ID is used only if this node bootstraps the cluster.
     private readonly ulong _newClusterId = (ulong)Random.Shared.NextInt64(1, long.MaxValue);
     private ClusterBootstrap _bootstrap;
@@ -37,10 +38,12 @@ internal sealed class MembershipActor : UntypedActor, IWithTimers
     private ReachabilityView _reachability;
     private long _lastHeartbeatMs;
     private uint _immediateHeartbeatsSent;
+
     // These are the store watermarks that were sent with the previous heartbeat.
     private IReadOnlyList<StoreWatermark> _lastSentWatermarks = [];
     private Firecloud.Protocol.Messages.Heartbeat?[] _lastHeartbeats; // Holds the most recent heartbeat from each member, by member index.
     private MembershipViewChanged? _lastView;
+
     // False if the view must be published again because the local actors have discarded their copy.
     private bool _isViewPublished = true;
     private bool _hasJoinedAkkaCluster;
@@ -62,7 +65,12 @@ internal sealed class MembershipActor : UntypedActor, IWithTimers
         Context.System.EventStream.Subscribe(Self, typeof(PeerUnreachable));
         Context.System.EventStream.Subscribe(Self, typeof(PeerSuspected));
         IndexMembers();
-        Timers.StartPeriodicTimer(Tick.Instance, Tick.Instance, TimeSpan.Zero, TimeSpan.FromMilliseconds(_node.Settings.HeartbeatIntervalMs));
+        Timers.StartPeriodicTimer(
+            Tick.Instance,
+            Tick.Instance,
+            TimeSpan.Zero,
+            TimeSpan.FromMilliseconds(_node.Settings.HeartbeatIntervalMs)
+        );
     }
 
     protected override void OnReceive(object message)
@@ -184,7 +192,11 @@ internal sealed class MembershipActor : UntypedActor, IWithTimers
     {
         var watermarks = _bootstrap.CreateHeartbeat().StoreWatermarks;
         var areAllMembersVoting = (_reachability.Reachable & _bootstrap.VotingMembers) == _node.Configuration.Votes.AllMembers;
-        if (areAllMembersVoting && NowMs - _lastHeartbeatMs < IdleHeartbeatIntervalMs && watermarks.SequenceEqual(_lastSentWatermarks))
+        if (
+            areAllMembersVoting
+            && NowMs - _lastHeartbeatMs < IdleHeartbeatIntervalMs
+            && watermarks.SequenceEqual(_lastSentWatermarks)
+        )
             return;
         (_lastSentWatermarks, _lastHeartbeatMs) = (watermarks, NowMs);
         for (var member = 0; member < _node.Peers.Count; member++)
@@ -214,7 +226,9 @@ internal sealed class MembershipActor : UntypedActor, IWithTimers
     private void RespondToHeartbeat(Firecloud.Protocol.Messages.Heartbeat heartbeat)
     {
         _lastHeartbeats[heartbeat.From] = heartbeat;
-        _node.Peers[heartbeat.From].Membership.Tell(_node.EncodeWithoutClusterId(_bootstrap.OnHeartbeat(heartbeat)), ActorRefs.NoSender);
+        _node
+            .Peers[heartbeat.From]
+            .Membership.Tell(_node.EncodeWithoutClusterId(_bootstrap.OnHeartbeat(heartbeat)), ActorRefs.NoSender);
     }
 
     // Handles a frame from a different epoch. A sender with an older epoch receives the local configuration, and a sender with a
@@ -279,7 +293,10 @@ internal sealed class MembershipActor : UntypedActor, IWithTimers
         {
             if ((unresponsive >> member & 1) == 0)
                 continue;
-            _log.Warning("F202 {Member} does not respond to heartbeats although its datagrams arrive. Resetting the session.", _node.GetMemberAddress(member));
+            _log.Warning(
+                "F202 {Member} does not respond to heartbeats although its datagrams arrive. Resetting the session.",
+                _node.GetMemberAddress(member)
+            );
             _ = UdpTransport.Manage(Context.System, new RenewSession(_node.Peers[member].Membership.Path.Address));
         }
     }
@@ -288,7 +305,10 @@ internal sealed class MembershipActor : UntypedActor, IWithTimers
     {
         var reason = _bootstrap.TryBootstrap();
         return reason is null
-            ? new AdminReply(true, "The cluster was bootstrapped with the reachable members. The other members will join when they start.")
+            ? new AdminReply(
+                true,
+                "The cluster was bootstrapped with the reachable members. The other members will join when they start."
+            )
             : new AdminReply(false, reason);
     }
 
@@ -369,7 +389,13 @@ internal sealed class MembershipActor : UntypedActor, IWithTimers
             var votes = _node.Configuration.Votes;
             var reachableVotes = votes.CountVotes(view.Usable);
             var reachability = (view.Reachable >> i & 1) != 0 ? "reachable" : "unreachable";
-            _log.Info("F206 {Member} is {Reachability}. Reachable votes: {ReachableVotes}, required: {RequiredVotes}.", _node.GetMemberAddress(i), reachability, reachableVotes, votes.Quorum);
+            _log.Info(
+                "F206 {Member} is {Reachability}. Reachable votes: {ReachableVotes}, required: {RequiredVotes}.",
+                _node.GetMemberAddress(i),
+                reachability,
+                reachableVotes,
+                votes.Quorum
+            );
         }
     }
 

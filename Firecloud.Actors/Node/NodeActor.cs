@@ -58,7 +58,10 @@ internal sealed class NodeActor : UntypedActor
         // than the other members' failure detection timeout.
         var replicaMailbox = _node.Settings.Storage.IsOnDisk ? BlockingActorMailbox.Id : Mailboxes.DefaultMailboxId;
         var replica = Context.ActorOf(
-            Props.Create(() => new ReplicaActor(_node, _openStore)).WithDispatcher(FrameFastPath.InlineDispatcherId).WithMailbox(replicaMailbox),
+            Props
+                .Create(() => new ReplicaActor(_node, _openStore))
+                .WithDispatcher(FrameFastPath.InlineDispatcherId)
+                .WithMailbox(replicaMailbox),
             "replica"
         );
         var coordinator = Context.ActorOf(
@@ -68,10 +71,15 @@ internal sealed class NodeActor : UntypedActor
         _master = Context.ActorOf(Props.Create(() => new MasterActor(_node)), "master");
         var master = _master;
         var keys = Context.ActorOf(Props.Create(() => new KeysActor(_node)), "keys");
-        _watch = Context.ActorOf(Props.Create(() => new WatchActor(_node)).WithDispatcher(FrameFastPath.InlineDispatcherId), "watch");
+        _watch = Context.ActorOf(
+            Props.Create(() => new WatchActor(_node)).WithDispatcher(FrameFastPath.InlineDispatcherId),
+            "watch"
+        );
         var watch = _watch;
         var clients = Context.ActorOf(
-            Props.Create(() => new ClientRouterActor(coordinator, master, keys, watch, _node.Counters)).WithDispatcher(FrameFastPath.InlineDispatcherId),
+            Props
+                .Create(() => new ClientRouterActor(coordinator, master, keys, watch, _node.Counters))
+                .WithDispatcher(FrameFastPath.InlineDispatcherId),
             ActorNames.Clients
         );
         _scans = Context.ActorOf(Props.Create(() => new ScanActor(_node, replica)), ActorNames.Scans);
@@ -104,7 +112,8 @@ internal sealed class NodeActor : UntypedActor
             return provider.ResolveActorRef(new RootActorPath(address) / "user" / ActorNames.Node / name);
         }
 
-        IActorRef ResolveFastPath(Firecloud.Protocol.Model.Member member, string name) => fastPath.Wrap(ResolveRemote(member, name));
+        IActorRef ResolveFastPath(Firecloud.Protocol.Model.Member member, string name) =>
+            fastPath.Wrap(ResolveRemote(member, name));
     }
 
     // Requests from in-process clients are also routed through this actor, so that the clients need only one actor reference.
@@ -169,7 +178,9 @@ internal sealed class NodeActor : UntypedActor
     private void UpdateTransportMembers() =>
         _ = UdpTransport.Manage(
             Context.System,
-            new SetMembers([.. _node.Configuration.Members.Select(m => m == Firecloud.Protocol.Model.Member.Vacant ? "" : $"{m}")])
+            new SetMembers([
+                .. _node.Configuration.Members.Select(m => m == Firecloud.Protocol.Model.Member.Vacant ? "" : $"{m}"),
+            ])
         );
 
     // Shuts down a node that was removed from the cluster. The remaining members no longer use the node, and its traffic would
@@ -201,7 +212,10 @@ internal sealed class NodeActor : UntypedActor
             {
                 Context
                     .GetLogger()
-                    .Error("F208 The store is corrupt. This node abandons the store and recovers from the other members: {Error}", e.Message);
+                    .Error(
+                        "F208 The store is corrupt. This node abandons the store and recovers from the other members: {Error}",
+                        e.Message
+                    );
                 return Directive.Restart;
             }
             Context.GetLogger().Error(e, "F209 The node is shutting down after an unexpected error: {Error}", e.Message);

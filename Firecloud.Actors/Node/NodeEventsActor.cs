@@ -72,7 +72,10 @@ internal sealed class NodeEventsActor : UntypedActor
         [CreateMembershipEvent(), _state, .. _reachable.Select(address => new MemberReachable(address)), _quorum, _ownership];
 
     private MembershipChanged CreateMembershipEvent() =>
-        new(_configuration.Epoch, GetSlots(_configuration.Votes.AllMembers).ToDictionary(GetAddress, i => _configuration.Votes[i]));
+        new(
+            _configuration.Epoch,
+            GetSlots(_configuration.Votes.AllMembers).ToDictionary(GetAddress, i => _configuration.Votes[i])
+        );
 
     private void OnConfiguration(Configuration configuration)
     {
@@ -94,7 +97,10 @@ internal sealed class NodeEventsActor : UntypedActor
         foreach (var address in reachable.Except(_reachable))
             Publish(new MemberReachable(address));
         _reachable = reachable;
-        PublishIfChanged(ref _quorum, new QuorumChanged(_configuration.Votes.CountVotes(view.Usable), _configuration.Votes.Quorum));
+        PublishIfChanged(
+            ref _quorum,
+            new QuorumChanged(_configuration.Votes.CountVotes(view.Usable), _configuration.Votes.Quorum)
+        );
     }
 
     private IEnumerable<int> GetSlots(uint mask) =>

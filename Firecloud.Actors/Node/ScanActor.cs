@@ -13,6 +13,7 @@ namespace Firecloud.Actors.Node;
 internal sealed class ScanActor(NodeContext node, IActorRef replica) : UntypedActor
 {
     private const int MaxWaiting = 64;
+
     // A timeout is needed because a replica never responds if its store has failed or was recreated.
     private const int ReplicaTimeoutMs = 5000;
 
@@ -70,7 +71,12 @@ internal sealed class ScanActor(NodeContext node, IActorRef replica) : UntypedAc
         if (_queue.Count == 1)
             SendNextRequest();
         else if (_node.Time.MonotonicMs() - _requestSentMs > ReplicaTimeoutMs)
-            Respond(new AdminReply(false, $"The store of {_node.GetMemberAddress(_node.Self)} is not responding. Check the status of that node."));
+            Respond(
+                new AdminReply(
+                    false,
+                    $"The store of {_node.GetMemberAddress(_node.Self)} is not responding. Check the status of that node."
+                )
+            );
     }
 
     private void Respond(object response)

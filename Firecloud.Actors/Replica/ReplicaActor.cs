@@ -26,6 +26,7 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
     private const int DiskCheckIntervalMs = 200;
     private const int DiskChecksPerSizeUpdate = 10;
     private const int TickMs = 20;
+
     // This is about half the interval between expiration checks and between disk space checks.
     private const int IdleTickMs = 125;
 
@@ -51,7 +52,10 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
         (_node, _store) = (node, openStore());
         _movedAsideDirectories = node.Settings.Storage.GetMovedAsideDirectories();
         var frame = node.Settings.FrameSize;
-        var limits = new ReplicaLimits(frame, new AntiEntropyLimits(node.Settings.AntiEntropyIntervalMs, BusyAntiEntropyIntervalMs, frame))
+        var limits = new ReplicaLimits(
+            frame,
+            new AntiEntropyLimits(node.Settings.AntiEntropyIntervalMs, BusyAntiEntropyIntervalMs, frame)
+        )
         {
             NowMicros = () => (long)Stopwatch.GetElapsedTime(0).TotalMicroseconds,
         };
@@ -71,7 +75,10 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
 
     protected override void PreStart()
     {
-        _ticker = new AdaptiveTicker(Timers, TickMs, Math.Min(IdleTickMs, _node.Settings.AntiEntropyIntervalMs)) { IsBusy = true };
+        _ticker = new AdaptiveTicker(Timers, TickMs, Math.Min(IdleTickMs, _node.Settings.AntiEntropyIntervalMs))
+        {
+            IsBusy = true,
+        };
         BlockingActorMailbox.SetNonBlockingFilter(Context, CanRunWithoutDiskAccess);
         CheckDiskSpace();
         var self = Self;
@@ -151,7 +158,9 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
                 // A stale store is treated as corrupt, because it has lost promises in the same way as a store with a truncated
                 // log.
                 if (stale.StoreId == _store.Identity.Id)
-                    throw new StoreCorruptedException($"The store in {_node.Settings.Storage.DataDirectory} is stale and cannot be trusted. {stale.Reason}");
+                    throw new StoreCorruptedException(
+                        $"The store in {_node.Settings.Storage.DataDirectory} is stale and cannot be trusted. {stale.Reason}"
+                    );
                 return;
             case Tick:
                 OnTick();
@@ -207,7 +216,11 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
                     diskSpace.FreeBytes
                 );
             else
-                _log.Info("F212 The disk that holds {DataDirectory} is no longer full ({FreeBytes} bytes free).", storage.DataDirectory, diskSpace.FreeBytes);
+                _log.Info(
+                    "F212 The disk that holds {DataDirectory} is no longer full ({FreeBytes} bytes free).",
+                    storage.DataDirectory,
+                    diskSpace.FreeBytes
+                );
         }
         _replica.DiskSpace = diskSpace;
         if (_diskCheckCount++ % DiskChecksPerSizeUpdate == 0)
@@ -262,7 +275,11 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
     private void ReportAntiEntropy(AntiEntropy antiEntropy)
     {
         var counters = _node.Counters;
-        (counters.RecordsBehind, counters.RecordsRepaired, counters.DivergentKeys) = (antiEntropy.MissingRecords, antiEntropy.CopiedRecords, antiEntropy.DivergenceCount);
+        (counters.RecordsBehind, counters.RecordsRepaired, counters.DivergentKeys) = (
+            antiEntropy.MissingRecords,
+            antiEntropy.CopiedRecords,
+            antiEntropy.DivergenceCount
+        );
         counters.DifferingShards = antiEntropy.DifferingShards;
         if (antiEntropy.DivergenceCount == _loggedDivergenceCount)
             return;
@@ -367,7 +384,10 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
         outgoing.To switch
         {
             ReplicaReceiver.Host => RouteNotification(outgoing.Message),
-            ReplicaReceiver.Coordinator when outgoing.Member == _node.Self => (_node.Peers[outgoing.Member].Coordinator, outgoing.Message),
+            ReplicaReceiver.Coordinator when outgoing.Member == _node.Self => (
+                _node.Peers[outgoing.Member].Coordinator,
+                outgoing.Message
+            ),
             ReplicaReceiver.Coordinator => (_node.Peers[outgoing.Member].Coordinator, _node.Encode(outgoing.Message)),
             ReplicaReceiver.Watcher when outgoing.Member == _node.Self => (_node.Peers[outgoing.Member].Watch, outgoing.Message),
             ReplicaReceiver.Watcher => (_node.Peers[outgoing.Member].Watch, _node.Encode(outgoing.Message)),
@@ -379,7 +399,11 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
         switch (notification)
         {
             case RecoveryCompleted recovered:
-                _log.Info("F215 Recovery is complete: {RecordCount} records recovered, incarnation {Incarnation}.", recovered.Records, recovered.Incarnation);
+                _log.Info(
+                    "F215 Recovery is complete: {RecordCount} records recovered, incarnation {Incarnation}.",
+                    recovered.Records,
+                    recovered.Incarnation
+                );
                 return (_parent, new RecoveryProgress(null));
             case ReplicaConfigurationInstalled installed:
                 object parentMessage = _replica.IsMember
@@ -389,14 +413,18 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
             case ScanPageResult scan:
                 object response = scan.Page is { } page
                     ? page
-                    : new AdminReply(false, $"{_node.GetMemberAddress(_node.Self)} cannot serve the scan because it is not voting. {_notVotingReason}");
+                    : new AdminReply(
+                        false,
+                        $"{_node.GetMemberAddress(_node.Self)} cannot serve the scan because it is not voting. {_notVotingReason}"
+                    );
                 return ((IActorRef)scan.Requester, response);
             default:
                 return (_parent, notification);
         }
     }
 
-    private static void Send((IActorRef Recipient, object Message) outgoing) => outgoing.Recipient.Tell(outgoing.Message, ActorRefs.NoSender);
+    private static void Send((IActorRef Recipient, object Message) outgoing) =>
+        outgoing.Recipient.Tell(outgoing.Message, ActorRefs.NoSender);
 
     private sealed record ScrubFailed(IOpenStore Store, Exception Error);
 

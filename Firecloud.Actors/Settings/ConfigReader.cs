@@ -54,7 +54,11 @@ internal sealed class ConfigReader(Config config, string path)
         ReadLongBytes(key, 0, TiB) switch
         {
             0 => AvailableMemory.GetFraction(max, divisor: 8),
-            < MiB and var size => throw InvalidSetting(key, $"{size} B", $"too small. Use 0 for the default, or a size from {MiB} B to {TiB} B."),
+            < MiB and var size => throw InvalidSetting(
+                key,
+                $"{size} B",
+                $"too small. Use 0 for the default, or a size from {MiB} B to {TiB} B."
+            ),
             var bytes => bytes,
         };
 
@@ -75,7 +79,8 @@ internal sealed class ConfigReader(Config config, string path)
         ];
 
     /// <summary>Creates an exception whose message names an invalid setting, its value and the remedy.</summary>
-    public ConfigurationException InvalidSetting(string key, string value, string remedy) => new($"{GetFullName(key)} = {value}: {remedy}");
+    public ConfigurationException InvalidSetting(string key, string value, string remedy) =>
+        new($"{GetFullName(key)} = {value}: {remedy}");
 
     private long ReadInRange(string key, Func<long> read, long min, long max, string unit)
     {

@@ -18,9 +18,17 @@ public sealed class NodeSettings
         var members = Configuration.Members.Count;
         Self = reader.ReadInt("node", -1, Votes.MaxMembers - 1);
         if (Self < 0)
-            throw reader.InvalidSetting("node", "-1", $"not set. Specify this node's index in the member list, from 0 to {members - 1}.");
+            throw reader.InvalidSetting(
+                "node",
+                "-1",
+                $"not set. Specify this node's index in the member list, from 0 to {members - 1}."
+            );
         if (Self >= members)
-            throw reader.InvalidSetting("node", $"{Self}", $"out of range. There are {members} members, so the allowed range is 0 to {members - 1}.");
+            throw reader.InvalidSetting(
+                "node",
+                $"{Self}",
+                $"out of range. There are {members} members, so the allowed range is 0 to {members - 1}."
+            );
         Storage = new StorageSettings(reader.GetSection("storage"), Self, Address);
         Limits = new SizeLimits(reader.ReadBytes("limits.key", 1, 65536), reader.ReadBytes("limits.value", 1, 8 << 20));
         RequestTimeoutMs = reader.ReadMilliseconds("request-timeout", 10, 600_000);
@@ -67,7 +75,11 @@ public sealed class NodeSettings
             "read" => AccessLevel.Read,
             "write" => AccessLevel.Write,
             "admin" => AccessLevel.Admin,
-            var other => throw reader.InvalidSetting("anonymous-access", other, "must be auto, none, status, read, write or admin."),
+            var other => throw reader.InvalidSetting(
+                "anonymous-access",
+                other,
+                "must be auto, none, status, read, write or admin."
+            ),
         };
         Access = new AccessPolicy(anonymous, Kv739, hasSecret, Resp);
     }
@@ -212,7 +224,11 @@ public sealed class NodeSettings
             members.Add(member);
         }
         if (members.Count == 0)
-            throw reader.InvalidSetting("members", "[]", "not set. List every member as host:port, in the same order on all nodes.");
+            throw reader.InvalidSetting(
+                "members",
+                "[]",
+                "not set. List every member as host:port, in the same order on all nodes."
+            );
         var shards = reader.ReadInt("shards", 1, 65536);
         var votes = reader.ReadInts("votes");
         try

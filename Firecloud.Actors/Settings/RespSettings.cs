@@ -53,7 +53,11 @@ public sealed class RespSettings
         Users = [.. reader.ReadStrings("users").Select(text => ReadUser(reader, text))];
         if (Users.GroupBy(u => u.Name).FirstOrDefault(g => g.Count() > 1) is { } duplicate)
         {
-            throw reader.InvalidSetting("users", $"\"{duplicate.Key} …\"", "the user name appears twice. Each user must have a unique name.");
+            throw reader.InvalidSetting(
+                "users",
+                $"\"{duplicate.Key} …\"",
+                "the user name appears twice. Each user must have a unique name."
+            );
         }
         AllowsFlush = reader.ReadBoolean("allow-flushall");
         Audit = reader.ReadString("audit") switch
@@ -181,7 +185,9 @@ public sealed class RespSettings
         var parts = text.Split(' ', StringSplitOptions.RemoveEmptyEntries);
         var name = parts.Length > 0 ? parts[0] : "";
         if (parts.Length < 3)
-            throw InvalidUser("the entry must have the format \"NAME HASH RIGHTS [PREFIX …]\". Run 'firecloud hash-password' to create the HASH.");
+            throw InvalidUser(
+                "the entry must have the format \"NAME HASH RIGHTS [PREFIX …]\". Run 'firecloud hash-password' to create the HASH."
+            );
         if (!PasswordHash.TryParse(parts[1], out var password))
             throw InvalidUser("the second field is not a password hash. Run 'firecloud hash-password' to create a hash.");
         if (parts[2] is not ("read" or "write" or "admin"))

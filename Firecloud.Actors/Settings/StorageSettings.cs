@@ -27,7 +27,11 @@ public sealed class StorageSettings
             .Replace("{node}", self.ToString(CultureInfo.InvariantCulture), StringComparison.Ordinal)
             .Replace("{address}", $"{address.Host}-{address.Port}", StringComparison.Ordinal);
         if (string.IsNullOrWhiteSpace(directory))
-            throw reader.InvalidSetting("data-dir", "\"\"", "must not be empty. Specify a directory, for example /var/lib/firecloud/node-{node}.");
+            throw reader.InvalidSetting(
+                "data-dir",
+                "\"\"",
+                "must not be empty. Specify a directory, for example /var/lib/firecloud/node-{node}."
+            );
         DataDirectory = ResolveSymbolicLink(Path.GetFullPath(directory));
         BlockCacheBytes = reader.ReadMemoryLimit("block-cache", 64 * MiB);
         WriteBufferBytes = reader.ReadLongBytes("write-buffer", MiB, 1 << 30);

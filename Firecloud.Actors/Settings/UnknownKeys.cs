@@ -35,7 +35,9 @@ internal static class UnknownKeys
 
     /// <summary>Returns the path and the value of every scalar and list setting in a section.</summary>
     public static IEnumerable<(string Path, HoconValue Value)> GetLeaves(Config config, string section) =>
-        config.HasPath(section) && config.GetConfig(section) is { IsEmpty: false } sectionConfig ? Walk(sectionConfig.Root, section) : [];
+        config.HasPath(section) && config.GetConfig(section) is { IsEmpty: false } sectionConfig
+            ? Walk(sectionConfig.Root, section)
+            : [];
 
     private static IEnumerable<(string Path, HoconValue Value)> Walk(HoconValue value, string path) =>
         value.IsObject()

@@ -70,7 +70,10 @@ internal sealed class SharedNodeState(ILoggingAdapter log, TimeProvider time)
     public void LogUndecodableMessage(string reason)
     {
         var (now, lastWarningMs) = (time.MonotonicMs(), Volatile.Read(ref _lastWarningMs));
-        if (now - lastWarningMs < WarningIntervalMs || Interlocked.CompareExchange(ref _lastWarningMs, now, lastWarningMs) != lastWarningMs)
+        if (
+            now - lastWarningMs < WarningIntervalMs
+            || Interlocked.CompareExchange(ref _lastWarningMs, now, lastWarningMs) != lastWarningMs
+        )
             return;
         log.Warning(
             "F216 A message was dropped because this version cannot decode it: {Error} If other members or clients run a newer version, upgrade this node.",

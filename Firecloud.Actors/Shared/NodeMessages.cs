@@ -51,7 +51,12 @@ internal sealed record MembershipViewChanged(
 /// <param name="EmptyReason">A human-readable reason why the store contains no data from an earlier run.</param>
 /// <param name="SyncedBatch">A thread-safe function that returns the number of the most recently synced batch.</param>
 /// <param name="CrashVector">A thread-safe function that returns the crash vector of the store.</param>
-internal sealed record StoreOpened(StoreIdentity Identity, string EmptyReason, Func<ulong> SyncedBatch, Func<CrashVector> CrashVector)
+internal sealed record StoreOpened(
+    StoreIdentity Identity,
+    string EmptyReason,
+    Func<ulong> SyncedBatch,
+    Func<CrashVector> CrashVector
+)
 {
     public static StoreOpened From(IOpenStore store) =>
         new(store.Identity, store.EmptyReason, () => store.SyncedBatch, () => store.CrashVector);

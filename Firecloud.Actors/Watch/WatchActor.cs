@@ -85,12 +85,7 @@ internal sealed class WatchActor(NodeContext node) : UntypedActor, IWithTimers
             // A remote request without a sender is rejected, because it would be mistaken for a request from a local client.
             _node.Counters.CountBadFrame();
         else if (message is WatchRequest request)
-            _hub.OnRequest(
-                request,
-                Sender,
-                now,
-                new Requester(Sender.Path.Address, Sender.Path.Address.Host, IsTrusted: false)
-            );
+            _hub.OnRequest(request, Sender, now, new Requester(Sender.Path.Address, Sender.Path.Address.Host, IsTrusted: false));
         else
             _hub.OnChangesResponse((ChangesResponse)message, now);
     }

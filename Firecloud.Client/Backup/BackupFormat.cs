@@ -82,7 +82,12 @@ internal static class BackupFormat
 
     public static BackupHeader ReadHeader(ref ByteReader reader)
     {
-        var (id, startedAt, epoch, shards) = (reader.ReadFixed64(), ReadTimestamp(ref reader), reader.ReadEpoch(), reader.ReadInt32());
+        var (id, startedAt, epoch, shards) = (
+            reader.ReadFixed64(),
+            ReadTimestamp(ref reader),
+            reader.ReadEpoch(),
+            reader.ReadInt32()
+        );
         var members = new (string, int)[reader.ReadCount(2)];
         for (var i = 0; i < members.Length; i++)
             members[i] = (reader.ReadString(), reader.ReadInt32());
@@ -99,7 +104,12 @@ internal static class BackupFormat
 
     public static BackupRecord ReadRecord(ref ByteReader reader)
     {
-        var record = new BackupRecord(reader.ReadKey().Bytes, reader.ReadBytes(), reader.ReadVersion(), reader.ReadExpiry(out var leaseMs));
+        var record = new BackupRecord(
+            reader.ReadKey().Bytes,
+            reader.ReadBytes(),
+            reader.ReadVersion(),
+            reader.ReadExpiry(out var leaseMs)
+        );
         return leaseMs <= Operation.MaxLeaseMs
             ? record with
             {

@@ -82,7 +82,9 @@ internal sealed class BackupReader : IDisposable
         }
         if (Summary.Records != records || Summary.Bytes != bytes)
         {
-            throw CorruptionError($"The file contains {records} keys ({bytes} bytes), but its summary lists {Summary.Records} keys ({Summary.Bytes} bytes).");
+            throw CorruptionError(
+                $"The file contains {records} keys ({bytes} bytes), but its summary lists {Summary.Records} keys ({Summary.Bytes} bytes)."
+            );
         }
         if (_stream.Position != _stream.Length)
             throw CorruptionError($"There are {_stream.Length - _stream.Position} unexpected bytes after the end block.");
@@ -104,7 +106,9 @@ internal sealed class BackupReader : IDisposable
         var read = _stream.ReadAtLeast(preamble, preamble.Length, throwOnEndOfStream: false);
         if (read < preamble.Length || !preamble.AsSpan(0, 8).SequenceEqual(BackupFormat.Magic))
         {
-            throw new BackupFileException($"{_file} is not a Firecloud backup, because it does not start with the expected magic bytes.");
+            throw new BackupFileException(
+                $"{_file} is not a Firecloud backup, because it does not start with the expected magic bytes."
+            );
         }
         var format = BinaryPrimitives.ReadUInt32LittleEndian(preamble.AsSpan(8));
         if (format is >= BackupFormat.MinFormat and <= BackupFormat.Format)
@@ -121,11 +125,16 @@ internal sealed class BackupReader : IDisposable
         var blockHeader = Read(BackupFormat.BlockHeaderLength);
         var (kind, length) = ((BlockKind)blockHeader[0], BinaryPrimitives.ReadInt32LittleEndian(blockHeader.AsSpan(1)));
         if (length is < 0 or > BackupFormat.MaxBlockSize)
-            throw CorruptionError($"The block at byte {offset} has a length of {length} bytes, but the maximum is {BackupFormat.MaxBlockSize}.");
+            throw CorruptionError(
+                $"The block at byte {offset} has a length of {length} bytes, but the maximum is {BackupFormat.MaxBlockSize}."
+            );
         if (length > _stream.Length - _stream.Position)
             throw TruncatedError();
         var content = Read(length);
-        if (BinaryPrimitives.ReadUInt64LittleEndian(blockHeader.AsSpan(5)) != BackupFormat.ComputeChecksum(kind, _blockCount++, content))
+        if (
+            BinaryPrimitives.ReadUInt64LittleEndian(blockHeader.AsSpan(5))
+            != BackupFormat.ComputeChecksum(kind, _blockCount++, content)
+        )
         {
             throw CorruptionError($"The checksum of the block at byte {offset} does not match its content.");
         }

@@ -57,7 +57,9 @@ public static class FirecloudBackup
             isHeaderWritten = true;
             var configuration = cluster.Configuration;
             var members = configuration.Members.Select((m, i) => (m.ToString(), configuration.Votes[i]));
-            writer.WriteHeader(new BackupHeader(scan.ClusterId, startedAt, configuration.Epoch, configuration.Shards, [.. members]));
+            writer.WriteHeader(
+                new BackupHeader(scan.ClusterId, startedAt, configuration.Epoch, configuration.Shards, [.. members])
+            );
         }
     }
 
@@ -137,7 +139,8 @@ public static class FirecloudBackup
         }
         try
         {
-            return await ApplyAsync(client, file, summary, new ProgressThrottle(progress), cancellationToken).ConfigureAwait(false);
+            return await ApplyAsync(client, file, summary, new ProgressThrottle(progress), cancellationToken)
+                .ConfigureAwait(false);
         }
         catch (Exception e) when (e is FirecloudException { IsOutcomeUnknown: false } or BackupFileException or IOException)
         {
@@ -166,7 +169,12 @@ public static class FirecloudBackup
             {
                 await puts.AddAsync(record).ConfigureAwait(false);
                 nonExpiringCount += record.ExpiresAt == 0 ? 1 : 0;
-                reporter.Report("restore", (double)puts.CompletedCount / Math.Max(1, summary.Records), puts.CompletedCount, puts.Bytes);
+                reporter.Report(
+                    "restore",
+                    (double)puts.CompletedCount / Math.Max(1, summary.Records),
+                    puts.CompletedCount,
+                    puts.Bytes
+                );
             }
             await puts.CompleteAsync().ConfigureAwait(false);
             reporter.ReportCompleted("restore", puts.CompletedCount, puts.Bytes);

@@ -194,7 +194,11 @@ public static class FirecloudLines
             }
             return new BackupRecord(
                 key ?? throw new ImportLineException(lineNumber, "The line has no key. Add a \"key\" or \"keyBase64\" field."),
-                value ?? throw new ImportLineException(lineNumber, "The line has no value. Add a \"value\" or \"valueBase64\" field."),
+                value
+                    ?? throw new ImportLineException(
+                        lineNumber,
+                        "The line has no value. Add a \"value\" or \"valueBase64\" field."
+                    ),
                 version,
                 expiresAt
             )
@@ -232,19 +236,28 @@ public static class FirecloudLines
     private static long ReadExpiry(JsonElement value, long lineNumber) =>
         value.ValueKind == JsonValueKind.Number && value.TryGetInt64(out var time) && time > 0
             ? time
-            : throw new ImportLineException(lineNumber, $"\"{ExpiryName}\" is not a valid time. Specify a positive number of milliseconds since the Unix epoch.");
+            : throw new ImportLineException(
+                lineNumber,
+                $"\"{ExpiryName}\" is not a valid time. Specify a positive number of milliseconds since the Unix epoch."
+            );
 
     private static long ReadLease(JsonElement value, long lineNumber) =>
         value.ValueKind == JsonValueKind.Number && value.TryGetInt64(out var ms) && ms is > 0 and <= Operation.MaxLeaseMs
             ? ms
-            : throw new ImportLineException(lineNumber, $"\"{LeaseName}\" is not a duration between 1 and {Operation.MaxLeaseMs} ms.");
+            : throw new ImportLineException(
+                lineNumber,
+                $"\"{LeaseName}\" is not a duration between 1 and {Operation.MaxLeaseMs} ms."
+            );
 
     // Parse the raw JSON text instead of calling GetString, which throws on invalid Unicode. No unescaping is needed, because a
     // valid version contains no escape sequences.
     private static EntryVersion ReadVersion(JsonElement value, long lineNumber) =>
         EntryVersion.TryParse(Encoding.UTF8.GetString(JsonMarshal.GetRawUtf8Value(value).Trim((byte)'"')), out var version)
             ? version
-            : throw new ImportLineException(lineNumber, "\"version\" is not a version such as 1.4.0.9f3c.17. Correct or remove the field.");
+            : throw new ImportLineException(
+                lineNumber,
+                "\"version\" is not a version such as 1.4.0.9f3c.17. Correct or remove the field."
+            );
 
     private static string? GetValidationError(BackupRecord record, ClusterView cluster) =>
         record.Key.Length == 0
@@ -279,7 +292,10 @@ public static class FirecloudLines
         }
         catch (InvalidOperationException)
         {
-            throw new ImportLineException(lineNumber, $"The field \"{property.Name}\" is not valid text, because it contains an unpaired surrogate or invalid UTF-8.");
+            throw new ImportLineException(
+                lineNumber,
+                $"The field \"{property.Name}\" is not valid text, because it contains an unpaired surrogate or invalid UTF-8."
+            );
         }
     }
 }

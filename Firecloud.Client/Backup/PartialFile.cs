@@ -79,7 +79,8 @@ internal sealed class PartialFile : IDisposable
     }
 
     /// <summary>Creates the exception for a target file that already exists.</summary>
-    public static BackupFileException AlreadyExistsError(string path) => new($"{path} already exists. Specify a different file name.");
+    public static BackupFileException AlreadyExistsError(string path) =>
+        new($"{path} already exists. Specify a different file name.");
 
     // A temporary file is abandoned if it has not been modified for 10 minutes and no process holds its lock. An active writer
     // holds the lock and writes more often than that.

@@ -16,5 +16,6 @@ internal sealed class ProgressThrottle(IProgress<BackupProgress>? progress)
         progress.Report(new BackupProgress(step, fraction, records, bytes));
     }
 
-    public void ReportCompleted(string step, long records, long bytes) => progress?.Report(new BackupProgress(step, 1, records, bytes));
+    public void ReportCompleted(string step, long records, long bytes) =>
+        progress?.Report(new BackupProgress(step, 1, records, bytes));
 }

@@ -79,7 +79,9 @@ internal sealed class RestoreEpoch(FirecloudClient client, SizeLimits limits, Da
                 throw CreateError(epoch, refusal ?? timeoutMessage);
             try
             {
-                var reply = await client.Nodes.ExecuteCommandAsync(node, request, RequestTimeout, cancellationToken).ConfigureAwait(false);
+                var reply = await client
+                    .Nodes.ExecuteCommandAsync(node, request, RequestTimeout, cancellationToken)
+                    .ConfigureAwait(false);
                 _mayHaveChanged |= reply.Done;
                 if (reply.Done)
                     return;

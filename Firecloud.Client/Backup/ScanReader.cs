@@ -30,7 +30,9 @@ internal sealed class ScanReader(FirecloudClient client, ClusterView cluster, bo
     private static readonly TimeSpan RetryDelay = TimeSpan.FromMilliseconds(200);
 
     private readonly Lock _gate = new();
-    private readonly Task<(ScanResponse? Page, string? Error)>?[] _pageRequests = new Task<(ScanResponse?, string?)>?[Votes.MaxMembers];
+    private readonly Task<(ScanResponse? Page, string? Error)>?[] _pageRequests = new Task<(ScanResponse?, string?)>?[
+        Votes.MaxMembers
+    ];
     private readonly string?[] _memberErrors = new string?[Votes.MaxMembers];
     private Configuration _configuration = cluster.Configuration;
     private Scan _scan = new(cluster.Configuration);
@@ -145,7 +147,12 @@ internal sealed class ScanReader(FirecloudClient client, ClusterView cluster, bo
                 continue;
             _pageRequests[member] = RequestPageAsync(
                 member,
-                new ScanRequest(_configuration.Epoch, ++_nonce, _scan.GetNextPosition(member), withValues && member == _valueSource),
+                new ScanRequest(
+                    _configuration.Epoch,
+                    ++_nonce,
+                    _scan.GetNextPosition(member),
+                    withValues && member == _valueSource
+                ),
                 stop
             );
         }
@@ -183,7 +190,8 @@ internal sealed class ScanReader(FirecloudClient client, ClusterView cluster, bo
                 added = true;
                 continue;
             }
-            _memberErrors[member] = error ?? $"{_configuration.Members[member]} sent an invalid page. Check that the node runs a compatible version.";
+            _memberErrors[member] = error
+                ?? $"{_configuration.Members[member]} sent an invalid page. Check that the node runs a compatible version.";
             _scan.RemoveMember(member);
         }
         return added;
@@ -194,7 +202,10 @@ internal sealed class ScanReader(FirecloudClient client, ClusterView cluster, bo
         var votes = _configuration.Votes;
         if (sinceLastPage.Elapsed > QuorumTimeout)
         {
-            var missing = Enumerable.Range(0, votes.Members).Where(m => (_scan.Members >> m & 1) == 0).Select(m => _memberErrors[m]);
+            var missing = Enumerable
+                .Range(0, votes.Members)
+                .Where(m => (_scan.Members >> m & 1) == 0)
+                .Select(m => _memberErrors[m]);
             throw new FirecloudException(
                 $"The scan has no quorum: the responding members have {votes.CountVotes(_scan.Members)} of the {votes.Quorum} required votes. {string.Join(" ", missing)}"
             );
@@ -222,7 +233,11 @@ internal sealed class ScanReader(FirecloudClient client, ClusterView cluster, bo
         }
     }
 
-    private async Task<(ScanResponse? Page, string? Error)> RequestPageAsync(int member, ScanRequest request, CancellationToken stop)
+    private async Task<(ScanResponse? Page, string? Error)> RequestPageAsync(
+        int member,
+        ScanRequest request,
+        CancellationToken stop
+    )
     {
         try
         {

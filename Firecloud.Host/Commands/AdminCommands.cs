@@ -21,7 +21,10 @@ internal static class AdminCommands
 
     public static IEnumerable<Command> CreateAll()
     {
-        var force = new Option<bool>("--force") { Description = "Confirm that data stored only on unavailable members may be lost." };
+        var force = new Option<bool>("--force")
+        {
+            Description = "Confirm that data stored only on unavailable members may be lost.",
+        };
         yield return Create(
             "recover",
             "Force a node that lost its state to complete its recovery without a quorum of intact members. Acknowledged writes may be lost, and keys may "
@@ -51,11 +54,18 @@ internal static class AdminCommands
                     result.AddError($"The {name} command requires {confirmation.Name}. {confirmation.Description}");
             });
         }
-        command.SetAction((parseResult, cancellationToken) => ChangeTracker.RunAsync(parseResult.GetValue(Json), () => RunAsync(parseResult, adminCommand, cancellationToken)));
+        command.SetAction(
+            (parseResult, cancellationToken) =>
+                ChangeTracker.RunAsync(parseResult.GetValue(Json), () => RunAsync(parseResult, adminCommand, cancellationToken))
+        );
         return command;
     }
 
-    private static async Task<int> RunAsync(ParseResult parseResult, AdminCommand adminCommand, CancellationToken cancellationToken)
+    private static async Task<int> RunAsync(
+        ParseResult parseResult,
+        AdminCommand adminCommand,
+        CancellationToken cancellationToken
+    )
     {
         var (node, json) = (parseResult.GetValue(Node)!, parseResult.GetValue(Json));
         var options = SecretOptions.ApplyTo(parseResult, new FirecloudClientOptions());
@@ -64,7 +74,14 @@ internal static class AdminCommands
         if (!reply.Done)
             return Printer.PrintFailure("refused", reply.Message, json, ExitCodes.Refused);
         if (adminCommand == AdminCommand.ForceRecovery)
-            await ChangeTracker.WaitAsync(client, [node], status => ChangeTracker.GetRecoveryProgress(node, status), parseResult, json, cancellationToken);
+            await ChangeTracker.WaitAsync(
+                client,
+                [node],
+                status => ChangeTracker.GetRecoveryProgress(node, status),
+                parseResult,
+                json,
+                cancellationToken
+            );
         return Printer.PrintResult(json, ExitCodes.Success, reply.Message, ("message", reply.Message));
     }
 }

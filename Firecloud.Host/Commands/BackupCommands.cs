@@ -14,25 +14,39 @@ internal static class BackupCommands
     private const string StandardStreamName = "-"; // This file name selects standard input or standard output.
 
     public static IEnumerable<Command> CreateAll(Option<string[]> nodes, Option<bool> json) =>
-        [CreateBackupCommand(nodes, json), CreateRestoreCommand(nodes, json), CreateExportCommand(nodes, json), CreateImportCommand(nodes, json)];
+        [
+            CreateBackupCommand(nodes, json),
+            CreateRestoreCommand(nodes, json),
+            CreateExportCommand(nodes, json),
+            CreateImportCommand(nodes, json),
+        ];
 
     private static Command CreateBackupCommand(Option<string[]> nodes, Option<bool> json)
     {
         var target = new Argument<string>("DIR|FILE")
         {
-            Description = "The backup file to create, or an existing directory. In a directory, the file is named after the cluster ID and the current time.",
+            Description =
+                "The backup file to create, or an existing directory. In a directory, the file is named after the cluster ID and the current time.",
         };
         var command = CreateCommand("backup", "Back up all keys of a running cluster to a file.", nodes, json, target);
-        command.SetAction((parseResult, cancellationToken) => RunAsync(parseResult, nodes, json, modifiesCluster: false, async (client, progress) =>
+        command.SetAction(
+            (parseResult, cancellationToken) =>
+                RunAsync(parseResult, nodes, json, modifiesCluster: false, async (client, progress) =>
                 {
-                    var summary = await FirecloudBackup.BackupAsync(client, parseResult.GetValue(target)!, progress, cancellationToken);
+                    var summary = await FirecloudBackup.BackupAsync(
+                        client,
+                        parseResult.GetValue(target)!,
+                        progress,
+                        cancellationToken
+                    );
                     return () =>
                         PrintSummary(
                             parseResult.GetValue(json),
                             $"Saved {Printer.FormatCount(summary.Records, "key")} ({Printer.FormatCount(summary.Bytes, "byte")}) to {summary.File}",
                             summary
                         );
-                }));
+                })
+        );
         return command;
     }
 
@@ -41,7 +55,8 @@ internal static class BackupCommands
         var file = new Argument<string>("FILE") { Description = "The backup file to restore." };
         var force = new Option<bool>("--force")
         {
-            Description = "Restore even if the cluster is not empty. Keys that are in the backup are overwritten, and other keys are kept.",
+            Description =
+                "Restore even if the cluster is not empty. Keys that are in the backup are overwritten, and other keys are kept.",
         };
         var command = CreateCommand(
             "restore",
@@ -52,7 +67,9 @@ internal static class BackupCommands
         );
         command.Options.Add(force);
         var ignoreVersions = AddIgnoreVersions(command);
-        command.SetAction((parseResult, cancellationToken) => RunAsync(parseResult, nodes, json, modifiesCluster: true, async (client, progress) =>
+        command.SetAction(
+            (parseResult, cancellationToken) =>
+                RunAsync(parseResult, nodes, json, modifiesCluster: true, async (client, progress) =>
                 {
                     var summary = await FirecloudBackup.RestoreAsync(
                         client,
@@ -68,7 +85,8 @@ internal static class BackupCommands
                             $"Restored {Printer.FormatCount(summary.Records, "key")} ({Printer.FormatCount(summary.Bytes, "byte")}) from {summary.File}",
                             summary
                         );
-                }));
+                })
+        );
         return command;
     }
 
@@ -76,7 +94,9 @@ internal static class BackupCommands
     {
         var file = new Argument<string>("FILE") { Description = "The file to create, or - for standard output." };
         var command = CreateCommand("export", "Export all keys in the JSON Lines format.", nodes, json, file);
-        command.SetAction((parseResult, cancellationToken) => RunAsync(parseResult, nodes, json, modifiesCluster: false, async (client, progress) =>
+        command.SetAction(
+            (parseResult, cancellationToken) =>
+                RunAsync(parseResult, nodes, json, modifiesCluster: false, async (client, progress) =>
                 {
                     var name = parseResult.GetValue(file)!;
                     var keys = await ExportAsync(client, name, progress, cancellationToken);
@@ -91,7 +111,8 @@ internal static class BackupCommands
                                 $"Exported {Printer.FormatCount(keys, "key")} to {name}",
                                 ("keys", keys)
                             );
-                }));
+                })
+        );
         return command;
     }
 
@@ -125,7 +146,10 @@ internal static class BackupCommands
 
     private static Command CreateImportCommand(Option<string[]> nodes, Option<bool> json)
     {
-        var file = new Argument<string>("FILE") { Description = "A JSON Lines file created by the export command, or - for standard input." };
+        var file = new Argument<string>("FILE")
+        {
+            Description = "A JSON Lines file created by the export command, or - for standard input.",
+        };
         var command = CreateCommand(
             "import",
             "Import keys in the JSON Lines format. A file is validated before any key is written; standard input is not.",
@@ -134,7 +158,9 @@ internal static class BackupCommands
             file
         );
         var ignoreVersions = AddIgnoreVersions(command);
-        command.SetAction((parseResult, cancellationToken) => RunAsync(parseResult, nodes, json, modifiesCluster: true, async (client, progress) =>
+        command.SetAction(
+            (parseResult, cancellationToken) =>
+                RunAsync(parseResult, nodes, json, modifiesCluster: true, async (client, progress) =>
                 {
                     var name = parseResult.GetValue(file)!;
                     await using var input = name == StandardStreamName ? Console.OpenStandardInput() : OpenForReading(name);
@@ -146,16 +172,23 @@ internal static class BackupCommands
                             .ImportAsync(client, input, parseResult.GetValue(ignoreVersions), progress, cancellationToken)
                             .WaitAsync(cancellationToken);
                         return () =>
-                            Printer.PrintResult(parseResult.GetValue(json), ExitCodes.Success, $"Imported {Printer.FormatCount(keys, "line")}", ("lines", keys));
+                            Printer.PrintResult(
+                                parseResult.GetValue(json),
+                                ExitCodes.Success,
+                                $"Imported {Printer.FormatCount(keys, "line")}",
+                                ("lines", keys)
+                            );
                     }
                     catch (ImportLineException e)
                     {
                         var (status, consequence, code) = input.CanSeek
                             ? ("refused", "No keys were written.", ExitCodes.BadInput)
                             : ("unknown", "All preceding lines were imported.", ExitCodes.Unknown);
-                        return () => Printer.PrintFailure(status, $"{name}: {e.Message} {consequence}", parseResult.GetValue(json), code);
+                        return () =>
+                            Printer.PrintFailure(status, $"{name}: {e.Message} {consequence}", parseResult.GetValue(json), code);
                     }
-                }));
+                })
+        );
         return command;
     }
 
@@ -163,13 +196,20 @@ internal static class BackupCommands
     {
         var option = new Option<bool>("--ignore-versions")
         {
-            Description = "Do not advance the cluster epoch. New versions and fencing tokens may then be lower than those that the source cluster issued.",
+            Description =
+                "Do not advance the cluster epoch. New versions and fencing tokens may then be lower than those that the source cluster issued.",
         };
         command.Options.Add(option);
         return option;
     }
 
-    private static Command CreateCommand(string name, string description, Option<string[]> nodes, Option<bool> json, Argument argument)
+    private static Command CreateCommand(
+        string name,
+        string description,
+        Option<string[]> nodes,
+        Option<bool> json,
+        Argument argument
+    )
     {
         var command = new Command(name, description);
         command.Arguments.Add(argument);
@@ -187,7 +227,8 @@ internal static class BackupCommands
         Func<FirecloudClient, IProgress<BackupProgress>?, Task<Func<int>>> run
     )
     {
-        int PrintFailure(string status, string message, int code) => Printer.PrintFailure(status, message, parseResult.GetValue(json), code);
+        int PrintFailure(string status, string message, int code) =>
+            Printer.PrintFailure(status, message, parseResult.GetValue(json), code);
         Func<int> print;
         var isConnected = false;
         try

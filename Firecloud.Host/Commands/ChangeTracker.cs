@@ -39,7 +39,13 @@ internal static class ChangeTracker
     private static readonly TimeSpan NoReportTimeout = TimeSpan.FromSeconds(30);
 
     public static Option<int> WaitOption { get; } =
-        NumberOption.Create("--wait", "The time to wait for the change to complete before exiting with code 4, in seconds", 1, 604_800, defaultValue: 86_400);
+        NumberOption.Create(
+            "--wait",
+            "The time to wait for the change to complete before exiting with code 4, in seconds",
+            1,
+            604_800,
+            defaultValue: 86_400
+        );
 
     /// <summary>Determines the progress of a membership change by comparing a node's status with the target membership.</summary>
     /// <param name="request">The membership command that started the change.</param>
@@ -108,7 +114,13 @@ internal static class ChangeTracker
             {
                 while (sinceLastReport.Elapsed < NoReportTimeout)
                 {
-                    var survey = await ClusterSurvey.RunAsync(client, nodes, ClusterSurvey.DefaultTimeout, IsFinal, deadline.Token);
+                    var survey = await ClusterSurvey.RunAsync(
+                        client,
+                        nodes,
+                        ClusterSurvey.DefaultTimeout,
+                        IsFinal,
+                        deadline.Token
+                    );
                     foreach (var status in survey.Statuses)
                     {
                         var (state, detail) = evaluate(status);
@@ -127,7 +139,10 @@ internal static class ChangeTracker
                     lastState
                 );
             }
-            throw CreateIncompleteException($"No member reported the state of the change for {NoReportTimeout.TotalSeconds:0} s", lastState);
+            throw CreateIncompleteException(
+                $"No member reported the state of the change for {NoReportTimeout.TotalSeconds:0} s",
+                lastState
+            );
 
             // Record progress as each status arrives rather than after all members have been polled, because an unresponsive
             // member delays the end of the polling round.

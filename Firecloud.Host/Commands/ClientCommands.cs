@@ -53,7 +53,10 @@ internal static class ClientCommands
     private static Command CreateGetCommand()
     {
         var key = KeyValueArguments.CreateKeyArgument();
-        var raw = new Option<bool>("--raw") { Description = "Print only the raw bytes of the value, without a trailing newline." };
+        var raw = new Option<bool>("--raw")
+        {
+            Description = "Print only the raw bytes of the value, without a trailing newline.",
+        };
         var command = CreateKeyCommand("get", "Get the value of a key. Exits with code 1 if the key does not exist.", key);
         command.Options.Add(raw);
         command.SetAction(
@@ -78,7 +81,10 @@ internal static class ClientCommands
         command.Options.Add(printPrevious);
         command.SetAction((parseResult, cancellationToken) => RunAsync(parseResult, async (client, timeout) =>
                 {
-                    var (name, newValue) = (KeyValueArguments.GetKey(parseResult, key), (await KeyValueArguments.ReadValueAsync(parseResult, value, cancellationToken))!.Value);
+                    var (name, newValue) = (
+                        KeyValueArguments.GetKey(parseResult, key),
+                        (await KeyValueArguments.ReadValueAsync(parseResult, value, cancellationToken))!.Value
+                    );
                     return parseResult.GetValue(printPrevious)
                         ? Printer.PrintPutResult(
                             await client.GetAndPutAsync(name, newValue, timeout: timeout, cancellationToken: cancellationToken),
@@ -95,7 +101,10 @@ internal static class ClientCommands
     private static Command CreateDeleteCommand()
     {
         var key = KeyValueArguments.CreateKeyArgument();
-        var printPrevious = new Option<bool>("--old") { Description = "Print the previous value. Exits with code 1 if the key did not exist." };
+        var printPrevious = new Option<bool>("--old")
+        {
+            Description = "Print the previous value. Exits with code 1 if the key did not exist.",
+        };
         var command = CreateKeyCommand("delete", "Delete a key.", key);
         command.Options.Add(printPrevious);
         command.SetAction(
@@ -103,10 +112,17 @@ internal static class ClientCommands
                 RunAsync(parseResult, async (client, timeout) =>
                     parseResult.GetValue(printPrevious)
                         ? Printer.PrintDeleteResult(
-                            await client.GetAndDeleteAsync(KeyValueArguments.GetKey(parseResult, key), timeout, cancellationToken),
+                            await client.GetAndDeleteAsync(
+                                KeyValueArguments.GetKey(parseResult, key),
+                                timeout,
+                                cancellationToken
+                            ),
                             parseResult.GetValue(JsonOption)
                         )
-                        : Printer.PrintDone(await client.DeleteAsync(KeyValueArguments.GetKey(parseResult, key), timeout, cancellationToken), parseResult.GetValue(JsonOption))
+                        : Printer.PrintDone(
+                            await client.DeleteAsync(KeyValueArguments.GetKey(parseResult, key), timeout, cancellationToken),
+                            parseResult.GetValue(JsonOption)
+                        )
                 )
         );
         return command;
@@ -118,7 +134,8 @@ internal static class ClientCommands
         var expected = new Option<string?>("--expected") { Description = "Require the key to have this value." };
         var version = new Option<string?>("--version-is")
         {
-            Description = "Require the key to have this version, as printed by 'get --json'. Use 'none' for a key that does not exist.",
+            Description =
+                "Require the key to have this version, as printed by 'get --json'. Use 'none' for a key that does not exist.",
         };
         var absent = new Option<bool>("--absent") { Description = "Require that the key does not exist." };
         var delete = new Option<bool>("--delete") { Description = "Delete the key instead of setting a value." };
@@ -146,11 +163,28 @@ internal static class ClientCommands
         });
         command.SetAction((parseResult, cancellationToken) => RunAsync(parseResult, async (client, timeout) =>
                 {
-                    var (name, newValue) = (KeyValueArguments.GetKey(parseResult, key), await KeyValueArguments.ReadValueAsync(parseResult, value, cancellationToken));
-                    var expectedValue = parseResult.GetValue(expected) is { } text ? StoreValue.FromString(text) : default(StoreValue?);
+                    var (name, newValue) = (
+                        KeyValueArguments.GetKey(parseResult, key),
+                        await KeyValueArguments.ReadValueAsync(parseResult, value, cancellationToken)
+                    );
+                    var expectedValue = parseResult.GetValue(expected) is { } text
+                        ? StoreValue.FromString(text)
+                        : default(StoreValue?);
                     var swapResult = EntryVersion.TryParse(parseResult.GetValue(version), out var expectedVersion)
-                        ? await client.CompareAndSetAsync(name, expectedVersion, newValue, timeout: timeout, cancellationToken: cancellationToken)
-                        : await client.CompareAndSetAsync(name, expectedValue, newValue, timeout: timeout, cancellationToken: cancellationToken);
+                        ? await client.CompareAndSetAsync(
+                            name,
+                            expectedVersion,
+                            newValue,
+                            timeout: timeout,
+                            cancellationToken: cancellationToken
+                        )
+                        : await client.CompareAndSetAsync(
+                            name,
+                            expectedValue,
+                            newValue,
+                            timeout: timeout,
+                            cancellationToken: cancellationToken
+                        );
                     return Printer.PrintCompareAndSetResult(swapResult, parseResult.GetValue(JsonOption));
                 }));
         return command;
@@ -159,13 +193,27 @@ internal static class ClientCommands
     private static Command CreateIncrementCommand()
     {
         var key = KeyValueArguments.CreateKeyArgument();
-        var delta = new Argument<long>("DELTA") { Description = "The amount to add. Can be negative.", DefaultValueFactory = _ => 1 };
-        var command = CreateKeyCommand("incr", "Increment the integer value of a key. A key that does not exist is treated as 0.", key, delta);
+        var delta = new Argument<long>("DELTA")
+        {
+            Description = "The amount to add. Can be negative.",
+            DefaultValueFactory = _ => 1,
+        };
+        var command = CreateKeyCommand(
+            "incr",
+            "Increment the integer value of a key. A key that does not exist is treated as 0.",
+            key,
+            delta
+        );
         command.SetAction(
             (parseResult, cancellationToken) =>
                 RunAsync(parseResult, async (client, timeout) =>
                     Printer.PrintNumber(
-                        await client.IncrementAsync(KeyValueArguments.GetKey(parseResult, key), parseResult.GetValue(delta), timeout, cancellationToken),
+                        await client.IncrementAsync(
+                            KeyValueArguments.GetKey(parseResult, key),
+                            parseResult.GetValue(delta),
+                            timeout,
+                            cancellationToken
+                        ),
                         parseResult.GetValue(JsonOption)
                     )
                 )
@@ -176,7 +224,11 @@ internal static class ClientCommands
     private static Command CreateTimeToLiveCommand()
     {
         var key = KeyValueArguments.CreateKeyArgument();
-        var command = CreateKeyCommand("ttl", "Print the remaining time to live of a key in seconds, or 'never' if the key does not expire. Exits with code 1 if the key does not exist.", key);
+        var command = CreateKeyCommand(
+            "ttl",
+            "Print the remaining time to live of a key in seconds, or 'never' if the key does not expire. Exits with code 1 if the key does not exist.",
+            key
+        );
         command.SetAction(
             (parseResult, cancellationToken) =>
                 RunAsync(parseResult, async (client, timeout) =>
@@ -220,7 +272,11 @@ internal static class ClientCommands
                 parseResult,
                 new FirecloudClientOptions { OperationTimeout = timeout, ConnectTimeout = timeout }
             );
-            await using var client = await FirecloudClient.ConnectAsync(parseResult.GetValue(NodesOption)!, options, CommandCancellation.Token);
+            await using var client = await FirecloudClient.ConnectAsync(
+                parseResult.GetValue(NodesOption)!,
+                options,
+                CommandCancellation.Token
+            );
             return await run(client, timeout);
         }
         catch (BadInputException e)
@@ -254,7 +310,11 @@ internal static class ClientCommands
     private static void ValidateTimeout(OptionResult result)
     {
         // Skip values that are not integers, because the parser already reports them.
-        if (result.Tokens.Count == 0 || !int.TryParse(result.Tokens[0].Value, out var timeoutMs) || timeoutMs is >= 10 and <= 600_000)
+        if (
+            result.Tokens.Count == 0
+            || !int.TryParse(result.Tokens[0].Value, out var timeoutMs)
+            || timeoutMs is >= 10 and <= 600_000
+        )
             return;
         result.AddError($"--timeout {timeoutMs} is out of range. Specify 10 to 600000 milliseconds.");
     }

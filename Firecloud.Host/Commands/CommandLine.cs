@@ -11,7 +11,8 @@ namespace Firecloud.Host.Commands;
 internal static class CommandLine
 {
     private const string EndOfOptions = "--";
-    private const string EndOfOptionsHint = "To pass it as a key or value, put it after --, for example: firecloud put -- KEY -VALUE.";
+    private const string EndOfOptionsHint =
+        "To pass it as a key or value, put it after --, for example: firecloud put -- KEY -VALUE.";
 
     // These arguments and options accept the empty string as data. For all others, an empty string is rejected as a missing name
     // or path.
@@ -35,7 +36,9 @@ internal static class CommandLine
         try
         {
             var parseResult = root.Parse(isCompletion ? args : Normalize(root, args), configuration);
-            return parseResult.Errors.Count == 0 ? parseResult : throw new BadInputException(string.Join('\n', parseResult.Errors));
+            return parseResult.Errors.Count == 0
+                ? parseResult
+                : throw new BadInputException(string.Join('\n', parseResult.Errors));
         }
         catch (InvalidOperationException e)
         {
@@ -81,14 +84,18 @@ internal static class CommandLine
         {
             return args.Length == path.Count + 1
                 ? [.. path, help.Name]
-                : throw new BadInputException($"'{helpName}' prints help and cannot be combined with other arguments. {EndOfOptionsHint}");
+                : throw new BadInputException(
+                    $"'{helpName}' prints help and cannot be combined with other arguments. {EndOfOptionsHint}"
+                );
         }
         if (command.Name == LockCommand.Name && (i == args.Length || operands.Count > 1))
             throw new BadInputException(
                 "The command to run must follow --: firecloud lock NAME [OPTIONS] -- COMMAND [ARGUMENTS]."
             );
         if (i == args.Length - 1)
-            throw new BadInputException("'--' marks the end of the options, but no argument follows it. To pass '--' as a key or value, specify it twice.");
+            throw new BadInputException(
+                "'--' marks the end of the options, but no argument follows it. To pass '--' as a key or value, specify it twice."
+            );
         operands.AddRange(args.Skip(i + 1));
         for (var n = 0; n < operands.Count && command.Arguments.Count > 0; n++)
             CheckNotEmpty(command.Arguments[Math.Min(n, command.Arguments.Count - 1)].Name, operands[n]);
@@ -103,7 +110,9 @@ internal static class CommandLine
         var option = command.Options.FirstOrDefault(o => HasName(o, parts[0]))
             ?? throw new BadInputException($"Unknown option '{args[index]}'. {EndOfOptionsHint}");
         if (option.ValueType == typeof(bool) || option.Arity.MaximumNumberOfValues == 0)
-            return parts.Length == 1 ? [option.Name] : throw new BadInputException($"{option.Name} does not take a value. {EndOfOptionsHint}");
+            return parts.Length == 1
+                ? [option.Name]
+                : throw new BadInputException($"{option.Name} does not take a value. {EndOfOptionsHint}");
         if (parts.Length == 1 && ++index == args.Length)
             throw new BadInputException($"{option.Name} requires a value.");
         var value = parts.Length == 1 ? args[index] : parts[1];

@@ -18,7 +18,11 @@ internal static partial class ConfigCommand
     private const string DefaultSource = "default";
 
     // The settings whose values are secrets and must be redacted. A "file:" reference is not a secret and is printed.
-    private static readonly string[] SecretSettings = ["akka.remote.firecloud-udp.secrets", "akka.remote.firecloud-udp.client-secrets"];
+    private static readonly string[] SecretSettings =
+    [
+        "akka.remote.firecloud-udp.secrets",
+        "akka.remote.firecloud-udp.client-secrets",
+    ];
 
     private static readonly string[] DerivedSettings =
     [
@@ -49,7 +53,9 @@ internal static partial class ConfigCommand
     /// <param name="layers">The configuration sources, highest precedence first.</param>
     public static IEnumerable<string> FormatSettings(IReadOnlyList<SettingsLayer> layers)
     {
-        var pathsBySource = layers.Select(l => (l.Source, Paths: GetLeafSettings(l.Values).Select(s => s.Path).ToHashSet())).ToList();
+        var pathsBySource = layers
+            .Select(l => (l.Source, Paths: GetLeafSettings(l.Values).Select(s => s.Path).ToHashSet()))
+            .ToList();
         var effective = SettingsLayer.Merge(layers).WithFallback(KnownSettings.Defaults);
         foreach (var (path, value) in GetLeafSettings(effective).OrderBy(s => s.Path, StringComparer.Ordinal))
         {

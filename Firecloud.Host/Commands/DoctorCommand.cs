@@ -15,7 +15,8 @@ internal static class DoctorCommand
     {
         var config = new Option<string?>("--config")
         {
-            Description = "Check whether a node with this configuration file can start on this machine. The check makes no changes.",
+            Description =
+                "Check whether a node with this configuration file can start on this machine. The check makes no changes.",
             HelpName = "FILE",
         };
         var command = ClientCommands.AddConnectionOptions(
@@ -30,7 +31,12 @@ internal static class DoctorCommand
                     ? CheckMachineAsync(parseResult, file, parseResult.GetValue(json))
                     : ClientCommands.RunAsync(parseResult, async (client, timeout) =>
                     {
-                        var survey = await StatusCommand.SurveyAsync(client, parseResult.GetValue(nodes)!, timeout, cancellationToken);
+                        var survey = await StatusCommand.SurveyAsync(
+                            client,
+                            parseResult.GetValue(nodes)!,
+                            timeout,
+                            cancellationToken
+                        );
                         return Print(ClusterChecks.FindProblems(survey.Nodes), parseResult.GetValue(json));
                     })
         );

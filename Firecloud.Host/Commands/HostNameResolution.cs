@@ -22,7 +22,11 @@ internal static class HostNameResolution
     /// <param name="cancellationToken">A token that cancels the wait.</param>
     public static async Task WaitUntilResolvableAsync(string host, ILogger log, CancellationToken cancellationToken)
     {
-        for (var waited = TimeSpan.Zero; waited < ResolveTimeout && !cancellationToken.IsCancellationRequested; waited += RetryInterval)
+        for (
+            var waited = TimeSpan.Zero;
+            waited < ResolveTimeout && !cancellationToken.IsCancellationRequested;
+            waited += RetryInterval
+        )
         {
             try
             {

@@ -91,7 +91,9 @@ internal static class InitCommand
     private static List<Member> ParseMembers(string[] machines)
     {
         if (machines.Length > Votes.MaxMembers)
-            throw new ConfigurationException($"Too many machines ({machines.Length}). A cluster can have 1 to {Votes.MaxMembers} members.");
+            throw new ConfigurationException(
+                $"Too many machines ({machines.Length}). A cluster can have 1 to {Votes.MaxMembers} members."
+            );
         var members = new List<Member>();
         foreach (var machine in machines)
         {
@@ -102,7 +104,9 @@ internal static class InitCommand
                 throw new ConfigurationException($"'{host}' is not a valid host name or IP address.");
             var member = new Member(host, port);
             if (members.Contains(member))
-                throw new ConfigurationException($"The address {member} is specified more than once. Each machine must have a unique address.");
+                throw new ConfigurationException(
+                    $"The address {member} is specified more than once. Each machine must have a unique address."
+                );
             members.Add(member);
         }
         return members;
@@ -127,7 +131,9 @@ internal static class InitCommand
     )
     {
         if (Directory.Exists(outputDirectory) && Directory.EnumerateFileSystemEntries(outputDirectory).Any())
-            throw new ConfigurationException($"The directory {outputDirectory} is not empty. Specify a different directory or delete its contents.");
+            throw new ConfigurationException(
+                $"The directory {outputDirectory} is not empty. Specify a different directory or delete its contents."
+            );
         // Give the first member a second vote to break ties, but only if the number of members is even, because an odd number
         // cannot tie.
         var votes = members.Select((_, i) => i == 0 && members.Count % 2 == 0 ? 2 : 1);

@@ -54,7 +54,9 @@ internal static class KeyValueArguments
                 noValueOption is not null && result.GetValue(noValueOption),
             };
             if (specified.Count(g => g) != 1)
-                result.AddError($"Specify exactly one of: VALUE, --stdin{(noValueOption is null ? "" : $", {noValueOption.Name}")}.");
+                result.AddError(
+                    $"Specify exactly one of: VALUE, --stdin{(noValueOption is null ? "" : $", {noValueOption.Name}")}."
+                );
         });
     }
 
@@ -68,7 +70,11 @@ internal static class KeyValueArguments
     /// Returns the value from the VALUE argument or from standard input, or null if the command line specifies no value.
     /// </summary>
     /// <exception cref="BadInputException">Standard input cannot be read, or exceeds the maximum value size.</exception>
-    public static async Task<StoreValue?> ReadValueAsync(ParseResult parseResult, Argument<string?> value, CancellationToken cancellationToken)
+    public static async Task<StoreValue?> ReadValueAsync(
+        ParseResult parseResult,
+        Argument<string?> value,
+        CancellationToken cancellationToken
+    )
     {
         if (!parseResult.GetValue(StdinOption))
             return parseResult.GetValue(value) is { } text ? StoreValue.FromString(text) : default(StoreValue?);

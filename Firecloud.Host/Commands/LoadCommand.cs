@@ -82,12 +82,15 @@ internal static class LoadCommand
                 var startTimestamp = Stopwatch.GetTimestamp();
                 var result = await run($"load {i % KeyCount}");
                 if (result.IsDone)
-                    latencies.RecordValue(Math.Clamp((long)Stopwatch.GetElapsedTime(startTimestamp).TotalMicroseconds, 1, MaxLatencyMicros));
+                    latencies.RecordValue(
+                        Math.Clamp((long)Stopwatch.GetElapsedTime(startTimestamp).TotalMicroseconds, 1, MaxLatencyMicros)
+                    );
                 else
                     Interlocked.Increment(ref failureCount);
             }
         }
 
-        double GetPercentileMs(double percentile) => latencies.TotalCount == 0 ? 0 : latencies.GetValueAtPercentile(percentile) / 1000.0;
+        double GetPercentileMs(double percentile) =>
+            latencies.TotalCount == 0 ? 0 : latencies.GetValueAtPercentile(percentile) / 1000.0;
     }
 }

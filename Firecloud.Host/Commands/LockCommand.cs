@@ -14,15 +14,31 @@ internal static class LockCommand
 
     public static Command Create()
     {
-        var name = new Argument<string>("NAME") { Description = "The key that stores the lock. Do not use this key for other data." };
+        var name = new Argument<string>("NAME")
+        {
+            Description = "The key that stores the lock. Do not use this key for other data.",
+        };
         var commandArgument = new Argument<string[]>("COMMAND")
         {
-            Description = $"The command to run, specified after --. The command receives the fencing token in the environment variable {TokenVariable}.",
+            Description =
+                $"The command to run, specified after --. The command receives the fencing token in the environment variable {TokenVariable}.",
             Arity = ArgumentArity.OneOrMore,
         };
         var wait = NumberOption.Create("--wait", "The time to wait for the lock, in seconds", 0, 86_400, defaultValue: 86_400);
-        var lease = NumberOption.Create("--lease", "The time after which the lock expires if this process stops renewing it, in seconds", 1, 3600, defaultValue: 15);
-        var grace = NumberOption.Create("--grace", "The time between a termination signal and SIGKILL, in seconds", 0, 86_400, defaultValue: 10);
+        var lease = NumberOption.Create(
+            "--lease",
+            "The time after which the lock expires if this process stops renewing it, in seconds",
+            1,
+            3600,
+            defaultValue: 15
+        );
+        var grace = NumberOption.Create(
+            "--grace",
+            "The time between a termination signal and SIGKILL, in seconds",
+            0,
+            86_400,
+            defaultValue: 10
+        );
         var command = ClientCommands.AddConnectionOptions(
             new Command(
                 Name,
@@ -48,7 +64,8 @@ internal static class LockCommand
                     );
                 if (Launcher.Find(commandLine[0]) is not { } path)
                 {
-                    var message = $"'{commandLine[0]}' was not found in PATH. To run a file in the working directory, specify ./{commandLine[0]}.";
+                    var message =
+                        $"'{commandLine[0]}' was not found in PATH. To run a file in the working directory, specify ./{commandLine[0]}.";
                     return Fail("refused", message, ExitCodes.CommandNotFound);
                 }
                 var options = new LockOptions

@@ -19,7 +19,10 @@ internal static class MemberCommands
     private static readonly TimeSpan CommandTimeout = TimeSpan.FromSeconds(10);
     private static readonly TimeSpan ServingTimeout = TimeSpan.FromSeconds(2);
 
-    private static readonly Option<bool> DryRun = new("--dry-run") { Description = "Print the planned steps without applying them." };
+    private static readonly Option<bool> DryRun = new("--dry-run")
+    {
+        Description = "Print the planned steps without applying them.",
+    };
 
     private static readonly Option<bool> Force = new("--force")
     {
@@ -40,8 +43,15 @@ internal static class MemberCommands
             "new",
             "The address of the new member, which must be started with an empty data directory before or after this command"
         );
-        var newAddress = CreateAddressArgument("new", "The new address of the member, which must be started there with its existing data directory before or after this command");
-        var votes = new Option<int>("--votes") { Description = "The number of votes of the new member (0 to 100).", DefaultValueFactory = _ => 1 };
+        var newAddress = CreateAddressArgument(
+            "new",
+            "The new address of the member, which must be started there with its existing data directory before or after this command"
+        );
+        var votes = new Option<int>("--votes")
+        {
+            Description = "The number of votes of the new member (0 to 100).",
+            DefaultValueFactory = _ => 1,
+        };
         votes.Validators.Add(r =>
         {
             if (r.GetValueOrDefault<int>() is < 0 or > 100)
@@ -52,18 +62,22 @@ internal static class MemberCommands
             Create("list", "List the members, their votes and any membership change in progress.", [], [], nodes, json, _ => null)
         );
         member.Subcommands.Add(
-            CreateChangeCommand("replace", "Replace a member with a new machine, which takes over the member's slot and votes.", [oldAddress, newMemberAddress], [], r => new MemberRequest(
-                MembershipCommand.Replace,
-                r.GetValue(oldAddress)!,
-                r.GetValue(newMemberAddress)!
-            ))
+            CreateChangeCommand(
+                "replace",
+                "Replace a member with a new machine, which takes over the member's slot and votes.",
+                [oldAddress, newMemberAddress],
+                [],
+                r => new MemberRequest(MembershipCommand.Replace, r.GetValue(oldAddress)!, r.GetValue(newMemberAddress)!)
+            )
         );
         member.Subcommands.Add(
-            CreateChangeCommand("address", "Update the address of a member.", [oldAddress, newAddress], [], r => new MemberRequest(
-                MembershipCommand.Move,
-                r.GetValue(oldAddress)!,
-                r.GetValue(newAddress)!
-            ))
+            CreateChangeCommand(
+                "address",
+                "Update the address of a member.",
+                [oldAddress, newAddress],
+                [],
+                r => new MemberRequest(MembershipCommand.Move, r.GetValue(oldAddress)!, r.GetValue(newAddress)!)
+            )
         );
         member.Subcommands.Add(
             CreateChangeCommand("add", "Add a member to the cluster.", [newMemberAddress], [votes], r => new MemberRequest(
@@ -74,24 +88,34 @@ internal static class MemberCommands
             ))
         );
         member.Subcommands.Add(
-            CreateChangeCommand("remove", "Remove a member from the cluster. The removed node shuts down.", [oldAddress], [], r => new MemberRequest(
-                MembershipCommand.Remove,
-                r.GetValue(oldAddress)!,
-                ""
-            ))
+            CreateChangeCommand(
+                "remove",
+                "Remove a member from the cluster. The removed node shuts down.",
+                [oldAddress],
+                [],
+                r => new MemberRequest(MembershipCommand.Remove, r.GetValue(oldAddress)!, "")
+            )
         );
         member.Subcommands.Add(
-            CreateChangeCommand("abort", "Abort the membership change in progress. Completed steps are not rolled back.", [], [], _ => new MemberRequest(MembershipCommand.Abort, "", ""))
+            CreateChangeCommand(
+                "abort",
+                "Abort the membership change in progress. Completed steps are not rolled back.",
+                [],
+                [],
+                _ => new MemberRequest(MembershipCommand.Abort, "", "")
+            )
         );
         yield return member;
         var newMaster = CreateAddressArgument("to", "The address of the member that becomes the master");
         var master = new Command("master", "Manage the master, the member whose extra vote breaks ties.");
         master.Subcommands.Add(
-            CreateChangeCommand("move", "Make another member the master by swapping its votes with those of the current master.", [newMaster], [], r => new MemberRequest(
-                MembershipCommand.MoveMaster,
-                r.GetValue(newMaster)!,
-                ""
-            ))
+            CreateChangeCommand(
+                "move",
+                "Make another member the master by swapping its votes with those of the current master.",
+                [newMaster],
+                [],
+                r => new MemberRequest(MembershipCommand.MoveMaster, r.GetValue(newMaster)!, "")
+            )
         );
         yield return master;
 
@@ -101,7 +125,16 @@ internal static class MemberCommands
             Argument[] arguments,
             Option[] options,
             Func<ParseResult, MemberRequest> request
-        ) => Create(name, description, arguments, [.. options, DryRun, Force, NoWait, ChangeTracker.WaitOption], nodes, json, request);
+        ) =>
+            Create(
+                name,
+                description,
+                arguments,
+                [.. options, DryRun, Force, NoWait, ChangeTracker.WaitOption],
+                nodes,
+                json,
+                request
+            );
     }
 
     private static Argument<string> CreateAddressArgument(string name, string description)
@@ -135,7 +168,13 @@ internal static class MemberCommands
         command.SetAction(
             (parseResult, cancellationToken) =>
                 ChangeTracker.RunAsync(parseResult.GetValue(json), () =>
-                    RunAsync(parseResult, parseResult.GetValue(nodes)!, request(parseResult), parseResult.GetValue(json), cancellationToken)
+                    RunAsync(
+                        parseResult,
+                        parseResult.GetValue(nodes)!,
+                        request(parseResult),
+                        parseResult.GetValue(json),
+                        cancellationToken
+                    )
                 )
         );
         return command;
@@ -179,7 +218,10 @@ internal static class MemberCommands
         var finalStatus = await ChangeTracker.WaitAsync(
             client,
             [.. members, status.Address],
-            polledStatus => polledStatus.Cluster == status.Cluster ? ChangeTracker.GetMembershipProgress(request, committed, polledStatus) : default,
+            polledStatus =>
+                polledStatus.Cluster == status.Cluster
+                    ? ChangeTracker.GetMembershipProgress(request, committed, polledStatus)
+                    : default,
             parseResult,
             json,
             cancellationToken
@@ -202,11 +244,21 @@ internal static class MemberCommands
 
     // Finds a node that is serving requests. The search is retried until the timeout, because nodes briefly stop serving at every
     // epoch change.
-    private static async Task<NodeStatus> FindServingNodeAsync(FirecloudClient client, string[] nodes, CancellationToken cancellationToken)
+    private static async Task<NodeStatus> FindServingNodeAsync(
+        FirecloudClient client,
+        string[] nodes,
+        CancellationToken cancellationToken
+    )
     {
         for (var stopwatch = Stopwatch.StartNew(); ; await Task.Delay(RetryInterval, cancellationToken))
         {
-            var survey = await ClusterSurvey.RunAsync(client, nodes, ClusterSurvey.DefaultTimeout, status => status.Serving, cancellationToken);
+            var survey = await ClusterSurvey.RunAsync(
+                client,
+                nodes,
+                ClusterSurvey.DefaultTimeout,
+                status => status.Serving,
+                cancellationToken
+            );
             if (survey.Statuses.FirstOrDefault(s => s.Serving) is { } serving)
                 return serving;
             if (stopwatch.Elapsed < ServingTimeout)
@@ -216,7 +268,9 @@ internal static class MemberCommands
                     ? $"{n.Node} is not serving requests. {status.NotVotingReason}".TrimEnd()
                     : $"{n.Node} is not responding."
             );
-            throw new FirecloudException($"No member is serving requests. Run 'firecloud doctor' for a diagnosis. {string.Join(' ', states)}");
+            throw new FirecloudException(
+                $"No member is serving requests. Run 'firecloud doctor' for a diagnosis. {string.Join(' ', states)}"
+            );
         }
     }
 

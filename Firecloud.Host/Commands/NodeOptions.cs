@@ -69,7 +69,9 @@ internal static class NodeOptions
         List<SettingsLayer> layers =
         [
             .. StorageOptions.Read(parseResult),
-            .. legacyArguments.Length > 0 ? [new SettingsLayer("command-line arguments", LegacyArguments.Read(legacyArguments))] : (SettingsLayer[])[],
+            .. legacyArguments.Length > 0
+                ? [new SettingsLayer("command-line arguments", LegacyArguments.Read(legacyArguments))]
+                : (SettingsLayer[])[],
             .. variables,
             .. file is not null ? [new SettingsLayer(file, ConfigFiles.Read(file))] : (SettingsLayer[])[],
         ];

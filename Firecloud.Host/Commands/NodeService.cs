@@ -58,7 +58,11 @@ internal sealed class NodeService(Config config, NodeSettings settings, IHostApp
             await _system.Terminate();
     }
 
-    private async Task<(WebServer? Web, RespServer? Resp)> StartListenersAsync(ActorSystem system, FirecloudNode node, RespUsers users)
+    private async Task<(WebServer? Web, RespServer? Resp)> StartListenersAsync(
+        ActorSystem system,
+        FirecloudNode node,
+        RespUsers users
+    )
     {
         var web = settings.Http is not null ? TrackListener(await WebServer.StartAsync(system, node, users)) : null;
         var resp = settings.Resp.Listen is not null ? TrackListener(await RespServer.StartAsync(system, node, users)) : null;
@@ -92,7 +96,12 @@ internal sealed class NodeService(Config config, NodeSettings settings, IHostApp
         if (web is not null)
         {
             var scheme = settings.Resp.Certificate.Length > 0 ? "https" : "http";
-            _log.LogInformation(323, "Serving the web UI, metrics and health probes at {Scheme}://{Address}.", scheme, web.Address);
+            _log.LogInformation(
+                323,
+                "Serving the web UI, metrics and health probes at {Scheme}://{Address}.",
+                scheme,
+                web.Address
+            );
         }
         var isUnusable = settings.Resp.Users.Count == 0 && settings.Access.Anonymous.Level == AccessLevel.None;
         if (isUnusable && (resp is not null || web is not null))

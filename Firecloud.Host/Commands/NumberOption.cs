@@ -12,7 +12,11 @@ internal static class NumberOption
     /// <param name="defaultValue">The value to use if the option is not specified.</param>
     public static Option<int> Create(string name, string description, int min, int max, int defaultValue)
     {
-        var option = new Option<int>(name) { Description = $"{description} ({min} to {max}).", DefaultValueFactory = _ => defaultValue };
+        var option = new Option<int>(name)
+        {
+            Description = $"{description} ({min} to {max}).",
+            DefaultValueFactory = _ => defaultValue,
+        };
         option.Validators.Add(result =>
         {
             // Skip values that are not integers, because the parser already reports them.

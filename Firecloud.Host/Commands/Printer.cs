@@ -24,7 +24,10 @@ internal static class Printer
     private const string NoValue = "nothing";
     private const string PreviousValueUnknown = "(done; the previous value is no longer available)";
 
-    private static readonly JsonSerializerOptions RelaxedJsonOptions = new() { Encoder = JavaScriptEncoder.UnsafeRelaxedJsonEscaping };
+    private static readonly JsonSerializerOptions RelaxedJsonOptions = new()
+    {
+        Encoder = JavaScriptEncoder.UnsafeRelaxedJsonEscaping,
+    };
 
     /// <summary>Formats a number with a singular or plural noun, for example "1 key" or "2 keys".</summary>
     public static string FormatCount(long number, string singularNoun) => $"{number} {singularNoun}{(number == 1 ? "" : "s")}";
@@ -33,7 +36,9 @@ internal static class Printer
         {
             var bytesOnly = raw && !json;
             if (entry is null)
-                return bytesOnly ? ExitCodes.NegativeResult : PrintResult(json, ExitCodes.NegativeResult, Absent, ("found", false));
+                return bytesOnly
+                    ? ExitCodes.NegativeResult
+                    : PrintResult(json, ExitCodes.NegativeResult, Absent, ("found", false));
             if (bytesOnly)
                 StandardOutput.Write(entry.Value.Span);
             else
@@ -48,7 +53,8 @@ internal static class Printer
             return ExitCodes.Success;
         });
 
-    public static int PrintTimeToLive(FirecloudResult<Entry?> outcome, bool json, TimeProvider clock) => Print(outcome, json, entry =>
+    public static int PrintTimeToLive(FirecloudResult<Entry?> outcome, bool json, TimeProvider clock) =>
+        Print(outcome, json, entry =>
         {
             if (entry is null)
                 return PrintResult(json, ExitCodes.NegativeResult, "absent");
@@ -61,12 +67,22 @@ internal static class Printer
     public static int PrintVersion(FirecloudResult<EntryVersion> outcome, bool json) =>
         Print(outcome, json, version => PrintResult(json, ExitCodes.Success, "done", ("version", $"{version}")));
 
-    public static int PrintDone(FirecloudResult<bool> outcome, bool json) => Print(outcome, json, _ => PrintResult(json, ExitCodes.Success, "done"));
+    public static int PrintDone(FirecloudResult<bool> outcome, bool json) =>
+        Print(outcome, json, _ => PrintResult(json, ExitCodes.Success, "done"));
 
-    public static int PrintPutResult(FirecloudResult<ReplaceResult> outcome, bool json) => Print(outcome, json, replaceResult => PrintPreviousValue(replaceResult, json, ExitCodes.Success));
+    public static int PrintPutResult(FirecloudResult<ReplaceResult> outcome, bool json) =>
+        Print(outcome, json, replaceResult => PrintPreviousValue(replaceResult, json, ExitCodes.Success));
 
     public static int PrintDeleteResult(FirecloudResult<ReplaceResult> outcome, bool json) =>
-        Print(outcome, json, replaceResult => PrintPreviousValue(replaceResult, json, replaceResult is { IsPreviousValueKnown: true, PreviousValue: null } ? ExitCodes.NegativeResult : ExitCodes.Success));
+        Print(outcome, json, replaceResult =>
+            PrintPreviousValue(
+                replaceResult,
+                json,
+                replaceResult is { IsPreviousValueKnown: true, PreviousValue: null }
+                    ? ExitCodes.NegativeResult
+                    : ExitCodes.Success
+            )
+        );
 
     public static int PrintCompareAndSetResult(FirecloudResult<CompareAndSetResult> outcome, bool json) =>
         Print(outcome, json, swap =>
@@ -181,7 +197,9 @@ internal static class Printer
         if (value is not { } bytes)
             return Encoding.UTF8.GetBytes(placeholder);
         var text = Escaping.Field(bytes.Span);
-        return Encoding.UTF8.GetBytes(text == placeholder || text == PreviousValueUnknown ? $@"\x{(int)text[0]:x2}{text[1..]}" : text);
+        return Encoding.UTF8.GetBytes(
+            text == placeholder || text == PreviousValueUnknown ? $@"\x{(int)text[0]:x2}{text[1..]}" : text
+        );
     }
 
     // Escapes a message and indents its continuation lines. A message can quote untrusted arguments or file contents, and the
@@ -190,8 +208,17 @@ internal static class Printer
 
     private static int PrintPreviousValue(ReplaceResult replaceResult, bool json, int code)
     {
-        var text = replaceResult.IsPreviousValueKnown ? EscapeValue(replaceResult.PreviousValue, Absent) : Encoding.UTF8.GetBytes(PreviousValueUnknown);
-        return PrintResult(json, code, text, CreateJsonField("old", replaceResult.PreviousValue), ("oldKnown", replaceResult.IsPreviousValueKnown), ("version", $"{replaceResult.Version}"));
+        var text = replaceResult.IsPreviousValueKnown
+            ? EscapeValue(replaceResult.PreviousValue, Absent)
+            : Encoding.UTF8.GetBytes(PreviousValueUnknown);
+        return PrintResult(
+            json,
+            code,
+            text,
+            CreateJsonField("old", replaceResult.PreviousValue),
+            ("oldKnown", replaceResult.IsPreviousValueKnown),
+            ("version", $"{replaceResult.Version}")
+        );
     }
 
     private static int Print<T>(FirecloudResult<T> outcome, bool json, Func<T, int> onDone) =>

@@ -33,7 +33,9 @@ internal static class RespTools
         var password = Console.ReadLine() ?? "";
         if (password.Length < MinPasswordLength)
         {
-            Printer.PrintError($"The password is too short ({Printer.FormatCount(password.Length, "character")}). Use at least {MinPasswordLength} characters.");
+            Printer.PrintError(
+                $"The password is too short ({Printer.FormatCount(password.Length, "character")}). Use at least {MinPasswordLength} characters."
+            );
             return ExitCodes.BadInput;
         }
         Console.WriteLine(PasswordHash.Create(password));

@@ -8,8 +8,15 @@ internal static class ScanCommand
 {
     public static Command Create(Option<bool> json)
     {
-        var prefix = new Argument<string>("PREFIX") { Description = "List only the keys that have this prefix.", DefaultValueFactory = _ => "" };
-        var values = new Option<bool>("--values") { Description = "Also print the value of each key, separated from the key by a tab." };
+        var prefix = new Argument<string>("PREFIX")
+        {
+            Description = "List only the keys that have this prefix.",
+            DefaultValueFactory = _ => "",
+        };
+        var values = new Option<bool>("--values")
+        {
+            Description = "Also print the value of each key, separated from the key by a tab.",
+        };
         var command = ClientCommands.AddConnectionOptions(
             new Command(
                 "scan",

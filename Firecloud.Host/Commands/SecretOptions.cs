@@ -17,13 +17,15 @@ internal static class SecretOptions
 
     private static readonly Option<string?> SecretFileOption = new("--secret-file")
     {
-        Description = "The file that contains the secrets, one per line, newest first. Defaults to FIRECLOUD_SECRET_FILE. If neither is set, no secret is used.",
+        Description =
+            "The file that contains the secrets, one per line, newest first. Defaults to FIRECLOUD_SECRET_FILE. If neither is set, no secret is used.",
         HelpName = "FILE",
     };
 
     private static readonly Option<bool> AllowInsecure = new("--allow-insecure")
     {
-        Description = "Allow unencrypted, unauthenticated traffic to and from other machines when no secret is configured. Use this option only on a trusted network.",
+        Description =
+            "Allow unencrypted, unauthenticated traffic to and from other machines when no secret is configured. Use this option only on a trusted network.",
     };
 
     /// <param name="command">The command to add the options to.</param>
@@ -74,8 +76,14 @@ internal static class SecretOptions
             );
         }
         var hasConfiguredSecret = SettingTypes.GetStrings(settings, $"{TransportSection}.secrets").Count > 0;
-        if (!hasConfiguredSecret && parseResult.GetValue(SecretFileOption) is null && Environment.GetEnvironmentVariable(SecretFileVariable) is "")
-            throw new ConfigurationException($"{SecretFileVariable} is empty. Set it to the path of the cluster secret file, or unset it.");
+        if (
+            !hasConfiguredSecret
+            && parseResult.GetValue(SecretFileOption) is null
+            && Environment.GetEnvironmentVariable(SecretFileVariable) is ""
+        )
+            throw new ConfigurationException(
+                $"{SecretFileVariable} is empty. Set it to the path of the cluster secret file, or unset it."
+            );
         if ((hasConfiguredSecret ? parseResult.GetValue(SecretFileOption) : GetSecretFile(parseResult)) is { } file)
         {
             yield return new SettingsLayer(
@@ -99,7 +107,8 @@ internal static class SecretOptions
         {
             try
             {
-                var file = GetSecretFile(parseResult) ?? throw new ConfigurationException("Specify the cluster secret file with --secret-file FILE.");
+                var file = GetSecretFile(parseResult)
+                    ?? throw new ConfigurationException("Specify the cluster secret file with --secret-file FILE.");
                 Console.WriteLine(Secrets.DeriveClientSecret($"file:{file}"));
                 return ExitCodes.Success;
             }

@@ -13,7 +13,8 @@ internal static class StandardOutput
     public static Stream Stream => _stream ??= Open();
 
     /// <summary>Redirects <see cref="Console.Out"/> to <see cref="Stream"/>.</summary>
-    public static void RedirectConsole() => Console.SetOut(new StreamWriter(Stream, new UTF8Encoding(false)) { AutoFlush = true });
+    public static void RedirectConsole() =>
+        Console.SetOut(new StreamWriter(Stream, new UTF8Encoding(false)) { AutoFlush = true });
 
     /// <summary>Writes raw bytes to standard output.</summary>
     /// <exception cref="IOException">The output device is full, or the reader has closed the pipe.</exception>

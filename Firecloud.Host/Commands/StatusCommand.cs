@@ -9,7 +9,10 @@ namespace Firecloud.Host.Commands;
 /// <summary>Defines the <c>status</c> command, which prints the state of each node and its view of the other members.</summary>
 internal static class StatusCommand
 {
-    private static readonly Option<bool> Watch = new("--watch") { Description = "Refresh the status every second until interrupted with Ctrl+C." };
+    private static readonly Option<bool> Watch = new("--watch")
+    {
+        Description = "Refresh the status every second until interrupted with Ctrl+C.",
+    };
 
     public static Command Create(Option<string[]> nodes, Option<bool> json, Option<int> timeout)
     {
@@ -28,8 +31,20 @@ internal static class StatusCommand
                     new FirecloudClientOptions { ConnectTimeout = requestTimeout, OperationTimeout = requestTimeout }
                 );
                 return parseResult.GetValue(Watch)
-                    ? WatchAsync(parseResult.GetValue(nodes)!, parseResult.GetValue(json), requestTimeout, options, cancellationToken)
-                    : RunAsync(parseResult.GetValue(nodes)!, parseResult.GetValue(json), requestTimeout, options, cancellationToken);
+                    ? WatchAsync(
+                        parseResult.GetValue(nodes)!,
+                        parseResult.GetValue(json),
+                        requestTimeout,
+                        options,
+                        cancellationToken
+                    )
+                    : RunAsync(
+                        parseResult.GetValue(nodes)!,
+                        parseResult.GetValue(json),
+                        requestTimeout,
+                        options,
+                        cancellationToken
+                    );
             }
         );
         return command;
@@ -111,7 +126,14 @@ internal static class StatusCommand
         IReadOnlyList<string> nodes,
         TimeSpan requestTimeout,
         CancellationToken cancellationToken
-    ) => ClusterSurvey.RunAsync(client, nodes, requestTimeout < ClusterSurvey.DefaultTimeout ? requestTimeout : ClusterSurvey.DefaultTimeout, null, cancellationToken);
+    ) =>
+        ClusterSurvey.RunAsync(
+            client,
+            nodes,
+            requestTimeout < ClusterSurvey.DefaultTimeout ? requestTimeout : ClusterSurvey.DefaultTimeout,
+            null,
+            cancellationToken
+        );
 
     private static JsonArray ToJson(ClusterSurvey survey, IReadOnlyList<Finding> faults) =>
         new([.. survey.Nodes.Select(n => ToJson(n, faults))]);

@@ -48,7 +48,9 @@ internal static class StatusTable
         yield return $"{status.Counters["keys"]}";
         yield return $"{status.Counters["shardsOwned"]} of {status.Shards}";
         foreach (var member in members)
-            yield return status.Members.FirstOrDefault(m => m.Node == member.Node) is { } memberStatus ? FormatRoute(status, memberStatus) : "";
+            yield return status.Members.FirstOrDefault(m => m.Node == member.Node) is { } memberStatus
+                ? FormatRoute(status, memberStatus)
+                : "";
     }
 
     private static string FormatRoute(NodeStatus status, MemberStatus member)

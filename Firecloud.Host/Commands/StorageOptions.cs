@@ -12,13 +12,15 @@ internal static class StorageOptions
 {
     private static readonly Option<string?> DataDirectoryOption = new("--data")
     {
-        Description = "The data directory of this node, which is created if it does not exist. Overrides firecloud.storage.data-dir.",
+        Description =
+            "The data directory of this node, which is created if it does not exist. Overrides firecloud.storage.data-dir.",
         HelpName = "DIR",
     };
 
     private static readonly Option<bool> MemoryOption = new("--memory")
     {
-        Description = "Store data in memory only. The node loses its data when it restarts. Equivalent to firecloud.storage.kind = memory.",
+        Description =
+            "Store data in memory only. The node loses its data when it restarts. Equivalent to firecloud.storage.kind = memory.",
     };
 
     public static void AddTo(Command command)
@@ -32,7 +34,9 @@ internal static class StorageOptions
     public static IEnumerable<SettingsLayer> Read(ParseResult parseResult) =>
         (parseResult.GetValue(DataDirectoryOption), parseResult.GetValue(MemoryOption)) switch
         {
-            (not null, true) => throw new ConfigurationException("--data and --memory are mutually exclusive. Specify only one of them."),
+            (not null, true) => throw new ConfigurationException(
+                "--data and --memory are mutually exclusive. Specify only one of them."
+            ),
             (null, true) => [new(MemoryOption.Name, ConfigurationFactory.ParseString("firecloud.storage.kind = memory"))],
             ({ } directory, _) =>
             [

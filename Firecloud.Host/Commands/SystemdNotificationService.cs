@@ -21,7 +21,13 @@ internal sealed class SystemdNotificationService(NodeService node) : BackgroundS
         if (!systemd.IsEnabled)
             return;
         TryNotify(systemd, ServiceState.Ready);
-        if (!long.TryParse(Environment.GetEnvironmentVariable("WATCHDOG_USEC"), CultureInfo.InvariantCulture, out var watchdogMicros))
+        if (
+            !long.TryParse(
+                Environment.GetEnvironmentVariable("WATCHDOG_USEC"),
+                CultureInfo.InvariantCulture,
+                out var watchdogMicros
+            )
+        )
             return;
         var interval = TimeSpan.FromMicroseconds(watchdogMicros / 3.0);
         while (!stoppingToken.IsCancellationRequested)

@@ -8,8 +8,15 @@ internal static class WatchCommand
 {
     public static Command Create(Option<bool> json)
     {
-        var prefix = new Argument<string>("PREFIX") { Description = "Watch only the keys that have this prefix.", DefaultValueFactory = _ => "" };
-        var changes = new Option<bool>("--changes") { Description = "Print only new changes, without first listing the existing keys." };
+        var prefix = new Argument<string>("PREFIX")
+        {
+            Description = "Watch only the keys that have this prefix.",
+            DefaultValueFactory = _ => "",
+        };
+        var changes = new Option<bool>("--changes")
+        {
+            Description = "Print only new changes, without first listing the existing keys.",
+        };
         var command = ClientCommands.AddConnectionOptions(
             new Command(
                 "watch",

@@ -35,7 +35,11 @@ internal static class ClusterChecks
                 s => $"limits of {s.MaxKeyBytes} bytes per key and {s.MaxValueBytes} bytes per value",
                 "Set firecloud.limits to the same values as on the other nodes, and restart this node."
             ),
-            .. FindMismatches(responding, s => $"version {s.Version}", "Complete the rolling upgrade. See docs/operations/runbook.md."),
+            .. FindMismatches(
+                responding,
+                s => $"version {s.Version}",
+                "Complete the rolling upgrade. See docs/operations/runbook.md."
+            ),
             .. responding.SelectMany(FindResourceProblems),
             .. responding.SelectMany(FindLinkProblems),
             .. FindClockSkew(responding),
@@ -65,7 +69,11 @@ internal static class ClusterChecks
                 $"The node does not respond to this command, but is reachable from {peers}.",
                 $"Allow UDP traffic between this machine and {node.Node}, and check that the node is not overloaded or paused."
             )
-            : new Finding(node.Node, "The node is not responding.", "Check the end of the node's log, and start the node if it is not running.");
+            : new Finding(
+                node.Node,
+                "The node is not responding.",
+                "Check the end of the node's log, and start the node if it is not running."
+            );
 
     // Returns the addresses of the nodes that report the target as reachable, or of those that report it as unreachable.
     private static string GetObservers(NodeProbeResult target, List<NodeProbeResult> nodes, bool isReachable) =>
@@ -73,7 +81,9 @@ internal static class ClusterChecks
             ", ",
             nodes
                 .Where(n =>
-                    n.Status!.Members.Any(m => m.Node != n.Status.Node && HasAddress(m, target.Node) && m.Reachable == isReachable)
+                    n.Status!.Members.Any(m =>
+                        m.Node != n.Status.Node && HasAddress(m, target.Node) && m.Reachable == isReachable
+                    )
                 )
                 .Select(n => n.Node)
         );
@@ -169,7 +179,11 @@ internal static class ClusterChecks
 
     // Reports the nodes whose value of a property differs from the most common value. Used for properties that must be equal on
     // all nodes.
-    private static IEnumerable<Finding> FindMismatches(IEnumerable<NodeProbeResult> nodes, Func<NodeStatus, string> describe, string remedy)
+    private static IEnumerable<Finding> FindMismatches(
+        IEnumerable<NodeProbeResult> nodes,
+        Func<NodeStatus, string> describe,
+        string remedy
+    )
     {
         var groups = nodes.GroupBy(n => describe(n.Status!)).OrderByDescending(g => g.Count()).ToList();
         return groups
@@ -223,10 +237,7 @@ internal static class ClusterChecks
             {
                 yield return new Finding(
                     node.Node,
-                    string.Create(
-                        CultureInfo.InvariantCulture,
-                        $"Packet loss to {member.Address} is {100 * loss:0}%."
-                    ),
+                    string.Create(CultureInfo.InvariantCulture, $"Packet loss to {member.Address} is {100 * loss:0}%."),
                     "This value is cumulative and includes earlier outages of that member. If it keeps rising, check the cabling, the link utilization and the MTU."
                 );
             }
@@ -240,7 +251,8 @@ internal static class ClusterChecks
         foreach (var node in nodes.Where(n => n.Status!.ClockMs > 0))
         {
             var clockMs = node.Status!.ClockMs;
-            var skewMs = clockMs < node.RequestSentMs ? clockMs - node.RequestSentMs : Math.Max(0, clockMs - node.ResponseReceivedMs);
+            var skewMs =
+                clockMs < node.RequestSentMs ? clockMs - node.RequestSentMs : Math.Max(0, clockMs - node.ResponseReceivedMs);
             if (Math.Abs(skewMs) < ClockSkewThresholdMs)
                 continue;
             yield return new Finding(

@@ -17,6 +17,7 @@ internal static class MachineChecks
 {
     private const int LevelIp = 0; // IPPROTO_IP
     private const int IpMtu = 14; // The Linux socket option IP_MTU, which returns the path MTU of a connected socket.
+
     // The smallest datagram size that the transport requires, plus the IP and UDP headers.
     private const int MinMtu = 1200 + 28;
     private const long LowDiskBytes = 2L << 30;
@@ -61,7 +62,8 @@ internal static class MachineChecks
             var remedy = e.SocketErrorCode switch
             {
                 SocketError.AddressAlreadyInUse => "Stop the process that is using the port. Run 'ss -lunp' to identify it.",
-                SocketError.AddressNotAvailable => "This address is not assigned to this machine. Check that firecloud.node selects the correct member.",
+                SocketError.AddressNotAvailable =>
+                    "This address is not assigned to this machine. Check that firecloud.node selects the correct member.",
                 _ => "Check that firecloud.members contains a valid host name or IP address for this machine.",
             };
             findings.Add(new Finding(address, $"Cannot bind to UDP address {address}: {e.Message}.", remedy));
@@ -135,7 +137,14 @@ internal static class MachineChecks
     {
         var dataDirectory = settings.Storage.DataDirectory;
         return StoreDirectory.IsLocked(dataDirectory)
-            ? [new Finding(address, $"The data directory {dataDirectory} is in use by another process.", "Stop that process before you start the node.")]
+            ?
+            [
+                new Finding(
+                    address,
+                    $"The data directory {dataDirectory} is in use by another process.",
+                    "Stop that process before you start the node."
+                ),
+            ]
             : [.. CheckDisk(dataDirectory, address), .. StartupChecks.CheckStore(settings)];
     }
 

@@ -78,7 +78,8 @@ internal static class StartupChecks
         }
         catch (StoreCorruptedException e)
         {
-            const string CorruptStoreRemedy = "Check the health of the disk. At the next start, the node moves the corrupt data aside and recovers from the other members.";
+            const string CorruptStoreRemedy =
+                "Check the health of the disk. At the next start, the node moves the corrupt data aside and recovers from the other members.";
             return [new Finding($"{settings.Address}", e.Message, CorruptStoreRemedy)];
         }
         catch (Exception e)

@@ -14,7 +14,13 @@ namespace Firecloud.Host.Jobs;
 /// <param name="InterceptedCtrlC">
 /// True if SIGINT from the terminal ended the command and did not reach the caller's process group.
 /// </param>
-internal sealed record JobResult(int ExitCode, bool WasRevoked, bool HadLeftoverProcesses, bool ExceededGrace, bool InterceptedCtrlC);
+internal sealed record JobResult(
+    int ExitCode,
+    bool WasRevoked,
+    bool HadLeftoverProcesses,
+    bool ExceededGrace,
+    bool InterceptedCtrlC
+);
 
 /// <summary>
 /// Runs a command and supervises it until the command and all of its descendants have ended. A process can run only one job.
@@ -103,7 +109,13 @@ internal sealed class Job(TimeSpan gracePeriod, Func<bool> mayRun, Action<string
             if (revoked)
                 SendSignal(Libc.SigKill);
             if (_exitCode is { } code && HasEnded())
-                return new JobResult(code, revoked, hadLeftovers, killed && !revoked, _endedBySigint && _hadTerminal && !forwarded);
+                return new JobResult(
+                    code,
+                    revoked,
+                    hadLeftovers,
+                    killed && !revoked,
+                    _endedBySigint && _hadTerminal && !forwarded
+                );
 
             // Use the system clock, because child processes always run in real time.
             var now = TimeProvider.System.MonotonicMs();
@@ -130,7 +142,9 @@ internal sealed class Job(TimeSpan gracePeriod, Func<bool> mayRun, Action<string
             {
                 warnAt = Never - 1;
                 var ids = string.Join(", ", ProcessTable.GetDescendants(_unrelatedProcessIds).Select(p => p.Id));
-                warn($"These processes are still running after SIGKILL: {ids}. They may belong to another user. Terminate them manually.");
+                warn(
+                    $"These processes are still running after SIGKILL: {ids}. They may belong to another user. Terminate them manually."
+                );
             }
         }
 

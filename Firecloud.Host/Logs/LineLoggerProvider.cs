@@ -26,7 +26,9 @@ internal sealed class LineLoggerProvider(ConsoleFormatter formatter, LogWriter w
             .AddSimpleConsole(o => (o.SingleLine, o.ColorBehavior) = (true, LoggerColorBehavior.Disabled))
             .AddSystemdConsole()
             .AddJsonConsole();
-        logging.Services.Configure<SimpleConsoleFormatterOptions>(o => (o.UseUtcTimestamp, o.TimestampFormat) = (true, TimestampFormat));
+        logging.Services.Configure<SimpleConsoleFormatterOptions>(o =>
+            (o.UseUtcTimestamp, o.TimestampFormat) = (true, TimestampFormat)
+        );
         logging.Services.Configure<JsonConsoleFormatterOptions>(o =>
             (o.UseUtcTimestamp, o.TimestampFormat) = (true, TimestampFormat.Trim())
         );

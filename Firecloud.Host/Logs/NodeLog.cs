@@ -33,7 +33,9 @@ internal sealed class NodeLog : AkkaLog
     protected override void Write(LogEvent logEvent, string suffix)
     {
         var (id, text) = SplitEventId($"{logEvent.Message}{suffix}");
-        Factory.CreateLogger(GetCategory(logEvent.LogSource)).Log(GetLogLevel(logEvent), id, text, logEvent.Cause, (state, _) => state);
+        Factory
+            .CreateLogger(GetCategory(logEvent.LogSource))
+            .Log(GetLogLevel(logEvent), id, text, logEvent.Cause, (state, _) => state);
     }
 
     /// <summary>

@@ -56,7 +56,9 @@ internal static partial class EnvironmentSettings
         foreach (var expected in SecurityVariables.Except(names))
         {
             if (names.Find(name => GetLetters(name) == GetLetters(expected)) is { } misspelled)
-                throw new ConfigurationException($"The environment variable {misspelled} does not match a setting. Rename it to {expected}.");
+                throw new ConfigurationException(
+                    $"The environment variable {misspelled} does not match a setting. Rename it to {expected}."
+                );
         }
 
         static string GetLetters(string name) => string.Concat(name.Where(char.IsAsciiLetter)).ToUpperInvariant();

@@ -19,7 +19,9 @@ internal static class LegacyArguments
         var addresses = arguments.Skip(1).ToArray();
         if (!int.TryParse(arguments[0], NumberStyles.None, CultureInfo.InvariantCulture, out var index))
         {
-            throw new ConfigurationException($"'{arguments[0]}' is not a known command or a zero-based node index. Run 'firecloud --help' for usage.");
+            throw new ConfigurationException(
+                $"'{arguments[0]}' is not a known command or a zero-based node index. Run 'firecloud --help' for usage."
+            );
         }
         if (addresses.Length is < 1 or > Votes.MaxMembers)
         {
@@ -29,7 +31,9 @@ internal static class LegacyArguments
         }
         if (index >= addresses.Length)
         {
-            throw new ConfigurationException($"INDEX {index} is out of range. It must be less than the number of addresses ({addresses.Length}).");
+            throw new ConfigurationException(
+                $"INDEX {index} is out of range. It must be less than the number of addresses ({addresses.Length})."
+            );
         }
         var members = addresses.Select(ParseMember).ToArray();
         var master = members.OrderBy(m => m.Host, StringComparer.Ordinal).ThenBy(m => m.Port).First();

@@ -74,9 +74,18 @@ public sealed class LoadTests
         await callers.StopAsync();
         window.Close();
         var times = window.AllLatencies();
-        var delayedCalls = times.RecordedValues().Where(v => v.ValueIteratedTo > 100_000).Sum(v => v.CountAddedInThisIterationStep);
-        Assert.True(delayedCalls >= 80, $"Only {delayedCalls} of {times.TotalCount} calls took more than 100 ms, expected at least 80.");
-        Assert.True(times.GetValueAtPercentile(100) >= 190_000, $"The slowest call took only {times.GetValueAtPercentile(100)} us.");
+        var delayedCalls = times
+            .RecordedValues()
+            .Where(v => v.ValueIteratedTo > 100_000)
+            .Sum(v => v.CountAddedInThisIterationStep);
+        Assert.True(
+            delayedCalls >= 80,
+            $"Only {delayedCalls} of {times.TotalCount} calls took more than 100 ms, expected at least 80."
+        );
+        Assert.True(
+            times.GetValueAtPercentile(100) >= 190_000,
+            $"The slowest call took only {times.GetValueAtPercentile(100)} us."
+        );
         Assert.Equal(0, window.FailedCount);
     }
 

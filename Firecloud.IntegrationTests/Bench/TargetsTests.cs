@@ -16,14 +16,17 @@ public sealed class TargetsTests
     public void RedisBenchmark_reads_the_request_rate_from_the_line_after_the_CSV_header() =>
         Assert.Equal(
             5722.46,
-            RedisBenchmark.ParseThroughput($"{CsvHeader}\"SET\",\"5722.46\",\"10.546\",\"1.2\",\"9.9\",\"20.0\",\"30.1\",\"40.7\"\n")
+            RedisBenchmark.ParseThroughput(
+                $"{CsvHeader}\"SET\",\"5722.46\",\"10.546\",\"1.2\",\"9.9\",\"20.0\",\"30.1\",\"40.7\"\n"
+            )
         );
 
     [Theory]
     [InlineData("")]
     [InlineData(CsvHeader)]
     [InlineData(CsvHeader + "Error from server: NOQUORUM\n\"SET\",\"5722.46\",\"10.546\"\n")]
-    public void RedisBenchmark_throws_when_the_output_has_an_error_or_no_result(string output) => Assert.Throws<SetupException>(() => RedisBenchmark.ParseThroughput(output));
+    public void RedisBenchmark_throws_when_the_output_has_an_error_or_no_result(string output) =>
+        Assert.Throws<SetupException>(() => RedisBenchmark.ParseThroughput(output));
 
     [Fact]
     public void Spread_contains_the_median_the_minimum_and_the_maximum()

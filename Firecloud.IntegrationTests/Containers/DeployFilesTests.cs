@@ -25,11 +25,16 @@ public sealed class DeployFilesTests
         for (var node = 0; node < Items(Container["env"]).Count() && node < 4; node++)
         {
             var variables = Items(Container["env"]).ToDictionary(v => Text(v["name"]), v => GetVariableValue(v, node));
-            var settings = NodeSettings.From(FirecloudNode.SystemConfig(SettingsLayer.Merge(EnvironmentSettings.Read(variables))));
+            var settings = NodeSettings.From(
+                FirecloudNode.SystemConfig(SettingsLayer.Merge(EnvironmentSettings.Read(variables)))
+            );
             Assert.Equal($"firecloud-{node}.firecloud:8808", $"{settings.Address}");
             Assert.Equal(int.Parse(Text(StatefulSetSpec["replicas"]), null), settings.Configuration.Members.Count);
             Assert.Equal(AccessLevel.None, settings.Access.Anonymous.Level);
-            Assert.Equal([GetContainerPort("redis"), GetContainerPort("http")], [settings.Resp.Listen!.Port, settings.Http!.Port]);
+            Assert.Equal(
+                [GetContainerPort("redis"), GetContainerPort("http")],
+                [settings.Resp.Listen!.Port, settings.Http!.Port]
+            );
         }
     }
 
@@ -48,7 +53,9 @@ public sealed class DeployFilesTests
             .Select(v => Text(v["name"]))
             .Concat(Items(StatefulSetSpec["volumeClaimTemplates"]).Select(v => Text(v["metadata"]["name"])));
         Assert.Equal(volumes.Order(), Items(Container["volumeMounts"]).Select(v => Text(v["name"])).Order());
-        Assert.Contains(_objects, o => Text(o["kind"]) == "Service" && Text(o["metadata"]["name"]) == Text(StatefulSetSpec["serviceName"]));
+        Assert.Contains(_objects, o =>
+            Text(o["kind"]) == "Service" && Text(o["metadata"]["name"]) == Text(StatefulSetSpec["serviceName"])
+        );
     }
 
     private static string GetVariableValue(YamlNode variable, int node) =>

@@ -142,6 +142,9 @@ public sealed class ImageTests(ITestOutputHelper output) : IAsyncLifetime
         public ContainersFactAttribute() =>
             Skip = Programs.GetFailureReason("podman-compose", "--help")
                 ?? Programs.GetFailureReason("docker-registry", "--version")
-                ?? Programs.GetFailureReason("podman", ["--runtime", Path.Combine(ScriptDirectory, "oci-runtime.py"), .. TrialRunArguments]);
+                ?? Programs.GetFailureReason(
+                    "podman",
+                    ["--runtime", Path.Combine(ScriptDirectory, "oci-runtime.py"), .. TrialRunArguments]
+                );
     }
 }

@@ -29,7 +29,9 @@ public sealed partial class OperationsGuideTests(ITestOutputHelper output) : IDi
 
         // The solution build has already run the analyzers. With the analyzers disabled, this build can reuse the output of
         // scripts/test.sh.
-        AssertSucceeded(await DotnetSdk.RunInRepositoryAsync(Command.Program("env", "RunAnalyzers=false", "bash", "-ec", blocks[0])));
+        AssertSucceeded(
+            await DotnetSdk.RunInRepositoryAsync(Command.Program("env", "RunAnalyzers=false", "bash", "-ec", blocks[0]))
+        );
         var script = Path.Combine(_directory, "script");
         await File.WriteAllTextAsync(
             script,

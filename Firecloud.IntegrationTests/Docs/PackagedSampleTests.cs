@@ -35,7 +35,9 @@ public sealed class PackedSamples : IAsyncLifetime
             File.Copy(file, Path.Combine(Folder, path));
         }
         // Delete cached Firecloud packages, because those of an earlier build have the same version and NuGet would prefer them.
-        var packageCache = (await RunAsync(Command.Root, "nuget", "locals", "global-packages", "--list")).Output.Split(": ")[1].Trim();
+        var packageCache = (await RunAsync(Command.Root, "nuget", "locals", "global-packages", "--list"))
+            .Output.Split(": ")[1]
+            .Trim();
         foreach (var old in Directory.GetDirectories(packageCache, "firecloud*"))
             Directory.Delete(old, recursive: true);
         var packages = Path.Combine(Folder, "packages");
@@ -80,7 +82,10 @@ public sealed partial class PackagedSampleTests(SharedCluster shared, PackedSamp
     [Fact]
     public async Task Readme_example_runs_from_the_package_and_reports_a_missing_dependency()
     {
-        var sample = CSharpCodeBlock().Match(await File.ReadAllTextAsync(Path.Combine(Command.Root, "README.md"))).Groups[1].Value;
+        var sample = CSharpCodeBlock()
+            .Match(await File.ReadAllTextAsync(Path.Combine(Command.Root, "README.md")))
+            .Groups[1]
+            .Value;
         var nodes = shared.Cluster.Addresses;
         sample = sample
             .Replace("127.0.0.1:8808", nodes[0], StringComparison.Ordinal)

@@ -21,7 +21,11 @@ public sealed class DoctorCommandTests
             await File.WriteAllTextAsync(file, $"firecloud {{ {settings} }}");
             var report = await Command.RunAsync(Command.Host("doctor", "--config", file));
             Assert.Equal(1, report.ExitCode);
-            Assert.Contains($"Cannot bind to UDP address {occupied.Client.LocalEndPoint}", report.Output, StringComparison.Ordinal);
+            Assert.Contains(
+                $"Cannot bind to UDP address {occupied.Client.LocalEndPoint}",
+                report.Output,
+                StringComparison.Ordinal
+            );
             Assert.Contains("ss -lunp", report.Output, StringComparison.Ordinal);
             Assert.Contains("Cannot write to the data directory /proc/none", report.Output, StringComparison.Ordinal);
         }
@@ -94,7 +98,10 @@ public sealed class DoctorCommandTests
         await using var cluster = await InProcessCluster.StartAsync();
         var report = await Command.RunAsync(Command.Host("doctor", "--node", cluster.GetEndpoint(1), "--node", "127.0.0.1:1"));
         Assert.Equal(
-            (1, "127.0.0.1:1  The node is not responding.\n  Check the end of the node's log, and start the node if it is not running.\n"),
+            (
+                1,
+                "127.0.0.1:1  The node is not responding.\n  Check the end of the node's log, and start the node if it is not running.\n"
+            ),
             (report.ExitCode, report.Output)
         );
     }

@@ -56,7 +56,11 @@ public sealed class StartupChecksTests : IDisposable
             $"firecloud.http.listen = \"127.0.0.1:{port}\"\nfirecloud.resp.listen = \"127.0.0.1:{port}\""
         );
         Assert.False(Directory.Exists(Path.Combine(_work.Path, "parent")));
-        Assert.Contains($"Cannot listen on TCP address 127.0.0.1:{port} (firecloud.resp.listen)", run.Output, StringComparison.Ordinal);
+        Assert.Contains(
+            $"Cannot listen on TCP address 127.0.0.1:{port} (firecloud.resp.listen)",
+            run.Output,
+            StringComparison.Ordinal
+        );
     }
 
     [Fact]

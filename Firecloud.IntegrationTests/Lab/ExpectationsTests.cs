@@ -32,10 +32,17 @@ public class ExpectationsTests
     [Fact]
     public void Serving_node_count_is_correct_over_all_combinations_of_one_way_link_failures()
     {
-        var directedLinks = (from u in Enumerable.Range(0, 4) from v in Enumerable.Range(0, 4) where u != v select (u, v)).ToArray();
+        var directedLinks = (
+            from u in Enumerable.Range(0, 4)
+            from v in Enumerable.Range(0, 4)
+            where u != v
+            select (u, v)
+        ).ToArray();
         Assert.Equal(
             10_624,
-            Enumerable.Range(0, 4096).Sum(state => CountServingNodes(directedLinks.Where((_, i) => (state >> i & 1) == 0), WeightedVotes))
+            Enumerable
+                .Range(0, 4096)
+                .Sum(state => CountServingNodes(directedLinks.Where((_, i) => (state >> i & 1) == 0), WeightedVotes))
         );
     }
 
@@ -74,7 +81,13 @@ public class ExpectationsTests
             new AppliedFault(1000, 1000, CreateFault(FaultKind.Kill, 0, 1)),
             new AppliedFault(2000, 2000, CreateFault(FaultKind.Start, 0, 1)),
         };
-        Sample[] samples = [SuccessSample(0, 900, 1990), SuccessSample(2, 2500, 2600), SuccessSample(0, 2500, 3000), SuccessSample(1, 2900, 4000)];
+        Sample[] samples =
+        [
+            SuccessSample(0, 900, 1990),
+            SuccessSample(2, 2500, 2600),
+            SuccessSample(0, 2500, 3000),
+            SuccessSample(1, 2900, 4000),
+        ];
         var expected = ExpectedAvailability.Compute(WeightedVotes, changes, samples, 0, 9000);
         Assert.Equal([new Interval(0, 1000), new Interval(3000, 9000)], expected.RequiredIntervals(0));
         Assert.Equal([new Interval(0, 1000), new Interval(4000, 9000)], expected.RequiredIntervals(1));
@@ -86,7 +99,13 @@ public class ExpectationsTests
     [Fact]
     public void Cluster_is_not_considered_healthy_if_a_restarted_node_never_serves()
     {
-        var expected = ExpectedAvailability.Compute(WeightedVotes, [new AppliedFault(1000, 1000, CreateFault(FaultKind.Restart, 1))], [], 0, 9000);
+        var expected = ExpectedAvailability.Compute(
+            WeightedVotes,
+            [new AppliedFault(1000, 1000, CreateFault(FaultKind.Restart, 1))],
+            [],
+            0,
+            9000
+        );
         Assert.Equal(9000, expected.HealthyFromUs);
         Assert.Equal([new Interval(0, 1000)], expected.RequiredIntervals(1));
         Assert.Equal(NodeState.Starting, expected.FaultStates[^1].Now.Node(1));
@@ -182,7 +201,12 @@ public class ExpectationsTests
         Assert.Single((result with { Clients = [healthyClient with { SlowestRejectionMs = 1001 }] }).MissedTargets);
         Assert.Single((result with { Clients = [healthyClient with { RecoveryMs = 1000 }] }).MissedTargets);
         Assert.Single(
-            (result with { Clients = [healthyClient with { Unexpected = new Dictionary<string, int> { ["UNKNOWN"] = 2 } }] }).MissedTargets
+            (
+                result with
+                {
+                    Clients = [healthyClient with { Unexpected = new Dictionary<string, int> { ["UNKNOWN"] = 2 } }],
+                }
+            ).MissedTargets
         );
         Assert.Single((result with { CheckerVerdict = "Violation" }).Failures);
         Assert.Single((result with { CheckerVerdict = "Undecided" }).Failures);
@@ -220,7 +244,8 @@ public class ExpectationsTests
 
     private static Sample SuccessSample(int client, long callUs, long returnUs) => new(client, callUs, returnUs, null, false);
 
-    private static Sample RefusedSample(int client, long callUs, long returnUs) => new(client, callUs, returnUs, "NOQUORUM", false);
+    private static Sample RefusedSample(int client, long callUs, long returnUs) =>
+        new(client, callUs, returnUs, "NOQUORUM", false);
 
     private static IEnumerable<Sample> SuccessesEvery10Ms(int client, long fromUs, long toUs)
     {

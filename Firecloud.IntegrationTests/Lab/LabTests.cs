@@ -18,10 +18,12 @@ public sealed class ShortLabTests(ITestOutputHelper output) : LabTests(output, t
 public sealed class FullLabTests(ITestOutputHelper output) : LabTests(output, timeScale: 1)
 {
     [LabFact]
-    public Task Remaining_nodes_keep_serving_when_the_master_is_killed() => AssertAvailabilityAsync("kill-master", served: "abc", mayBeUnknown: 1);
+    public Task Remaining_nodes_keep_serving_when_the_master_is_killed() =>
+        AssertAvailabilityAsync("kill-master", served: "abc", mayBeUnknown: 1);
 
     [LabFact]
-    public Task Side_with_the_master_keeps_serving_when_the_cluster_is_split_in_half() => AssertAvailabilityAsync("split", served: "Ma");
+    public Task Side_with_the_master_keeps_serving_when_the_cluster_is_split_in_half() =>
+        AssertAvailabilityAsync("split", served: "Ma");
 }
 
 /// <summary>Runs node processes in separate network namespaces through fault scenarios and checks their availability.</summary>
@@ -31,7 +33,8 @@ public abstract class LabTests(ITestOutputHelper output, double timeScale)
     private const double MaxMachinePauseMs = 100;
 
     [LabFact]
-    public Task All_nodes_keep_serving_in_a_chain_topology_with_the_master_at_one_end() => AssertAvailabilityAsync("chain-end", served: "Mabc");
+    public Task All_nodes_keep_serving_in_a_chain_topology_with_the_master_at_one_end() =>
+        AssertAvailabilityAsync("chain-end", served: "Mabc");
 
     [LabFact]
     public async Task Watchers_miss_no_change_during_a_partition_a_node_kill_and_a_master_move() =>
@@ -86,11 +89,10 @@ public abstract class LabTests(ITestOutputHelper output, double timeScale)
         var seed = Random.Shared.Next();
         output.WriteLine($"seed {seed}");
         var scenario = ScenarioFile.LoadAll().Single(s => s.Name == name);
-        var result = await new ScenarioRunner("firecloud", 4, outputDirectory: null) { OperationTimeout = TimeSpan.FromSeconds(15) }.RunAsync(
-            scenario.WithDuration((long)(scenario.EndMs * timeScale)),
-            seed,
-            CancellationToken.None
-        );
+        var result = await new ScenarioRunner("firecloud", 4, outputDirectory: null)
+        {
+            OperationTimeout = TimeSpan.FromSeconds(15),
+        }.RunAsync(scenario.WithDuration((long)(scenario.EndMs * timeScale)), seed, CancellationToken.None);
         output.WriteLine(LabTables.FormatRun([result]));
         foreach (var missed in result.MissedTargets)
             output.WriteLine($"missed: {missed}");

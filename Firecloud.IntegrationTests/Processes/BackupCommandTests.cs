@@ -25,7 +25,11 @@ public sealed class BackupCommandTests(InProcessNode node) : IClassFixture<InPro
         Assert.Equal(status.Cluster, ((string)summary["cluster"]!).TrimStart('0'));
 
         var nonEmptyRestore = await RunAsync(3, "restore", file);
-        Assert.Contains("The cluster already contains keys, so nothing was written.", nonEmptyRestore.Errors, StringComparison.Ordinal);
+        Assert.Contains(
+            "The cluster already contains keys, so nothing was written.",
+            nonEmptyRestore.Errors,
+            StringComparison.Ordinal
+        );
         for (var i = 0; i < 50; i++)
             Assert.True((await node.Client.DeleteAsync($"key {i}")).IsDone);
         Assert.Contains("50 keys", (await RunAsync(0, "restore", file)).Output, StringComparison.Ordinal);
@@ -59,7 +63,11 @@ public sealed class BackupCommandTests(InProcessNode node) : IClassFixture<InPro
         var file = Path.Combine(_directory, "b");
         await RunAsync(0, "backup", file);
         Assert.Contains("already exists", (await RunAsync(2, "backup", file)).Errors, StringComparison.Ordinal);
-        Assert.Contains("cannot be written", (await RunAsync(2, "backup", _directory + "/none/b")).Errors, StringComparison.Ordinal);
+        Assert.Contains(
+            "cannot be written",
+            (await RunAsync(2, "backup", _directory + "/none/b")).Errors,
+            StringComparison.Ordinal
+        );
         Assert.True((await client.PutAsync("stays", "newer")).IsDone);
 
         var bytes = await File.ReadAllBytesAsync(file);
@@ -82,7 +90,11 @@ public sealed class BackupCommandTests(InProcessNode node) : IClassFixture<InPro
         );
 
         await File.WriteAllTextAsync(file, "{\"key\":\"stays\",\"value\":\"not this\"}\nnonsense\n");
-        Assert.Contains("Line 2: The line is not valid JSON", (await RunAsync(2, "import", file)).Errors, StringComparison.Ordinal);
+        Assert.Contains(
+            "Line 2: The line is not valid JSON",
+            (await RunAsync(2, "import", file)).Errors,
+            StringComparison.Ordinal
+        );
         Assert.Equal("newer", (await client.GetAsync("stays")).Result!.Text);
         // Standard input cannot be read twice, so the import cannot validate all lines before it starts writing.
         var piped = await RunAsync(4, "{\"key\":\"piped\",\"value\":\"v\"}\nnonsense\n", ["import", "-"]);

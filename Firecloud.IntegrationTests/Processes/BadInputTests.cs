@@ -41,7 +41,11 @@ public sealed class BadInputTests
         "The allowed range is 1 B to 8388608 B"
     )]
     [InlineData($"node = 0, {Members}, request-timeout = soon", "firecloud.request-timeout = soon", "10 ms to 600000 ms")]
-    public async Task Node_exits_2_and_reports_the_value_and_remedy_for_an_invalid_setting(string settings, string value, string remedy)
+    public async Task Node_exits_2_and_reports_the_value_and_remedy_for_an_invalid_setting(
+        string settings,
+        string value,
+        string remedy
+    )
     {
         var file = Path.GetTempFileName();
         try
@@ -64,7 +68,11 @@ public sealed class BadInputTests
     [InlineData("get key --node nonsense", "'nonsense' is not a valid address", "Use the form host:port")]
     [InlineData("get key --timeout 5", "--timeout 5", "Specify 10 to 600000 milliseconds")]
     [InlineData("cas key value", "Specify exactly one of", "--absent")]
-    public async Task Command_exits_2_and_reports_the_value_and_remedy_for_an_invalid_argument(string arguments, string value, string remedy)
+    public async Task Command_exits_2_and_reports_the_value_and_remedy_for_an_invalid_argument(
+        string arguments,
+        string value,
+        string remedy
+    )
     {
         var split = arguments.Split(' ', StringSplitOptions.RemoveEmptyEntries);
         AssertFailure(2, value, remedy, await Command.RunAsync(Command.Host(split)));
@@ -75,7 +83,12 @@ public sealed class BadInputTests
     {
         using var occupied = new UdpClient(new IPEndPoint(IPAddress.Loopback, 0));
         var address = occupied.Client.LocalEndPoint!.ToString()!;
-        AssertFailure(5, $"UDP address {address} is already in use", "configure another port", await Command.RunAsync(Command.Host("0", address)));
+        AssertFailure(
+            5,
+            $"UDP address {address} is already in use",
+            "configure another port",
+            await Command.RunAsync(Command.Host("0", address))
+        );
     }
 
     [Fact]

@@ -27,7 +27,9 @@ public sealed class ChangeOutcomeTests
     public async Task MemberRemove_exits_0_when_it_is_sent_to_the_member_being_removed()
     {
         await using var cluster = await InProcessCluster.StartAsync();
-        var run = await Command.RunAsync(Command.Host("member", "remove", cluster.GetEndpoint(3), "--node", cluster.GetEndpoint(3)));
+        var run = await Command.RunAsync(
+            Command.Host("member", "remove", cluster.GetEndpoint(3), "--node", cluster.GetEndpoint(3))
+        );
         Assert.True(run.ExitCode == 0, $"{run}");
         await cluster.UntilAsync(0, s => s is { Members.Count: 3, Change: null });
     }
@@ -90,7 +92,9 @@ public sealed class ChangeOutcomeTests
     public async Task MasterMove_is_refused_when_it_would_exceed_the_max_votes()
     {
         await using var cluster = await InProcessCluster.StartAsync([100, 100]);
-        var reply = await cluster.Node(0).ExecuteMembershipCommandAsync(new MemberRequest(MembershipCommand.MoveMaster, cluster.GetEndpoint(1), ""), Timeout);
+        var reply = await cluster
+            .Node(0)
+            .ExecuteMembershipCommandAsync(new MemberRequest(MembershipCommand.MoveMaster, cluster.GetEndpoint(1), ""), Timeout);
         Assert.False(reply.Done, reply.Message);
         Assert.Contains("101 votes", reply.Message, StringComparison.Ordinal);
         Assert.True((await cluster.Node(0).StatusAsync(Timeout)).Serving);
@@ -112,7 +116,15 @@ public sealed class ChangeOutcomeTests
     public async Task Load_exits_4_when_it_is_interrupted_after_writing()
     {
         await using var cluster = await InProcessCluster.StartAsync([1]);
-        await using var load = ServerProcess.StartHost("load", "--seconds", "600", "--callers", "1", "--node", cluster.GetEndpoint(0));
+        await using var load = ServerProcess.StartHost(
+            "load",
+            "--seconds",
+            "600",
+            "--callers",
+            "1",
+            "--node",
+            cluster.GetEndpoint(0)
+        );
         await cluster.UntilAsync(0, s => s.Counters["keys"] > 0);
         Assert.True((await load.TerminateAsync()).ExitCode == 4, load.Log);
     }

@@ -32,7 +32,9 @@ public sealed class CliFixture : IAsyncLifetime
     internal ProcessStartInfo Script(string script)
     {
         var info = Command.Program("env", "--default-signal", "bash", "-c", script);
-        info.WorkingDirectory = Directory.CreateDirectory(Path.Combine(_cluster!.RootDirectory, Path.GetRandomFileName())).FullName;
+        info.WorkingDirectory = Directory
+            .CreateDirectory(Path.Combine(_cluster!.RootDirectory, Path.GetRandomFileName()))
+            .FullName;
         info.Environment["FC"] = $"dotnet {Command.HostDll}";
         info.Environment["FIRECLOUD_NODES"] = _cluster.Addresses[0];
         return info;

@@ -51,7 +51,10 @@ public sealed class CliResultTests(InProcessNode node) : IClassFixture<InProcess
     [InlineData("--help", "--")]
     [InlineData("[suggest]")]
     [InlineData("")]
-    public async Task Put_stores_a_value_literally_even_if_it_looks_like_an_option_or_directive(string value, params string[] leadingArguments)
+    public async Task Put_stores_a_value_literally_even_if_it_looks_like_an_option_or_directive(
+        string value,
+        params string[] leadingArguments
+    )
     {
         var put = await node.RunAsync(["put", .. leadingArguments, "as it is", value]);
         Assert.True(put.ExitCode == 0, $"{put}");

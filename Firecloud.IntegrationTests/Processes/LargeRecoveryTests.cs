@@ -47,7 +47,11 @@ public sealed class LargeRecoveryTests(ITestOutputHelper output)
 
         clock.Restart();
         cluster.Start(Node, heapLimit: MinHeapBytes);
-        await cluster.UntilAsync(Node, s => s.State == "voting" && s.Counters["keys"] == count, TimeSpan.FromSeconds(30 + DataSizeMiB));
+        await cluster.UntilAsync(
+            Node,
+            s => s.State == "voting" && s.Counters["keys"] == count,
+            TimeSpan.FromSeconds(30 + DataSizeMiB)
+        );
         output.WriteLine($"recovered in {clock.Elapsed.TotalSeconds:0.0} s");
 
         // With the master down, every quorum must include the recovered node.

@@ -29,7 +29,9 @@ public sealed class LargeValueTests(ITestOutputHelper output)
         );
         PrintSummary(cluster, "read", clock, results.Count(a => a.IsDone), Count);
         Assert.True(cluster.RunningNodes.Count() == 4, Logs(cluster));
-        Assert.All(results, a => Assert.True(a.IsDone && a.Result!.Value.Span.SequenceEqual(CreateValue(0)), $"{a}\n{Logs(cluster)}"));
+        Assert.All(results, a =>
+            Assert.True(a.IsDone && a.Result!.Value.Span.SequenceEqual(CreateValue(0)), $"{a}\n{Logs(cluster)}")
+        );
     }
 
     [Fact]
@@ -38,7 +40,9 @@ public sealed class LargeValueTests(ITestOutputHelper output)
         await using var cluster = await ProcessCluster.StartAsync(onDisk: true, heapLimit: MinHeapBytes);
         var clock = Stopwatch.StartNew();
         var results = await Task.WhenAll(
-            Enumerable.Range(0, 120).Select(i => cluster.Client.PutAsync($"key {i}", CreateValue(i), timeout: OperationTimeout).AsTask())
+            Enumerable
+                .Range(0, 120)
+                .Select(i => cluster.Client.PutAsync($"key {i}", CreateValue(i), timeout: OperationTimeout).AsTask())
         );
         PrintSummary(cluster, "written", clock, results.Count(a => a.IsDone), results.Length);
         Assert.True(cluster.RunningNodes.Count() == 4, Logs(cluster));

@@ -27,7 +27,9 @@ public sealed class PrivateFilesTests
             Assert.True((await client.PutAsync("key", "value")).IsDone);
             var files = new DirectoryInfo(data).EnumerateFileSystemInfos("*", SearchOption.AllDirectories).ToList();
             Assert.Contains(files, f => f.Name.EndsWith(".log", StringComparison.Ordinal));
-            Assert.All(files, f => Assert.True((f.UnixFileMode & GroupAndOtherPermissions) == 0, $"{f.FullName}: {f.UnixFileMode}"));
+            Assert.All(files, f =>
+                Assert.True((f.UnixFileMode & GroupAndOtherPermissions) == 0, $"{f.FullName}: {f.UnixFileMode}")
+            );
         }
         Directory.Delete(directory, recursive: true);
     }

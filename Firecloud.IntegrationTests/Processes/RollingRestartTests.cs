@@ -13,7 +13,8 @@ public sealed class RollingRestartTests(SharedCluster shared, ITestOutputHelper 
 
     [Fact]
     [Trait("Category", "Soak")]
-    public Task Cluster_keeps_serving_while_each_node_is_killed_and_restarted_in_turn() => RunAsync(victims: [0, 1, 2, 3], clients: 8);
+    public Task Cluster_keeps_serving_while_each_node_is_killed_and_restarted_in_turn() =>
+        RunAsync(victims: [0, 1, 2, 3], clients: 8);
 
     private async Task RunAsync(int[] victims, int clients)
     {

@@ -123,7 +123,10 @@ public sealed class SecretTests : IAsyncLifetime
         var printed = await Command.RunAsync(Command.Host("new-secret"));
         Assert.True(printed.ExitCode == 0 && Secrets.FindWeakness(printed.Output.TrimEnd('\n')) is null, $"{printed}");
         var withoutFile = await Command.RunAsync(Command.Host("client-secret"));
-        Assert.True(withoutFile.ExitCode == 2 && withoutFile.Errors.Contains("--secret-file FILE", StringComparison.Ordinal), $"{withoutFile}");
+        Assert.True(
+            withoutFile.ExitCode == 2 && withoutFile.Errors.Contains("--secret-file FILE", StringComparison.Ordinal),
+            $"{withoutFile}"
+        );
     }
 
     private string Logs => _cluster.Logs;

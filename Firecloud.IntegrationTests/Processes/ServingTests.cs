@@ -142,7 +142,10 @@ public sealed class ServingTests(SharedCluster shared) : IAsyncLifetime
             (longKey.ExitCode, longKey.Errors)
         );
         var emptyKey = await _cluster.RunAsync("put", "", "v");
-        Assert.Equal((3, "refused: The key is empty. A key must have at least one byte.\n"), (emptyKey.ExitCode, emptyKey.Errors));
+        Assert.Equal(
+            (3, "refused: The key is empty. A key must have at least one byte.\n"),
+            (emptyKey.ExitCode, emptyKey.Errors)
+        );
         var longValue = Assert.IsType<Refused<Firecloud.Protocol.Model.EntryVersion>>(
             await _cluster.Client.PutAsync("k", new byte[(1 << 20) + 1])
         );

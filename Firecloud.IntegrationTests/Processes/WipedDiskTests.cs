@@ -15,7 +15,8 @@ public sealed class WipedDiskTests(SharedDiskCluster shared, ITestOutputHelper o
 
     [Fact]
     [Trait("Category", "Soak")]
-    public Task Cluster_loses_nothing_when_each_node_in_turn_loses_its_disk_under_load() => RunAsync(victims: [0, 1, 2, 3], clients: 8);
+    public Task Cluster_loses_nothing_when_each_node_in_turn_loses_its_disk_under_load() =>
+        RunAsync(victims: [0, 1, 2, 3], clients: 8);
 
     private async Task RunAsync(int[] victims, int clients)
     {

@@ -14,12 +14,14 @@ public sealed class ClientScenarioTests(ITestOutputHelper output)
     private static string ClientsDirectory { get; } = Path.Combine(Command.Root, "Firecloud.IntegrationTests/Resp/Clients");
 
     [PythonRedisFact]
-    public async Task Redis_py_gets_the_expected_responses_for_the_client_scenario() => await RunClientScriptAsync(PythonRedisFactAttribute.Python, "calls.py");
+    public async Task Redis_py_gets_the_expected_responses_for_the_client_scenario() =>
+        await RunClientScriptAsync(PythonRedisFactAttribute.Python, "calls.py");
 
     [NodeRedisTheory]
     [InlineData("2")]
     [InlineData("3")]
-    public async Task Node_redis_gets_the_expected_responses_for_the_client_scenario(string protocol) => await RunClientScriptAsync("node", "calls.mjs", protocol);
+    public async Task Node_redis_gets_the_expected_responses_for_the_client_scenario(string protocol) =>
+        await RunClientScriptAsync("node", "calls.mjs", protocol);
 
     [Fact]
     public async Task StackExchange_Redis_gets_the_expected_responses_for_the_client_scenario()
@@ -60,7 +62,9 @@ public sealed class ClientScenarioTests(ITestOutputHelper output)
         foreach (var node in new[] { 2, 3 })
         {
             var port = cluster.RespPort(node).ToString(CultureInfo.InvariantCulture);
-            var run = await Command.RunAsync(Command.Program(program, [Path.Combine(ClientsDirectory, script), port, .. extraArguments]));
+            var run = await Command.RunAsync(
+                Command.Program(program, [Path.Combine(ClientsDirectory, script), port, .. extraArguments])
+            );
             Assert.True(run.ExitCode == 0 && run.Output.Contains(" steps played ", StringComparison.Ordinal), $"{run}");
             output.WriteLine(run.Output.Trim());
             if (node == 3)

@@ -108,7 +108,8 @@ public sealed class CommandTableTests
                 spec.Arity == -1
                     || steps[spec.Name]
                         .Any(s =>
-                            s.GetExpectedResponse(2, isRedis: false)!.StartsWith("-ERR wrong number of arguments", StringComparison.Ordinal)
+                            s.GetExpectedResponse(2, isRedis: false)!
+                                .StartsWith("-ERR wrong number of arguments", StringComparison.Ordinal)
                         ),
                 $"scenario.txt does not test {spec.Name} with a wrong number of arguments."
             );

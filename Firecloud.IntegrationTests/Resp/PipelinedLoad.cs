@@ -112,7 +112,10 @@ internal sealed class PipelinedLoad(Func<int, int> port, int nodes, int seed, bo
         Dictionary<string, (string?, EntryVersion)> lastRead
     )
     {
-        var calls = Enumerable.Range(0, CommandsPerBatch).Select(i => CreateRandomCommand(clientId, random, $"{clientId}.{batch}.{i}", lastRead)).ToArray();
+        var calls = Enumerable
+            .Range(0, CommandsPerBatch)
+            .Select(i => CreateRandomCommand(clientId, random, $"{clientId}.{batch}.{i}", lastRead))
+            .ToArray();
         var tokens = calls.Select(c => _recorder.Call(c.Operation)).ToArray();
         await client.SendAsync([.. calls.SelectMany(c => RespClient.EncodeCommand([.. c.Words.Select(Encoding.UTF8.GetBytes)]))]);
         for (var i = 0; i < CommandsPerBatch; i++)
@@ -150,7 +153,9 @@ internal sealed class PipelinedLoad(Func<int, int> port, int nodes, int seed, bo
             case < 7:
                 return (["SET", key, value], Operation.Put(clientId, key, value), _ => Response.Written());
             case 7:
-                return (["SET", key, value, "GET"], Operation.PutReturningOld(clientId, key, value), a => Response.WithPreviousValue(ParseValue(a)));
+                return (["SET", key, value, "GET"], Operation.PutReturningOld(clientId, key, value), a =>
+                    Response.WithPreviousValue(ParseValue(a))
+                );
             case 8:
                 return (["DEL", key], Operation.Delete(clientId, key), a => Response.Deleted(a == ":1"));
             case 9 when before is null:

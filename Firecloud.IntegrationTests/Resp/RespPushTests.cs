@@ -23,7 +23,11 @@ public sealed class RespPushTests
         Assert.Equal("\"1\"", await caching.ExecuteAsync("GET", "read"));
         // Enabling tracking again keeps the tracked keys.
         Assert.Equal("+OK", await caching.ExecuteAsync("CLIENT", "TRACKING", "ON"));
-        Assert.StartsWith("-ERR BCAST", await caching.ExecuteAsync("CLIENT", "TRACKING", "ON", "BCAST"), StringComparison.Ordinal);
+        Assert.StartsWith(
+            "-ERR BCAST",
+            await caching.ExecuteAsync("CLIENT", "TRACKING", "ON", "BCAST"),
+            StringComparison.Ordinal
+        );
         await other.ExecuteAsync("SET", "not read", "1");
         await other.ExecuteAsync("SET", "read", "2");
         Assert.Equal("[\"invalidate\", [\"read\"]]", await caching.ReadAsync());
@@ -75,11 +79,19 @@ public sealed class RespPushTests
         var number = 0;
         foreach (var connection in new[] { first, second, third, fourth })
             Assert.Equal("+OK", await TrackPrefixesAsync(connection, "ann", 64));
-        Assert.StartsWith("-ERR This user can subscribe to 0 more", await TrackPrefixesAsync(fifth, "ann", 1), StringComparison.Ordinal);
+        Assert.StartsWith(
+            "-ERR This user can subscribe to 0 more",
+            await TrackPrefixesAsync(fifth, "ann", 1),
+            StringComparison.Ordinal
+        );
         Assert.Equal("+OK", await TrackPrefixesAsync(other, "bob", 64));
         Assert.Equal("+OK", await first.ExecuteAsync("CLIENT", "TRACKING", "OFF"));
         time.Advance(TimeSpan.FromMilliseconds(UserPrefixQuota.ReleaseDelayMs - 1));
-        Assert.StartsWith("-ERR This user can subscribe to 0 more", await TrackPrefixesAsync(fifth, "ann", 1), StringComparison.Ordinal);
+        Assert.StartsWith(
+            "-ERR This user can subscribe to 0 more",
+            await TrackPrefixesAsync(fifth, "ann", 1),
+            StringComparison.Ordinal
+        );
         time.Advance(TimeSpan.FromMilliseconds(1));
         Assert.Equal("+OK", await TrackPrefixesAsync(fifth, "ann", 1));
 

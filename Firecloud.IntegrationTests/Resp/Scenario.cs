@@ -84,7 +84,9 @@ internal static class Scenario
                 {
                     var response = await client.ReadAsync() ?? "closed";
                     if (!Matches(expectedLine, response))
-                        mismatches.Add($"scenario.txt:{step.Line} ({title}): {step.Command}\n  expected {expectedLine}\n  received {response}");
+                        mismatches.Add(
+                            $"scenario.txt:{step.Line} ({title}): {step.Command}\n  expected {expectedLine}\n  received {response}"
+                        );
                 }
                 if (step.WaitMs > 0)
                     await Task.Delay(step.WaitMs);

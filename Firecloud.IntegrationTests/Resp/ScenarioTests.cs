@@ -26,5 +26,6 @@ public sealed class ScenarioTests
         AssertNoMismatches(await Scenario.RunAsync(redis.Port, protocol, isRedis: true));
     }
 
-    private static void AssertNoMismatches(IReadOnlyList<string> mismatches) => Assert.True(mismatches.Count == 0, string.Join("\n", mismatches));
+    private static void AssertNoMismatches(IReadOnlyList<string> mismatches) =>
+        Assert.True(mismatches.Count == 0, string.Join("\n", mismatches));
 }

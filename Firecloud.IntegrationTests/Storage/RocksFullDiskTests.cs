@@ -87,7 +87,8 @@ public sealed class RocksFullDiskTests : IDisposable
             Assert.True(watch.Elapsed < WaitTimeout, "The store did not reach the expected state within the timeout.");
     }
 
-    private RocksRecordStore Open() => _fixture.Open(_fixture.Options with { DataDirectory = _disk!.DataDirectory, ReserveBytes = ReserveBytes });
+    private RocksRecordStore Open() =>
+        _fixture.Open(_fixture.Options with { DataDirectory = _disk!.DataDirectory, ReserveBytes = ReserveBytes });
 
     private async Task PutAsync(RocksRecordStore store, int keys, string? value)
     {

@@ -23,7 +23,8 @@ internal sealed record OtlpSpan(string Trace, string Id, string Parent, string N
                 Encoding.UTF8.GetString(ReadFields(span, 5).Single())
             ));
 
-    private static string ReadHexField(byte[] span, int field) => Convert.ToHexStringLower(ReadFields(span, field).SingleOrDefault() ?? []);
+    private static string ReadHexField(byte[] span, int field) =>
+        Convert.ToHexStringLower(ReadFields(span, field).SingleOrDefault() ?? []);
 
     // Returns the contents of all length-delimited fields with the given field number in a Protocol Buffers message.
     private static List<byte[]> ReadFields(byte[] message, int fieldNumber)

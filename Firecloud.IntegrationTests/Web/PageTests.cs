@@ -109,7 +109,10 @@ public sealed class PageTests : IAsyncLifetime
     {
         await page.ScreenshotAsync(new() { Path = Path.Combine(ScreenshotDirectory, $"{name}.png"), FullPage = true });
         var axeResult = await page.RunAxe();
-        Assert.True(axeResult.Violations.Length == 0, string.Join('\n', axeResult.Violations.Select(v => $"{name}: {v.Id}: {v.Help}")));
+        Assert.True(
+            axeResult.Violations.Length == 0,
+            string.Join('\n', axeResult.Violations.Select(v => $"{name}: {v.Id}: {v.Help}"))
+        );
     }
 
     private async Task WaitForValueAsync(string? value)

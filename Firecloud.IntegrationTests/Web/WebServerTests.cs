@@ -100,7 +100,12 @@ public sealed partial class WebServerTests(WebNodes nodes) : IClassFixture<WebNo
     [InlineData("POST", "/api/v1/members", "{\"order\":\"dance\"}", "Send a JSON object with 'action'")]
     [InlineData("POST", "/api/v1/members", "no json", "Send a JSON object with 'action'")]
     [InlineData("POST", "/api/v1/members", "{\"order\":\"add\",\"new\":\"h:1\",\"votes\":101}", "'votes' (0 to 100)")]
-    public async Task Api_returns_400_with_an_error_message_for_an_invalid_request(string method, string path, string body, string expectedError)
+    public async Task Api_returns_400_with_an_error_message_for_an_invalid_request(
+        string method,
+        string path,
+        string body,
+        string expectedError
+    )
     {
         var (code, text) = await SendAsync(new HttpMethod(method), path, body);
         Assert.Equal(HttpStatusCode.BadRequest, code);
@@ -159,7 +164,11 @@ public sealed partial class WebServerTests(WebNodes nodes) : IClassFixture<WebNo
         Assert.True(checkedAlerts.ExitCode == 0, $"{checkedAlerts}");
         foreach (var file in new[] { alerts, Path.Combine(Command.Root, "deploy", "grafana-dashboard.json") })
         {
-            var names = ReferencedMetricName().Matches(await File.ReadAllTextAsync(file)).Select(m => m.Value).Distinct().ToList();
+            var names = ReferencedMetricName()
+                .Matches(await File.ReadAllTextAsync(file))
+                .Select(m => m.Value)
+                .Distinct()
+                .ToList();
             Assert.NotEmpty(names);
             Assert.All(names, name => Assert.Contains($"\n{name}{{", metrics, StringComparison.Ordinal));
         }

@@ -102,7 +102,13 @@ internal sealed class ClusterBootstrap
         Func<CrashVector> getCrashVector
     )
     {
-        (_self, _storeId, _replacesLostStore, _getSyncedBatch, _getCrashVector) = (self, identity.Id, identity.ReplacesLostStore, getSyncedBatch, getCrashVector);
+        (_self, _storeId, _replacesLostStore, _getSyncedBatch, _getCrashVector) = (
+            self,
+            identity.Id,
+            identity.ReplacesLostStore,
+            getSyncedBatch,
+            getCrashVector
+        );
         (_emptyStoreReason, _fingerprint, _votes, _newClusterId) = (emptyStoreReason, fingerprint, votes, newClusterId);
         _memberCount = votes.Members;
         _batchAtStart = getSyncedBatch();
@@ -179,7 +185,8 @@ internal sealed class ClusterBootstrap
     public uint DiskFullMembers => _diskFullMembers;
 
     /// <summary>Records whether the local disk is too full to accept new values.</summary>
-    public void SetDiskFull(bool isFull) => _diskFullMembers = isFull ? _diskFullMembers | 1u << _self : _diskFullMembers & ~(1u << _self);
+    public void SetDiskFull(bool isFull) =>
+        _diskFullMembers = isFull ? _diskFullMembers | 1u << _self : _diskFullMembers & ~(1u << _self);
 
     /// <summary>Records the progress or the completion of the replica's recovery.</summary>
     /// <param name="progress">A human-readable description of the progress, or null if the recovery is complete.</param>
@@ -220,7 +227,10 @@ internal sealed class ClusterBootstrap
     /// <summary>Creates the heartbeat to send to the other members.</summary>
     public Heartbeat CreateHeartbeat()
     {
-        _watermarks[_self] = new StoreWatermark(_storeId, _isDuplicateProcessDetected ? StoreWatermark.UsedConcurrently : ReportedBatch);
+        _watermarks[_self] = new StoreWatermark(
+            _storeId,
+            _isDuplicateProcessDetected ? StoreWatermark.UsedConcurrently : ReportedBatch
+        );
         return new Heartbeat(_self, _storeId, _fingerprint) { StoreWatermarks = [.. _watermarks] };
     }
 
@@ -286,10 +296,11 @@ internal sealed class ClusterBootstrap
         State switch
         {
             NodeState.StoreFailed => $"This node has stopped voting: {_failure} It forwards requests to the other members. "
-            + "Fix the reported problem, then restart the node.",
-            NodeState.Recovering => $"This node has lost its state (it {_emptyStoreReason}), so it does not vote until it has recovered. "
-            + "It forwards requests to the other members. "
-                + _progress,
+                + "Fix the reported problem, then restart the node.",
+            NodeState.Recovering =>
+                $"This node has lost its state (it {_emptyStoreReason}), so it does not vote until it has recovered. "
+                    + "It forwards requests to the other members. "
+                    + _progress,
             NodeState.Joining => "The store is saving the identity of the newly bootstrapped cluster.",
             NodeState.VerifyingStore => DescribeMismatches(getMemberName) ?? DescribeStoreVerification(getMemberName),
             _ => DescribeMismatches(getMemberName) ?? (State == NodeState.Voting ? null : DescribeBootstrapWait(getMemberName)),

@@ -41,7 +41,14 @@ internal static class ConfigurationPlan
             if (current.Votes[i] < target.Votes[i] && (activeMembers >> i & 1) == 0)
                 return default;
         }
-        var voteChange = PlanVoteChange(record, current, target, activeMembers, rules ?? Rules.Protocol, out var requiresReReplication);
+        var voteChange = PlanVoteChange(
+            record,
+            current,
+            target,
+            activeMembers,
+            rules ?? Rules.Protocol,
+            out var requiresReReplication
+        );
         if (voteChange is not null || requiresReReplication)
             return new PlannedStep(voteChange, requiresReReplication);
         for (var i = 0; i < slotCount; i++)
@@ -52,7 +59,10 @@ internal static class ConfigurationPlan
             return new PlannedStep(record.Next(current.Members, current.Votes), RequiresReReplication: false);
         }
         var isGoalReached = current.Votes.SequenceEqual(target.Votes);
-        return new PlannedStep(isGoalReached ? record with { Goal = null, Revision = record.Revision + 1 } : null, RequiresReReplication: false);
+        return new PlannedStep(
+            isGoalReached ? record with { Goal = null, Revision = record.Revision + 1 } : null,
+            RequiresReReplication: false
+        );
     }
 
     // A member that joins a vacant slot starts without votes. A replacement inherits the votes of its slot but cannot use them

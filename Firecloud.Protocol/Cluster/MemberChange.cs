@@ -92,12 +92,20 @@ internal static class MemberChange
 
     // An address change needs no intermediate steps, because the votes and stores stay the same. It still starts a new epoch, so
     // that messages exchanged with the old address no longer count.
-    private static PlannedChange PlanAddressChange(ConfigurationRecord record, MemberSlots slots, MemberRequest request, uint activeMembers)
+    private static PlannedChange PlanAddressChange(
+        ConfigurationRecord record,
+        MemberSlots slots,
+        MemberRequest request,
+        uint activeMembers
+    )
     {
         var next = record.Next(slots.Members, slots.Votes);
         activeMembers &= ~(1u << slots.IndexOf(request.Address));
         return next.Configuration.Votes.IsQuorum(activeMembers)
-            ? new PlannedChange(next, $"{next.Configuration}: start {request.Address} with the data directory of {request.Member}")
+            ? new PlannedChange(
+                next,
+                $"{next.Configuration}: start {request.Address} with the data directory of {request.Member}"
+            )
             : Reject(DescribeBlockedChange(record, activeMembers));
     }
 
@@ -175,7 +183,11 @@ internal static class MemberChange
                         + "Restore the unreachable members first, or use --force to continue anyway."
                 );
             }
-            steps.Add(spareCount == 0 ? $"{record.Configuration}: cannot tolerate the failure of any voting member" : $"{record.Configuration}: tolerates the failure of {(spareCount == 1 ? "1 specific member" : $"any one of {spareCount} reachable members")}");
+            steps.Add(
+                spareCount == 0
+                    ? $"{record.Configuration}: cannot tolerate the failure of any voting member"
+                    : $"{record.Configuration}: tolerates the failure of {(spareCount == 1 ? "1 specific member" : $"any one of {spareCount} reachable members")}"
+            );
             activeMembers |= joining;
         }
         return new PlannedChange(requested, string.Join("\n", steps));

@@ -67,7 +67,13 @@ public sealed record ClientStatus(string Name, string Address, long HeldBytes);
 /// <param name="MovedAsideDirectories">
 /// The directories of corrupt stores that were moved aside. An operator can delete them when they are no longer needed.
 /// </param>
-public sealed record StoreStatus(string Kind, string? DataDirectory, long FreeBytes, bool Full, IReadOnlyList<string> MovedAsideDirectories)
+public sealed record StoreStatus(
+    string Kind,
+    string? DataDirectory,
+    long FreeBytes,
+    bool Full,
+    IReadOnlyList<string> MovedAsideDirectories
+)
 {
     /// <summary>Gets the size of the store's table files in bytes, or 0 for an in-memory store.</summary>
     public long SizeBytes { get; init; }

@@ -87,7 +87,9 @@ internal sealed class ReReplication(Configuration configuration, Rules? rules = 
             if (_nonces[member] != 0 || !_scan.NeedsPage(member))
                 continue;
             (_nonces[member], _requestSentMs[member]) = (++_lastNonce, nowMs);
-            ScanRequests.Add((member, new ScanRequest(configuration.Epoch, _lastNonce, _scan.GetNextPosition(member), WithValues: false)));
+            ScanRequests.Add(
+                (member, new ScanRequest(configuration.Epoch, _lastNonce, _scan.GetNextPosition(member), WithValues: false))
+            );
         }
     }
 

@@ -58,7 +58,8 @@ internal sealed class ReachabilityView(int memberCount, int self, int timeoutMs)
     /// Records that a member was sent a request to which it should respond immediately. The response timeout runs only while such
     /// a request is pending.
     /// </summary>
-    public void OnRequestSent(int member, long nowMs) => _oldestPendingRequestMs[member] = Math.Min(_oldestPendingRequestMs[member], nowMs);
+    public void OnRequestSent(int member, long nowMs) =>
+        _oldestPendingRequestMs[member] = Math.Min(_oldestPendingRequestMs[member], nowMs);
 
     /// <summary>Records a response from a member, which proves that the link works in both directions.</summary>
     /// <returns>

@@ -21,8 +21,10 @@ namespace Firecloud.Protocol.Cluster;
 internal sealed class Reconfigurator(int self, ConfigurationRecord record, Rules? rules = null)
 {
     private const int RequestTimeoutMs = 2000;
+
     // The polling interval when no membership change is known to be in progress.
     private const int IdlePollIntervalMs = 10_000;
+
     // The polling interval while another node carries out a change, because this node may miss the completion notification.
     private const int FollowerPollIntervalMs = 2_000;
 
@@ -156,7 +158,13 @@ internal sealed class Reconfigurator(int self, ConfigurationRecord record, Rules
             CollectRequests(_reReplication);
         }
         var next =
-            step.RequiresReReplication && _reReplication!.IsDone ? newest with { Unsettled = [], Revision = newest.Revision + 1 } : step.Record;
+            step.RequiresReReplication && _reReplication!.IsDone
+                ? newest with
+                {
+                    Unsettled = [],
+                    Revision = newest.Revision + 1,
+                }
+                : step.Record;
         if (next is null)
             return;
         _isRequestInFlight = true;
@@ -171,7 +179,8 @@ internal sealed class Reconfigurator(int self, ConfigurationRecord record, Rules
 
     // The installed record is used if it is newer than the stored record or if none is stored. No record is stored before the
     // first membership change, and a forced recovery starts an epoch that was never committed.
-    private void ReadConfiguration(Action<ConfigurationRecord?, EntryVersion> onCompleted) => SubmitRequest(Operation.Get, default, result =>
+    private void ReadConfiguration(Action<ConfigurationRecord?, EntryVersion> onCompleted) =>
+        SubmitRequest(Operation.Get, default, result =>
         {
             if (result.Kind != ResultKind.Done)
                 onCompleted(null, default);
@@ -180,9 +189,16 @@ internal sealed class Reconfigurator(int self, ConfigurationRecord record, Rules
         });
 
     private ConfigurationRecord SelectNewestRecord(byte[]? storedBytes) =>
-        storedBytes is not null && ConfigurationCodec.Decode(storedBytes) is var record && !_record.IsNewerThan(record) ? record : _record;
+        storedBytes is not null && ConfigurationCodec.Decode(storedBytes) is var record && !_record.IsNewerThan(record)
+            ? record
+            : _record;
 
-    private void CommitRecord(ConfigurationRecord current, EntryVersion version, ConfigurationRecord next, Action<bool?> onCompleted)
+    private void CommitRecord(
+        ConfigurationRecord current,
+        EntryVersion version,
+        ConfigurationRecord next,
+        Action<bool?> onCompleted
+    )
     {
         // The write must not use a ballot of an earlier epoch, because a quorum that has not installed the current epoch could
         // then keep choosing values in the earlier epoch.

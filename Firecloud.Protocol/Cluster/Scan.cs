@@ -80,7 +80,9 @@ internal sealed class Scan(Configuration configuration, Rules? rules = null, Sca
 
     /// <summary>Returns true if the caller should request the page at <see cref="GetNextPosition"/> from the member.</summary>
     public bool NeedsPage(int member) =>
-        _cursors[member] is { } cursor && cursor.Pages.Count < MaxBufferedPages && cursor.NextPosition.Shard < configuration.Shards;
+        _cursors[member] is { } cursor
+        && cursor.Pages.Count < MaxBufferedPages
+        && cursor.NextPosition.Shard < configuration.Shards;
 
     /// <summary>Returns the position after which the member's next page starts.</summary>
     public ScanPosition GetNextPosition(int member) => _cursors[member]!.NextPosition;
@@ -191,7 +193,8 @@ internal sealed class Scan(Configuration configuration, Rules? rules = null, Sca
             if (entry.Version != newest.Version)
                 continue;
             value ??= entry.Value;
-            var countsAsAccepted = (_counted >> i & 1) != 0 && _rules.CountsAsAccepted(new StoredRecord(Record.None, entry.IsUnaccepted));
+            var countsAsAccepted =
+                (_counted >> i & 1) != 0 && _rules.CountsAsAccepted(new StoredRecord(Record.None, entry.IsUnaccepted));
             if (countsAsAccepted)
                 acceptedBy |= 1u << i;
         }

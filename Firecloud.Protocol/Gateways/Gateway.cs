@@ -58,6 +58,7 @@ internal sealed class Gateway
     private readonly Rules _rules;
     private readonly Dictionary<RequestId, PendingRequest> _pending = [];
     private readonly EntryVersion[] _floors;
+
     // The ballot that each coordinator is believed to hold, indexed by [coordinator, shard].
     private readonly Ballot[,] _ballots;
     private readonly int[] _owners; // The owner of each shard according to the last redirect, or -1 if unknown.
@@ -67,6 +68,7 @@ internal sealed class Gateway
     private long _pendingBytes;
     private ulong _lastNumber;
     private uint _reachable;
+
     // The reachable members that are not suspected, or all reachable members if every one is suspected.
     private uint _responsive;
     private long _nowMs;
@@ -82,7 +84,14 @@ internal sealed class Gateway
     /// <param name="limits">The capacity limits and timeouts.</param>
     /// <param name="jitter">The random number generator for retry jitter.</param>
     /// <param name="rules">The protocol rules, or null for the standard rules. Tests pass mutants here.</param>
-    public Gateway(Configuration configuration, int self, ulong gatewayId, GatewayLimits limits, Random jitter, Rules? rules = null)
+    public Gateway(
+        Configuration configuration,
+        int self,
+        ulong gatewayId,
+        GatewayLimits limits,
+        Random jitter,
+        Rules? rules = null
+    )
     {
         _rules = rules ?? Rules.Protocol;
         _configuration = configuration;
@@ -172,7 +181,10 @@ internal sealed class Gateway
         if (GetBusyReason() is { } reason)
         {
             pending.Complete(
-                OperationResult.Refused(RefusalReason.Busy, $"{reason} Nothing was written. Retry with fewer concurrent requests.")
+                OperationResult.Refused(
+                    RefusalReason.Busy,
+                    $"{reason} Nothing was written. Retry with fewer concurrent requests."
+                )
             );
             return;
         }
@@ -185,7 +197,11 @@ internal sealed class Gateway
         pending.DeadlineMs = _nowMs + pending.TimeoutMs - pending.QueuedMs;
         if (!_pending.TryAdd(pending.Id, pending))
         {
-            pending.Complete(OperationResult.Unknown("A request with the same ID is already in progress on this node. The result of that request determines the outcome."));
+            pending.Complete(
+                OperationResult.Unknown(
+                    "A request with the same ID is already in progress on this node. The result of that request determines the outcome."
+                )
+            );
             return;
         }
         _pendingBytes += pending.Operation.SizeInBytes;
@@ -373,7 +389,9 @@ internal sealed class Gateway
         // Double the timeout after each attempt without a reply. Otherwise, a slow coordinator's reply would always arrive after
         // its attempt had been superseded.
         pending.RetryAtMs =
-            _nowMs + ((long)_limits.AttemptTimeoutMs << Math.Min(pending.TimedOutAttempts, MaxDoublings)) + _jitter.Next(_limits.BackoffMs);
+            _nowMs
+            + ((long)_limits.AttemptTimeoutMs << Math.Min(pending.TimedOutAttempts, MaxDoublings))
+            + _jitter.Next(_limits.BackoffMs);
         // If some member is unreachable or suspected, the gateway may be unable to follow a redirect to the owner, so the
         // coordinator must forward the request instead.
         var forwardMode = _responsive == _configuration.Votes.AllMembers ? RequestMode.Any : RequestMode.Forward;
@@ -440,7 +458,10 @@ internal sealed class Gateway
         if (_owners[pending.Shard] == pending.Target)
             _owners[pending.Shard] = -1;
         var others = _responsive & ~excludedMembers;
-        var next = excludedMembers == 0 || others == 0 ? ChooseCoordinator(pending) : _configuration.GetPreferredOwner(pending.Shard, others);
+        var next =
+            excludedMembers == 0 || others == 0
+                ? ChooseCoordinator(pending)
+                : _configuration.GetPreferredOwner(pending.Shard, others);
         Send(pending, next);
     }
 
@@ -468,7 +489,11 @@ internal sealed class Gateway
         var requiredVotes = _configuration.Votes.Quorum;
         Finish(
             pending,
-            CreateFailureResult(pending, RefusalReason.NoQuorum, $"No quorum: {GetMemberName(from)} can reach only {votes} of the {requiredVotes} required votes.") with
+            CreateFailureResult(
+                pending,
+                RefusalReason.NoQuorum,
+                $"No quorum: {GetMemberName(from)} can reach only {votes} of the {requiredVotes} required votes."
+            ) with
             {
                 VotesReachable = votes,
                 VotesNeeded = requiredVotes,
@@ -482,7 +507,14 @@ internal sealed class Gateway
         var message =
             $"Disks are full: the members with free space have only {votes} of the {requiredVotes} required votes. "
             + "Gets and deletes still work. Run 'firecloud status' to find the full disks, and free some space.";
-        Finish(pending, CreateFailureResult(pending, RefusalReason.DiskFull, message) with { VotesReachable = votes, VotesNeeded = requiredVotes });
+        Finish(
+            pending,
+            CreateFailureResult(pending, RefusalReason.DiskFull, message) with
+            {
+                VotesReachable = votes,
+                VotesNeeded = requiredVotes,
+            }
+        );
     }
 
     private void OnNoCoordinatorAvailable(PendingRequest pending)

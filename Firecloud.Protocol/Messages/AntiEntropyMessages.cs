@@ -83,7 +83,10 @@ internal sealed record RefreshRequest(int From, IReadOnlyList<Key> TooOld, IRead
     {
         foreach (var owner in TooOld.Concat(Tombstones).Concat(Expired).Select(ownerOf).Where(o => o >= 0).Distinct())
         {
-            yield return (owner, new RefreshRequest(From, FilterByOwner(TooOld), FilterByOwner(Tombstones)) { Expired = FilterByOwner(Expired) });
+            yield return (
+                owner,
+                new RefreshRequest(From, FilterByOwner(TooOld), FilterByOwner(Tombstones)) { Expired = FilterByOwner(Expired) }
+            );
 
             Key[] FilterByOwner(IReadOnlyList<Key> keys) => [.. keys.Where(k => ownerOf(k) == owner)];
         }

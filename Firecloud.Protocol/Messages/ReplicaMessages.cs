@@ -60,7 +60,14 @@ internal enum ReplicaStatus : byte
 /// <param name="Ballot">The coordinator's ballot, or none for a Read operation.</param>
 /// <param name="Key">The key to operate on, or the default value for a Confirm operation.</param>
 /// <param name="Record">The record for an Accept, Purge or Repair operation, or null for other operations.</param>
-internal readonly record struct ReplicaItem(ReplicaOperation Operation, ulong CallId, int Shard, Ballot Ballot, Key Key, Record? Record);
+internal readonly record struct ReplicaItem(
+    ReplicaOperation Operation,
+    ulong CallId,
+    int Shard,
+    Ballot Ballot,
+    Key Key,
+    Record? Record
+);
 
 /// <summary>A batch of operations that a coordinator sends to replicas.</summary>
 /// <param name="From">The coordinator's member index.</param>
@@ -108,4 +115,10 @@ internal readonly record struct ReplicaResponseItem(ReplicaStatus Status, ulong 
 /// <param name="Boot">The coordinator's boot ID from the request.</param>
 /// <param name="CrashVector">The replica's crash vector, which contains the latest known incarnation number of each member.</param>
 /// <param name="Items">The responses to the individual operations.</param>
-internal sealed record ReplicaResponse(int From, uint Epoch, ulong Boot, CrashVector CrashVector, IReadOnlyList<ReplicaResponseItem> Items);
+internal sealed record ReplicaResponse(
+    int From,
+    uint Epoch,
+    ulong Boot,
+    CrashVector CrashVector,
+    IReadOnlyList<ReplicaResponseItem> Items
+);

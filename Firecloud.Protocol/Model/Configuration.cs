@@ -24,7 +24,8 @@ public sealed record Member(string Host, int Port)
     /// Returns true if this member is the same as the given earlier occupant of its slot, and therefore has the same store. The
     /// address may have changed.
     /// </summary>
-    internal bool HasSameStore(Member previous) => this != Vacant && previous != Vacant && JoinedInEpoch == previous.JoinedInEpoch;
+    internal bool HasSameStore(Member previous) =>
+        this != Vacant && previous != Vacant && JoinedInEpoch == previous.JoinedInEpoch;
 }
 
 /// <summary>
@@ -117,7 +118,8 @@ public sealed class Configuration
     /// <param name="shard">The shard index.</param>
     /// <param name="highest">The highest ballot that has been seen for the shard.</param>
     /// <param name="candidates">The candidates for the next owner, as a bit mask in which bit i represents member i.</param>
-    internal int GetOwner(int shard, Ballot highest, uint candidates) => highest.Epoch == Epoch ? highest.Node : GetPreferredOwner(shard, candidates);
+    internal int GetOwner(int shard, Ballot highest, uint candidates) =>
+        highest.Epoch == Epoch ? highest.Node : GetPreferredOwner(shard, candidates);
 
     /// <summary>
     /// Returns true if the given slot is occupied by a member with the given address, regardless of when that member joined.
@@ -141,7 +143,9 @@ public sealed class Configuration
             if (members[i] != Member.Vacant)
                 occupiedSlots |= 1u << i;
             else if (i < votes.Count && votes[i] != 0)
-                throw new ArgumentException($"Member slot {i} is vacant but has {votes[i]} votes. A vacant slot must have no votes.");
+                throw new ArgumentException(
+                    $"Member slot {i} is vacant but has {votes[i]} votes. A vacant slot must have no votes."
+                );
         }
         return new Configuration(members, new Votes(votes, occupiedSlots), shards, epoch);
     }

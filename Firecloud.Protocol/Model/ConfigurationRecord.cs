@@ -44,7 +44,8 @@ internal sealed record ConfigurationRecord(Configuration Configuration)
     public ConfigurationRecord Next(IReadOnlyList<Member> members, IReadOnlyList<int> votes)
     {
         var next = Configuration.With(members, votes, Configuration.Epoch + 1);
-        var isAlreadyCovered = Configuration.Votes.HasSameVotes(next.Votes) || Unsettled.Any(v => v.HasSameVotes(Configuration.Votes));
+        var isAlreadyCovered =
+            Configuration.Votes.HasSameVotes(next.Votes) || Unsettled.Any(v => v.HasSameVotes(Configuration.Votes));
         return this with
         {
             Configuration = next,
@@ -68,5 +69,6 @@ internal sealed record ConfigurationRecord(Configuration Configuration)
     /// Returns true if the next epoch can safely use the given votes. Each of their quorums must intersect every quorum of the
     /// current and the unsettled votes.
     /// </summary>
-    public bool CanTransitionTo(Votes votes) => votes.QuorumsIntersect(Configuration.Votes) && Unsettled.All(votes.QuorumsIntersect);
+    public bool CanTransitionTo(Votes votes) =>
+        votes.QuorumsIntersect(Configuration.Votes) && Unsettled.All(votes.QuorumsIntersect);
 }

@@ -72,8 +72,7 @@ public readonly record struct EntryVersion(Ballot Ballot, ulong Sequence) : ICom
         IsNone ? null
         : Ballot.Node is < 0 or >= Votes.MaxMembers
             ? $"The version {this} refers to member {Ballot.Node}, but member indexes range from 0 to {Votes.MaxMembers - 1}."
-        : Ballot.Round > Ballot.MaxRound
-            ? $"The version {this} has round {Ballot.Round}, but the maximum is {Ballot.MaxRound}."
+        : Ballot.Round > Ballot.MaxRound ? $"The version {this} has round {Ballot.Round}, but the maximum is {Ballot.MaxRound}."
         : null;
 
     /// <summary>Parses a version in the format that <see cref="ToString"/> returns.</summary>

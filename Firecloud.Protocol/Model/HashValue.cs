@@ -107,7 +107,10 @@ internal ref struct HashFields(ReadOnlySpan<byte> hash)
 
     /// <summary>Advances to the next field. The first call advances to the first field.</summary>
     /// <returns>False if there are no more fields.</returns>
-    public bool MoveNext() => _isAtField = HashValue.TryReadLengthPrefixed(ref _remaining, out _name) && HashValue.TryReadLengthPrefixed(ref _remaining, out _value);
+    public bool MoveNext() =>
+        _isAtField =
+            HashValue.TryReadLengthPrefixed(ref _remaining, out _name)
+            && HashValue.TryReadLengthPrefixed(ref _remaining, out _value);
 
     /// <summary>Advances to the field with the given name, unless that field is already the current one.</summary>
     /// <param name="name">The name of the field to find.</param>

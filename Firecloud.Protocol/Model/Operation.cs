@@ -119,7 +119,8 @@ public sealed record Operation
     /// <summary>Gets the reason why the operation's expiration is invalid, or null if it is valid.</summary>
     internal string? ExpiryValidationError =>
         ExpiresAt < 0 ? $"The expiration time is {ExpiresAt}, but it must be at least 1."
-        : IsLease && (!ExpiresFromNow || ExpiresAt == 0) ? "A lease requires a positive duration instead of an absolute expiration time."
+        : IsLease && (!ExpiresFromNow || ExpiresAt == 0)
+            ? "A lease requires a positive duration instead of an absolute expiration time."
         : LeaseMs > MaxLeaseMs ? $"The lease duration is {LeaseMs} ms, but the maximum is {MaxLeaseMs} ms (one year)."
         : null;
 
@@ -209,15 +210,26 @@ public sealed record Operation
                 return Decision.Write(Value, ResolveExpiry(wallMs), ReturnsOld) with { LeaseMs = LeaseMs };
             case OperationKind.Delete:
                 // If the key is already absent, the delete only reports that and writes no tombstone.
-                return ReturnsOld && record.Value is null ? Decision.NoChange(Outcome.NotMatched) : Decision.Write(null, 0, ReturnsOld);
+                return ReturnsOld && record.Value is null
+                    ? Decision.NoChange(Outcome.NotMatched)
+                    : Decision.Write(null, 0, ReturnsOld);
             case OperationKind.CompareAndSet:
-                return ValuesEqual(record.Value, Expected) ? Decision.Write(Value, 0, false) : Decision.NoChange(Outcome.NotMatched);
+                return ValuesEqual(record.Value, Expected)
+                    ? Decision.Write(Value, 0, false)
+                    : Decision.NoChange(Outcome.NotMatched);
             case OperationKind.CompareVersionAndSet:
-                return record.VisibleVersion == ExpectedVersion ? Decision.Write(Value, 0, false) : Decision.NoChange(Outcome.NotMatched);
+                return record.VisibleVersion == ExpectedVersion
+                    ? Decision.Write(Value, 0, false)
+                    : Decision.NoChange(Outcome.NotMatched);
             case OperationKind.Increment:
                 return DecideIncrement(record);
             case OperationKind.Update:
-                return Update!.Decide(this, record, maxValueBytes, Update.Expiry == ExpiryRule.Renew ? wallMs : ResolveExpiry(wallMs));
+                return Update!.Decide(
+                    this,
+                    record,
+                    maxValueBytes,
+                    Update.Expiry == ExpiryRule.Renew ? wallMs : ResolveExpiry(wallMs)
+                );
             default:
                 throw new InvariantViolationException(
                     $"Cannot evaluate an operation of kind {Kind}. Only write operations that the decoder has validated are expected here."

@@ -184,7 +184,8 @@ public sealed class Record
     /// contained requests up to that version.
     /// </summary>
     /// <param name="purgeWatermark">The highest purge watermark among the replica responses.</param>
-    public static Record Absent(EntryVersion purgeWatermark) => purgeWatermark.IsNone ? None : new Record { DedupWatermark = purgeWatermark };
+    public static Record Absent(EntryVersion purgeWatermark) =>
+        purgeWatermark.IsNone ? None : new Record { DedupWatermark = purgeWatermark };
 
     /// <summary>
     /// Returns a copy of this record under a new version. The shard owner uses the copy for internal rewrites that no client
@@ -321,7 +322,11 @@ public sealed class Record
     }
 
     private PackedDedupList RepackDedupList(Ballot ballot) =>
-        PackedDedupList.Pack(ballot, DedupWatermark, PackedDedupList.Unpack(Version.Ballot, stackalloc DedupEntry[MaxRecentRequests]));
+        PackedDedupList.Pack(
+            ballot,
+            DedupWatermark,
+            PackedDedupList.Unpack(Version.Ballot, stackalloc DedupEntry[MaxRecentRequests])
+        );
 
     /// <summary>Holds the fields that a plain put does not use, so that most records stay small.</summary>
     private sealed class OptionalFields

@@ -197,13 +197,16 @@ public sealed record Update
     {
         var takesValue = Change is not (UpdateChange.Keep or UpdateChange.Delete);
         return takesValue != (operation.Value is not null) ? $"{Change} {(takesValue ? "requires" : "does not accept")} a value."
-            : UsesExpectedValue != (operation.Expected is not null) ? $"The condition {If} {(UsesExpectedValue ? "requires" : "does not accept")} an expected value."
-            : ComparesDigests && operation.Expected!.Length != DigestBytes ? $"The digest has {operation.Expected!.Length} bytes, but it must have {DigestBytes}."
+            : UsesExpectedValue != (operation.Expected is not null)
+                ? $"The condition {If} {(UsesExpectedValue ? "requires" : "does not accept")} an expected value."
+            : ComparesDigests && operation.Expected!.Length != DigestBytes
+                ? $"The digest has {operation.Expected!.Length} bytes, but it must have {DigestBytes}."
             : Offset < 0 ? $"The offset is {Offset}, but it must not be negative."
             : Change == UpdateChange.SetRange && operation.Value!.Length == 0 ? "SetRange requires at least one byte."
             : Change == UpdateChange.SetBit && operation.Value is not [0 or 1] ? "SetBit requires a value of 0 or 1."
             : HashEdit.IsHashChange(Change) && HashEdit.Validate(Change, operation.Value!) is { } error ? error
-            : Expiry == ExpiryRule.At && operation.ExpiresAt < 1 ? $"The expiration time is {operation.ExpiresAt}, but it must be at least 1."
+            : Expiry == ExpiryRule.At && operation.ExpiresAt < 1
+                ? $"The expiration time is {operation.ExpiresAt}, but it must be at least 1."
             : (byte)ExpiryIf > 15 ? $"The expiration conditions {(byte)ExpiryIf} contain unknown flags."
             : null;
     }
@@ -227,9 +230,13 @@ public sealed record Update
         switch (Change)
         {
             case UpdateChange.Keep:
-                return record.Value is { } currentValue ? CreateWriteDecision(operation, record, currentValue, expiresAt) : Decision.NoChange(Outcome.NotMatched);
+                return record.Value is { } currentValue
+                    ? CreateWriteDecision(operation, record, currentValue, expiresAt)
+                    : Decision.NoChange(Outcome.NotMatched);
             case UpdateChange.Delete:
-                return record.Value is null ? Decision.NoChange(Outcome.NotMatched) : Decision.Write(null, 0, operation.ReturnsOld);
+                return record.Value is null
+                    ? Decision.NoChange(Outcome.NotMatched)
+                    : Decision.Write(null, 0, operation.ReturnsOld);
             case UpdateChange.AddDecimal:
                 return Decimals.TryAdd(record.Value, operation.Value!, out var sum)
                     ? CreateWriteDecision(operation, record, sum, expiresAt)

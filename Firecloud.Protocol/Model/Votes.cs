@@ -34,7 +34,9 @@ public sealed class Votes
     {
         if (votes.Count is < 1 or > MaxMembers)
         {
-            throw new ArgumentException($"The replica group has {votes.Count} members, but it must have between 1 and {MaxMembers}.");
+            throw new ArgumentException(
+                $"The replica group has {votes.Count} members, but it must have between 1 and {MaxMembers}."
+            );
         }
         foreach (var voteCount in votes)
         {

@@ -57,7 +57,10 @@ internal sealed class Admission(Proposer proposer)
         }
         var owner = GetOwner(request);
         var minBallot = _context.Rules.GetMinBallot(request);
-        if (!_context.Rules.IsWithinJumpLimit(minBallot, owner.HighestSeen, gateway.From.IsTrusted) && _context.Reachability.HasQuorum)
+        if (
+            !_context.Rules.IsWithinJumpLimit(minBallot, owner.HighestSeen, gateway.From.IsTrusted)
+            && _context.Reachability.HasQuorum
+        )
         {
             VerifyBallot(request, gateway, owner, minBallot);
             return false;
@@ -79,7 +82,11 @@ internal sealed class Admission(Proposer proposer)
             return true;
         // Return a new, unused version as the floor. The gateway immediately resends the attempt with that floor, which proves
         // that the attempt is recent.
-        var reply = CreateReply(request, ReplyStatus.BallotMismatch) with { Ballot = owner.Ballot, Chosen = owner.NextVersion() };
+        var reply = CreateReply(request, ReplyStatus.BallotMismatch) with
+        {
+            Ballot = owner.Ballot,
+            Chosen = owner.NextVersion(),
+        };
         _context.Outbox.Reply(gateway, reply);
         return false;
     }
@@ -118,13 +125,17 @@ internal sealed class Admission(Proposer proposer)
             return false;
         // An attempt that specifies the current ballot does not need a higher one, so only its floor can force a ballot change.
         var requiredBallot = request.FirstAttemptBallot == owner.Ballot ? request.Floor.Ballot : minBallot;
-        var (isHigher, isRemoteOwner) = (requiredBallot > owner.HighestSeen, _context.Reachability.ShouldRedirect(owner, request, requiredBallot));
+        var (isHigher, isRemoteOwner) = (
+            requiredBallot > owner.HighestSeen,
+            _context.Reachability.ShouldRedirect(owner, request, requiredBallot)
+        );
         return ((owner.IsOwner ? isHigher : !isRemoteOwner) && !CanTakeOver(owner, isRemoteOwner: false))
             || (isHigher && isRemoteOwner && CanForward(request) && !CanTakeOver(owner, isRemoteOwner: true));
     }
 
     private bool CanTakeOver(ShardOwner owner, bool isRemoteOwner) =>
-        !_lastTakeoverMs.TryGetValue((owner, isRemoteOwner), out var lastTakeoverMs) || _context.NowMs - lastTakeoverMs >= MinTakeoverIntervalMs;
+        !_lastTakeoverMs.TryGetValue((owner, isRemoteOwner), out var lastTakeoverMs)
+        || _context.NowMs - lastTakeoverMs >= MinTakeoverIntervalMs;
 
     private static bool CanForward(Request request) => (request.Mode & RequestMode.Forward) != 0;
 
@@ -139,7 +150,10 @@ internal sealed class Admission(Proposer proposer)
             return;
         }
         // The verification takes over the shard regardless of its result, so the takeover rate limit applies.
-        if (_verifications.Count >= MaxPendingVerifications || (!gateway.From.IsTrusted && !owner.IsOwner && !CanTakeOver(owner, isRemoteOwner: false)))
+        if (
+            _verifications.Count >= MaxPendingVerifications
+            || (!gateway.From.IsTrusted && !owner.IsOwner && !CanTakeOver(owner, isRemoteOwner: false))
+        )
         {
             _context.Outbox.Reply(gateway, CreateReply(request, ReplyStatus.Busy));
             return;
@@ -147,12 +161,25 @@ internal sealed class Admission(Proposer proposer)
         if (!gateway.From.IsTrusted && !owner.IsOwner)
             _lastTakeoverMs[(owner, false)] = _context.NowMs;
         owner.BecomeOwner();
-        _verifications.Add(new BallotVerification(request, gateway, owner, requestedBallot, owner.HighestSeen, _context.Calls.StartConfirm(owner)));
+        _verifications.Add(
+            new BallotVerification(
+                request,
+                gateway,
+                owner,
+                requestedBallot,
+                owner.HighestSeen,
+                _context.Calls.StartConfirm(owner)
+            )
+        );
     }
 
     private bool IsObsolete(BallotVerification verification) =>
         !verification.ConfirmCall.IsDone
-        && (verification.Owner.HighestSeen > verification.ProbeBallot || !_context.Calls.Contains(verification.ConfirmCall) || !_context.Reachability.HasQuorum);
+        && (
+            verification.Owner.HighestSeen > verification.ProbeBallot
+            || !_context.Calls.Contains(verification.ConfirmCall)
+            || !_context.Reachability.HasQuorum
+        );
 
     private ShardOwner GetOwner(Request request) => proposer.GetOwner(request.Key.Shard(_context.Configuration.Shards));
 

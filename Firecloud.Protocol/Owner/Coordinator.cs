@@ -269,7 +269,9 @@ internal sealed class Coordinator
     /// current.
     /// </summary>
     public IEnumerable<object> GetRecentGateways() =>
-        _gateways.GetRecent(_context.NowMs - Math.Max(RecentGatewayWindowMs, _limits.AnnounceIntervalMs), MaxAnnouncementRecipients).Select(g => g.ReplyTo);
+        _gateways
+            .GetRecent(_context.NowMs - Math.Max(RecentGatewayWindowMs, _limits.AnnounceIntervalMs), MaxAnnouncementRecipients)
+            .Select(g => g.ReplyTo);
 
     /// <summary>
     /// Removes and returns the pending announcements for the shards that this node owns, or null if there are none.

@@ -62,6 +62,7 @@ internal sealed class GatewayPeer(ulong id, Requester from, object replyTo, ulon
 internal sealed class GatewayTable(int limit)
 {
     private readonly Dictionary<GatewayKey, LinkedListNode<GatewayPeer>> _byId = [];
+
     // Each list is ordered from least to most recently used.
     private readonly Dictionary<string, LinkedList<GatewayPeer>> _byHost = [];
     private bool _hasEvicted;

@@ -18,6 +18,7 @@ internal sealed class KeyCache(int maxKeys, long maxBytes)
     // The limit applies per eviction pass and is raised when the cache is far over capacity.
     private const int MaxRetainedPerPass = 64;
     private const int MaxGhostEntries = 1 << 20;
+
     // The associativity of the ghost table. Each bucket keeps the most recently evicted hashes.
     private const int Ways = 4;
 
@@ -37,7 +38,8 @@ internal sealed class KeyCache(int maxKeys, long maxBytes)
     }
 
     /// <summary>Updates the cache size when a key's cached record is replaced. Null means that no record is cached.</summary>
-    public void OnRecordReplaced(Record? before, Record? after) => Bytes += (after?.SizeInBytes ?? 0) - (before?.SizeInBytes ?? 0);
+    public void OnRecordReplaced(Record? before, Record? after) =>
+        Bytes += (after?.SizeInBytes ?? 0) - (before?.SizeInBytes ?? 0);
 
     /// <summary>
     /// Evicts keys while the cache is over capacity. Keys that were accessed again since the previous pass are retained.

@@ -24,7 +24,8 @@ internal sealed class OwnerReplies(ProposerContext context, ShardOwner owner)
     /// Creates the reply for a failed condition. The reply includes the current value, so that the client can retry a
     /// compare-and-set without another read.
     /// </summary>
-    public Reply ForFailedCondition(Request request, Record record, in Decision decision) => FromCurrentRecord(request, record, decision.Outcome);
+    public Reply ForFailedCondition(Request request, Record record, in Decision decision) =>
+        FromCurrentRecord(request, record, decision.Outcome);
 
     /// <summary>Creates the reply for a write that was chosen under the current ballot.</summary>
     public Reply ForWrite(Request request, AcceptCall call)

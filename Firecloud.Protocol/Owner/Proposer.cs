@@ -232,7 +232,8 @@ internal sealed class Proposer
             case ReplicaStatus.TooOld when call is AcceptCall tooOld:
                 tooOld.Owner!.OnTooOld(tooOld);
                 return;
-            case ReplicaStatus.RecordReturned when call is RecordCall readCall && (readCall.Owner is null || !item.Stored.IsValueOmitted):
+            case ReplicaStatus.RecordReturned
+                when call is RecordCall readCall && (readCall.Owner is null || !item.Stored.IsValueOmitted):
                 readCall.Add(from, crashVector, item);
                 Calls.OnRecordReceived(readCall, item.Stored.Record);
                 break;

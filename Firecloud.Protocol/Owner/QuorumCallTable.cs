@@ -30,6 +30,7 @@ internal sealed class QuorumCallTable(
     private readonly HashSet<DeferredReplyQueue> _toConfirm = [];
     private long _backlogBytes;
     private long _averageResponseBytes; // The moving average of the size of one Prepare or Read response.
+
     // Accept calls have even IDs, and all other calls have odd IDs.
     private ulong _lastId = previous?._lastId ?? 0;
 
@@ -58,14 +59,26 @@ internal sealed class QuorumCallTable(
     /// <summary>Gets a snapshot of the unfinished quorum reads, which do not belong to any ballot.</summary>
     public RecordCall[] PendingReads => [.. _calls.Values.OfType<RecordCall>().Where(r => r.Owner is null && !r.IsDone)];
 
-    public AcceptCall StartAccept(ShardOwner owner, KeyState state, Record record, PendingOperation? pendingOperation, Decision decision) =>
-        Start(new AcceptCall(_lastId = (_lastId | 1) + 1, owner, state, record, pendingOperation, decision, NowMs));
+    public AcceptCall StartAccept(
+        ShardOwner owner,
+        KeyState state,
+        Record record,
+        PendingOperation? pendingOperation,
+        Decision decision
+    ) => Start(new AcceptCall(_lastId = (_lastId | 1) + 1, owner, state, record, pendingOperation, decision, NowMs));
 
     public RecordCall StartPrepare(ShardOwner owner, Key key, Request? initiator) =>
-        Start(new RecordCall(NextReadCallId(), owner.Shard, owner, owner.Ballot, key, _memberCount, NowMs) { Initiator = initiator });
+        Start(
+            new RecordCall(NextReadCallId(), owner.Shard, owner, owner.Ballot, key, _memberCount, NowMs) { Initiator = initiator }
+        );
 
     public RecordCall StartRead(int shard, PendingOperation reader) =>
-        Start(new RecordCall(NextReadCallId(), shard, null, Ballot.None, reader.Request.Key, _memberCount, NowMs) { ReadOperation = reader });
+        Start(
+            new RecordCall(NextReadCallId(), shard, null, Ballot.None, reader.Request.Key, _memberCount, NowMs)
+            {
+                ReadOperation = reader,
+            }
+        );
 
     public ConfirmCall StartConfirm(ShardOwner owner) => Start(NewConfirm(owner));
 

@@ -111,7 +111,9 @@ internal sealed class ConfirmCall(ulong id, ShardOwner owner, Ballot ballot, lon
 internal sealed class RecordCall(ulong id, int shard, ShardOwner? owner, Ballot ballot, Key key, int memberCount, long startedMs)
     : QuorumCall(id, shard, owner, startedMs)
 {
-    private readonly (StoredRecord Stored, EntryVersion PurgeWatermark)[] _responses = new (StoredRecord, EntryVersion)[memberCount];
+    private readonly (StoredRecord Stored, EntryVersion PurgeWatermark)[] _responses = new (StoredRecord, EntryVersion)[
+        memberCount
+    ];
 
     public Key Key { get; } = key;
 

@@ -52,14 +52,19 @@ internal sealed class Reachability(Configuration configuration, int self)
     }
 
     /// <summary>Returns true if this node owns the shard or is its preferred owner.</summary>
-    public bool IsCurrentOrPreferredOwner(ShardOwner owner) => owner.IsOwner || configuration.GetPreferredOwner(owner.Shard, Responsive) == self;
+    public bool IsCurrentOrPreferredOwner(ShardOwner owner) =>
+        owner.IsOwner || configuration.GetPreferredOwner(owner.Shard, Responsive) == self;
 
     /// <summary>
     /// Returns true if this node may reclaim an unowned shard. The node must be the last known owner and the preferred owner, a
     /// quorum must be responsive, and no disk may be full.
     /// </summary>
     public bool CanReclaim(ShardOwner owner) =>
-        !owner.HighestSeen.IsNone && owner.HighestSeen.Node == self && IsCurrentOrPreferredOwner(owner) && HasQuorum && DiskFullMembers == 0;
+        !owner.HighestSeen.IsNone
+        && owner.HighestSeen.Node == self
+        && IsCurrentOrPreferredOwner(owner)
+        && HasQuorum
+        && DiskFullMembers == 0;
 
     /// <summary>
     /// Returns true if a request should be redirected, because a responsive member with a better rank owns the shard or is

@@ -28,7 +28,10 @@ internal sealed class ReorderedAttempts
     /// <returns>The request, with the requirement for a strictly higher ballot removed if it is no longer needed.</returns>
     public Request Track(Request request, Ballot currentBallot)
     {
-        var needsHigher = request.Attempt > 1 && (request.Mode & RequestMode.RequireHigherBallot) != 0 && request.FirstAttemptBallot == currentBallot;
+        var needsHigher =
+            request.Attempt > 1
+            && (request.Mode & RequestMode.RequireHigherBallot) != 0
+            && request.FirstAttemptBallot == currentBallot;
         if (!needsHigher || currentBallot.IsNone)
             return request;
         if (!request.Operation.IsGet && !_requests.Contains(request.Id)) // Gets are idempotent and need no tracking.

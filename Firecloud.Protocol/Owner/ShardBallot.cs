@@ -41,7 +41,12 @@ internal sealed class ShardBallot(ProposerContext context)
             return false;
         var nextRound = Math.Max(HighestSeen.Round, _localBallot.Round) + 1;
         _blindWritesAllowedAtMs = HighestSeen.IsNone ? context.NowMs : context.NowMs + context.Limits.BlindWriteDelayMs;
-        _localBallot = new Ballot(context.Configuration.Epoch, nextRound, context.Self, context.Rules.GetBallotBootId(context.Boot));
+        _localBallot = new Ballot(
+            context.Configuration.Epoch,
+            nextRound,
+            context.Self,
+            context.Rules.GetBallotBootId(context.Boot)
+        );
         (IsOwner, HighestSeen) = (true, _localBallot);
         return true;
     }

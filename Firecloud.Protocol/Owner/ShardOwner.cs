@@ -14,6 +14,7 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
     private readonly ShardKeys _keys = new(context.Cache, context.Rules);
     private readonly ReorderedAttempts _reorderedAttempts = new();
     private readonly ShardBallot _ballot = new(context);
+
     // The time at which a quorum had promised the current ballot. No write of an earlier ballot can be chosen afterwards.
     private long? _confirmedMs;
 
@@ -21,6 +22,7 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
     // chosen.
     private long _adoptedMs;
     private int _consecutiveReads; // The number of consecutive quorum reads that count towards reclaiming the shard.
+
     // The Confirm call for the current ballot, if that ballot was taken to reclaim the shard for reads.
     private ConfirmCall? _reclaimCall;
 
@@ -350,7 +352,9 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
             // An earlier attempt of this request is still in flight. Its result also applies to this attempt once it is chosen,
             // regardless of later writes.
             var written = Replies.ForWrite(request, inFlight);
-            state.DeferredReplies.Add(new DeferredReply(pendingOperation, state, inFlight.Record, written) { IsConfirmed = true });
+            state.DeferredReplies.Add(
+                new DeferredReply(pendingOperation, state, inFlight.Record, written) { IsConfirmed = true }
+            );
             return;
         }
         if (latest.TryFindRequest(request.Id, out var entry))
@@ -372,7 +376,12 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
         // The failed condition of a retry is stored, so that it supersedes any partial write from an earlier attempt.
         if (!decision.Writes && !context.Rules.RecordsFailedCondition(pendingOperation.IsFirstAttempt))
         {
-            DeferredReplies.Add(state, pendingOperation, Replies.ForFailedCondition(request, ExpireIfDue(state), decision), confirmed);
+            DeferredReplies.Add(
+                state,
+                pendingOperation,
+                Replies.ForFailedCondition(request, ExpireIfDue(state), decision),
+                confirmed
+            );
         }
         else
         {
@@ -418,7 +427,12 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
     private void AcceptBlind(KeyState state, PendingOperation pendingOperation)
     {
         var decision = Decide(pendingOperation.Request.Operation, Record.None);
-        Accept(state, context.Rules.CreateBlindWriteRecord(NextVersion(), pendingOperation.Request.Id, decision), pendingOperation, decision);
+        Accept(
+            state,
+            context.Rules.CreateBlindWriteRecord(NextVersion(), pendingOperation.Request.Id, decision),
+            pendingOperation,
+            decision
+        );
     }
 
     private void Rewrite(KeyState state, Record record) => Accept(state, record.WithVersion(NextVersion()), null, default);
@@ -446,7 +460,10 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
         {
             if (call.PendingOperation is not { } pendingOperation)
                 continue;
-            var undecided = Replies.NotExecuted(pendingOperation.Request, ReplyStatus.Deposed) with { AssignedVersion = call.Record.Version };
+            var undecided = Replies.NotExecuted(pendingOperation.Request, ReplyStatus.Deposed) with
+            {
+                AssignedVersion = call.Record.Version,
+            };
             context.Outbox.Reply(pendingOperation.Origin, undecided);
         }
     }

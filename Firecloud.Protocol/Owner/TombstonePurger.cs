@@ -13,6 +13,7 @@ internal sealed class TombstonePurger(ProposerContext context)
     private readonly Queue<(AcceptCall Call, long DueMs)> _pending = new();
     private readonly int _delayMs = context.Limits.TombstonePurgeDelayMs;
     private readonly int _maxCount = context.Limits.MaxRetransmitBacklog;
+
     // A tombstone can be large, because it may retain the previous value.
     private readonly long _maxBytes = context.Limits.MaxMemoryBytes / 8;
     private long _bytes;

@@ -31,6 +31,7 @@ internal sealed class AntiEntropy(
     // The maximum number of shards whose leaf hashes are sent in one response (8 KiB in total).
     private const int MaxShards = 16;
     private const int MaxLeaves = 1024; // The maximum number of tree leaves in one request.
+
     // The limit for one tree leaf in one response. It holds about 10,000 keys or more and is well below the maximum frame size.
     private const int MaxLeafBytes = 1 << 20;
     private const int BytesPerVersion = 48; // The estimated size of one version entry, excluding the key.

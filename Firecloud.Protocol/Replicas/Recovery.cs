@@ -31,8 +31,10 @@ internal sealed class Recovery
     public const long MaxBufferedBytes = 8 << 20;
 
     private const long RetryIntervalMs = 400;
+
     // After this time without a response, other members are used instead, and a forced recovery stops waiting for the member.
     private const long UnresponsiveAfterMs = 2000;
+
     // The maximum number of times that the retry interval for state transfer requests is doubled.
     private const int MaxBackoffDoublings = 3;
     private const int MaxConcurrentShards = 16;
@@ -44,9 +46,11 @@ internal sealed class Recovery
     private readonly Rules _rules;
     private readonly long _maxBufferedBytes;
     private readonly CrashVector?[] _incarnationResponses; // The crash vector that each member returned for the incarnation request.
+
     // For each member that serves as a source of state, the incarnation to which that state belongs.
     private readonly long?[] _sourceIncarnations;
     private readonly bool[] _hasMergedStateFrom; // For each member, true if any of its state has been merged.
+
     // For each member, the last time at which it responded or had no request pending.
     private readonly long[] _lastResponseMs;
     private readonly long[] _lastRetryMs; // For each member, the time of the last retry.
@@ -82,7 +86,11 @@ internal sealed class Recovery
         _nonce = unchecked((ulong)random.NextInt64(long.MinValue, long.MaxValue));
         _rules = rules ?? Rules.Protocol;
         var members = configuration.Members.Count;
-        (_incarnationResponses, _sourceIncarnations, _hasMergedStateFrom) = (new CrashVector?[members], new long?[members], new bool[members]);
+        (_incarnationResponses, _sourceIncarnations, _hasMergedStateFrom) = (
+            new CrashVector?[members],
+            new long?[members],
+            new bool[members]
+        );
         (_lastResponseMs, _lastRetryMs, _retryCounts) = (new long[members], new long[members], new int[members]);
         _knownCrashVector = new CrashVector(members);
         _estimatedChunkBytes = maxBufferedBytes / 8;
@@ -126,10 +134,16 @@ internal sealed class Recovery
         {
             // A member that has not responded to a retry remains silent, even if other members have taken over its shards.
             var isUnresponsive = _lastResponseMs[member] < _lastRetryMs[member];
-            if (_sourceIncarnations[member] is not null && !isUnresponsive && !_activeShards.Exists(s => s.Transfers[member].IsRequestInFlight))
+            if (
+                _sourceIncarnations[member] is not null
+                && !isUnresponsive
+                && !_activeShards.Exists(s => s.Transfers[member].IsRequestInFlight)
+            )
                 _lastResponseMs[member] = nowMs;
         }
-        SendRequests(member => nowMs - Math.Max(_lastResponseMs[member], _lastRetryMs[member]) >= RetryIntervalMs << _retryCounts[member]);
+        SendRequests(member =>
+            nowMs - Math.Max(_lastResponseMs[member], _lastRetryMs[member]) >= RetryIntervalMs << _retryCounts[member]
+        );
         if (Incarnation > 0)
             Advance();
     }
@@ -156,7 +170,11 @@ internal sealed class Recovery
             return;
         if (ObserveCrashVector(ack.From, ack.CrashVector))
             Advance();
-        if (ack.CrashVector[_self] < Incarnation || _sourceIncarnations[ack.From] is not null || IsOutdated(ack.From, ack.CrashVector[ack.From]))
+        if (
+            ack.CrashVector[_self] < Incarnation
+            || _sourceIncarnations[ack.From] is not null
+            || IsOutdated(ack.From, ack.CrashVector[ack.From])
+        )
             return;
         _sourceIncarnations[ack.From] = ack.CrashVector[ack.From];
         for (var shard = 0; shard < ack.Promised.Count; shard++)
@@ -171,7 +189,10 @@ internal sealed class Recovery
             return;
         if (ObserveCrashVector(chunk.From, chunk.CrashVector))
             Advance();
-        if (_sourceIncarnations[chunk.From] != chunk.CrashVector[chunk.From] || _activeShards.Find(s => s.Shard == chunk.Shard) is not { } shard)
+        if (
+            _sourceIncarnations[chunk.From] != chunk.CrashVector[chunk.From]
+            || _activeShards.Find(s => s.Shard == chunk.Shard) is not { } shard
+        )
             return;
         ref var progress = ref shard.Transfers[chunk.From];
         if (!progress.IsRequestInFlight || chunk.Nonce != progress.Nonce)
@@ -215,13 +236,16 @@ internal sealed class Recovery
     /// <param name="getMemberName">A function that returns the display name of a member index.</param>
     public string DescribeProgress(Func<int, string> getMemberName)
     {
-        var ready = OtherMembersWhere(i => Incarnation == 0 ? _incarnationResponses[i] is not null : _sourceIncarnations[i] is not null);
+        var ready = OtherMembersWhere(i =>
+            Incarnation == 0 ? _incarnationResponses[i] is not null : _sourceIncarnations[i] is not null
+        );
         var votes = _configuration.Votes;
         var missingMembers = string.Join(
             ", ",
             Enumerable.Range(0, votes.Members).Where(i => i != _self && (ready >> i & 1) == 0).Select(getMemberName)
         );
-        var state = $"Recovering: {RecordsCopied} records copied, {_startedShards - _activeShards.Count} of {_configuration.Shards} shards complete.";
+        var state =
+            $"Recovering: {RecordsCopied} records copied, {_startedShards - _activeShards.Count} of {_configuration.Shards} shards complete.";
         return IsForced || votes.IsQuorum(ready)
             ? state
             : $"{state} Recovery needs the state of other members with {votes.Quorum} votes. Unresponsive or without state: {missingMembers}. "
@@ -324,7 +348,10 @@ internal sealed class Recovery
                 ref var progress = ref shard.Transfers[member];
                 if ((senders >> member & 1) == 0 || progress.IsRequestInFlight || progress.Leaf == MerkleTree.LeafCount)
                     continue;
-                if (bytes + _estimatedChunkBytes > _maxBufferedBytes && !(shard == _activeShards[0] && shard.NeedsDataFrom(member)))
+                if (
+                    bytes + _estimatedChunkBytes > _maxBufferedBytes
+                    && !(shard == _activeShards[0] && shard.NeedsDataFrom(member))
+                )
                     continue;
                 progress.IsRequestInFlight = true;
                 bytes += _estimatedChunkBytes;
@@ -338,7 +365,9 @@ internal sealed class Recovery
     private uint SelectSenders(int shard)
     {
         var all = OtherMembersWhere(i => _sourceIncarnations[i] is not null);
-        var selected = all & OtherMembersWhere(i => _lastResponseMs[i] >= _lastRetryMs[i] || _nowMs - _lastResponseMs[i] < UnresponsiveAfterMs);
+        var selected =
+            all
+            & OtherMembersWhere(i => _lastResponseMs[i] >= _lastRetryMs[i] || _nowMs - _lastResponseMs[i] < UnresponsiveAfterMs);
         if (!_rules.IsQuorum(_configuration.Votes, selected))
             return all;
         for (var i = 0; i < _sourceIncarnations.Length; i++)

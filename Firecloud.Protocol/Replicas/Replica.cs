@@ -40,6 +40,7 @@ internal sealed class Replica
     private ReplicaView _view = ReplicaView.None;
     private ConfigurationRecord? _pendingConfiguration; // A new configuration record that is waiting for the next sync.
     private ConfigurationRecord? _syncingConfiguration; // The configuration record that the current sync is persisting.
+
     // True if the replica has voted since it started, which proves that the cluster knew its address.
     private bool _hasVoted;
     private bool _isSyncing;
@@ -82,7 +83,10 @@ internal sealed class Replica
     /// and belong to the current occupant of the member slot.
     /// </summary>
     public bool CanVote =>
-        _view.State == NodeState.Voting && _store.Identity.IsComplete && _rules.IsStoreOf(_store.Identity, SlotOccupant) && IsMember;
+        _view.State == NodeState.Voting
+        && _store.Identity.IsComplete
+        && _rules.IsStoreOf(_store.Identity, SlotOccupant)
+        && IsMember;
 
     /// <summary>
     /// Gets a value indicating whether this replica still occupies its member slot. False if the slot is vacant or was given to
@@ -110,7 +114,11 @@ internal sealed class Replica
     /// <summary>Gets a value indicating whether <see cref="Flush"/> has messages to return or a sync to request.</summary>
     public bool HasOutput => !_immediate.IsEmpty || (!_isSyncing && MustSync);
 
-    private bool MustSync => !_afterSync.IsEmpty || HasUnsyncedRecoveryData || _pendingConfiguration is not null || (_changeLog.HasDueResponses && CanVote);
+    private bool MustSync =>
+        !_afterSync.IsEmpty
+        || HasUnsyncedRecoveryData
+        || _pendingConfiguration is not null
+        || (_changeLog.HasDueResponses && CanVote);
 
     private Member SlotOccupant => _self < _configuration.Members.Count ? _configuration.Members[_self] : Member.Vacant;
 
@@ -267,7 +275,11 @@ internal sealed class Replica
         if (CanVote)
         {
             _antiEntropy.OnTick(nowMs);
-            SendRefreshRequests([.. _antiEntropy.TooOldKeys], _tombstoneScanner.FindOldTombstones(nowMs), _expirationScanner.FindExpiredKeys(nowMs, wallMs));
+            SendRefreshRequests(
+                [.. _antiEntropy.TooOldKeys],
+                _tombstoneScanner.FindOldTombstones(nowMs),
+                _expirationScanner.FindExpiredKeys(nowMs, wallMs)
+            );
             _antiEntropy.TooOldKeys.Clear();
         }
         CollectOutput();
@@ -397,7 +409,11 @@ internal sealed class Replica
                 return true;
             if (DiskSpace.IsExhausted)
                 return false;
-            return !(othersFormQuorum && item.Operation is ReplicaOperation.Accept or ReplicaOperation.Repair && item.Record?.Value is not null);
+            return !(
+                othersFormQuorum
+                && item.Operation is ReplicaOperation.Accept or ReplicaOperation.Repair
+                && item.Record?.Value is not null
+            );
         }
     }
 

@@ -111,7 +111,10 @@ internal sealed class ReplicaOutbox(int memberCount, int self, int frameSize)
     private readonly List<ReplicaMessage> _messages = [];
 
     // The pending coordinator responses, indexed by member.
-    private readonly List<ReplicaResponse>[] _responses = [.. Enumerable.Range(0, memberCount).Select(_ => new List<ReplicaResponse>())];
+    private readonly List<ReplicaResponse>[] _responses =
+    [
+        .. Enumerable.Range(0, memberCount).Select(_ => new List<ReplicaResponse>()),
+    ];
 
     public bool IsEmpty { get; private set; } = true;
 
@@ -131,7 +134,8 @@ internal sealed class ReplicaOutbox(int memberCount, int self, int frameSize)
     /// <summary>
     /// Returns the queued notifications for the hosting actor, so that they survive when the outbox is discarded.
     /// </summary>
-    public IEnumerable<object> GetHostNotifications() => _messages.Where(m => m.To == ReplicaReceiver.Host).Select(m => m.Message);
+    public IEnumerable<object> GetHostNotifications() =>
+        _messages.Where(m => m.To == ReplicaReceiver.Host).Select(m => m.Message);
 
     public void MoveTo(List<ReplicaMessage> output)
     {

@@ -20,7 +20,13 @@ internal static class ScanServer
     /// <param name="self">The replica's member index.</param>
     /// <param name="request">The scan request, which specifies the start position and whether to include values.</param>
     /// <param name="maxBytes">The approximate maximum number of bytes to read for the page.</param>
-    public static ScanResponse ReadPage(IRecordStore store, Configuration configuration, int self, ScanRequest request, int maxBytes)
+    public static ScanResponse ReadPage(
+        IRecordStore store,
+        Configuration configuration,
+        int self,
+        ScanRequest request,
+        int maxBytes
+    )
     {
         var entries = new List<ScanEntry>();
         var promised = Ballot.None;

@@ -37,6 +37,7 @@ internal sealed class ShardMerge(int shard, Configuration configuration, IRecord
 {
     private readonly Dictionary<Key, Candidate>?[] _leaves = new Dictionary<Key, Candidate>?[MerkleTree.LeafCount];
     private readonly bool[] _isCleared = new bool[MerkleTree.LeafCount];
+
     // For each tree leaf, true if records were written to the store before the leaf was complete.
     private readonly bool[] _hasEarlyWrites = new bool[MerkleTree.LeafCount];
     private int _completedLeaves;
@@ -116,7 +117,13 @@ internal sealed class ShardMerge(int shard, Configuration configuration, IRecord
                 foreach (var (key, candidate) in leaf)
                 {
                     BufferedBytes -= SizeOf(key, candidate.Stored);
-                    Write(key, candidate.Stored with { IsUnaccepted = !rules.IsQuorum(configuration.Votes, candidate.AcceptedBy) });
+                    Write(
+                        key,
+                        candidate.Stored with
+                        {
+                            IsUnaccepted = !rules.IsQuorum(configuration.Votes, candidate.AcceptedBy),
+                        }
+                    );
                 }
                 _leaves[_completedLeaves] = null;
             }

@@ -15,10 +15,19 @@ namespace Firecloud.Protocol.Replicas;
 /// <param name="self">The replica's member index.</param>
 /// <param name="chunkSize">The approximate size of one chunk, in bytes.</param>
 /// <param name="rules">The protocol rules, which tests can override. Null selects the production rules.</param>
-internal sealed class StateTransferServer(IRecordStore store, Configuration configuration, int self, int chunkSize, Rules? rules = null)
+internal sealed class StateTransferServer(
+    IRecordStore store,
+    Configuration configuration,
+    int self,
+    int chunkSize,
+    Rules? rules = null
+)
 {
     // The key lists of the running transfers, indexed by member and then by shard.
-    private readonly Dictionary<int, KeyList>[] _keyLists = [.. configuration.Members.Select(_ => new Dictionary<int, KeyList>())];
+    private readonly Dictionary<int, KeyList>[] _keyLists =
+    [
+        .. configuration.Members.Select(_ => new Dictionary<int, KeyList>()),
+    ];
 
     /// <summary>Gets the number of keys that are buffered for recovering members.</summary>
     public int BufferedKeyCount => _keyLists.Sum(l => l.Values.Sum(list => list.Keys.Count));

@@ -31,7 +31,8 @@ internal sealed class TombstoneScanner
     /// <summary>Initializes a scanner for the tombstones of a store.</summary>
     /// <param name="store">The replica's record store.</param>
     /// <param name="initialBatchSize">The maximum number of keys that the first scan returns.</param>
-    public TombstoneScanner(IRecordStore store, int initialBatchSize) => (_store, _initialBatchSize, _batchSize) = (store, initialBatchSize, initialBatchSize);
+    public TombstoneScanner(IRecordStore store, int initialBatchSize) =>
+        (_store, _initialBatchSize, _batchSize) = (store, initialBatchSize, initialBatchSize);
 
     /// <summary>
     /// Returns the keys whose tombstones have not changed since the previous scan, or an empty list if the next scan is not due
@@ -47,7 +48,10 @@ internal sealed class TombstoneScanner
         var currentScan = ToSizeLimitedMap(_store.GetTombstones(2 * _batchSize));
         List<Key> unchanged =
         [
-            .. currentScan.Where(t => _previousScan.TryGetValue(t.Key, out var version) && version == t.Value).Select(t => t.Key).Take(_batchSize),
+            .. currentScan
+                .Where(t => _previousScan.TryGetValue(t.Key, out var version) && version == t.Value)
+                .Select(t => t.Key)
+                .Take(_batchSize),
         ];
         var stillPresentCount = currentScan.Keys.Count(_lastReported.Contains);
         if (stillPresentCount * 2 > _lastReported.Count)
@@ -58,7 +62,9 @@ internal sealed class TombstoneScanner
         return unchanged;
     }
 
-    private static Dictionary<Key, EntryVersion> ToSizeLimitedMap(IReadOnlyList<(int Shard, Key Key, EntryVersion Version)> tombstones)
+    private static Dictionary<Key, EntryVersion> ToSizeLimitedMap(
+        IReadOnlyList<(int Shard, Key Key, EntryVersion Version)> tombstones
+    )
     {
         var versions = new Dictionary<Key, EntryVersion>();
         var bytes = 0;

@@ -43,6 +43,7 @@ internal sealed class ChangeFeed
     private const int MaxRetainedEntries = 64 * 1024;
 
     private readonly RingBuffer<Change> _entries = new();
+
     // The unsettled log entries, ordered by log position.
     private readonly PriorityQueue<PendingKey, long> _unsettled = new();
 

@@ -15,6 +15,7 @@ internal sealed class WatchChannel(byte[] prefix, ulong id)
     private const int MaxResponseBytes = 48 * 1024; // The approximate maximum size of the states in one response.
 
     private const int MaxEntries = 100_000;
+
     // The estimated overhead per buffer entry, including cleared entries. It allows for the ring buffer being half empty on
     // average.
     private const int EntryOverheadBytes = 200;
@@ -67,7 +68,8 @@ internal sealed class WatchChannel(byte[] prefix, ulong id)
     public bool Covers(Key key) => key.Span.StartsWith(prefix) && (!IsExactKey || key.Length == prefix.Length);
 
     /// <summary>Returns true if a watcher can continue from the given channel ID and position.</summary>
-    public bool CanContinueFrom(ulong channelId, long position) => channelId == Id && position >= _states.First && position <= Next;
+    public bool CanContinueFrom(ulong channelId, long position) =>
+        channelId == Id && position >= _states.First && position <= Next;
 
     /// <summary>Discards all buffered states, because changes may have been missed.</summary>
     /// <param name="newId">The new channel ID.</param>

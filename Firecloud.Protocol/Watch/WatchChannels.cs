@@ -86,7 +86,8 @@ internal sealed class WatchChannels(WatchLimits limits)
     }
 
     /// <summary>Removes the channels that have not been requested recently.</summary>
-    public void RemoveIdle(long nowMs) => RemoveWhere(c => nowMs - c.LastRequestMs >= (c.IsExactKey ? SingleKeyIdleTimeoutMs : PrefixIdleTimeoutMs));
+    public void RemoveIdle(long nowMs) =>
+        RemoveWhere(c => nowMs - c.LastRequestMs >= (c.IsExactKey ? SingleKeyIdleTimeoutMs : PrefixIdleTimeoutMs));
 
     public bool IsWatched(Key key)
     {

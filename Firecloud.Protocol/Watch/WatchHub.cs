@@ -50,13 +50,17 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
 {
     private const long UnresponsiveAfterMs = 3000; // A healthy member responds to a poll within half of this time.
     private const long LongPollTimeoutMs = 2000;
+
     // The delay before the next poll of a member whose last response contained only unwatched keys.
     private const long IdlePollDelayMs = 20;
+
     // The number of reads of one key that use a short exponential backoff. Later retries run on the regular tick.
     private const int MaxFastRetries = 8;
     private const long MinResponseIntervalMs = 5; // The minimum interval between two responses to one watcher.
+
     // The interval between responses grows by 1 ms for this many waiting watchers.
     private const int WatchersPerMs = 20;
+
     // The time that a starting watcher waits for all reachable members before it continues with only a quorum.
     private const long StartWaitForMembersMs = 200;
     private const long StartWaitForKeysMs = 1000;
@@ -74,6 +78,7 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
     private readonly Dictionary<Key, PublishedState> _published = [];
     private readonly RingBuffer<Key> _publishedOrder = new();
     private Configuration _configuration = configuration;
+
     // The first watcher's resume token, which gives the start position for each log that has not been polled yet.
     private WatchToken? _firstToken;
     private uint _reachable;
@@ -171,7 +176,11 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
         var knownEntries = feed.Next - response.After;
         if (feed.LogId != response.LogId || knownEntries < 0)
         {
-            feed.CountsTowardsQuorum = _rules.CountsAfterMissingEntries(!HasWatchers || CoversWatch(response, nowMs), Votes, WatchQuorumMembers);
+            feed.CountsTowardsQuorum = _rules.CountsAfterMissingEntries(
+                !HasWatchers || CoversWatch(response, nowMs),
+                Votes,
+                WatchQuorumMembers
+            );
             feed.Reset(response.LogId, response.After);
             knownEntries = 0;
             CheckWatchQuorum(nowMs);
@@ -220,7 +229,15 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
                 pending.IsSettled = true;
                 _pending.Remove(key);
                 var published = _published[key];
-                _published[key] = isAbandoned ? published with { Abandoned = pending.NewestVersion } : published with { Chosen = result.Chosen };
+                _published[key] = isAbandoned
+                    ? published with
+                    {
+                        Abandoned = pending.NewestVersion,
+                    }
+                    : published with
+                    {
+                        Chosen = result.Chosen,
+                    };
                 return;
             }
         }
@@ -270,7 +287,9 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
         // counts only for watchers that started after it, and an unresponsive member does not count at all.
         if (Votes.IsQuorum(responding) && !_rules.CanContinueWithoutGap(Votes, WatchQuorumMembers & responding))
             RestartWatchers(nowMs);
-        var isUnavailable = (nowMs - _startedMs >= UnresponsiveAfterMs && !Votes.IsQuorum(responding)) || nowMs - _readsFailingSinceMs >= UnresponsiveAfterMs;
+        var isUnavailable =
+            (nowMs - _startedMs >= UnresponsiveAfterMs && !Votes.IsQuorum(responding))
+            || nowMs - _readsFailingSinceMs >= UnresponsiveAfterMs;
         foreach (var channel in _channels.All)
         {
             if (isUnavailable)
@@ -325,7 +344,10 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
         // log of a restarted member would only add old changes copied by anti-entropy.
         if (!feed.CountsTowardsQuorum || ReservedKeys.Contains(change.Key) || !_channels.IsWatched(change.Key))
             return;
-        if (_published.TryGetValue(change.Key, out var published) && _rules.ReportedUpTo(published.Chosen, published.Abandoned) >= change.Version)
+        if (
+            _published.TryGetValue(change.Key, out var published)
+            && _rules.ReportedUpTo(published.Chosen, published.Abandoned) >= change.Version
+        )
             return;
         if (!_pending.TryGetValue(change.Key, out var pending))
             _pending[change.Key] = pending = new PendingKey(change.Key);
@@ -435,7 +457,10 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
             channel.HasStartedWatchers = true;
             channel.PendingStarts.Remove(start);
             var missed = start.Token is null ? null : FindMissedKeys(channel, start, responded & WatchQuorumMembers);
-            _channels.Reply(start.Watcher, new WatchResponse(channel.Id, channel.Next, CreateToken(), IsNewChannel: true, missed, []));
+            _channels.Reply(
+                start.Watcher,
+                new WatchResponse(channel.Id, channel.Next, CreateToken(), IsNewChannel: true, missed, [])
+            );
         }
     }
 

@@ -34,9 +34,17 @@ internal sealed class WatchReader(WatchRequest initialRequest, Rules? rules = nu
     /// <returns>
     /// The states to report, and the keys that the caller must read, including those that the response lists as missed.
     /// </returns>
-    public (IReadOnlyList<WatchedState> Changes, IReadOnlyList<Key> KeysToRead) ProcessResponse(WatchResponse response, long nowMs)
+    public (IReadOnlyList<WatchedState> Changes, IReadOnlyList<Key> KeysToRead) ProcessResponse(
+        WatchResponse response,
+        long nowMs
+    )
     {
-        NextRequest = NextRequest with { Channel = response.Channel, After = response.UpTo, Token = response.Token ?? NextRequest.Token };
+        NextRequest = NextRequest with
+        {
+            Channel = response.Channel,
+            After = response.UpTo,
+            Token = response.Token ?? NextRequest.Token,
+        };
         foreach (var (key, _) in _recentReads.Where(r => nowMs - r.Value.AtMs > RaceWindowMs).ToArray())
             _recentReads.Remove(key);
         var (changes, keysToRead) = (new List<WatchedState>(), new List<Key>(response.Missed ?? []));

@@ -57,7 +57,9 @@ internal static class AntiEntropyCodec
         {
             leaves[i] = (reader.ReadShard(), reader.ReadByte());
             if (leaves[i].Item2 >= MerkleTree.LeafCount)
-                throw new MalformedBytesException($"Leaf index {leaves[i].Item2} is out of range for {MerkleTree.LeafCount} Merkle tree leaves.");
+                throw new MalformedBytesException(
+                    $"Leaf index {leaves[i].Item2} is out of range for {MerkleTree.LeafCount} Merkle tree leaves."
+                );
         }
         return new VersionsRequest(from, nonce, leaves);
     }

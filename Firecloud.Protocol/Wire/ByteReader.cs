@@ -123,20 +123,26 @@ internal ref struct ByteReader(ReadOnlySpan<byte> bytes, int memberCount, int sh
     {
         var count = ReadVarint();
         if (count > (ulong)(_remaining.Length / minItemBytes))
-            throw new MalformedBytesException($"The item count {count} is too large for the remaining {_remaining.Length} bytes.");
+            throw new MalformedBytesException(
+                $"The item count {count} is too large for the remaining {_remaining.Length} bytes."
+            );
         return (int)count;
     }
 
     public int ReadMember()
     {
         var member = ReadByte();
-        return member < memberCount ? member : throw new MalformedBytesException($"Member index {member} is out of range for {memberCount} members.");
+        return member < memberCount
+            ? member
+            : throw new MalformedBytesException($"Member index {member} is out of range for {memberCount} members.");
     }
 
     public int ReadShard()
     {
         var shard = ReadVarint();
-        return shard < (ulong)shardCount ? (int)shard : throw new MalformedBytesException($"Shard {shard} is out of range for {shardCount} shards.");
+        return shard < (ulong)shardCount
+            ? (int)shard
+            : throw new MalformedBytesException($"Shard {shard} is out of range for {shardCount} shards.");
     }
 
     public Key ReadKey()
@@ -149,26 +155,34 @@ internal ref struct ByteReader(ReadOnlySpan<byte> bytes, int memberCount, int sh
     public int ReadInt32()
     {
         var number = ReadVarint();
-        return number <= int.MaxValue ? (int)number : throw new MalformedBytesException($"The number {number} is out of range for a 32-bit integer.");
+        return number <= int.MaxValue
+            ? (int)number
+            : throw new MalformedBytesException($"The number {number} is out of range for a 32-bit integer.");
     }
 
     /// <summary>Reads a member's incarnation number.</summary>
     public long ReadIncarnation()
     {
         var incarnation = ReadVarint();
-        return incarnation <= CrashVector.MaxIncarnation ? (long)incarnation : throw new MalformedBytesException($"Incarnation number {incarnation} is out of range.");
+        return incarnation <= CrashVector.MaxIncarnation
+            ? (long)incarnation
+            : throw new MalformedBytesException($"Incarnation number {incarnation} is out of range.");
     }
 
     public uint ReadEpoch()
     {
         var epoch = ReadVarint();
-        return epoch <= uint.MaxValue ? (uint)epoch : throw new MalformedBytesException($"Epoch {epoch} is out of range for a 32-bit epoch.");
+        return epoch <= uint.MaxValue
+            ? (uint)epoch
+            : throw new MalformedBytesException($"Epoch {epoch} is out of range for a 32-bit epoch.");
     }
 
     public Ballot ReadBallot()
     {
         var epoch = ReadEpoch();
-        return epoch == 0 ? Firecloud.Protocol.Model.Ballot.None : new Ballot(epoch, ReadBallotRound(), ReadMember(), ReadFixed64());
+        return epoch == 0
+            ? Firecloud.Protocol.Model.Ballot.None
+            : new Ballot(epoch, ReadBallotRound(), ReadMember(), ReadFixed64());
     }
 
     /// <summary>
@@ -179,7 +193,9 @@ internal ref struct ByteReader(ReadOnlySpan<byte> bytes, int memberCount, int sh
         var round = ReadVarint();
         return round <= Firecloud.Protocol.Model.Ballot.MaxRound
             ? round
-            : throw new MalformedBytesException($"Ballot round {round} exceeds the maximum of {Firecloud.Protocol.Model.Ballot.MaxRound}.");
+            : throw new MalformedBytesException(
+                $"Ballot round {round} exceeds the maximum of {Firecloud.Protocol.Model.Ballot.MaxRound}."
+            );
     }
 
     public EntryVersion ReadVersion()
@@ -199,7 +215,8 @@ internal ref struct ByteReader(ReadOnlySpan<byte> bytes, int memberCount, int sh
     public bool TryReadVersion(out EntryVersion version)
     {
         var isInRange = TryReadBallot(out var ballot);
-        version = isInRange && ballot.IsNone ? Firecloud.Protocol.Model.EntryVersion.None : new EntryVersion(ballot, ReadVarint());
+        version =
+            isInRange && ballot.IsNone ? Firecloud.Protocol.Model.EntryVersion.None : new EntryVersion(ballot, ReadVarint());
         if (!isInRange)
             version = Firecloud.Protocol.Model.EntryVersion.Unmatchable;
         return isInRange;
@@ -231,20 +248,26 @@ internal ref struct ByteReader(ReadOnlySpan<byte> bytes, int memberCount, int sh
     public byte ReadFlags(byte supportedFlags)
     {
         var flags = ReadByte();
-        return (flags & ~supportedFlags) == 0 ? flags : throw new MalformedBytesException($"The flags value {flags} has bits outside the supported mask {supportedFlags}.");
+        return (flags & ~supportedFlags) == 0
+            ? flags
+            : throw new MalformedBytesException($"The flags value {flags} has bits outside the supported mask {supportedFlags}.");
     }
 
     /// <summary>Reads an enumeration value in the range from 1 to <paramref name="maxValue"/>.</summary>
     public byte ReadEnum(byte maxValue)
     {
         var kind = ReadByte();
-        return kind >= 1 && kind <= maxValue ? kind : throw new MalformedBytesException($"Enumeration value {kind} is outside the supported range of 1 to {maxValue}.");
+        return kind >= 1 && kind <= maxValue
+            ? kind
+            : throw new MalformedBytesException($"Enumeration value {kind} is outside the supported range of 1 to {maxValue}.");
     }
 
     private ReadOnlySpan<byte> Consume(ulong length)
     {
         if (length > (ulong)_remaining.Length)
-            throw new MalformedBytesException($"A length of {length} bytes was declared, but only {_remaining.Length} bytes remain.");
+            throw new MalformedBytesException(
+                $"A length of {length} bytes was declared, but only {_remaining.Length} bytes remain."
+            );
         var bytes = _remaining[..(int)length];
         _remaining = _remaining[(int)length..];
         return bytes;

@@ -66,7 +66,9 @@ internal sealed class Codec(int memberCount, int shardCount, uint epoch = Config
         var reader = new ByteReader(frame, IsEpochScoped(PeekKind(frame)) ? memberCount : Votes.MaxMembers, shardCount);
         var format = reader.ReadByte();
         if (format is not (Format or FormatWithEpoch))
-            throw new MalformedBytesException($"Frame format {format} is not supported. This node supports formats {Format} and {FormatWithEpoch}.");
+            throw new MalformedBytesException(
+                $"Frame format {format} is not supported. This node supports formats {Format} and {FormatWithEpoch}."
+            );
         var message = Read(ref reader, format);
         return reader.AtEnd ? message : throw new MalformedBytesException("The frame has trailing bytes after its message.");
     }

@@ -51,7 +51,9 @@ internal static class ConfigurationCodec
     {
         var format = reader.ReadByte();
         if (format != Format)
-            throw new MalformedBytesException($"Configuration format {format} is not supported. This build supports format {Format}.");
+            throw new MalformedBytesException(
+                $"Configuration format {format} is not supported. This build supports format {Format}."
+            );
         var (epoch, revision, shards) = (reader.ReadEpoch(), reader.ReadEpoch(), reader.ReadInt32());
         try
         {

@@ -22,10 +22,13 @@ internal static class GatewayCodec
 
     // This flag shares a byte with the RequestMode flags.
     private const byte HasTrace = 128;
+
     // The length of a W3C traceparent of version 00, which is a prefix of all later versions.
     private const int MaxTraceParentLength = 55;
 
-    private const byte SupportedModes = (byte)(RequestMode.AsOwner | RequestMode.MustOwn | RequestMode.Forward | RequestMode.RequireHigherBallot);
+    private const byte SupportedModes = (byte)(
+        RequestMode.AsOwner | RequestMode.MustOwn | RequestMode.Forward | RequestMode.RequireHigherBallot
+    );
 
     public static void Write(ByteWriter writer, RequestBatch batch)
     {
@@ -113,7 +116,10 @@ internal static class GatewayCodec
                 : $"Request mode {mode} is not supported by this node. The client may be a newer version.";
         var trace = (mode & HasTrace) != 0 ? reader.ReadString() : null;
         if (trace is { Length: > MaxTraceParentLength })
-            (validationError, trace) = ($"The request's traceparent has {trace.Length} characters, but the limit is {MaxTraceParentLength}.", null);
+            (validationError, trace) = (
+                $"The request's traceparent has {trace.Length} characters, but the limit is {MaxTraceParentLength}.",
+                null
+            );
         return new Request(id, key, operation, (int)attempt, firstAttemptBallot, floor, (RequestMode)(mode & SupportedModes))
         {
             TraceParent = trace,
@@ -247,7 +253,8 @@ internal static class GatewayCodec
             ExpectedVersion = kind == OperationKind.CompareVersionAndSet ? ReadExpectedVersion(ref reader) : EntryVersion.None,
             Delta = kind == OperationKind.Increment ? reader.ReadSigned() : 0,
         };
-        validationError = kind == OperationKind.Put && value is null ? "A put operation requires a value." : operation.ExpiryValidationError;
+        validationError =
+            kind == OperationKind.Put && value is null ? "A put operation requires a value." : operation.ExpiryValidationError;
         return operation;
     }
 

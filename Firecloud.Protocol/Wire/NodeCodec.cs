@@ -46,7 +46,13 @@ internal static class NodeCodec
         writer.WriteFixed64(response.RequesterStoreId);
         writer.WriteFixed64(response.Fingerprint);
         writer.WriteFixed64(response.ClusterId);
-        writer.WriteByte((byte)((response.CanVote ? CanVote : 0) | (response.IsDiskFull ? IsDiskFull : 0) | (response.ReplacesLostStore ? ReplacesLostStore : 0)));
+        writer.WriteByte(
+            (byte)(
+                (response.CanVote ? CanVote : 0)
+                | (response.IsDiskFull ? IsDiskFull : 0)
+                | (response.ReplacesLostStore ? ReplacesLostStore : 0)
+            )
+        );
         writer.WriteInt32(response.InitialStoreIds.Count);
         foreach (var storeId in response.InitialStoreIds)
             writer.WriteFixed64(storeId);
@@ -67,7 +73,16 @@ internal static class NodeCodec
         var initialStoreIds = new ulong[reader.ReadCount(8)];
         for (var i = 0; i < initialStoreIds.Length; i++)
             initialStoreIds[i] = reader.ReadFixed64();
-        return new HeartbeatResponse(from, storeId, requesterStoreId, fingerprint, clusterId, initialStoreIds, (flags & CanVote) != 0, (flags & IsDiskFull) != 0)
+        return new HeartbeatResponse(
+            from,
+            storeId,
+            requesterStoreId,
+            fingerprint,
+            clusterId,
+            initialStoreIds,
+            (flags & CanVote) != 0,
+            (flags & IsDiskFull) != 0
+        )
         {
             ReplacesLostStore = (flags & ReplacesLostStore) != 0,
             NewestBatch = reader.ReadVarint(),
@@ -123,7 +138,12 @@ internal static class NodeCodec
     public static MemberRequest ReadMemberRequest(ref ByteReader reader)
     {
         var command = (MembershipCommand)reader.ReadEnum((byte)MembershipCommand.Move);
-        var (member, address, number, flags) = (reader.ReadString(), reader.ReadString(), reader.ReadInt32(), reader.ReadFlags(IsDryRun | IsForced));
+        var (member, address, number, flags) = (
+            reader.ReadString(),
+            reader.ReadString(),
+            reader.ReadInt32(),
+            reader.ReadFlags(IsDryRun | IsForced)
+        );
         return new MemberRequest(command, member, address, number, (flags & IsDryRun) != 0, (flags & IsForced) != 0);
     }
 

@@ -78,7 +78,9 @@ internal readonly struct PackedDedupList
         var highest = reader.ReadVersion().Ballot.Node;
         var count = reader.ReadByte();
         if (count > Record.MaxRecentRequests)
-            throw new MalformedBytesException($"The deduplication list has {count} entries, but the limit is {Record.MaxRecentRequests}.");
+            throw new MalformedBytesException(
+                $"The deduplication list has {count} entries, but the limit is {Record.MaxRecentRequests}."
+            );
         for (var i = 0; i < count; i++)
             highest = Math.Max(highest, ReadEntry(ref reader, Ballot.None).Version.Ballot.Node);
         return new PackedDedupList(highest, all[..^reader.Remaining.Length]);

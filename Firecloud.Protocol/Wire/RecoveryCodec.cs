@@ -8,7 +8,8 @@ internal static class RecoveryCodec
 {
     public static void Write(ByteWriter writer, IncarnationRequest message) => WriteHeader(writer, message.From, message.Nonce);
 
-    public static IncarnationRequest ReadIncarnationRequest(ref ByteReader reader) => new(reader.ReadMember(), reader.ReadFixed64());
+    public static IncarnationRequest ReadIncarnationRequest(ref ByteReader reader) =>
+        new(reader.ReadMember(), reader.ReadFixed64());
 
     public static void Write(ByteWriter writer, IncarnationResponse message)
     {

@@ -110,10 +110,15 @@ internal static class ReplicaCodec
         var isWithheld = (flags & RecordFlags.Withheld) != 0;
         if (
             isWithheld
-            && (!allowWithheldValue || (flags | RecordFlags.Unaccepted) != (RecordFlags.Exists | RecordFlags.Unaccepted | RecordFlags.Withheld))
+            && (
+                !allowWithheldValue
+                || (flags | RecordFlags.Unaccepted) != (RecordFlags.Exists | RecordFlags.Unaccepted | RecordFlags.Withheld)
+            )
         )
         {
-            throw new MalformedBytesException($"The record flags {(byte)flags} mark the value as withheld, which is not allowed here.");
+            throw new MalformedBytesException(
+                $"The record flags {(byte)flags} mark the value as withheld, which is not allowed here."
+            );
         }
         if ((flags & RecordFlags.Exists) == 0)
         {
@@ -159,9 +164,11 @@ internal static class ReplicaCodec
             Write(writer, new StoredRecord(item.Record!, false), ballotKnown: HasBallot(item.Operation));
     }
 
-    private static bool HasBallot(ReplicaOperation operation) => operation is not (ReplicaOperation.Read or ReplicaOperation.Repair);
+    private static bool HasBallot(ReplicaOperation operation) =>
+        operation is not (ReplicaOperation.Read or ReplicaOperation.Repair);
 
-    private static bool HasRecord(ReplicaOperation operation) => operation is ReplicaOperation.Accept or ReplicaOperation.Purge or ReplicaOperation.Repair;
+    private static bool HasRecord(ReplicaOperation operation) =>
+        operation is ReplicaOperation.Accept or ReplicaOperation.Purge or ReplicaOperation.Repair;
 
     private static ReplicaItem ReadItem(ref ByteReader reader, int from, uint epoch, ulong boot)
     {
@@ -170,7 +177,9 @@ internal static class ReplicaCodec
         var ballot = HasBallot(operation) ? new Ballot(epoch, reader.ReadBallotRound(), from, boot) : Ballot.None;
         var key = operation == ReplicaOperation.Confirm ? default : reader.ReadKey();
         if (key.Length > 0 && key.Shard(reader.ShardCount) != shard)
-            throw new MalformedBytesException($"The key belongs to shard {key.Shard(reader.ShardCount)}, but the operation specifies shard {shard}.");
+            throw new MalformedBytesException(
+                $"The key belongs to shard {key.Shard(reader.ShardCount)}, but the operation specifies shard {shard}."
+            );
         if (!HasRecord(operation))
             return new ReplicaItem(operation, callId, shard, ballot, key, null);
         var record = ReadRecord(ref reader, ballot).Record;

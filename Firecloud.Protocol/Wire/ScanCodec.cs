@@ -39,7 +39,12 @@ internal static class ScanCodec
 
     public static ScanResponse ReadResponse(ref ByteReader reader)
     {
-        var (from, epoch, nonce, crashVector) = (reader.ReadMember(), reader.ReadEpoch(), reader.ReadFixed64(), ReplicaCodec.ReadCrashVector(ref reader));
+        var (from, epoch, nonce, crashVector) = (
+            reader.ReadMember(),
+            reader.ReadEpoch(),
+            reader.ReadFixed64(),
+            ReplicaCodec.ReadCrashVector(ref reader)
+        );
         var (after, upTo, promised) = (ReadPosition(ref reader), ReadPosition(ref reader), reader.ReadBallot());
         var entries = new ScanEntry[reader.ReadCount(15)];
         for (var i = 0; i < entries.Length; i++)
@@ -127,7 +132,9 @@ internal static class ScanCodec
     {
         var (shard, leaf, key) = (reader.ReadInt32(), reader.ReadByte(), reader.ReadOptionalBytes());
         if (leaf >= MerkleTree.LeafCount)
-            throw new MalformedBytesException($"Leaf index {leaf} is out of range for {MerkleTree.LeafCount} Merkle tree leaves.");
+            throw new MalformedBytesException(
+                $"Leaf index {leaf} is out of range for {MerkleTree.LeafCount} Merkle tree leaves."
+            );
         if (key is { Length: 0 })
             throw new MalformedBytesException("A scan position contains an empty key.");
         return new ScanPosition(shard, leaf, key is null ? default(Key?) : new Key(key));

@@ -27,7 +27,14 @@ internal static class WatchCodec
     }
 
     public static ChangesRequest ReadChangesRequest(ref ByteReader reader) =>
-        new(reader.ReadMember(), reader.ReadEpoch(), reader.ReadFixed64(), ReadNonNegativeInt64(ref reader), reader.ReadVarint(), reader.ReadFlags(RespondImmediately) != 0);
+        new(
+            reader.ReadMember(),
+            reader.ReadEpoch(),
+            reader.ReadFixed64(),
+            ReadNonNegativeInt64(ref reader),
+            reader.ReadVarint(),
+            reader.ReadFlags(RespondImmediately) != 0
+        );
 
     public static void Write(ByteWriter writer, ChangesResponse response)
     {
@@ -49,7 +56,11 @@ internal static class WatchCodec
     public static ChangesResponse ReadChangesResponse(ref ByteReader reader)
     {
         var (from, epoch, nonce, logId) = (reader.ReadMember(), reader.ReadEpoch(), reader.ReadVarint(), reader.ReadFixed64());
-        var (ageMs, after, isCaughtUp) = (ReadNonNegativeInt64(ref reader), ReadNonNegativeInt64(ref reader), reader.ReadFlags(IsCaughtUp) != 0);
+        var (ageMs, after, isCaughtUp) = (
+            ReadNonNegativeInt64(ref reader),
+            ReadNonNegativeInt64(ref reader),
+            reader.ReadFlags(IsCaughtUp) != 0
+        );
         var changes = new Change[reader.ReadCount(3)];
         for (var i = 0; i < changes.Length; i++)
             changes[i] = new Change(reader.ReadKey(), reader.ReadVersion());
@@ -83,7 +94,11 @@ internal static class WatchCodec
         writer.WriteFixed64(response.Channel);
         writer.WriteVarint((ulong)response.UpTo);
         writer.WriteByte(
-            (byte)((response.Token is null ? 0 : HasToken) | (response.IsNewChannel ? IsNewChannel : 0) | (response.Missed is null ? 0 : HasMissed))
+            (byte)(
+                (response.Token is null ? 0 : HasToken)
+                | (response.IsNewChannel ? IsNewChannel : 0)
+                | (response.Missed is null ? 0 : HasMissed)
+            )
         );
         if (response.Token is not null)
             Write(writer, response.Token);
@@ -100,7 +115,11 @@ internal static class WatchCodec
 
     public static WatchResponse ReadWatchResponse(ref ByteReader reader)
     {
-        var (channel, upTo, flags) = (reader.ReadFixed64(), ReadNonNegativeInt64(ref reader), reader.ReadFlags(HasToken | IsNewChannel | HasMissed));
+        var (channel, upTo, flags) = (
+            reader.ReadFixed64(),
+            ReadNonNegativeInt64(ref reader),
+            reader.ReadFlags(HasToken | IsNewChannel | HasMissed)
+        );
         var token = (flags & HasToken) != 0 ? ReadToken(ref reader) : null;
         var missed = (flags & HasMissed) != 0 ? new Key[reader.ReadCount(2)] : null;
         for (var i = 0; i < missed?.Length; i++)
@@ -128,7 +147,9 @@ internal static class WatchCodec
     {
         var positions = new LogPosition[reader.ReadCount(10)];
         if (positions.Length > Votes.MaxMembers)
-            throw new MalformedBytesException($"The resume token has {positions.Length} log positions, which exceeds the maximum number of members.");
+            throw new MalformedBytesException(
+                $"The resume token has {positions.Length} log positions, which exceeds the maximum number of members."
+            );
         for (var i = 0; i < positions.Length; i++)
         {
             positions[i] = new LogPosition(reader.ReadMember(), reader.ReadFixed64(), ReadNonNegativeInt64(ref reader));

@@ -32,6 +32,9 @@ internal static class WatchTokens
         {
             // Fall through to the ArgumentException below.
         }
-        throw new ArgumentException($"'{text}' is not a valid watch resume token. Pass a token from a watch event, or omit the token.", nameof(text));
+        throw new ArgumentException(
+            $"'{text}' is not a valid watch resume token. Pass a token from a watch event, or omit the token.",
+            nameof(text)
+        );
     }
 }

@@ -89,7 +89,12 @@ internal sealed class PasswordCheckQueue
     /// A task with the result of the check, or null if the queue is full. The task's result is null if the check was evicted in
     /// favor of a check from another address.
     /// </returns>
-    public Task<bool?>? TryEnqueueAsync(string password, LoginSource source, Func<bool> matches, CancellationToken cancellationToken)
+    public Task<bool?>? TryEnqueueAsync(
+        string password,
+        LoginSource source,
+        Func<bool> matches,
+        CancellationToken cancellationToken
+    )
     {
         lock (_lock)
         {

@@ -40,7 +40,9 @@ internal sealed class RespAudit(AuditKind kind, ILoggingAdapter log, TimeProvide
         if (!call.IsAdmin && !(kind == AuditKind.Writes && call.Spec.Flags.HasFlag(CommandFlags.Write)))
             return;
         var hasAdminSubcommands = call.Spec.AdminSubcommands.Count > 0;
-        var auditedArguments = hasAdminSubcommands ? [.. call.Arguments.Skip(1)] : call.Spec.Keys.GetKeys(call.Arguments).ToList();
+        var auditedArguments = hasAdminSubcommands
+            ? [.. call.Arguments.Skip(1)]
+            : call.Spec.Keys.GetKeys(call.Arguments).ToList();
         var argumentText = string.Concat(auditedArguments.Take(MaxKeys).Select(k => " " + FormatArgument(k)));
         var omittedText = auditedArguments.Count > MaxKeys ? $" and {auditedArguments.Count - MaxKeys} more" : "";
         log.Info(
@@ -68,7 +70,13 @@ internal sealed class RespAudit(AuditKind kind, ILoggingAdapter log, TimeProvide
             status < 400 ? "ran"
             : status == 504 ? "may have run"
             : "was refused";
-        log.Info("F302 Audit: {User} at {ClientAddress} {Outcome} {Request}", user.Name, clientAddress, outcome, RespErrors.Sanitize(methodAndPath, MaxNameLength));
+        log.Info(
+            "F302 Audit: {User} at {ClientAddress} {Outcome} {Request}",
+            user.Name,
+            clientAddress,
+            outcome,
+            RespErrors.Sanitize(methodAndPath, MaxNameLength)
+        );
     }
 
     /// <summary>Writes an audit entry for a login attempt.</summary>
@@ -81,7 +89,9 @@ internal sealed class RespAudit(AuditKind kind, ILoggingAdapter log, TimeProvide
         if (login.WasVerified)
             log.Info("F303 {LoginAttempt}", text);
         else
-            _loginWarning.Log(text + " (rejected without verification: the password has failed before, or there are too many attempts)"); // Rate-limited, because clients can trigger this at any rate.
+            _loginWarning.Log(
+                text + " (rejected without verification: the password has failed before, or there are too many attempts)"
+            ); // Rate-limited, because clients can trigger this at any rate.
     }
 
     // Formats a key or name for the audit log. Spaces are escaped as well as control characters, so that one key cannot be

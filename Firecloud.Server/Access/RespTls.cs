@@ -149,7 +149,10 @@ internal sealed class RespTls
         }
         catch (Exception e) when (IsUnusableFile(e))
         {
-            throw new RespStartException($"Cannot load firecloud.resp.tls.{key} = {file}: {e.Message} Specify a valid PEM file.", e);
+            throw new RespStartException(
+                $"Cannot load firecloud.resp.tls.{key} = {file}: {e.Message} Specify a valid PEM file.",
+                e
+            );
         }
     }
 }

@@ -63,7 +63,12 @@ internal sealed class RespUsers
     /// <param name="password">The password, which may contain arbitrary bytes.</param>
     /// <param name="clientAddress">The IP address of the client, or null if it is unknown.</param>
     /// <param name="cancellationToken">A token that is canceled when the client stops waiting for the result.</param>
-    public async Task<LoginResult> LogInAsync(string name, byte[] password, IPAddress? clientAddress, CancellationToken cancellationToken)
+    public async Task<LoginResult> LogInAsync(
+        string name,
+        byte[] password,
+        IPAddress? clientAddress,
+        CancellationToken cancellationToken
+    )
     {
         if (password.Length > MaxCredentialLength || name.Length > MaxCredentialLength || _users.Count == 0)
             return InvalidCredentials(wasVerified: false);
@@ -72,7 +77,9 @@ internal sealed class RespUsers
         var (hash, user) = _users.TryGetValue(name, out var found)
             ? (found.Hash, found.User)
             : (_users.Values.First().Hash, null);
-        var credentialDigest = Convert.ToHexString(HMACSHA256.HashData(_key, (byte[])[.. Encoding.UTF8.GetBytes(name), 0, .. password]));
+        var credentialDigest = Convert.ToHexString(
+            HMACSHA256.HashData(_key, (byte[])[.. Encoding.UTF8.GetBytes(name), 0, .. password])
+        );
         Task<bool?>? check;
         LoginSource source;
         lock (_lock)
@@ -91,7 +98,12 @@ internal sealed class RespUsers
             }
             if (delayMs > 0)
                 return new LoginResult(null, RespErrors.LoginThrottled(source.Address, delayMs), WasVerified: false);
-            check = _checks.TryEnqueueAsync(credentialDigest, source, () => hash.Matches(password) && user is not null, cancellationToken);
+            check = _checks.TryEnqueueAsync(
+                credentialDigest,
+                source,
+                () => hash.Matches(password) && user is not null,
+                cancellationToken
+            );
         }
         if ((check is null ? null : await check) is not { } isValid)
             return new LoginResult(null, RespErrors.TooManyLogins, WasVerified: false);

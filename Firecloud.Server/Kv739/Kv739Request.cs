@@ -44,7 +44,8 @@ internal sealed record Kv739Request(bool IsPut, byte[] Key, byte[] Value, ulong 
     /// Returns true if a kv739 response can carry the value, which must be within the length limit and contain no square
     /// brackets.
     /// </summary>
-    public static bool CanEncodeValue(ReadOnlySpan<byte> value) => value.Length <= MaxValue && value.IndexOfAny((byte)'[', (byte)']') < 0;
+    public static bool CanEncodeValue(ReadOnlySpan<byte> value) =>
+        value.Length <= MaxValue && value.IndexOfAny((byte)'[', (byte)']') < 0;
 
     // Reads a field in square brackets and the single space that follows it. The last field has no trailing space.
     private static bool TryReadField(ReadOnlySpan<byte> text, ref int position, out Range field)

@@ -43,6 +43,7 @@ internal sealed class Kv739Server : IAsyncDisposable
     private readonly FirecloudNode _node;
     private readonly TimeProvider _time;
     private readonly ConcurrentDictionary<(IPEndPoint, ulong), bool> _inFlight = new();
+
     // The creation times of this node's claims. The claims expire in the store automatically.
     private readonly ConcurrentQueue<long> _claims = new();
     private readonly ITimer _cleanupTimer;
@@ -92,7 +93,9 @@ internal sealed class Kv739Server : IAsyncDisposable
                 : request.IsPut ? await PutAsync(request, reply.From)
                 : await RunAsync(request.Key, Operation.Get);
             var hasResult = result is { Kind: ResultKind.Done, ValueKnown: true } && Kv739Request.CanEncodeValue(result.Value);
-            byte[] response = hasResult ? [.. Encoding.ASCII.GetBytes($"OK [{request.Id}] ["), .. result.Value ?? [], (byte)']'] : [];
+            byte[] response = hasResult
+                ? [.. Encoding.ASCII.GetBytes($"OK [{request.Id}] ["), .. result.Value ?? [], (byte)']']
+                : [];
             reply.Send(hasResult && response.Length <= reply.MaxBytes ? response : Encoding.ASCII.GetBytes($"FL [{request.Id}]"));
         }
         finally
@@ -107,7 +110,10 @@ internal sealed class Kv739Server : IAsyncDisposable
             return OperationResult.Refused(RefusalReason.Busy, "The node has reached its limit of tracked kv739 request IDs.");
         var claim = ReservedKeys.Create($"kv739 {client} {request.Id}");
         var floor = await _node.FloorAsync(new Key(request.Key));
-        var claimOperation = Operation.FromUpdate(CreateClaim, Encoding.ASCII.GetBytes(floor.ToString()), ClaimLifetimeMs) with { ExpiresFromNow = true };
+        var claimOperation = Operation.FromUpdate(CreateClaim, Encoding.ASCII.GetBytes(floor.ToString()), ClaimLifetimeMs) with
+        {
+            ExpiresFromNow = true,
+        };
         var claimResult = await RunAsync(claim.Bytes, claimOperation);
         if (claimResult.Kind != ResultKind.Done)
             return claimResult;

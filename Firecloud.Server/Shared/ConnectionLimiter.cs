@@ -31,6 +31,7 @@ internal sealed class ConnectionSlot(ConnectionContext context, IPAddress addres
 internal readonly record struct ConnectionQuota(int Clients, int Unauthenticated, int Closing)
 {
     private const int MinFreeDescriptors = 16;
+
     // The file descriptors reserved for other uses, such as logs, sockets and backups.
     private const int ReservedDescriptors = 64;
 
@@ -54,7 +55,11 @@ internal readonly record struct ConnectionQuota(int Clients, int Unauthenticated
         }
         var unauthenticated = (int)Math.Min(settings.MaxUnauthenticatedConnections, free / 4);
         var closing = (int)Math.Min(32, free / 8);
-        return new ConnectionQuota((int)Math.Min(settings.MaxClients, free - unauthenticated - closing), unauthenticated, closing);
+        return new ConnectionQuota(
+            (int)Math.Min(settings.MaxClients, free - unauthenticated - closing),
+            unauthenticated,
+            closing
+        );
     }
 }
 

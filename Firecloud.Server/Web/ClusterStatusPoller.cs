@@ -53,13 +53,19 @@ internal sealed class ClusterStatusPoller : IAsyncDisposable
         {
             if (_client.Time.MonotonicMs() - _snapshotTimeMs < CacheDurationMs)
                 return _snapshot;
-            var members = _node.Configuration.Members.Where(m => m != Firecloud.Protocol.Model.Member.Vacant).Select(m => $"{m}").ToArray();
+            var members = _node
+                .Configuration.Members.Where(m => m != Firecloud.Protocol.Model.Member.Vacant)
+                .Select(m => $"{m}")
+                .ToArray();
             var statuses = await Task.WhenAll(members.Select(TryGetStatusAsync));
             for (var i = 0; i < members.Length; i++)
                 RecordChanges(members[i], statuses[i]);
             foreach (var formerMember in _lastStatuses.Keys.Except(members).ToArray())
                 _lastStatuses.Remove(formerMember);
-            (_snapshot, _snapshotTimeMs) = (JsonResponses.Serialize(json => Write(json, members, statuses)), _client.Time.MonotonicMs());
+            (_snapshot, _snapshotTimeMs) = (
+                JsonResponses.Serialize(json => Write(json, members, statuses)),
+                _client.Time.MonotonicMs()
+            );
             return _snapshot;
         }
         finally
@@ -105,7 +111,9 @@ internal sealed class ClusterStatusPoller : IAsyncDisposable
     {
         try
         {
-            return node == $"{_node.Address}" ? await _node.StatusAsync(StatusTimeout) : await _client.StatusAsync(node, StatusTimeout);
+            return node == $"{_node.Address}"
+                ? await _node.StatusAsync(StatusTimeout)
+                : await _client.StatusAsync(node, StatusTimeout);
         }
         catch (Exception e) when (e is AskTimeoutException or FirecloudException or JsonException)
         {

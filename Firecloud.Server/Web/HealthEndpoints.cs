@@ -38,8 +38,14 @@ internal static class HealthEndpoints
                 return cachedStatus;
             }
         }
-        app.MapGet(LivenessPath, (RequestDelegate)(context => RespondAsync(context, GetCachedStatusAsync(), isLivenessProbe: true)));
-        app.MapGet(ReadinessPath, (RequestDelegate)(context => RespondAsync(context, GetCachedStatusAsync(), isLivenessProbe: false)));
+        app.MapGet(
+            LivenessPath,
+            (RequestDelegate)(context => RespondAsync(context, GetCachedStatusAsync(), isLivenessProbe: true))
+        );
+        app.MapGet(
+            ReadinessPath,
+            (RequestDelegate)(context => RespondAsync(context, GetCachedStatusAsync(), isLivenessProbe: false))
+        );
     }
 
     private static async Task RespondAsync(HttpContext context, Task<NodeStatus> statusTask, bool isLivenessProbe)

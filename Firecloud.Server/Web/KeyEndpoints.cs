@@ -38,7 +38,10 @@ internal sealed class KeyEndpoints
         app.MapGet("/api/v1/keys", (RequestDelegate)keys.ListAsync);
         app.MapGet(PathPrefix + "{**key}", (RequestDelegate)(c => keys.HandleKeyRequestAsync(c, isWrite: false, keys.GetAsync)));
         app.MapPut(PathPrefix + "{**key}", (RequestDelegate)(c => keys.HandleKeyRequestAsync(c, isWrite: true, keys.PutAsync)));
-        app.MapDelete(PathPrefix + "{**key}", (RequestDelegate)(c => keys.HandleKeyRequestAsync(c, isWrite: true, keys.DeleteAsync)));
+        app.MapDelete(
+            PathPrefix + "{**key}",
+            (RequestDelegate)(c => keys.HandleKeyRequestAsync(c, isWrite: true, keys.DeleteAsync))
+        );
     }
 
     private async Task ListAsync(HttpContext context)
@@ -93,13 +96,21 @@ internal sealed class KeyEndpoints
     {
         if (GetKey(context) is not { Length: > 0 } key)
         {
-            await JsonResponses.WriteErrorAsync(context, StatusCodes.Status400BadRequest, $"The key is missing. Use a path of the form {PathPrefix}KEY.");
+            await JsonResponses.WriteErrorAsync(
+                context,
+                StatusCodes.Status400BadRequest,
+                $"The key is missing. Use a path of the form {PathPrefix}KEY."
+            );
             return;
         }
         var user = WebAccess.GetUser(context);
         if (AccessPolicy.Authorize(user, isWrite ? AccessLevel.Write : AccessLevel.Read, key) != AccessDecision.Allowed)
         {
-            await JsonResponses.WriteErrorAsync(context, StatusCodes.Status403Forbidden, $"User {user.Name} does not have permission to access this key.");
+            await JsonResponses.WriteErrorAsync(
+                context,
+                StatusCodes.Status403Forbidden,
+                $"User {user.Name} does not have permission to access this key."
+            );
             return;
         }
         await _requestSlots.WaitAsync(context.RequestAborted);
@@ -168,7 +179,9 @@ internal sealed class KeyEndpoints
         if (expected is null)
         {
             var put = await _client.PutAsync(key, value.ToArray(), expiry);
-            await (put is Done<EntryVersion>(var version) ? WriteVersionAsync(context, version) : WriteFailureAsync(context, put));
+            await (
+                put is Done<EntryVersion>(var version) ? WriteVersionAsync(context, version) : WriteFailureAsync(context, put)
+            );
         }
         else
         {
@@ -203,7 +216,11 @@ internal sealed class KeyEndpoints
             return (true, null);
         if (EntryVersion.TryParse(text.Trim('"'), out var version))
             return (true, version);
-        await JsonResponses.WriteErrorAsync(context, StatusCodes.Status400BadRequest, $"The If-Match header '{text}' is not a valid version.");
+        await JsonResponses.WriteErrorAsync(
+            context,
+            StatusCodes.Status400BadRequest,
+            $"The If-Match header '{text}' is not a valid version."
+        );
         return (false, null);
     }
 
@@ -227,8 +244,17 @@ internal sealed class KeyEndpoints
                 StatusCodes.Status400BadRequest,
                 refused.Message
             ),
-            Refused<T> refused => JsonResponses.WriteErrorAsync(context, StatusCodes.Status503ServiceUnavailable, refused.Message),
-            Unknown<T> unknown => JsonResponses.WriteErrorAsync(context, StatusCodes.Status504GatewayTimeout, unknown.Message, "unknown"),
+            Refused<T> refused => JsonResponses.WriteErrorAsync(
+                context,
+                StatusCodes.Status503ServiceUnavailable,
+                refused.Message
+            ),
+            Unknown<T> unknown => JsonResponses.WriteErrorAsync(
+                context,
+                StatusCodes.Status504GatewayTimeout,
+                unknown.Message,
+                "unknown"
+            ),
             _ => throw new InvalidOperationException("A successful result cannot be reported as an error."),
         };
 

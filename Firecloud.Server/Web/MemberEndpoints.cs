@@ -59,13 +59,17 @@ internal static class MemberEndpoints
             return JsonResponses.WriteErrorAsync(context, StatusCodes.Status504GatewayTimeout, reply.Message, "unknown");
         if (!reply.Done)
             return JsonResponses.WriteErrorAsync(context, StatusCodes.Status409Conflict, reply.Message);
-        return JsonResponses.WriteAsync(context, reply.Committed is null ? StatusCodes.Status200OK : StatusCodes.Status202Accepted, json =>
-        {
-            json.WriteBoolean("done", true);
-            json.WriteString("message", reply.Message);
-            if (reply.Committed is { } record)
-                json.WriteString("goal", MemberChange.FormatMembers(record.Goal ?? record.Configuration));
-        });
+        return JsonResponses.WriteAsync(
+            context,
+            reply.Committed is null ? StatusCodes.Status200OK : StatusCodes.Status202Accepted,
+            json =>
+            {
+                json.WriteBoolean("done", true);
+                json.WriteString("message", reply.Message);
+                if (reply.Committed is { } record)
+                    json.WriteString("goal", MemberChange.FormatMembers(record.Goal ?? record.Configuration));
+            }
+        );
     }
 
     private static async Task<MemberRequest?> ParseRequestAsync(HttpContext context)
@@ -81,7 +85,11 @@ internal static class MemberEndpoints
                 "address" => new MemberRequest(MembershipCommand.Move, oldAddress, newAddress),
                 "add" when votes is >= 0 and <= 100 => new MemberRequest(MembershipCommand.Add, "", newAddress, votes),
                 "remove" => new MemberRequest(MembershipCommand.Remove, oldAddress, ""),
-                "move-master" => new MemberRequest(MembershipCommand.MoveMaster, newAddress.Length > 0 ? newAddress : oldAddress, ""),
+                "move-master" => new MemberRequest(
+                    MembershipCommand.MoveMaster,
+                    newAddress.Length > 0 ? newAddress : oldAddress,
+                    ""
+                ),
                 "abort" => new MemberRequest(MembershipCommand.Abort, "", ""),
                 _ => null,
             };

@@ -29,7 +29,10 @@ internal static class StatusChanges
             yield return ("The node is recovering its state from the other members.", false);
         yield return status.Serving
             ? ("The node is serving requests.", false)
-            : ($"The node is not serving requests (reachable votes: {status.VotesReachable}, quorum: {status.VotesNeeded}).", true);
+            : (
+                $"The node is not serving requests (reachable votes: {status.VotesReachable}, quorum: {status.VotesNeeded}).",
+                true
+            );
     }
 
     private static IEnumerable<(string, bool)> DescribeMemberChanges(NodeStatus before, NodeStatus after)
@@ -45,7 +48,12 @@ internal static class StatusChanges
             else if (current.Reachable && previous.Route != current.Route && current.Route is { } route)
                 yield return route == "direct"
                     ? ($"The direct link to {current.Address} was restored.", false)
-                    : (route == "none" ? $"There is no route to {current.Address}." : $"Traffic to {current.Address} is relayed {route}.", true);
+                    : (
+                        route == "none"
+                            ? $"There is no route to {current.Address}."
+                            : $"Traffic to {current.Address} is relayed {route}.",
+                        true
+                    );
         }
         foreach (var removed in before.Members.Where(m => after.Members.All(n => n.Address != m.Address)))
             yield return ($"{removed.Address} was removed from the cluster.", false);

@@ -55,7 +55,11 @@ internal sealed class WatchEndpoint
         var (requester, prefix) = (new Requester(user.Name, null, IsTrusted: false), query["prefix"].ToString());
         if (!user.CanSeeAnyKeyWithPrefix(Encoding.UTF8.GetBytes(prefix)))
         {
-            await JsonResponses.WriteErrorAsync(context, StatusCodes.Status403Forbidden, "This user does not have permission to access keys with this prefix.");
+            await JsonResponses.WriteErrorAsync(
+                context,
+                StatusCodes.Status403Forbidden,
+                "This user does not have permission to access keys with this prefix."
+            );
             return;
         }
         if (ReserveQuota(requester, prefix) is { } rejection)

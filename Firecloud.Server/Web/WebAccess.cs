@@ -175,7 +175,9 @@ internal sealed class WebAccess(NodeSettings settings, RespUsers users, RespAudi
     {
         var connection = context.Connection;
         var isLocal =
-            connection.RemoteIpAddress is not { } remoteAddress || IPAddress.IsLoopback(remoteAddress) || remoteAddress.Equals(connection.LocalIpAddress);
+            connection.RemoteIpAddress is not { } remoteAddress
+            || IPAddress.IsLoopback(remoteAddress)
+            || remoteAddress.Equals(connection.LocalIpAddress);
         if (settings.Resp.IsProtected && (!isLocal || ProxyHeaders.Any(context.Request.Headers.ContainsKey)))
         {
             return "Firecloud is running in protected mode and accepts only local clients, because no users or client certificates are configured. "

@@ -94,7 +94,12 @@ internal sealed class WebServer : IAsyncDisposable
         HealthEndpoints.Map(_app, node, system.Time());
         StatusEndpoints.Map(_app, _statusPoller);
         KeyEndpoints.Map(_app, node, client);
-        WatchEndpoint.Map(_app, client, new RateLimitedWarning(Logging.GetLogger(system, "http"), 315, system.Time()), _statusPoller.Stopping);
+        WatchEndpoint.Map(
+            _app,
+            client,
+            new RateLimitedWarning(Logging.GetLogger(system, "http"), 315, system.Time()),
+            _statusPoller.Stopping
+        );
         MemberEndpoints.Map(_app, node);
         PageFiles.Map(_app);
         _app.MapPrometheusScrapingEndpoint(

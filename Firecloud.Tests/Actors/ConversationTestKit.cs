@@ -55,7 +55,12 @@ public abstract class ConversationTestKit : TestKit
         : base(Settings, output: output)
     {
         ((SleepingScheduler)Sys.Scheduler).Time = Time;
-        (Replicas, Coordinators, MembershipActors, Scans) = (CreateProbes("replica"), CreateProbes("coordinator"), CreateProbes("links"), CreateProbes("scans"));
+        (Replicas, Coordinators, MembershipActors, Scans) = (
+            CreateProbes("replica"),
+            CreateProbes("coordinator"),
+            CreateProbes("links"),
+            CreateProbes("scans")
+        );
         (Parent, Client) = (CreateProbe("parent"), CreateProbe("client"));
     }
 
@@ -93,7 +98,13 @@ public abstract class ConversationTestKit : TestKit
         [
             .. Enumerable
                 .Range(0, MemberCount)
-                .Select(i => new Peer(Replicas[i].Ref, Coordinators[i].Ref, MembershipActors[i].Ref, Scans[i].Ref, ActorRefs.Nobody)),
+                .Select(i => new Peer(
+                    Replicas[i].Ref,
+                    Coordinators[i].Ref,
+                    MembershipActors[i].Ref,
+                    Scans[i].Ref,
+                    ActorRefs.Nobody
+                )),
         ];
         _node.SetPeerResolver(_ => peers);
         _actor = ActorOfAsTestActorRef<TActor>(props(_node), Parent.Ref);
@@ -118,7 +129,9 @@ public abstract class ConversationTestKit : TestKit
     {
         var mask = members.Aggregate(0u, (all, member) => all | 1u << member);
         var epoch = Membership.Configuration.Epoch;
-        SendLocal(new MembershipViewChanged(mask, Suspected: 0, mask, state, ClusterId, Full: 0, Store.Identity.Id, [], null, epoch));
+        SendLocal(
+            new MembershipViewChanged(mask, Suspected: 0, mask, state, ClusterId, Full: 0, Store.Identity.Id, [], null, epoch)
+        );
     }
 
     /// <summary>Installs a membership on the node and notifies the actor under test, as the node's supervisor would.</summary>

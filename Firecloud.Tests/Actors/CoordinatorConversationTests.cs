@@ -351,7 +351,9 @@ public sealed class CoordinatorConversationTests(ITestOutputHelper output) : Con
     private ReplicaItem ExpectRequest(ReplicaOperation kind, int[] at)
     {
         ReplicaItem[] items = [.. at.Select(member => Assert.Single(Replicas[member].ExpectMsg<ReplicaRequest>().Items))];
-        Assert.All(items, item => Assert.Equal((kind, items[0].CallId, items[0].Ballot), (item.Operation, item.CallId, item.Ballot)));
+        Assert.All(items, item =>
+            Assert.Equal((kind, items[0].CallId, items[0].Ballot), (item.Operation, item.CallId, item.Ballot))
+        );
         ExpectNoMsgAt(Replicas);
         return items[0];
     }
@@ -376,7 +378,11 @@ public sealed class CoordinatorConversationTests(ITestOutputHelper output) : Con
         Respond(request, new ReplicaResponseItem(ReplicaStatus.Ok, request.CallId), from);
 
     private void RespondWith(Record record, ReplicaItem request, int[] from) =>
-        Respond(request, ReplicaResponseItem.WithRecord(request.CallId, new StoredRecord(record, IsUnaccepted: false), default), from);
+        Respond(
+            request,
+            ReplicaResponseItem.WithRecord(request.CallId, new StoredRecord(record, IsUnaccepted: false), default),
+            from
+        );
 
     // A replica responds in the epoch of the request. A Read has no ballot, so its response uses the current epoch.
     private void Respond(ReplicaItem request, ReplicaResponseItem item, int[] from)

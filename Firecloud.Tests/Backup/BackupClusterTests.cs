@@ -46,7 +46,10 @@ public sealed class BackupClusterTests(ITestOutputHelper output) : IDisposable
         BackupSummary summary = null!;
         Dictionary<string, BackupRecord> saved = [];
         await using (
-            var cluster = await InProcessCluster.StartAsync(settings: "firecloud.coordinator.tombstone-purge-delay = 100 ms", onDisk: onDisk)
+            var cluster = await InProcessCluster.StartAsync(
+                settings: "firecloud.coordinator.tombstone-purge-delay = 100 ms",
+                onDisk: onDisk
+            )
         )
         {
             await using var client = await FirecloudClient.ConnectAsync($"127.0.0.1:{cluster.Ports[1]}");
@@ -175,11 +178,17 @@ public sealed class BackupClusterTests(ITestOutputHelper output) : IDisposable
         for (var i = 0; i < 5; i++)
             Assert.True((await client.PutAsync($"large{i}", large)).IsDone);
         var progressReports = new List<BackupProgress>();
-        var summary = await FirecloudBackup.BackupAsync(client, Path.Combine(_directory, "b"), new ProgressRecorder(progressReports));
+        var summary = await FirecloudBackup.BackupAsync(
+            client,
+            Path.Combine(_directory, "b"),
+            new ProgressRecorder(progressReports)
+        );
         Assert.Equal((7, 1 << 20), (summary.Records, summary.LongestValue));
         Assert.Equal(("backup", 1.0, 7), (progressReports[^1].Step, progressReports[^1].Fraction, progressReports[^1].Records));
 
-        var notEmptyError = await Assert.ThrowsAsync<FirecloudException>(() => FirecloudBackup.RestoreAsync(client, summary.File));
+        var notEmptyError = await Assert.ThrowsAsync<FirecloudException>(() =>
+            FirecloudBackup.RestoreAsync(client, summary.File)
+        );
         Assert.Contains("already contains keys, so nothing was written", notEmptyError.Message, StringComparison.Ordinal);
         Assert.False(notEmptyError.IsOutcomeUnknown);
         await client.PutAsync("empty", "no longer empty");
@@ -194,8 +203,14 @@ public sealed class BackupClusterTests(ITestOutputHelper output) : IDisposable
         );
         // A client that is embedded in a node can also run a restore.
         await using var local = FirecloudClient.For(small.System(0));
-        var sizeLimitError = await Assert.ThrowsAsync<FirecloudException>(() => FirecloudBackup.RestoreAsync(local, summary.File));
-        Assert.Contains("values of up to 1048576 bytes, but the cluster's limits are 1024 and 1024 bytes", sizeLimitError.Message, StringComparison.Ordinal);
+        var sizeLimitError = await Assert.ThrowsAsync<FirecloudException>(() =>
+            FirecloudBackup.RestoreAsync(local, summary.File)
+        );
+        Assert.Contains(
+            "values of up to 1048576 bytes, but the cluster's limits are 1024 and 1024 bytes",
+            sizeLimitError.Message,
+            StringComparison.Ordinal
+        );
         Assert.Null((await local.GetAsync("empty")).Result);
 
         foreach (var i in Enumerable.Range(0, 5))
@@ -277,7 +292,9 @@ public sealed class BackupClusterTests(ITestOutputHelper output) : IDisposable
         for (var i = 0; i < 500; i++)
             Assert.Equal(i is 7 or 8 ? "last" : $"wörtlich {i}", (await client.GetAsync($"k{i}")).Result!.Text);
 
-        using var invalidLines = new MemoryStream("{\"key\":\"a\",\"value\":\"b\"}\n\n{\"key\":\"\",\"value\":\"b\"}"u8.ToArray());
+        using var invalidLines = new MemoryStream(
+            "{\"key\":\"a\",\"value\":\"b\"}\n\n{\"key\":\"\",\"value\":\"b\"}"u8.ToArray()
+        );
         var refused = await Assert.ThrowsAsync<ImportLineException>(() => FirecloudLines.ImportAsync(client, invalidLines));
         Assert.Equal("Line 3: The key is empty. A key must have at least one byte.", refused.Message);
         Assert.Null((await client.GetAsync("a")).Result); // The import validates all lines before it writes any key.

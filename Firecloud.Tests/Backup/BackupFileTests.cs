@@ -82,7 +82,10 @@ public sealed class BackupFileTests : IDisposable
     public void Verify_rejects_missing_duplicated_or_reordered_blocks()
     {
         var random = new Random(7);
-        var largeRecords = Enumerable.Range(0, 3).Select(_ => CreateRandomRecord(random) with { Value = new byte[BackupFormat.BlockSize] }).ToArray();
+        var largeRecords = Enumerable
+            .Range(0, 3)
+            .Select(_ => CreateRandomRecord(random) with { Value = new byte[BackupFormat.BlockSize] })
+            .ToArray();
         // The file consists of the preamble, a header block, three record blocks and an end block.
         var blocks = SplitIntoBlocks(File.ReadAllBytes(WriteBackup(largeRecords)));
         Assert.Equal(6, blocks.Count);
@@ -243,7 +246,11 @@ public sealed class BackupFileTests : IDisposable
         for (var offset = BackupFormat.PreambleLength; offset < file.Length; offset += blocks[^1].Length)
         {
             blocks.Add(
-                file[offset..(offset + BackupFormat.BlockHeaderLength + BinaryPrimitives.ReadInt32LittleEndian(file.AsSpan(offset + 1)))]
+                file[
+                    offset..(
+                        offset + BackupFormat.BlockHeaderLength + BinaryPrimitives.ReadInt32LittleEndian(file.AsSpan(offset + 1))
+                    )
+                ]
             );
         }
         return blocks;

@@ -86,7 +86,9 @@ public sealed class RecordRoundTripTests : IDisposable
         {
             var source = Apply(write, WrittenAtMs);
             var saved = Read(source, path);
-            var restored = GetStoredRecord(Apply((asJson ? RoundTripThroughJson(saved) : RoundTripThroughFile(saved)).ToPut(), RestoredAtMs));
+            var restored = GetStoredRecord(
+                Apply((asJson ? RoundTripThroughJson(saved) : RoundTripThroughFile(saved)).ToPut(), RestoredAtMs)
+            );
 
             // A restore restarts a lease, so the expected record is the result of the same write at the time of the restore. No
             // other attribute depends on the time of the write.
@@ -128,7 +130,10 @@ public sealed class RecordRoundTripTests : IDisposable
         {
             var coordinator = path == ReadPath.GetAtOwner ? owner : new OwnerHarness(replicas, self: 1);
             var reply = coordinator.Run(2, Operation.Get with { ReturnsExpiry = true });
-            return BackupRecord.From(Make.Key, OperationResult.FromReply(RoundTripThroughCodec(new ReplyBatch(0, [reply])).Replies[0]));
+            return BackupRecord.From(
+                Make.Key,
+                OperationResult.FromReply(RoundTripThroughCodec(new ReplyBatch(0, [reply])).Replies[0])
+            );
         }
         var scan = new Scan(replicas.Configuration);
         for (var member = 0; member < replicas.Stores.Length; member++)
@@ -136,7 +141,11 @@ public sealed class RecordRoundTripTests : IDisposable
             scan.AddMember(member);
             var request = new ScanRequest(1, 0, scan.GetNextPosition(member), WithValues: true);
             Assert.True(
-                scan.AddPage(RoundTripThroughCodec(ScanServer.ReadPage(replicas.Stores[member], replicas.Configuration, member, request, 4096)))
+                scan.AddPage(
+                    RoundTripThroughCodec(
+                        ScanServer.ReadPage(replicas.Stores[member], replicas.Configuration, member, request, 4096)
+                    )
+                )
             );
         }
         return BackupRecord.From(Assert.Single(scan.TakeKeys(int.MaxValue)));

@@ -52,7 +52,10 @@ public sealed class RestoreFencingTests : IDisposable
             await FirecloudBackup.RestoreAsync(client, backup);
             epochs.Add((await client.PutAsync("key", "value")).Result.Ballot.Epoch);
         }
-        Assert.True(epochs[1] > epochs[0], $"The epoch of the second restore ({epochs[1]}) must be higher than that of the first ({epochs[0]}).");
+        Assert.True(
+            epochs[1] > epochs[0],
+            $"The epoch of the second restore ({epochs[1]}) must be higher than that of the first ({epochs[0]})."
+        );
     }
 
     [Fact]
@@ -110,7 +113,10 @@ public sealed class RestoreFencingTests : IDisposable
         lines.Position = 0;
         await FirecloudLines.ImportAsync(client, lines);
         var imported = (await client.GetAsync("key")).Result!.Version.Ballot.Epoch;
-        Assert.True(imported >= restored + Epochs.RestoreJump, $"The import raised the epoch only from {restored} to {imported}.");
+        Assert.True(
+            imported >= restored + Epochs.RestoreJump,
+            $"The import raised the epoch only from {restored} to {imported}."
+        );
     }
 
     // Acquires the lock and checks that its fencing token is higher than the given one. Each call uses a new client, so that the
@@ -119,7 +125,10 @@ public sealed class RestoreFencingTests : IDisposable
     {
         await using var client = await FirecloudClient.ConnectAsync(cluster.GetEndpoint(1));
         await using var lockHandle = await client.LockAsync("lock", new LockOptions { Wait = TimeSpan.FromSeconds(20) });
-        Assert.True(string.CompareOrdinal(lockHandle.FencingToken, previousToken) > 0, $"The fencing token {lockHandle.FencingToken} is not greater than the previous token {previousToken}.");
+        Assert.True(
+            string.CompareOrdinal(lockHandle.FencingToken, previousToken) > 0,
+            $"The fencing token {lockHandle.FencingToken} is not greater than the previous token {previousToken}."
+        );
         return lockHandle.FencingToken;
     }
 
@@ -132,7 +141,9 @@ public sealed class RestoreFencingTests : IDisposable
         cluster.StartNode(0);
         cluster.StartNode(1);
         await cluster.UntilAsync(1, s =>
-            s.Epoch == epoch && s.State == "recovering" && s.NotVotingReason!.Contains("needs the state of other members", StringComparison.Ordinal)
+            s.Epoch == epoch
+            && s.State == "recovering"
+            && s.NotVotingReason!.Contains("needs the state of other members", StringComparison.Ordinal)
         );
         await cluster.Node(1).ForceRecoveryAsync(TimeSpan.FromSeconds(5));
         for (var node = 0; node < cluster.Count; node++)

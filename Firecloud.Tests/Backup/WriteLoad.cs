@@ -101,7 +101,10 @@ internal sealed class WriteLoad(FirecloudClient client, int keyCount, int seed)
         }
     }
 
-    private static Testing.Checker.Response ToCheckerResult<T>(FirecloudResult<T> clientResult, Func<T, Testing.Checker.Response> convert) =>
+    private static Testing.Checker.Response ToCheckerResult<T>(
+        FirecloudResult<T> clientResult,
+        Func<T, Testing.Checker.Response> convert
+    ) =>
         clientResult switch
         {
             Done<T> result => convert(result.Value),

@@ -51,7 +51,12 @@ internal static class BruteForce
             {
                 if (done.Any(d => d != i && history[d].Return < history[i].Call))
                     continue;
-                if (CanLinearize(linearizedMask | 1 << i, states.SelectMany(WithRaisedVersions).SelectMany(s => NextStates(history[i], s)).ToHashSet()))
+                if (
+                    CanLinearize(
+                        linearizedMask | 1 << i,
+                        states.SelectMany(WithRaisedVersions).SelectMany(s => NextStates(history[i], s)).ToHashSet()
+                    )
+                )
                     return true;
             }
             return false;
@@ -81,7 +86,8 @@ internal static class BruteForce
             }
         }
 
-        private int? GetObservedVersion(Operation o) => IsDone(o) && o.Response.Version is { } v && v != default ? numbers[v] : null;
+        private int? GetObservedVersion(Operation o) =>
+            IsDone(o) && o.Response.Version is { } v && v != default ? numbers[v] : null;
 
         private IEnumerable<(string? Value, bool Wrote)> Outcomes(Operation o, RegisterState s)
         {
@@ -104,7 +110,8 @@ internal static class BruteForce
                     var conditionHolds = o.Kind == OperationKind.CompareAndSet ? old == o.Expected : VersionMatches(o, s);
                     // If versions are ignored, a compare-and-set by version may fail in any state.
                     var mayFail =
-                        !conditionHolds || (o.Kind == OperationKind.CompareAndSetByVersion && maxVersion == 0 && o.ExpectedVersion != null);
+                        !conditionHolds
+                        || (o.Kind == OperationKind.CompareAndSetByVersion && maxVersion == 0 && o.ExpectedVersion != null);
                     var canSucceed = conditionHolds && a.Applied != false;
                     var canFail = mayFail && a.Applied != true && matchesReturnedValue;
                     (string?, bool)[] none = [];

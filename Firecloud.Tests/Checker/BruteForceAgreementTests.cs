@@ -39,9 +39,17 @@ public class BruteForceAgreementTests(ITestOutputHelper output)
             if (byValue && !byVersion)
                 onlyByVersion++;
         }
-        output.WriteLine($"Seed {Seed}: {linearizableCount} histories are linearizable and {violationCount} are not, {onlyByVersion} of them only because of versions.");
-        Assert.True(linearizableCount > histories / 5 && violationCount > histories / 5, $"The sample is unbalanced: {linearizableCount} histories are linearizable and {violationCount} are not.");
-        Assert.True(!versions || onlyByVersion > histories / 50, $"Only {onlyByVersion} histories have a violation that only versions reveal.");
+        output.WriteLine(
+            $"Seed {Seed}: {linearizableCount} histories are linearizable and {violationCount} are not, {onlyByVersion} of them only because of versions."
+        );
+        Assert.True(
+            linearizableCount > histories / 5 && violationCount > histories / 5,
+            $"The sample is unbalanced: {linearizableCount} histories are linearizable and {violationCount} are not."
+        );
+        Assert.True(
+            !versions || onlyByVersion > histories / 50,
+            $"Only {onlyByVersion} histories have a violation that only versions reveal."
+        );
     }
 
     [Fact]
@@ -59,7 +67,10 @@ public class BruteForceAgreementTests(ITestOutputHelper output)
             foreach (var read in result.Counterexample.Where(RegisterModel.IsReadOnly))
             {
                 var withoutRead = result.Counterexample.Except([read]).ToList();
-                Assert.True(BruteForce.IsLinearizable(withoutRead, true), $"seed {seed}\n{result}\nThe counterexample does not need this read: {read}");
+                Assert.True(
+                    BruteForce.IsLinearizable(withoutRead, true),
+                    $"seed {seed}\n{result}\nThe counterexample does not need this read: {read}"
+                );
             }
         }
     }

@@ -14,7 +14,8 @@ public class KnownHistoriesTests
     private static Operation Get(long callTime, long returnTime, string? value, ulong version = 0) =>
         Operation.Get(2, "k").At(callTime, returnTime, Response.Read(value, version == 0 ? null : V(version)));
 
-    private static Operation WithUnknownOutcome(Operation o, long callTime, long returnTime = Operation.Never) => o.At(callTime, returnTime, Response.Unknown);
+    private static Operation WithUnknownOutcome(Operation o, long callTime, long returnTime = Operation.Never) =>
+        o.At(callTime, returnTime, Response.Unknown);
 
     private static Operation Add(long callTime, long returnTime, long result) =>
         Operation.Increment(3, "k", 1).At(callTime, returnTime, Response.Incremented(result));
@@ -27,7 +28,13 @@ public class KnownHistoriesTests
     {
         ["empty history"] = [],
         ["sequential operations"] = [Put(1, 2, "a"), Get(3, 4, "a"), Put(5, 6, "b"), Get(7, 8, "b")],
-        ["a get concurrent with a put returns the old or the new value"] = [Put(1, 2, "a"), Put(3, 8, "b"), Get(4, 5, "a"), Get(6, 7, "b")],
+        ["a get concurrent with a put returns the old or the new value"] =
+        [
+            Put(1, 2, "a"),
+            Put(3, 8, "b"),
+            Get(4, 5, "a"),
+            Get(6, 7, "b"),
+        ],
         ["a put with an unknown outcome takes effect late"] =
         [
             Put(1, 2, "a"),
@@ -35,7 +42,12 @@ public class KnownHistoriesTests
             Get(5, 6, "a"),
             Get(9, 10, "b"),
         ],
-        ["a put with an unknown outcome never takes effect"] = [Put(1, 2, "a"), WithUnknownOutcome(Operation.Put(1, "k", "b"), 3), Get(5, 6, "a")],
+        ["a put with an unknown outcome never takes effect"] =
+        [
+            Put(1, 2, "a"),
+            WithUnknownOutcome(Operation.Put(1, "k", "b"), 3),
+            Get(5, 6, "a"),
+        ],
         ["a refused put has no effect"] = [Put(1, 2, "a"), Operation.Put(1, "k", "b").At(3, 4, Response.Refused), Get(5, 6, "a")],
         ["a get without a result is ignored"] = [Put(1, 2, "a"), WithUnknownOutcome(Operation.Get(1, "k"), 3, 4)],
         ["two increments with unknown outcomes take effect late"] =
@@ -104,10 +116,26 @@ public class KnownHistoriesTests
         ["a lost write"] = [Put(1, 2, "a"), Get(3, 4, null)],
         ["a get returns a value that was never written"] = [Put(1, 2, "a"), Get(3, 4, "z")],
         ["a read from the future"] = [Get(1, 2, "a"), Put(3, 4, "a")],
-        ["a get returns the old value after a get returned the new value"] = [Put(1, 2, "a"), Put(3, 20, "b"), Get(4, 5, "b"), Get(6, 7, "a")],
-        ["a lost update"] = [Put(1, 2, "1"), Cas("1", "2").At(3, 6, Response.Swapped()), Cas("1", "3").At(4, 5, Response.Swapped())],
+        ["a get returns the old value after a get returned the new value"] =
+        [
+            Put(1, 2, "a"),
+            Put(3, 20, "b"),
+            Get(4, 5, "b"),
+            Get(6, 7, "a"),
+        ],
+        ["a lost update"] =
+        [
+            Put(1, 2, "1"),
+            Cas("1", "2").At(3, 6, Response.Swapped()),
+            Cas("1", "3").At(4, 5, Response.Swapped()),
+        ],
         ["a retry applied twice"] = [Put(1, 2, "a"), Put(3, 4, "b"), Get(5, 6, "b"), Put(7, 8, "c"), Get(9, 10, "b")],
-        ["a compare-and-set reports failure but takes effect"] = [Put(1, 2, "a"), Cas("a", "b").At(3, 4, Response.NotSwapped()), Get(5, 6, "b")],
+        ["a compare-and-set reports failure but takes effect"] =
+        [
+            Put(1, 2, "a"),
+            Cas("a", "b").At(3, 4, Response.NotSwapped()),
+            Get(5, 6, "b"),
+        ],
         ["a compare-and-set reports failure but takes effect later"] =
         [
             Put(1, 2, "a"),
@@ -116,11 +144,24 @@ public class KnownHistoriesTests
             Put(7, 8, "a"),
             Get(9, 10, "b"),
         ],
-        ["a compare-and-set reports success but has no effect"] = [Put(1, 2, "a"), Cas("a", "b").At(3, 4, Response.Swapped()), Get(5, 6, "a")],
-        ["a failed compare-and-set returns a wrong current value"] = [Put(1, 2, "a"), Cas("x", "b").At(3, 4, Response.NotSwappedWithCurrent("y"))],
+        ["a compare-and-set reports success but has no effect"] =
+        [
+            Put(1, 2, "a"),
+            Cas("a", "b").At(3, 4, Response.Swapped()),
+            Get(5, 6, "a"),
+        ],
+        ["a failed compare-and-set returns a wrong current value"] =
+        [
+            Put(1, 2, "a"),
+            Cas("x", "b").At(3, 4, Response.NotSwappedWithCurrent("y")),
+        ],
         ["a lost increment"] = [Add(1, 4, 1), Add(2, 3, 1)],
         ["an increment counted twice"] = [Add(1, 2, 1), Add(3, 4, 3)],
-        ["an increment with an unknown outcome is applied twice"] = [WithUnknownOutcome(Operation.Increment(1, "k", 1), 1), Add(3, 4, 3)],
+        ["an increment with an unknown outcome is applied twice"] =
+        [
+            WithUnknownOutcome(Operation.Increment(1, "k", 1), 1),
+            Add(3, 4, 3),
+        ],
         ["a put with an unknown outcome takes effect twice"] =
         [
             Put(1, 2, "a"),
@@ -137,7 +178,12 @@ public class KnownHistoriesTests
             Get(5, 6, "b"),
             Get(7, 8, "a"),
         ],
-        ["a put with an unknown outcome takes effect before its call"] = [Put(1, 2, "a"), Get(3, 4, "b"), WithUnknownOutcome(Operation.Put(1, "k", "b"), 5)],
+        ["a put with an unknown outcome takes effect before its call"] =
+        [
+            Put(1, 2, "a"),
+            Get(3, 4, "b"),
+            WithUnknownOutcome(Operation.Put(1, "k", "b"), 5),
+        ],
         ["a refused put takes effect"] = [Put(1, 2, "a"), Operation.Put(1, "k", "b").At(3, 4, Response.Refused), Get(5, 6, "b")],
         ["a deleted value reappears"] =
         [
@@ -146,7 +192,11 @@ public class KnownHistoriesTests
             Get(5, 6, null),
             Get(7, 8, "a"),
         ],
-        ["a wrong old value"] = [Put(1, 2, "a"), Operation.PutReturningOld(1, "k", "b").At(3, 4, Response.WithPreviousValue(null))],
+        ["a wrong old value"] =
+        [
+            Put(1, 2, "a"),
+            Operation.PutReturningOld(1, "k", "b").At(3, 4, Response.WithPreviousValue(null)),
+        ],
         ["two deletes both report removing the same value"] =
         [
             Put(1, 2, "a"),
@@ -170,7 +220,13 @@ public class KnownHistoriesTests
     // These histories are linearizable if only values are compared, but their versions reveal a violation.
     private static readonly Dictionary<string, Operation[]> VersionViolations = new()
     {
-        ["a get returns the current value with a stale version"] = [Put(1, 2, "a", 1), Put(3, 4, "b", 2), Put(5, 6, "a", 3), Get(7, 8, "a", 1)],
+        ["a get returns the current value with a stale version"] =
+        [
+            Put(1, 2, "a", 1),
+            Put(3, 4, "b", 2),
+            Put(5, 6, "a", 3),
+            Get(7, 8, "a", 1),
+        ],
         ["two writes have the same version"] = [Put(1, 3, "a", 1), Put(2, 4, "b", 1)],
         ["a later write has a lower version"] = [Put(1, 2, "a", 2), Put(3, 4, "b", 1)],
         ["a later get returns a lower version"] = [Put(1, 2, "a", 1), Get(3, 4, "a", 5), Get(6, 7, "a", 4)],

@@ -22,7 +22,10 @@ public class LimitsTests(ITestOutputHelper output)
     [Fact]
     public void Checker_returns_undecided_at_its_time_limit()
     {
-        var result = LinearizabilityChecker.Check(CreateExpensiveHistory(), new CheckerOptions { MaxTime = TimeSpan.FromMilliseconds(50) });
+        var result = LinearizabilityChecker.Check(
+            CreateExpensiveHistory(),
+            new CheckerOptions { MaxTime = TimeSpan.FromMilliseconds(50) }
+        );
         Assert.Equal(Verdict.Undecided, result.Verdict);
     }
 
@@ -30,7 +33,10 @@ public class LimitsTests(ITestOutputHelper output)
     public void Checker_reports_a_violation_on_one_key_even_if_another_key_is_undecided()
     {
         var invalidRead = Operation.Get(1, "other").At(1, 2, Response.Read("never written"));
-        var result = LinearizabilityChecker.Check([.. CreateExpensiveHistory(), invalidRead], new CheckerOptions { MaxSteps = 10_000 });
+        var result = LinearizabilityChecker.Check(
+            [.. CreateExpensiveHistory(), invalidRead],
+            new CheckerOptions { MaxSteps = 10_000 }
+        );
         Assert.Equal((Verdict.Violation, "other"), (result.Verdict, result.Key));
     }
 

@@ -51,6 +51,7 @@ internal sealed class RegisterSimulation(SimulationOptions options)
         public string? Value;
         public string? PreviousValue; // The value before the last write.
         public ulong Version;
+
         // The time at which a get first returned the current value, or Operation.Never if no get has returned it.
         public long FirstReadAt;
         public Session? Writer; // The session that wrote the current value, or null after that write has returned.
@@ -211,7 +212,9 @@ internal sealed class RegisterSimulation(SimulationOptions options)
                 if (!TryInject(InjectedBug.LostWrite, session is not null))
                     Write(cell, o.Value, session);
                 var oldKnown = o.Kind == OperationKind.PutReturningOld && _random.Next(10) > 0;
-                return oldKnown ? Response.WithPreviousValue(old, MaybeReportVersion(cell)) : Response.PreviousValueUnknown(MaybeReportVersion(cell));
+                return oldKnown
+                    ? Response.WithPreviousValue(old, MaybeReportVersion(cell))
+                    : Response.PreviousValueUnknown(MaybeReportVersion(cell));
             case OperationKind.Delete or OperationKind.DeleteReturningOld:
                 if (old is not null)
                     Write(cell, null, session);
@@ -219,7 +222,9 @@ internal sealed class RegisterSimulation(SimulationOptions options)
                     _delayedOperations.Add(Operation.Put(o.Client, o.Key, old!));
                 if (o.Kind == OperationKind.DeleteReturningOld)
                     return Response.WithPreviousValue(old, MaybeReportVersion(cell));
-                return _random.Next(2) == 0 ? Response.Written(MaybeReportVersion(cell)) : Response.Deleted(old is not null, MaybeReportVersion(cell));
+                return _random.Next(2) == 0
+                    ? Response.Written(MaybeReportVersion(cell))
+                    : Response.Deleted(old is not null, MaybeReportVersion(cell));
             case OperationKind.Increment:
                 return Increment(o, cell, session);
             default:
@@ -262,7 +267,9 @@ internal sealed class RegisterSimulation(SimulationOptions options)
             : 1;
         if (factor > 0)
             Write(cell, $"{old + factor * o.Delta}", session);
-        return _random.Next(10) == 0 ? Response.Written(MaybeReportVersion(cell)) : Response.Incremented(old + o.Delta, MaybeReportVersion(cell));
+        return _random.Next(10) == 0
+            ? Response.Written(MaybeReportVersion(cell))
+            : Response.Incremented(old + o.Delta, MaybeReportVersion(cell));
     }
 
     private Response Compare(Operation o, Cell cell, Session? session)
@@ -279,9 +286,13 @@ internal sealed class RegisterSimulation(SimulationOptions options)
             {
                 _delayedOperations.Add(Operation.Put(o.Client, o.Key, o.Value!));
             }
-            return _random.Next(2) == 0 ? Response.NotSwapped(MaybeReportVersion(cell)) : Response.NotSwappedWithCurrent(cell.Value, MaybeReportVersion(cell));
+            return _random.Next(2) == 0
+                ? Response.NotSwapped(MaybeReportVersion(cell))
+                : Response.NotSwappedWithCurrent(cell.Value, MaybeReportVersion(cell));
         }
         Write(cell, o.Value, session);
-        return TryInject(InjectedBug.AppliedSwapReportsFailure, session is not null) ? Response.NotSwapped() : Response.Swapped(MaybeReportVersion(cell));
+        return TryInject(InjectedBug.AppliedSwapReportsFailure, session is not null)
+            ? Response.NotSwapped()
+            : Response.Swapped(MaybeReportVersion(cell));
     }
 }

@@ -67,7 +67,8 @@ public class SimulatedHistoriesTests(ITestOutputHelper output)
         {
             var needsVersions = bug is InjectedBug.VersionReused or InjectedBug.OldVersion;
             // These bugs can occur only in rare situations, so they need a higher injection rate.
-            var rare = bug is InjectedBug.UnknownWriteAppliedTwice or InjectedBug.RefusedWriteApplied or InjectedBug.NonMonotonicRead;
+            var rare =
+                bug is InjectedBug.UnknownWriteAppliedTwice or InjectedBug.RefusedWriteApplied or InjectedBug.NonMonotonicRead;
             var simulation = new RegisterSimulation(
                 new SimulationOptions(seed)
                 {
@@ -82,7 +83,10 @@ public class SimulatedHistoriesTests(ITestOutputHelper output)
             var history = simulation.Run();
             Assert.True(simulation.InjectedBugCount > 0, $"Seed {seed} injected no bug.");
             var result = LinearizabilityChecker.Check(history);
-            Assert.True(result.Verdict == Verdict.Violation, $"{bug} was injected {simulation.InjectedBugCount} times with seed {seed}, but the result is: {result}");
+            Assert.True(
+                result.Verdict == Verdict.Violation,
+                $"{bug} was injected {simulation.InjectedBugCount} times with seed {seed}, but the result is: {result}"
+            );
             Assert.Equal(Verdict.Violation, LinearizabilityChecker.Check(result.Counterexample).Verdict);
             Assert.True(result.Counterexample.Count < history.Count(o => o.Key == result.Key), result.Text);
             sizes.Add(result.Counterexample.Count);

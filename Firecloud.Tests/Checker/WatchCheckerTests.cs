@@ -27,7 +27,11 @@ public sealed class WatchCheckerTests
     [InlineData("k2 k1 k- m4", "order")]
     [InlineData("k2 k- k2 k- m4", "order")]
     [InlineData("k1 k- m4", "order", 21)]
-    public void WatchChecker_reports_exactly_the_violation_in_an_event_sequence(string events, string? expectedViolation, int startTime = 100)
+    public void WatchChecker_reports_exactly_the_violation_in_an_event_sequence(
+        string events,
+        string? expectedViolation,
+        int startTime = 100
+    )
     {
         var notifications = events
             .Split(' ')

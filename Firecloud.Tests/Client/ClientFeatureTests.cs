@@ -30,7 +30,10 @@ public sealed partial class ClientFeatureTests(ClientFixture fixture) : IClassFi
         Assert.Null((await _client.GetAsync("expiry")).Result!.ExpiresAt);
         Assert.True((await _client.ExpireAsync("expiry", Expiry.After(TimeSpan.Zero))).Result);
         Assert.Null((await _client.GetAsync("expiry")).Result);
-        Assert.False((await _client.ExpireAsync("expiry", Expiry.After(TimeSpan.FromHours(3)))).Result, "ExpireAsync must return false for a key that does not exist.");
+        Assert.False(
+            (await _client.ExpireAsync("expiry", Expiry.After(TimeSpan.FromHours(3)))).Result,
+            "ExpireAsync must return false for a key that does not exist."
+        );
     }
 
     [Fact]

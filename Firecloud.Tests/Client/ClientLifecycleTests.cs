@@ -67,7 +67,10 @@ public sealed class ClientLifecycleTests
         await system.Terminate();
         var stopwatch = Stopwatch.StartNew();
         while (await client.PutAsync("k", "v") is not Refused<EntryVersion> { Reason: RefusalReason.NotReady })
-            Assert.True(stopwatch.Elapsed < TimeSpan.FromSeconds(10), "The client still accepts operations after its ActorSystem terminated.");
+            Assert.True(
+                stopwatch.Elapsed < TimeSpan.FromSeconds(10),
+                "The client still accepts operations after its ActorSystem terminated."
+            );
     }
 
     [Fact]
@@ -79,7 +82,11 @@ public sealed class ClientLifecycleTests
         await using var unresolvableClient = FirecloudClient.Create(["no-such-host.invalid:1"]);
         var put = client.PutAsync("early", "v", timeout: TimeSpan.FromSeconds(60)).AsTask();
         var unresolvedResult = await unresolvableClient.PutAsync("early", "v", timeout: TimeSpan.FromMilliseconds(300));
-        Assert.Contains("no-such-host.invalid", Assert.IsType<Refused<EntryVersion>>(unresolvedResult).Message, StringComparison.Ordinal);
+        Assert.Contains(
+            "no-such-host.invalid",
+            Assert.IsType<Refused<EntryVersion>>(unresolvedResult).Message,
+            StringComparison.Ordinal
+        );
         cluster.StartNode(0);
         Assert.True((await put).IsDone);
     }
@@ -142,7 +149,10 @@ public sealed class ClientLifecycleTests
             await cluster.UntilAsync(node, s => !s.Serving);
         var stopwatch = Stopwatch.StartNew();
         var refused = Assert.IsType<Refused<EntryVersion>>(await client.PutAsync("k", "w", timeout: TimeSpan.FromSeconds(30)));
-        Assert.True(stopwatch.ElapsedMilliseconds < 3000, $"The write was refused only after {stopwatch.ElapsedMilliseconds} ms.");
+        Assert.True(
+            stopwatch.ElapsedMilliseconds < 3000,
+            $"The write was refused only after {stopwatch.ElapsedMilliseconds} ms."
+        );
         Assert.Equal((RefusalReason.NoQuorum, 3), (refused.Reason, refused.VotesNeeded));
         await cluster.PartitionAsync([0], [1, 2, 3], heal: true);
         await cluster.PartitionAsync([1], [2, 3], heal: true);
@@ -164,7 +174,9 @@ public sealed class ClientLifecycleTests
         var put = client.PutAsync("k", "w", timeout: TimeSpan.FromMilliseconds(800)).AsTask();
         var get = client.GetAsync("k", TimeSpan.FromMilliseconds(800)).AsTask();
         using var cancellation = new CancellationTokenSource();
-        var cancelled = client.PutAsync("k", "w", timeout: TimeSpan.FromSeconds(60), cancellationToken: cancellation.Token).AsTask();
+        var cancelled = client
+            .PutAsync("k", "w", timeout: TimeSpan.FromSeconds(60), cancellationToken: cancellation.Token)
+            .AsTask();
         Assert.False((await put).IsDone);
         Assert.IsType<Refused<Entry?>>(await get);
         Assert.InRange(stopwatch.ElapsedMilliseconds, 700, 3000);

@@ -202,10 +202,18 @@ public sealed class ClientTests(ClientFixture fixture) : IClassFixture<ClientFix
     public async Task Client_throws_for_a_timeout_that_is_out_of_range()
     {
         foreach (
-            var invalidTimeout in new[] { TimeSpan.Zero, TimeSpan.FromMilliseconds(9), TimeSpan.FromMinutes(11), Timeout.InfiniteTimeSpan }
+            var invalidTimeout in new[]
+            {
+                TimeSpan.Zero,
+                TimeSpan.FromMilliseconds(9),
+                TimeSpan.FromMinutes(11),
+                Timeout.InfiniteTimeSpan,
+            }
         )
         {
-            await Assert.ThrowsAsync<ArgumentOutOfRangeException>(async () => await fixture.Remote.GetAsync(_key, invalidTimeout));
+            await Assert.ThrowsAsync<ArgumentOutOfRangeException>(async () =>
+                await fixture.Remote.GetAsync(_key, invalidTimeout)
+            );
             Assert.Throws<ArgumentOutOfRangeException>(() => new FirecloudClientOptions { OperationTimeout = invalidTimeout });
             Assert.Throws<ArgumentOutOfRangeException>(() => new FirecloudClientOptions { ConnectTimeout = invalidTimeout });
         }

@@ -2,7 +2,6 @@
 using System.Diagnostics;
 using Firecloud.Client;
 using Firecloud.Client.Backup;
-using Firecloud.Extensions;
 using Firecloud.Protocol.Messages;
 using Firecloud.Testing.Clusters;
 using Microsoft.Extensions.Configuration;
@@ -64,7 +63,9 @@ public sealed class MemberDiscoveryTests
         var changes = new WatchOptions { OnlyChanges = true };
         // Start 513 watches so that one is refused, because a node allows each client to watch at most 512 prefixes.
         var watches = Task.WhenAll(
-            Enumerable.Range(0, 513).Select(i => client.WatchAsync($"{i}:", changes, cancellation.Token).CountAsync(cancellation.Token).AsTask())
+            Enumerable
+                .Range(0, 513)
+                .Select(i => client.WatchAsync($"{i}:", changes, cancellation.Token).CountAsync(cancellation.Token).AsTask())
         );
         var message = await logged.Task.WaitAsync(Timeout);
         Assert.True(message.Contains("has 512 distinct watched keys and prefixes", StringComparison.Ordinal), message);

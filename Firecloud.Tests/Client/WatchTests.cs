@@ -168,7 +168,10 @@ public sealed class WatchTests
                 {
                     case WatchEventKind.Set:
                         if (_entries.TryGetValue(watchEvent.Key.Text, out var previous))
-                            Assert.True(previous.Version <= watchEvent.Entry!.Version, $"The watch reported an older version of {watchEvent.Key} after a newer version.");
+                            Assert.True(
+                                previous.Version <= watchEvent.Entry!.Version,
+                                $"The watch reported an older version of {watchEvent.Key} after a newer version."
+                            );
                         _entries[watchEvent.Key.Text] = watchEvent.Entry!;
                         break;
                     case WatchEventKind.Deleted:

@@ -111,7 +111,10 @@ public sealed class ClientAttackTests
         await using var cluster = await InProcessCluster.StartAsync([2, 1], Settings);
         var node = $"127.0.0.1:{cluster.Ports[0]}";
         await using var billing = UdpSystem.Start(hocon: Hocon(TestSecrets.Other), name: "attacker");
-        await AskAsync(Resolve(billing, cluster.Ports[0], "clients"), new Frame(RandomMessages.Codec.Encode(new StatusRequest())));
+        await AskAsync(
+            Resolve(billing, cluster.Ports[0], "clients"),
+            new Frame(RandomMessages.Codec.Encode(new StatusRequest()))
+        );
         var peer = UdpTransport.FindPeer(cluster.System(0), billing.Address);
         Assert.Equal(new PeerIdentity(billing.Address, -1, "billing") { Version = VersionRange.Supported.Max }, peer);
         var member = new Address("akka.udp", "firecloud", "127.0.0.1", cluster.Ports[1]);

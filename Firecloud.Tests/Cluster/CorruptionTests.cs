@@ -29,7 +29,9 @@ public class CorruptionTests(ITestOutputHelper output)
         var intactCopy = cluster.GetDataDirectory(Node) + ".whole";
         Copy(cluster.GetDataDirectory(Node), intactCopy);
         var (repaired, refused) = (0, 0);
-        foreach (var name in Directory.GetFiles(intactCopy).Select(f => Path.GetFileName(f)).Order(StringComparer.Ordinal).ToArray())
+        foreach (
+            var name in Directory.GetFiles(intactCopy).Select(f => Path.GetFileName(f)).Order(StringComparer.Ordinal).ToArray()
+        )
         {
             // The effect of corruption depends on its position, so the test changes the first byte, the last byte and a random
             // byte.

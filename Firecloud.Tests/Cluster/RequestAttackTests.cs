@@ -129,7 +129,9 @@ public sealed class RequestAttackTests
             Put(3, ReservedKeys.Create("kv739 127.0.0.1:1 7"), 10),
             Put(4, new Key("fits too"), 10),
         ];
-        var replies = (await SendBatchAsync(attacker, cluster, 0, new RequestBatch(9, 1, requests))).ToDictionary(r => r.Id.Number);
+        var replies = (await SendBatchAsync(attacker, cluster, 0, new RequestBatch(9, 1, requests))).ToDictionary(r =>
+            r.Id.Number
+        );
         Assert.Equal(
             [ReplyStatus.BallotMismatch, ReplyStatus.Invalid, ReplyStatus.Invalid, ReplyStatus.BallotMismatch],
             requests.Select(r => replies[r.Id.Number].Status)
@@ -203,7 +205,10 @@ public sealed class RequestAttackTests
         }
         var counters = cluster.Node(0).Counters;
         var before = counters.ReplicaResponsesReceived;
-        await UdpSystem.Until(() => counters.ReplicaResponsesReceived > before + 100, "the node executes the attacker's requests");
+        await UdpSystem.Until(
+            () => counters.ReplicaResponsesReceived > before + 100,
+            "the node executes the attacker's requests"
+        );
         for (var i = 0; i < 30; i++)
             Assert.Equal(ResultKind.Done, (await cluster.PutAsync(1 + i % 3, $"k{i}", "v")).Kind);
     }
@@ -218,7 +223,10 @@ public sealed class RequestAttackTests
         using var textClient = new TextProtocolClient();
         Assert.Equal(
             "FL [1]",
-            await textClient.RequestAsync(cluster.Ports[0], $"PUT [\0firecloud\0kv739 {textClient.Address} 7] [{MaxRoundVersion}] [1]")
+            await textClient.RequestAsync(
+                cluster.Ports[0],
+                $"PUT [\0firecloud\0kv739 {textClient.Address} 7] [{MaxRoundVersion}] [1]"
+            )
         );
         Assert.Equal("OK [7] []", await textClient.RequestAsync(cluster.Ports[0], "PUT [x] [y] [7]"));
         Assert.InRange((await cluster.GetAsync(0, "x")).Version.Ballot.Round, 1ul, 1000ul);
@@ -235,7 +243,12 @@ public sealed class RequestAttackTests
     }
 
     // Retries the request until the reply is final, because a node may first respond with NotReady or Busy.
-    private static async Task<Reply> RetryUntilFinalReplyAsync(UdpSystem attacker, InProcessCluster cluster, int node, Request request)
+    private static async Task<Reply> RetryUntilFinalReplyAsync(
+        UdpSystem attacker,
+        InProcessCluster cluster,
+        int node,
+        Request request
+    )
     {
         for (var serial = 1ul; ; serial++)
         {
@@ -279,7 +292,8 @@ public sealed class RequestAttackTests
             name: "attacker"
         );
 
-    private sealed class ReplyCollector(Codec codec, int expected, TaskCompletionSource<IReadOnlyList<Reply>> allReplies) : UntypedActor
+    private sealed class ReplyCollector(Codec codec, int expected, TaskCompletionSource<IReadOnlyList<Reply>> allReplies)
+        : UntypedActor
     {
         private readonly List<Reply> _replies = [];
 

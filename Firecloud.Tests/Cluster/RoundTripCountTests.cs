@@ -82,5 +82,6 @@ public sealed class RoundTripCountTests
         return (sent[0], sent[1], sent[2], sent[3]);
     }
 
-    private static long GetSentRequestCount(InProcessCluster cluster, int node) => cluster.Node(node).Counters.ReplicaRequestsSent;
+    private static long GetSentRequestCount(InProcessCluster cluster, int node) =>
+        cluster.Node(node).Counters.ReplicaRequestsSent;
 }

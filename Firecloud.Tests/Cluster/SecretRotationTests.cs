@@ -30,7 +30,10 @@ public sealed class SecretRotationTests(ITestOutputHelper output)
             await Assert.ThrowsAsync<FirecloudException>(() => ConnectAsync(nodes, secret, 1_000));
         }
         foreach (var node in cluster.RunningNodes)
-            Assert.True((await UdpTransport.GetStatisticsAsync(cluster.System(node)))!.WrongKey > 0, $"Node {node} rejected no datagram with the old secret.");
+            Assert.True(
+                (await UdpTransport.GetStatisticsAsync(cluster.System(node)))!.WrongKey > 0,
+                $"Node {node} rejected no datagram with the old secret."
+            );
     }
 
     private static async Task RestartAllAsync(InProcessCluster cluster, string settings)

@@ -119,7 +119,9 @@ public sealed class TrustTests
         await cluster.PutAsync(0, "k", "v");
         await cluster.UntilAsync(1, s => s.Counters["keys"] == 1);
         var (keys, badFramesBefore) = (cluster.Node(1).Counters.Keys, cluster.Node(1).Counters.BadFrames);
-        await using var hostile = new NonBlockingShutdown(StartAttacker($"akka.remote.firecloud-udp.secrets = [\"{ClientSecret}\"]"));
+        await using var hostile = new NonBlockingShutdown(
+            StartAttacker($"akka.remote.firecloud-udp.secrets = [\"{ClientSecret}\"]")
+        );
         var attacker = hostile.System;
         var epoch = cluster.Node(1).Settings.Configuration.Epoch;
         var accept = new Frame(RandomMessages.Codec.Encode(Accept(cluster, epoch)));

@@ -56,8 +56,11 @@ public sealed class ChangeTrackerTests
     [InlineData("Pending", "b:1", "voting")]
     [InlineData("Completed", "a:1", "voting")]
     [InlineData("Abandoned", "a:1", "failed")]
-    public void ChangeTracker_reports_a_recovery_as_complete_only_when_the_recovering_node_votes(string expected, string node, string state) =>
-        Assert.Equal(expected, $"{ChangeTracker.GetRecoveryProgress(node, CreateStatus(state)).State}");
+    public void ChangeTracker_reports_a_recovery_as_complete_only_when_the_recovering_node_votes(
+        string expected,
+        string node,
+        string state
+    ) => Assert.Equal(expected, $"{ChangeTracker.GetRecoveryProgress(node, CreateStatus(state)).State}");
 
     [Theory]
     [InlineData(true, false, 200)]

@@ -79,7 +79,8 @@ public sealed class CommandLineTests
         Assert.Contains("--values", output.ToString(), StringComparison.Ordinal);
     }
 
-    private static string GetParseError(params string[] arguments) => Assert.Throws<BadInputException>(() => Parse(arguments)).Message;
+    private static string GetParseError(params string[] arguments) =>
+        Assert.Throws<BadInputException>(() => Parse(arguments)).Message;
 
     private static ParseResult Parse(params string[] arguments)
     {

@@ -4,7 +4,6 @@ using Akka.Actor;
 using Akka.Actor.Dsl;
 using Firecloud.Actors.Node;
 using Firecloud.Client;
-using Firecloud.Extensions;
 using Firecloud.Tests.Extensions;
 using Microsoft.AspNetCore.Builder;
 using Microsoft.AspNetCore.DataProtection;
@@ -75,7 +74,11 @@ internal static class HowTo
         // lock.md ends
     }
 
-    public static async Task LeadAsync(FirecloudClient client, Func<CancellationToken, Task> lead, CancellationToken cancellationToken)
+    public static async Task LeadAsync(
+        FirecloudClient client,
+        Func<CancellationToken, Task> lead,
+        CancellationToken cancellationToken
+    )
     {
         // leader.md begins
         while (!cancellationToken.IsCancellationRequested)
@@ -105,7 +108,11 @@ internal static class HowTo
         return settings["colour"];
     }
 
-    public static async Task WatchSettingsAsync(FirecloudClient client, IDictionary<string, string> settings, CancellationToken cancellationToken)
+    public static async Task WatchSettingsAsync(
+        FirecloudClient client,
+        IDictionary<string, string> settings,
+        CancellationToken cancellationToken
+    )
     {
         // watch.md begins
         await foreach (var change in client.WatchAsync("settings:", cancellationToken: cancellationToken))

@@ -33,9 +33,22 @@ public sealed class ClusterChecksTests
         {
             { "The node is not responding.", null },
             { "The node belongs to a different cluster (cluster ID c2", Healthy with { Cluster = "c2" } },
-            { "The node has limits of 64 bytes per key and 2048 bytes per value, but other nodes have limits of 64 bytes per key and", Healthy with { MaxValueBytes = 2048 } },
+            {
+                "The node has limits of 64 bytes per key and 2048 bytes per value, but other nodes have limits of 64 bytes per key and",
+                Healthy with
+                {
+                    MaxValueBytes = 2048,
+                }
+            },
             { "The node has version 2.0, but other nodes have version 1.0", Healthy with { Version = "2.0" } },
-            { "The node is not serving requests (reachable votes: 1, quorum: 2)", Healthy with { Serving = false, VotesReachable = 1 } },
+            {
+                "The node is not serving requests (reachable votes: 1, quorum: 2)",
+                Healthy with
+                {
+                    Serving = false,
+                    VotesReachable = 1,
+                }
+            },
             {
                 "The kernel dropped incoming datagrams because the UDP receive buffer was full (dropped: 7)",
                 Healthy with
@@ -44,9 +57,24 @@ public sealed class ClusterChecksTests
                 }
             },
             { "The disk that contains /data is full", Healthy with { Store = new StoreStatus("disk", "/data", 0, true, []) } },
-            { "The disk that contains /data has only 1 MiB of free space", Healthy with { Store = new StoreStatus("disk", "/data", 1 << 20, false, []) } },
-            { "Corrupt data was moved aside to /old", Healthy with { Store = new StoreStatus("disk", "/data", -1, false, ["/old"]) } },
-            { "The node does not receive datagrams directly from b:1", WithSecondMember(CreateMemberStatus(1, "b:1") with { DirectLinkUp = false }) },
+            {
+                "The disk that contains /data has only 1 MiB of free space",
+                Healthy with
+                {
+                    Store = new StoreStatus("disk", "/data", 1 << 20, false, []),
+                }
+            },
+            {
+                "Corrupt data was moved aside to /old",
+                Healthy with
+                {
+                    Store = new StoreStatus("disk", "/data", -1, false, ["/old"]),
+                }
+            },
+            {
+                "The node does not receive datagrams directly from b:1",
+                WithSecondMember(CreateMemberStatus(1, "b:1") with { DirectLinkUp = false })
+            },
             {
                 "Packet loss to b:1 is 10%",
                 WithSecondMember(CreateMemberStatus(1, "b:1") with { Link = new LinkStatus(1, 2000, 200, 0, 0, 0) })
@@ -55,7 +83,13 @@ public sealed class ClusterChecksTests
             { "The node is not voting (state: failed)", Healthy with { State = "failed" } },
             { "The node is not a member", Healthy with { Address = "x:1" } },
             { "A membership change has not completed: adding a member", Healthy with { Change = "adding a member" } },
-            { "The node found replicas that store different values for the same version (affected keys: 2)", Healthy with { Counters = new Dictionary<string, long> { ["divergent"] = 2 } } },
+            {
+                "The node found replicas that store different values for the same version (affected keys: 2)",
+                Healthy with
+                {
+                    Counters = new Dictionary<string, long> { ["divergent"] = 2 },
+                }
+            },
             { "The node's clock is 60 s behind this machine's", Healthy with { ClockMs = Now - 60_000 } },
             { "The node's clock is 60 s ahead of this machine's", Healthy with { ClockMs = Now + 60_010 } },
         };
@@ -64,7 +98,13 @@ public sealed class ClusterChecksTests
     [MemberData(nameof(Problems))]
     public void ClusterChecks_reports_each_problem_with_a_remedy(string expected, NodeStatus? status)
     {
-        var finding = Assert.Single(ClusterChecks.FindProblems([CreateProbeResult("a:1", Healthy), CreateProbeResult("c:1", Healthy), CreateProbeResult("b:1", status)]));
+        var finding = Assert.Single(
+            ClusterChecks.FindProblems([
+                CreateProbeResult("a:1", Healthy),
+                CreateProbeResult("c:1", Healthy),
+                CreateProbeResult("b:1", status),
+            ])
+        );
         Assert.Equal("b:1", finding.Address);
         Assert.StartsWith(expected, finding.Problem, StringComparison.Ordinal);
         Assert.NotEmpty(finding.Remedy);
@@ -77,8 +117,15 @@ public sealed class ClusterChecksTests
     [Fact]
     public void ClusterChecks_distinguishes_a_crashed_member_from_a_member_that_only_this_machine_cannot_reach()
     {
-        var dead = ClusterChecks.FindProblems([CreateProbeResult("a:1", WithSecondMember(CreateMemberStatus(1, "b:1") with { Reachable = false })), CreateProbeResult("b:1", null)]);
-        Assert.StartsWith("Check the end of the node's log, and start the node", Assert.Single(dead).Remedy, StringComparison.Ordinal);
+        var dead = ClusterChecks.FindProblems([
+            CreateProbeResult("a:1", WithSecondMember(CreateMemberStatus(1, "b:1") with { Reachable = false })),
+            CreateProbeResult("b:1", null),
+        ]);
+        Assert.StartsWith(
+            "Check the end of the node's log, and start the node",
+            Assert.Single(dead).Remedy,
+            StringComparison.Ordinal
+        );
         var blocked = ClusterChecks.FindProblems([CreateProbeResult("a:1", Healthy), CreateProbeResult("b:1", null)]);
         Assert.Contains("reachable from a:1", Assert.Single(blocked).Problem, StringComparison.Ordinal);
     }
@@ -87,9 +134,15 @@ public sealed class ClusterChecksTests
     public void ClusterChecks_reports_a_member_that_responds_but_is_partitioned_from_its_peers()
     {
         var finding = Assert.Single(
-            ClusterChecks.FindProblems([CreateProbeResult("a:1", WithSecondMember(CreateMemberStatus(1, "b:1") with { Reachable = false })), CreateProbeResult("b:1", Healthy)])
+            ClusterChecks.FindProblems([
+                CreateProbeResult("a:1", WithSecondMember(CreateMemberStatus(1, "b:1") with { Reachable = false })),
+                CreateProbeResult("b:1", Healthy),
+            ])
         );
-        Assert.Equal(("b:1", "The node responds to this command, but is unreachable from a:1."), (finding.Address, finding.Problem));
+        Assert.Equal(
+            ("b:1", "The node responds to this command, but is unreachable from a:1."),
+            (finding.Address, finding.Problem)
+        );
     }
 
     [Fact]
@@ -99,7 +152,12 @@ public sealed class ClusterChecksTests
         var newest = Healthy with { Epoch = 5, Members = [.. Healthy.Members, CreateMemberStatus(2, "added:1")] };
         var survey = ClusterSurvey.FromResults(
             ["a:1"],
-            [CreateProbeResult("a:1", stale), CreateProbeResult("removed:1", null), CreateProbeResult("b:1", newest), CreateProbeResult("added:1", null)]
+            [
+                CreateProbeResult("a:1", stale),
+                CreateProbeResult("removed:1", null),
+                CreateProbeResult("b:1", newest),
+                CreateProbeResult("added:1", null),
+            ]
         );
         Assert.Equal(["a:1", "b:1", "added:1"], survey.Nodes.Select(n => n.Node));
     }

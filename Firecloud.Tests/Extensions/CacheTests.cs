@@ -3,7 +3,6 @@ using System.Buffers;
 using System.Buffers.Binary;
 using System.Diagnostics;
 using Firecloud.Client;
-using Firecloud.Extensions;
 using Firecloud.Tests.Client;
 using Microsoft.Extensions.Caching.Distributed;
 using Microsoft.Extensions.Caching.Hybrid;
@@ -20,7 +19,10 @@ internal static class DistributedCacheTestExtensions
     {
         var stopwatch = Stopwatch.StartNew();
         while (await cache.GetAsync(key) is null)
-            Assert.True(stopwatch.Elapsed < TimeSpan.FromSeconds(20), $"The cache entry {key} was not written within 20 seconds.");
+            Assert.True(
+                stopwatch.Elapsed < TimeSpan.FromSeconds(20),
+                $"The cache entry {key} was not written within 20 seconds."
+            );
     }
 }
 
@@ -204,7 +206,10 @@ public sealed class CacheTests : IClassFixture<ClientFixture>, IAsyncDisposable
     {
         await using var firstInstance = CreateInstance();
         await using var secondInstance = CreateInstance();
-        var (firstCache, secondCache) = (firstInstance.GetRequiredService<HybridCache>(), secondInstance.GetRequiredService<HybridCache>());
+        var (firstCache, secondCache) = (
+            firstInstance.GetRequiredService<HybridCache>(),
+            secondInstance.GetRequiredService<HybridCache>()
+        );
         if (startWatchFirst)
             await StartInvalidationAsync(secondInstance);
         Assert.Equal("old", await firstCache.GetOrCreateAsync(_key, _ => ValueTask.FromResult("old")));
@@ -213,9 +218,16 @@ public sealed class CacheTests : IClassFixture<ClientFixture>, IAsyncDisposable
         await firstCache.RemoveAsync(_key);
         if (!startWatchFirst)
             await StartInvalidationAsync(secondInstance);
-        for (var stopwatch = Stopwatch.StartNew(); await secondCache.GetOrCreateAsync(_key, _ => ValueTask.FromResult("new")) == "old"; )
+        for (
+            var stopwatch = Stopwatch.StartNew();
+            await secondCache.GetOrCreateAsync(_key, _ => ValueTask.FromResult("new")) == "old";
+
+        )
         {
-            Assert.True(stopwatch.Elapsed < TimeSpan.FromSeconds(20), "The other instance still returns the removed value after 20 seconds.");
+            Assert.True(
+                stopwatch.Elapsed < TimeSpan.FromSeconds(20),
+                "The other instance still returns the removed value after 20 seconds."
+            );
             await Task.Delay(5);
         }
         foreach (var service in secondInstance.GetServices<IHostedService>())

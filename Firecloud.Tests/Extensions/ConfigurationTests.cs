@@ -1,4 +1,3 @@
-using Firecloud.Extensions;
 using Firecloud.Tests.Client;
 using Microsoft.Extensions.Configuration;
 using Microsoft.Extensions.DependencyInjection;
@@ -25,10 +24,16 @@ public sealed class ConfigurationTests(ClientFixture fixture) : IClassFixture<Cl
         );
         await client.PutAsync("config:Logging:Level", "Debug");
         while (configuration["Logging:Level"] != "Debug")
-            Assert.True(await reloaded.WaitAsync(TimeSpan.FromSeconds(20)), "The configuration was not reloaded after the key changed.");
+            Assert.True(
+                await reloaded.WaitAsync(TimeSpan.FromSeconds(20)),
+                "The configuration was not reloaded after the key changed."
+            );
         await client.DeleteAsync("config:Logging:Level");
         while (configuration["Logging:Level"] is not null)
-            Assert.True(await reloaded.WaitAsync(TimeSpan.FromSeconds(20)), "The configuration was not reloaded after the key was deleted.");
+            Assert.True(
+                await reloaded.WaitAsync(TimeSpan.FromSeconds(20)),
+                "The configuration was not reloaded after the key was deleted."
+            );
     }
 
     [Fact]

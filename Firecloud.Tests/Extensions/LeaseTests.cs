@@ -108,7 +108,11 @@ public sealed class LeaseTests(ClientFixture fixture) : IClassFixture<ClientFixt
                 .WithSingleton<Counter>(
                     "counter",
                     Props.Create(() => new Counter()),
-                    new ClusterSingletonOptions { LeaseImplementation = LeaseOptions, LeaseRetryInterval = TimeSpan.FromSeconds(1) }
+                    new ClusterSingletonOptions
+                    {
+                        LeaseImplementation = LeaseOptions,
+                        LeaseRetryInterval = TimeSpan.FromSeconds(1),
+                    }
                 )
                 .WithShardRegion<Entity>(
                     "entities",
@@ -156,7 +160,9 @@ public sealed class LeaseTests(ClientFixture fixture) : IClassFixture<ClientFixt
         var clusters = systems.Select(s => Akka.Cluster.Cluster.Get(s)).ToList();
         foreach (var cluster in clusters)
             await cluster.JoinAsync(clusters[0].SelfAddress);
-        await WaitUntilAsync(() => Task.FromResult(clusters.All(c => c.State.Members.Count(m => m.Status == MemberStatus.Up) == 4)));
+        await WaitUntilAsync(() =>
+            Task.FromResult(clusters.All(c => c.State.Members.Count(m => m.Status == MemberStatus.Up) == 4))
+        );
 
         var linkFailures =
             from one in Enumerable.Range(0, 4)
@@ -169,7 +175,10 @@ public sealed class LeaseTests(ClientFixture fixture) : IClassFixture<ClientFixt
         bool[] GetTerminationStates() => [.. systems.Select(s => s.WhenTerminated.IsCompleted)];
         await WaitUntilAsync(() => Task.FromResult(GetTerminationStates().Count(e => e) == 2));
         await Task.Delay(TimeSpan.FromSeconds(3));
-        Assert.True(GetTerminationStates() is [true, true, false, false] or [false, false, true, true], string.Join(' ', GetTerminationStates()));
+        Assert.True(
+            GetTerminationStates() is [true, true, false, false] or [false, false, true, true],
+            string.Join(' ', GetTerminationStates())
+        );
         foreach (var host in hosts)
             host.Dispose();
     }
@@ -196,7 +205,9 @@ public sealed class LeaseTests(ClientFixture fixture) : IClassFixture<ClientFixt
         LeaseProvider.Get(host.Services.GetRequiredService<ActorSystem>()).GetLease("test", FirecloudLease.ConfigPath, owner);
 
     private AkkaConfigurationBuilder ConfigureDefaults(AkkaConfigurationBuilder builder) =>
-        builder.WithFirecloud([fixture.Cluster.GetEndpoint(0)], lease: LeaseOptions).AddHocon(FastConvergence, HoconAddMode.Prepend);
+        builder
+            .WithFirecloud([fixture.Cluster.GetEndpoint(0)], lease: LeaseOptions)
+            .AddHocon(FastConvergence, HoconAddMode.Prepend);
 
     private async Task<IHost> StartAsync(string name, Func<AkkaConfigurationBuilder, AkkaConfigurationBuilder>? configure = null)
     {

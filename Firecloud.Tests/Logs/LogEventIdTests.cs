@@ -21,7 +21,8 @@ public sealed partial class LogEventIdTests
                 var text = File.ReadAllText(file);
                 foreach (Match logCall in LogCallPattern().Matches(text))
                     Assert.True(
-                        EventIdPattern().IsMatch(logCall.Value) || logCall.Value.Contains("\"F{EventNumber} ", StringComparison.Ordinal),
+                        EventIdPattern().IsMatch(logCall.Value)
+                            || logCall.Value.Contains("\"F{EventNumber} ", StringComparison.Ordinal),
                         $"{file}: the log call {logCall.Value} has no event ID."
                     );
                 eventIds.UnionWith(EventIdPattern().Matches(text).Select(m => int.Parse(m.Groups[1].Value, null)));

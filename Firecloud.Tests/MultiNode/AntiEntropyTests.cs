@@ -35,7 +35,9 @@ public sealed class AntiEntropyTests(ITestOutputHelper output) : MultiNodeTestKi
 
     [Fact]
     public Task A_node_that_was_isolated_under_load_converges() =>
-        IsolateUnderLoadAsync($"{SmallBacklog}\nfirecloud.coordinator.tombstone-purge-delay = 200 ms", load => load.BurstAsync(300));
+        IsolateUnderLoadAsync($"{SmallBacklog}\nfirecloud.coordinator.tombstone-purge-delay = 200 ms", load =>
+            load.BurstAsync(300)
+        );
 
     [Fact]
     [Trait("Category", "Soak")]
@@ -69,7 +71,10 @@ public sealed class AntiEntropyTests(ITestOutputHelper output) : MultiNodeTestKi
     // The small backlog makes the owner purge most tombstones early, as the default backlog does in the soak test.
     [Fact]
     public Task A_mass_deletion_leaves_no_keys_in_stores_or_Merkle_trees() =>
-        DeleteManyAsync(keys: 2000, $"{FastAntiEntropy}\nfirecloud.coordinator {{ max-retransmit-backlog = 320, tombstone-purge-delay = 200 ms }}");
+        DeleteManyAsync(
+            keys: 2000,
+            $"{FastAntiEntropy}\nfirecloud.coordinator {{ max-retransmit-backlog = 320, tombstone-purge-delay = 200 ms }}"
+        );
 
     [Fact]
     [Trait("Category", "Soak")]

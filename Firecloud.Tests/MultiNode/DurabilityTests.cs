@@ -81,7 +81,9 @@ public sealed class DurabilityTests(ITestOutputHelper output) : MultiNodeTestKit
         Start(0, 1);
 
         await AwaitStateAsync(1, VotingState.Recovering);
-        await AwaitStatusAsync(1, s => s.NotVotingReason!.Contains("needs the state of other members with 3 votes", StringComparison.Ordinal));
+        await AwaitStatusAsync(1, s =>
+            s.NotVotingReason!.Contains("needs the state of other members with 3 votes", StringComparison.Ordinal)
+        );
         await ExpectRefusingAsync(votesReachable: 2, 2);
         var master = await AwaitStatusAsync(0, s => s.NotVotingReason!.Contains("recover --force", StringComparison.Ordinal));
         Assert.Contains("started with the empty data directory", master.NotVotingReason, StringComparison.Ordinal);

@@ -26,7 +26,8 @@ public sealed class FaultsUnderLoadTests(ITestOutputHelper output) : MultiNodeTe
 
     [Fact]
     [Trait("Category", "Soak")]
-    public Task Cluster_refuses_no_request_during_three_rolling_restarts() => RestartEachAsync(rounds: 3, operationsPerRestart: 3000);
+    public Task Cluster_refuses_no_request_during_three_rolling_restarts() =>
+        RestartEachAsync(rounds: 3, operationsPerRestart: 3000);
 
     [Fact]
     public async Task Cluster_refuses_no_request_while_each_node_is_isolated_in_turn()

@@ -74,7 +74,10 @@ public sealed class LostStoreTests(ITestOutputHelper output) : MultiNodeTestKit(
         if (changesAddress)
         {
             StartSpare(4, slot: 3, dataDirectoryOf: 3);
-            await Cluster.ChangeMembersAsync(0, new MemberRequest(MembershipCommand.Move, Cluster.GetEndpoint(3), Cluster.GetEndpoint(4)));
+            await Cluster.ChangeMembersAsync(
+                0,
+                new MemberRequest(MembershipCommand.Move, Cluster.GetEndpoint(3), Cluster.GetEndpoint(4))
+            );
         }
         else
         {
@@ -97,11 +100,16 @@ public sealed class LostStoreTests(ITestOutputHelper output) : MultiNodeTestKit(
         // A second process cannot bind the same address here, so the test forges the heartbeat that it would send to node 0.
         var watermarks = Cluster.Node(0).Counters.StoreWatermarks.ToArray();
         watermarks[3] = watermarks[3] with { Batch = watermarks[3].Batch + 1000 };
-        var heartbeat = new Heartbeat(3, watermarks[3].StoreId, NodeSettings.Fingerprint(Cluster.Node(0).Configuration)) { StoreWatermarks = watermarks };
+        var heartbeat = new Heartbeat(3, watermarks[3].StoreId, NodeSettings.Fingerprint(Cluster.Node(0).Configuration))
+        {
+            StoreWatermarks = watermarks,
+        };
         NodeActor(0, "links").Tell(new Frame(RandomMessages.Codec.Encode(heartbeat)));
 
         await AwaitStateAsync(3, VotingState.Failed);
-        await AwaitStatusAsync(3, s => s.NotVotingReason!.Contains("another process is running as this member", StringComparison.Ordinal));
+        await AwaitStatusAsync(3, s =>
+            s.NotVotingReason!.Contains("another process is running as this member", StringComparison.Ordinal)
+        );
         await AwaitStatusAsync(1, s => !s.Members[3].Voting && KnownBatchOfNode3(1) == StoreWatermark.UsedConcurrently);
         await PutAsync(0, "key", "new");
 
@@ -133,7 +141,8 @@ public sealed class LostStoreTests(ITestOutputHelper output) : MultiNodeTestKit(
         await PutAsync(0, "key", "new");
     }
 
-    private static bool HasRecoveredIntoNewStore(NodeStatus status) => status is { State: "voting", Store.MovedAsideDirectories.Count: 1 };
+    private static bool HasRecoveredIntoNewStore(NodeStatus status) =>
+        status is { State: "voting", Store.MovedAsideDirectories.Count: 1 };
 
     private ulong KnownBatchOfNode3(int atNode) => Cluster.Node(atNode).Counters.StoreWatermarks[3].Batch;
 

@@ -57,7 +57,8 @@ public sealed class PartitionTests(ITestOutputHelper output) : MultiNodeTestKit(
     }
 
     [Fact]
-    public Task Cluster_recovers_from_an_even_partition_without_a_quarantine_or_a_restart() => SplitAndHealAsync(rounds => rounds < 10);
+    public Task Cluster_recovers_from_an_even_partition_without_a_quarantine_or_a_restart() =>
+        SplitAndHealAsync(rounds => rounds < 10);
 
     [Fact]
     [Trait("Category", "Soak")]

@@ -238,7 +238,8 @@ public sealed class TextClientTests : IDisposable
         }
     }
 
-    private void SetServerFailed(TextClient client, int server, bool failed) => client.SetServerFailed(_servers[server].Name, failed);
+    private void SetServerFailed(TextClient client, int server, bool failed) =>
+        client.SetServerFailed(_servers[server].Name, failed);
 
     private TextClient CreateClient(int timeoutMs = LongTimeoutMs)
     {

@@ -18,10 +18,16 @@ public sealed class TextCodecTests
         var text = new byte[TextCodec.MaxRequestLength];
         for (var i = 0; i < 2000; i++)
         {
-            var (key, value) = (RandomBytes(random, random.Next(1, 129)), RandomBytes(random, random.Next(10) == 0 ? 2048 : random.Next(50)));
+            var (key, value) = (
+                RandomBytes(random, random.Next(1, 129)),
+                RandomBytes(random, random.Next(10) == 0 ? 2048 : random.Next(50))
+            );
             var id = random.Next(10) == 0 ? ulong.MaxValue : (ulong)random.NextInt64() >> random.Next(63);
             var get = Kv739Request.TryParse(text.AsSpan(0, TextCodec.WriteGet(text, key, id)));
-            Assert.True(get is { IsPut: false } && get.Key.SequenceEqual(key) && get.Id == id, $"The GET request did not round-trip (seed {Seed}, iteration {i}).");
+            Assert.True(
+                get is { IsPut: false } && get.Key.SequenceEqual(key) && get.Id == id,
+                $"The GET request did not round-trip (seed {Seed}, iteration {i})."
+            );
             var put = Kv739Request.TryParse(text.AsSpan(0, TextCodec.WritePut(text, key, value, id)));
             Assert.True(
                 put is { IsPut: true } && put.Key.SequenceEqual(key) && put.Value.SequenceEqual(value) && put.Id == id,
@@ -41,8 +47,18 @@ public sealed class TextCodecTests
             ulong.MaxValue
         );
         Assert.Equal(TextCodec.MaxRequestLength, longest);
-        Assert.True(TextCodec.IsValidKey("k"u8) && TextCodec.IsValidKey(new byte[128]) && TextCodec.IsValidValue(""u8) && TextCodec.IsValidValue(new byte[2048]));
-        Assert.False(TextCodec.IsValidKey(""u8) || TextCodec.IsValidKey(new byte[129]) || TextCodec.IsValidKey("a[b"u8) || TextCodec.IsValidKey("]"u8));
+        Assert.True(
+            TextCodec.IsValidKey("k"u8)
+                && TextCodec.IsValidKey(new byte[128])
+                && TextCodec.IsValidValue(""u8)
+                && TextCodec.IsValidValue(new byte[2048])
+        );
+        Assert.False(
+            TextCodec.IsValidKey(""u8)
+                || TextCodec.IsValidKey(new byte[129])
+                || TextCodec.IsValidKey("a[b"u8)
+                || TextCodec.IsValidKey("]"u8)
+        );
         Assert.False(TextCodec.IsValidValue(new byte[2049]) || TextCodec.IsValidValue("["u8) || TextCodec.IsValidValue("a]"u8));
     }
 
@@ -84,8 +100,15 @@ public sealed class TextCodecTests
             var text = Encoding.UTF8.GetBytes("OK [18446744073709551615] [some value]");
             for (var changes = random.Next(4); changes > 0; changes--)
                 text[random.Next(text.Length)] = "[] 019OFKL\0"u8[random.Next(11)];
-            var kind = TextCodec.ParseResponse(text.AsSpan(random.Next(3) == 0 ? random.Next(text.Length) : 0), ulong.MaxValue, out var value);
-            Assert.True(kind == ResponseKind.Done || value.IsEmpty, $"An unsuccessful response returned a value (seed {Seed}, iteration {i}).");
+            var kind = TextCodec.ParseResponse(
+                text.AsSpan(random.Next(3) == 0 ? random.Next(text.Length) : 0),
+                ulong.MaxValue,
+                out var value
+            );
+            Assert.True(
+                kind == ResponseKind.Done || value.IsEmpty,
+                $"An unsuccessful response returned a value (seed {Seed}, iteration {i})."
+            );
             Assert.True(TextCodec.IsValidValue(value), $"The parser returned an invalid value (seed {Seed}, iteration {i}).");
         }
     }

@@ -8,7 +8,8 @@ public class SlowSyncDetectorTests
     private readonly SlowSyncDetector _detector = new();
 
     [Fact]
-    public void Detector_does_not_warn_about_a_sync_below_the_threshold() => Assert.Null(_detector.RecordSync(SlowSyncDetector.SlowThresholdMs - 1, 0));
+    public void Detector_does_not_warn_about_a_sync_below_the_threshold() =>
+        Assert.Null(_detector.RecordSync(SlowSyncDetector.SlowThresholdMs - 1, 0));
 
     [Fact]
     public void Detector_warns_immediately_about_the_first_slow_sync()

@@ -58,8 +58,20 @@ public class AcceptorTests
     public void Acceptor_rejects_an_Accept_below_the_ballot_of_its_stored_record()
     {
         var store = new MemoryRecordStore(2, 4) { AllowsBallotAbovePromise = true };
-        store.Replace(0, Make.Key, default, new StoredRecord(Make.BlindWriteRecord(Make.Version(5, 1), "heard"), IsUnaccepted: true));
-        var item = new ReplicaItem(ReplicaOperation.Accept, 1, 0, Make.Ballot(4), Make.Key, Make.BlindWriteRecord(Make.Version(4, 1), "v"));
+        store.Replace(
+            0,
+            Make.Key,
+            default,
+            new StoredRecord(Make.BlindWriteRecord(Make.Version(5, 1), "heard"), IsUnaccepted: true)
+        );
+        var item = new ReplicaItem(
+            ReplicaOperation.Accept,
+            1,
+            0,
+            Make.Ballot(4),
+            Make.Key,
+            Make.BlindWriteRecord(Make.Version(4, 1), "v")
+        );
         var response = new Acceptor(store, 2, 1).Handle(new ReplicaRequest(0, 1, 1, [item]))!.Items.Single();
         Assert.Equal((ReplicaStatus.Refused, Make.Ballot(5)), (response.Status, response.Promised));
     }
@@ -121,7 +133,9 @@ public class AcceptorTests
     {
         StoreUnaccepted(Make.Version(1, 2));
         _store.RaisePurgeWatermark(0, Make.Version(1, 1));
-        foreach (var response in new[] { Send(ReplicaOperation.Prepare, Make.Ballot(2)), Send(ReplicaOperation.Read, Ballot.None) })
+        foreach (
+            var response in new[] { Send(ReplicaOperation.Prepare, Make.Ballot(2)), Send(ReplicaOperation.Read, Ballot.None) }
+        )
         {
             Assert.Equal(
                 (ReplicaStatus.RecordReturned, true, Make.Version(1, 2)),
@@ -159,7 +173,10 @@ public class AcceptorTests
             new(ReplicaOperation.Confirm, 12, 1, Make.Ballot(1), default, null),
         ];
         var response = _acceptor.Handle(new ReplicaRequest(1, 1, 77, items))!;
-        Assert.Equal((2, 1u, 77ul, new CrashVector([0, 3, 1, 0])), (response.From, response.Epoch, response.Boot, response.CrashVector));
+        Assert.Equal(
+            (2, 1u, 77ul, new CrashVector([0, 3, 1, 0])),
+            (response.From, response.Epoch, response.Boot, response.CrashVector)
+        );
         Assert.Equal([11ul, 12ul], response.Items.Select(i => i.CallId));
     }
 

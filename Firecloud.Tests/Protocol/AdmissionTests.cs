@@ -78,7 +78,12 @@ public class AdmissionTests
         var node = CreateNode(self: 1);
         node.Proposer.ObserveBallot(0, Make.Ballot(5));
         _replicas.StoreAccepted(Make.BlindWriteRecord(Make.Version(5, 1), "unfinished"), 0);
-        SendRequests(node, Client, 1, Make.Request(1, Operation.Get, Make.Ballot(6), floor: Make.Version(6, 1), mode: RequestMode.Forward));
+        SendRequests(
+            node,
+            Client,
+            1,
+            Make.Request(1, Operation.Get, Make.Ballot(6), floor: Make.Version(6, 1), mode: RequestMode.Forward)
+        );
         var replicaRequest = Assert.Single(node.Flush().ToReplicas).Request;
         foreach (var acceptor in _replicas.Acceptors)
             node.Proposer.OnResponse(acceptor.Handle(replicaRequest)!);
@@ -125,7 +130,12 @@ public class AdmissionTests
     {
         var node = CreateNode();
         var ballot = GetOwnedBallot(node);
-        SendRequests(node, Member, 2, Make.Request(1, Make.Put("a"), floor: new EntryVersion(ballot with { Round = 1 << 24 }, 0)));
+        SendRequests(
+            node,
+            Member,
+            2,
+            Make.Request(1, Make.Put("a"), floor: new EntryVersion(ballot with { Round = 1 << 24 }, 0))
+        );
         Assert.Equal((1ul << 24) + 1, Assert.Single(RunUntilIdle(node)).Ballot.Round);
         SendRequests(
             node,
@@ -189,7 +199,10 @@ public class AdmissionTests
         // This batch is ignored because the coordinator still remembers the gateway's last sequence number.
         SendRequests(node, Member, 2, Make.Request(2, Make.Put("late"), ballot));
         SendRequests(node, Member, 3, Make.Request(3, Make.Put("b"), ballot));
-        Assert.Equal([1ul, 3], RunUntilIdle(node).Where(r => r.Id.Client == Make.Id(0).Client && r.IsOutcomeRecorded).Select(r => r.Id.Number));
+        Assert.Equal(
+            [1ul, 3],
+            RunUntilIdle(node).Where(r => r.Id.Client == Make.Id(0).Client && r.IsOutcomeRecorded).Select(r => r.Id.Number)
+        );
         Assert.Equal(ballot, GetOwnedBallot(node));
     }
 

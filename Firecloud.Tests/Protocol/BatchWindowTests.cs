@@ -95,7 +95,10 @@ public sealed class BatchWindowTests
         var outbox = new ProposerOutbox(4, 1);
         outbox.ToAll.Add(CreatePurgeItem());
         Assert.Single(outbox.TakeToAll(0));
-        outbox.ToAll.AddRange([CreatePurgeItem(), new ReplicaItem(ReplicaOperation.Confirm, 7, 0, Make.Ballot(1), default, null)]);
+        outbox.ToAll.AddRange([
+            CreatePurgeItem(),
+            new ReplicaItem(ReplicaOperation.Confirm, 7, 0, Make.Ballot(1), default, null),
+        ]);
         Assert.Equal(2, outbox.TakeToAll(0).Length);
         outbox.ToAll.Add(CreatePurgeItem());
         Assert.Empty(outbox.TakeToAll(0));
@@ -104,7 +107,8 @@ public sealed class BatchWindowTests
         outbox.Window.OnResponse(7);
         Assert.Single(outbox.TakeToAll(0));
 
-        static ReplicaItem CreatePurgeItem() => new(ReplicaOperation.Purge, 0, 0, Make.Ballot(1), Make.Key, Make.BlindWriteRecord(Make.Version(1, 1), null));
+        static ReplicaItem CreatePurgeItem() =>
+            new(ReplicaOperation.Purge, 0, 0, Make.Ballot(1), Make.Key, Make.BlindWriteRecord(Make.Version(1, 1), null));
     }
 
     private static ReplicaResponse CreateResponse(int from, ReplicaItem item) =>

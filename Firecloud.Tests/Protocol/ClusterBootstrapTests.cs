@@ -53,7 +53,10 @@ public class ClusterBootstrapTests
         var persisted = new StoreIdentity(12) { ClusterId = 1000, InitialStoreIds = _nodes[2].InitialStoreIds };
         _nodes[2] = CreateNode(2, persisted);
         ExchangeHeartbeat(2, 1);
-        Assert.Equal((NodeState.VerifyingStore, 1000ul, 0b0010u), (_nodes[2].State, _nodes[2].ClusterId, _nodes[2].VotingMembers));
+        Assert.Equal(
+            (NodeState.VerifyingStore, 1000ul, 0b0010u),
+            (_nodes[2].State, _nodes[2].ClusterId, _nodes[2].VotingMembers)
+        );
         Assert.Contains("No response from: node 0, node 3.", _nodes[2].GetNotVotingReason(Name), StringComparison.Ordinal);
         ExchangeHeartbeat(2, 3);
         Assert.Equal((NodeState.Voting, null), (_nodes[2].State, _nodes[2].GetNotVotingReason(Name)));
@@ -200,16 +203,23 @@ public class ClusterBootstrapTests
     {
         Bootstrap();
         _nodes[0].OnHeartbeatResponse(new HeartbeatResponse(1, 11, 10, SettingsFingerprint, 4444, [1, 2, 3, 4], true, false));
-        Assert.Equal((1000ul, 0b0010u, 0b1101u), (_nodes[0].ClusterId, _nodes[0].MismatchedMembers, _nodes[0].VotingMembers | 0b1100u));
+        Assert.Equal(
+            (1000ul, 0b0010u, 0b1101u),
+            (_nodes[0].ClusterId, _nodes[0].MismatchedMembers, _nodes[0].VotingMembers | 0b1100u)
+        );
     }
 
     [Fact]
     public void Heartbeat_response_for_a_previous_store_ID_is_ignored()
     {
-        _nodes[1].OnHeartbeatResponse(new HeartbeatResponse(0, 10, RequesterStoreId: 5, SettingsFingerprint, 4444, [10, 5, 12, 13], true, false));
+        _nodes[1]
+            .OnHeartbeatResponse(
+                new HeartbeatResponse(0, 10, RequesterStoreId: 5, SettingsFingerprint, 4444, [10, 5, 12, 13], true, false)
+            );
         Assert.Equal((NodeState.Waiting, 0ul, 0u), (_nodes[1].State, _nodes[1].ClusterId, _nodes[1].VotingMembers));
         // A heartbeat response that claims to come from the local node is also ignored.
-        _nodes[1].OnHeartbeatResponse(new HeartbeatResponse(1, 11, 11, SettingsFingerprint, 4444, [10, 11, 12, 13], true, false));
+        _nodes[1]
+            .OnHeartbeatResponse(new HeartbeatResponse(1, 11, 11, SettingsFingerprint, 4444, [10, 11, 12, 13], true, false));
         Assert.Equal(NodeState.Waiting, _nodes[1].State);
     }
 
@@ -226,12 +236,28 @@ public class ClusterBootstrapTests
         Bootstrap();
         ExchangeHeartbeat(0, 3);
         Assert.Equal(0b1000u, _nodes[0].VotingMembers & 0b1000);
-        _nodes[0].OnHeartbeatResponse(new HeartbeatResponse(3, 50, 10, SettingsFingerprint, 1000, _nodes[0].InitialStoreIds, CanVote: false, IsDiskFull: false));
+        _nodes[0]
+            .OnHeartbeatResponse(
+                new HeartbeatResponse(
+                    3,
+                    50,
+                    10,
+                    SettingsFingerprint,
+                    1000,
+                    _nodes[0].InitialStoreIds,
+                    CanVote: false,
+                    IsDiskFull: false
+                )
+            );
         Assert.Equal(0u, _nodes[0].VotingMembers & 0b1000);
     }
 
-    private static ClusterBootstrap CreateNode(int self, ulong store, ulong fingerprint = SettingsFingerprint, ulong cluster = 1000) =>
-        new(self, new StoreIdentity(store), "was wiped", fingerprint, Votes, cluster, () => 1, () => new CrashVector(4));
+    private static ClusterBootstrap CreateNode(
+        int self,
+        ulong store,
+        ulong fingerprint = SettingsFingerprint,
+        ulong cluster = 1000
+    ) => new(self, new StoreIdentity(store), "was wiped", fingerprint, Votes, cluster, () => 1, () => new CrashVector(4));
 
     private static ClusterBootstrap CreateNode(int self, StoreIdentity store) =>
         new(self, store, "was wiped", SettingsFingerprint, Votes, 3000, () => 1, () => new CrashVector(4));

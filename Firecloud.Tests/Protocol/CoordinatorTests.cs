@@ -84,12 +84,18 @@ public class CoordinatorTests
     {
         var node = CreateNode(2);
         node.OnAnnouncements(new AnnouncementBatch(0, [new Announcement(0, Make.Ballot(5, 0), Make.Version(5, 1))]));
-        node.OnRequests(Batch(1, Make.Request(1, Make.Put("a"), mode: RequestMode.Forward | RequestMode.RequireHigherBallot)), "there");
+        node.OnRequests(
+            Batch(1, Make.Request(1, Make.Put("a"), mode: RequestMode.Forward | RequestMode.RequireHigherBallot)),
+            "there"
+        );
         var output = node.Flush();
         Assert.Empty(output.ToGateway);
         var (member, batch) = Assert.Single(output.ToCoordinator);
         var forwarded = Assert.Single(batch.Requests);
-        Assert.Equal((0, 1ul, RequestMode.AsOwner | RequestMode.RequireHigherBallot), (member, forwarded.Id.Number, forwarded.Mode));
+        Assert.Equal(
+            (0, 1ul, RequestMode.AsOwner | RequestMode.RequireHigherBallot),
+            (member, forwarded.Id.Number, forwarded.Mode)
+        );
         node.OnReplies(
             new ReplyBatch(
                 0,
@@ -128,7 +134,10 @@ public class CoordinatorTests
     {
         var node = CreateNode(2);
         node.OnAnnouncements(new AnnouncementBatch(0, [new Announcement(0, Make.Ballot(5, 0), Make.Version(5, 1))]));
-        node.OnRequests(Batch(1, Make.Request(1, Make.Put("a"), mode: RequestMode.Forward | RequestMode.RequireHigherBallot)), "there");
+        node.OnRequests(
+            Batch(1, Make.Request(1, Make.Put("a"), mode: RequestMode.Forward | RequestMode.RequireHigherBallot)),
+            "there"
+        );
         Assert.Single(node.Flush().ToCoordinator);
         node.SetReachable(0b0111);
         Assert.Empty(node.Flush().ToGateway);
@@ -183,7 +192,10 @@ public class CoordinatorTests
     {
         var node = CreateNode(2);
         node.OnAnnouncements(new AnnouncementBatch(0, [new Announcement(0, Make.Ballot(5, 0), Make.Version(5, 1))]));
-        node.OnRequests(Batch(1, Make.Request(1, Make.Put("a"), mode: RequestMode.Forward | RequestMode.RequireHigherBallot)), "there");
+        node.OnRequests(
+            Batch(1, Make.Request(1, Make.Put("a"), mode: RequestMode.Forward | RequestMode.RequireHigherBallot)),
+            "there"
+        );
         Assert.Single(node.Flush().ToCoordinator);
         node.SetReachable(0b1111, suspected: 0b0001);
         Assert.Equal(ReplyStatus.Deposed, Assert.Single(node.Flush().ToGateway).Batch.Replies[0].Status);
@@ -299,7 +311,10 @@ public class CoordinatorTests
             Assert.True(numbers.Distinct().Count() == numbers.Count, $"seed {seed}: two increments returned the same value");
             var text = Make.Text(cluster.Run(0, Operation.Get).Value);
             var sum = int.Parse(text ?? "0", System.Globalization.CultureInfo.InvariantCulture);
-            Assert.True(sum >= done && sum <= done + unknown, $"seed {seed}: the counter is {sum} after {done} successful increments and {unknown} with an unknown outcome");
+            Assert.True(
+                sum >= done && sum <= done + unknown,
+                $"seed {seed}: the counter is {sum} after {done} successful increments and {unknown} with an unknown outcome"
+            );
         }
     }
 

@@ -64,7 +64,11 @@ public sealed class HashFloodingTests
     [Fact]
     public void LeafIndex_computes_distinct_hashes_for_keys_that_differ_only_in_the_last_byte()
     {
-        var distinctHashes = Enumerable.Range(0, 256).Select(last => LeafIndex.ComputeHash(KeyWithLastByte((byte)last))).Distinct().Count();
+        var distinctHashes = Enumerable
+            .Range(0, 256)
+            .Select(last => LeafIndex.ComputeHash(KeyWithLastByte((byte)last)))
+            .Distinct()
+            .Count();
         Assert.InRange(distinctHashes, 250, 256);
     }
 
@@ -77,9 +81,16 @@ public sealed class HashFloodingTests
         var configuration = Make.Configuration();
         var (full, empty) = (CreateFilledStore(keyCount), new MemoryRecordStore(1, 4));
         for (var i = 0; i < 100; i++)
-            full.StoreRecord(0, new Key($"other {i}"), new StoredRecord(Make.BlindWriteRecord(Make.Version(1, 1), "v"), IsUnaccepted: false));
+            full.StoreRecord(
+                0,
+                new Key($"other {i}"),
+                new StoredRecord(Make.BlindWriteRecord(Make.Version(1, 1), "v"), IsUnaccepted: false)
+            );
         var limits = new AntiEntropyLimits(1, 0, 48 << 10);
-        var (requester, responder) = (new AntiEntropy(configuration, 0, empty, limits), new AntiEntropy(configuration, 1, full, limits));
+        var (requester, responder) = (
+            new AntiEntropy(configuration, 0, empty, limits),
+            new AntiEntropy(configuration, 1, full, limits)
+        );
         requester.SetReachable(3);
         var maxResponseBytes = 0L;
         for (var now = 1L; empty.Count < full.Count; now += 2)
@@ -150,7 +161,11 @@ public sealed class HashFloodingTests
     {
         var store = new MemoryRecordStore(1, 4);
         for (var i = 0; i < keys; i++)
-            store.StoreRecord(0, CollidingKey(i), new StoredRecord(Make.BlindWriteRecord(Make.Version(1, 1), "v"), IsUnaccepted: false));
+            store.StoreRecord(
+                0,
+                CollidingKey(i),
+                new StoredRecord(Make.BlindWriteRecord(Make.Version(1, 1), "v"), IsUnaccepted: false)
+            );
         return store;
     }
 

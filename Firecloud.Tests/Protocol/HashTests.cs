@@ -40,7 +40,13 @@ public class HashTests
     [InlineData(UpdateChange.HashAdd, "a=1 b=2", "b=40", "a=1 b=42", 42)]
     [InlineData(UpdateChange.HashAdd, null, "b=-4", "b=-4", -4)]
     [InlineData(UpdateChange.HashAddDecimal, "b=2", "b=0.5", "b=2.5", 0)]
-    public void Hash_update_merges_the_given_fields_into_the_stored_hash(UpdateChange change, string? before, string fields, string after, long number)
+    public void Hash_update_merges_the_given_fields_into_the_stored_hash(
+        UpdateChange change,
+        string? before,
+        string fields,
+        string after,
+        long number
+    )
     {
         var decision = CreateUpdate(change, fields).Decide(CreateRecord(before));
         Assert.Equal((true, after, number), (decision.Writes, Format(decision.Value), decision.Number));
@@ -68,7 +74,9 @@ public class HashTests
             Value = Hash("a=1"),
             ExpiresAt = 99,
         };
-        Assert.True(CreateUpdate(UpdateChange.HashRemove, "a=").Decide(record) is { Writes: true, Value: null, ExpiresAt: 0, Number: 1 });
+        Assert.True(
+            CreateUpdate(UpdateChange.HashRemove, "a=").Decide(record) is { Writes: true, Value: null, ExpiresAt: 0, Number: 1 }
+        );
         Assert.Equal(99, CreateUpdate(UpdateChange.HashSet, "b=2").Decide(record).ExpiresAt);
     }
 
@@ -76,7 +84,10 @@ public class HashTests
     public void HashSet_returns_TooLarge_if_the_result_exceeds_the_size_limit()
     {
         var record = CreateRecord("a=1");
-        Assert.Equal(Outcome.TooLarge, CreateUpdate(UpdateChange.HashSet, "b=2").Decide(record, Hash("a=1 b=2").Length - 1).Outcome);
+        Assert.Equal(
+            Outcome.TooLarge,
+            CreateUpdate(UpdateChange.HashSet, "b=2").Decide(record, Hash("a=1 b=2").Length - 1).Outcome
+        );
         Assert.True(CreateUpdate(UpdateChange.HashSet, "b=2").Decide(record, Hash("a=1 b=2").Length).Writes);
     }
 
@@ -111,7 +122,13 @@ public class HashTests
     [InlineData("FF", 0, 0, "7F", 1)]
     [InlineData("FF", 7, 1, "FF", 1)]
     [InlineData("FF", 15, 0, "FF00", 0)]
-    public void SetBit_changes_one_bit_and_returns_the_previous_bit(string? value, int offset, byte bit, string result, long before)
+    public void SetBit_changes_one_bit_and_returns_the_previous_bit(
+        string? value,
+        int offset,
+        byte bit,
+        string result,
+        long before
+    )
     {
         var record = new Record { Value = value is null ? null : Convert.FromHexString(value) };
         var operation = Operation.FromUpdate(new Update { Change = UpdateChange.SetBit, Offset = offset }, [bit]);
@@ -124,7 +141,13 @@ public class HashTests
     [InlineData(UpdateCondition.ValueDiffers, "text", true, false, true)]
     [InlineData(UpdateCondition.DigestEquals, "text", false, true, false)]
     [InlineData(UpdateCondition.DigestDiffers, "text", true, false, true)]
-    public void Value_and_digest_conditions_handle_absent_equal_and_different_values(UpdateCondition condition, string expected, bool ifAbsent, bool ifEqual, bool ifOther)
+    public void Value_and_digest_conditions_handle_absent_equal_and_different_values(
+        UpdateCondition condition,
+        string expected,
+        bool ifAbsent,
+        bool ifEqual,
+        bool ifOther
+    )
     {
         var value = Make.Bytes(expected);
         var operation = Operation.FromUpdate(new Update { If = condition, Change = UpdateChange.Set }, [1]) with

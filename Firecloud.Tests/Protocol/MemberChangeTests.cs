@@ -64,9 +64,19 @@ public class MemberChangeTests
     [InlineData(MembershipCommand.Remove, "b:1", "", 0b1111u, "a:1=1, c:1=1, d:1=1")]
     [InlineData(MembershipCommand.MoveMaster, "c:1", "", 0b1111u, "a:1=1, b:1=1, c:1=2, d:1=1")]
     [InlineData(MembershipCommand.MoveMaster, "c:1", "", 0b1110u, "a:1=1, b:1=1, c:1=2, d:1=1")] // The master has failed.
-    public void Membership_command_reaches_its_target_through_configurations_with_intersecting_quorums(object command, string member, string address, uint healthyMembers, string expectedMembers)
+    public void Membership_command_reaches_its_target_through_configurations_with_intersecting_quorums(
+        object command,
+        string member,
+        string address,
+        uint healthyMembers,
+        string expectedMembers
+    )
     {
-        var (record, message) = MemberChange.Plan(FourMembers, new MemberRequest((MembershipCommand)command, member, address, 1), healthyMembers);
+        var (record, message) = MemberChange.Plan(
+            FourMembers,
+            new MemberRequest((MembershipCommand)command, member, address, 1),
+            healthyMembers
+        );
         Assert.True(record is not null, message);
         // The vote assignments that may have chosen a write since the last re-replication.
         var chosenBy = new List<Votes> { FourMembers.Configuration.Votes };
@@ -81,8 +91,13 @@ public class MemberChangeTests
             }
             Assert.NotNull(step.Record);
             record = step.Record;
-            Assert.All(chosenBy, earlier => Assert.True(record.Configuration.Votes.QuorumsIntersect(earlier), $"{record.Configuration}"));
-            Assert.True(record.Configuration.Votes.IsQuorum(healthyMembers & ~GetJoiningMembers(record.Configuration)), $"{record.Configuration}");
+            Assert.All(chosenBy, earlier =>
+                Assert.True(record.Configuration.Votes.QuorumsIntersect(earlier), $"{record.Configuration}")
+            );
+            Assert.True(
+                record.Configuration.Votes.IsQuorum(healthyMembers & ~GetJoiningMembers(record.Configuration)),
+                $"{record.Configuration}"
+            );
             chosenBy.Add(record.Configuration.Votes);
             healthyMembers |= GetJoiningMembers(record.Configuration);
         }
@@ -94,7 +109,13 @@ public class MemberChangeTests
     [InlineData(MembershipCommand.Replace, "d:1", "b:1", 0b1111u, "b:1 is already a member.")]
     [InlineData(MembershipCommand.Move, "d:1", "b:1", 0b1111u, "b:1 is already a member.")]
     [InlineData(MembershipCommand.Move, "a:1", "e:1", 0b0011u, "The reachable members have 1 votes, but 3 of 5 are required")]
-    [InlineData(MembershipCommand.Add, "", "e:0", 0b1111u, "'e:0' is not a valid address. Use host:port with a port from 1 to 65535.")]
+    [InlineData(
+        MembershipCommand.Add,
+        "",
+        "e:0",
+        0b1111u,
+        "'e:0' is not a valid address. Use host:port with a port from 1 to 65535."
+    )]
     [InlineData(MembershipCommand.MoveMaster, "a:1", "", 0b1111u, "a:1 is already the master.")]
     [InlineData(MembershipCommand.Abort, "", "", 0b1111u, "No membership change is in progress.")]
     [InlineData(
@@ -105,9 +126,19 @@ public class MemberChangeTests
         "The reachable members have 4 votes, but 3 of 5 are required, not counting the departing member."
     )]
     [InlineData(MembershipCommand.Remove, "b:1", "", 0b0111u, "the failure of any reachable member would stop the cluster")]
-    public void Invalid_membership_command_is_rejected_with_a_reason(object command, string member, string address, uint healthyMembers, string reason)
+    public void Invalid_membership_command_is_rejected_with_a_reason(
+        object command,
+        string member,
+        string address,
+        uint healthyMembers,
+        string reason
+    )
     {
-        var (record, message) = MemberChange.Plan(FourMembers, new MemberRequest((MembershipCommand)command, member, address, 1), healthyMembers);
+        var (record, message) = MemberChange.Plan(
+            FourMembers,
+            new MemberRequest((MembershipCommand)command, member, address, 1),
+            healthyMembers
+        );
         Assert.Null(record);
         Assert.Contains(reason, message, StringComparison.Ordinal);
         Assert.EndsWith("Nothing was changed.", message, StringComparison.Ordinal);

@@ -13,7 +13,12 @@ public class MemoryBoundsTests
 
     private static readonly string Value = new('v', ValueLength);
 
-    private readonly OwnerHarness _owner = new OwnerHarness(limits: OwnerHarness.Limits with { MaxMemoryBytes = MemoryLimit }).BecomeOwner();
+    private readonly OwnerHarness _owner = new OwnerHarness(
+        limits: OwnerHarness.Limits with
+        {
+            MaxMemoryBytes = MemoryLimit,
+        }
+    ).BecomeOwner();
 
     [Fact]
     public void Key_cache_uses_at_most_a_quarter_of_the_memory_limit()
@@ -62,9 +67,15 @@ public class MemoryBoundsTests
         for (var i = 1ul; i <= 400; i++)
         {
             foreach (var store in replicas.Stores)
-                store.StoreRecord(0, new Key($"k{i}"), new StoredRecord(Make.BlindWriteRecord(Make.Version(1, i), Value), IsUnaccepted: false));
+                store.StoreRecord(
+                    0,
+                    new Key($"k{i}"),
+                    new StoredRecord(Make.BlindWriteRecord(Make.Version(1, i), Value), IsUnaccepted: false)
+                );
         }
-        var owner = new OwnerHarness(replicas, limits: OwnerHarness.Limits with { MaxMemoryBytes = MemoryLimit }).BecomeOwner(Make.Ballot(1));
+        var owner = new OwnerHarness(replicas, limits: OwnerHarness.Limits with { MaxMemoryBytes = MemoryLimit }).BecomeOwner(
+            Make.Ballot(1)
+        );
         for (var i = 1ul; i <= 20; i++)
         {
             owner.Submit(i, Operation.Get, new Key($"k{i}"));
@@ -79,7 +90,13 @@ public class MemoryBoundsTests
     [Fact]
     public void Tombstones_that_retain_the_previous_value_use_at_most_an_eighth_of_the_memory_limit()
     {
-        var owner = new OwnerHarness(limits: OwnerHarness.Limits with { MaxMemoryBytes = MemoryLimit, TombstonePurgeDelayMs = 1000 }).BecomeOwner();
+        var owner = new OwnerHarness(
+            limits: OwnerHarness.Limits with
+            {
+                MaxMemoryBytes = MemoryLimit,
+                TombstonePurgeDelayMs = 1000,
+            }
+        ).BecomeOwner();
         for (var i = 1ul; i <= 100; i++)
         {
             var key = new Key($"k{i}");

@@ -75,7 +75,9 @@ public class OperationTests
     [InlineData("9223372036854775807", long.MinValue, -1)]
     public void Increment_adds_to_decimal_text(string? value, long delta, long sum)
     {
-        var decision = Operation.Increment(delta).Decide(value is null ? Absent : Make.BlindWriteRecord(Make.Version(1, 1), value));
+        var decision = Operation
+            .Increment(delta)
+            .Decide(value is null ? Absent : Make.BlindWriteRecord(Make.Version(1, 1), value));
         AssertWrites(decision, sum.ToString(System.Globalization.CultureInfo.InvariantCulture));
         Assert.Equal(sum, decision.Number);
     }

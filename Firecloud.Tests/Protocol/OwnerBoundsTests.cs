@@ -26,7 +26,8 @@ public class OwnerBoundsTests
         var evicted = Enumerable
             .Range(1, 6)
             .Count(i =>
-                owner.Submit((ulong)(10 + i), Operation.Increment(1), new Key($"k{i}")).Single().Operation == ReplicaOperation.Prepare
+                owner.Submit((ulong)(10 + i), Operation.Increment(1), new Key($"k{i}")).Single().Operation
+                == ReplicaOperation.Prepare
             );
         Assert.InRange(evicted, 5, 6);
     }
@@ -98,7 +99,13 @@ public class OwnerBoundsTests
     [Fact]
     public void Retransmit_backlog_does_not_count_towards_the_limit_of_in_flight_calls()
     {
-        var owner = new OwnerHarness(limits: OwnerHarness.Limits with { MaxInFlightCalls = 16, MaxRetransmitBacklog = 1000 }).BecomeOwner();
+        var owner = new OwnerHarness(
+            limits: OwnerHarness.Limits with
+            {
+                MaxInFlightCalls = 16,
+                MaxRetransmitBacklog = 1000,
+            }
+        ).BecomeOwner();
         for (var i = 1ul; i <= 100; i++)
         {
             owner.Submit(i, Make.Put("v"), new Key($"k{i}"));

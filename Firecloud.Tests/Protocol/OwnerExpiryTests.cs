@@ -22,7 +22,9 @@ public class OwnerExpiryTests
         owner.Proposer.Context.WallMs = ExpirationMs;
         reply = owner.Run(3, Operation.Get with { ReturnsExpiry = true });
         Assert.True(reply is { Value: null, ValueKnown: true, ExpiresAt: 0, VisibleVersion.IsNone: true });
-        Assert.True(_replicas.Stores[0].Get(0, Make.Key).Record.IsTombstone || !_replicas.Stores[0].Get(0, Make.Key).Record.Exists);
+        Assert.True(
+            _replicas.Stores[0].Get(0, Make.Key).Record.IsTombstone || !_replicas.Stores[0].Get(0, Make.Key).Record.Exists
+        );
     }
 
     [Fact]
@@ -36,7 +38,10 @@ public class OwnerExpiryTests
     public void Get_reports_an_expiration_only_after_a_quorum_accepts_the_tombstone()
     {
         var owner = CreateOwner(ExpirationMs);
-        Assert.Equal(ReplicaOperation.Accept, owner.Submit(2, Operation.Get).First(i => i.Operation != ReplicaOperation.Confirm).Operation);
+        Assert.Equal(
+            ReplicaOperation.Accept,
+            owner.Submit(2, Operation.Get).First(i => i.Operation != ReplicaOperation.Confirm).Operation
+        );
         foreach (var member in new[] { 0, 1, 2, 3 })
             owner.DeliverOnly(member, i => i.Operation == ReplicaOperation.Confirm);
         owner.DeliverOnly(1, _ => true);
@@ -91,7 +96,13 @@ public class OwnerExpiryTests
     [Fact]
     public void Retry_returns_the_original_outcome_but_omits_a_value_that_has_since_expired()
     {
-        var owner = CreateOwner(ExpirationMs - 1, "v", Operation.CompareAndSet((byte[]?)null, Make.Bytes("w")), retry: true, dropAfterMs: 10_000);
+        var owner = CreateOwner(
+            ExpirationMs - 1,
+            "v",
+            Operation.CompareAndSet((byte[]?)null, Make.Bytes("w")),
+            retry: true,
+            dropAfterMs: 10_000
+        );
         Assert.True(owner.ReplyTo(2) is { Outcome: Outcome.NotMatched, ValueKnown: true, IsOutcomeRecorded: true });
         owner.Proposer.Context.WallMs = ExpirationMs;
         owner.Run(3, Operation.Get);
@@ -152,7 +163,10 @@ public class OwnerExpiryTests
         };
         var owner = CreateOwner(ExpirationMs - 1, "v", append, retry: true);
         var first = owner.ReplyTo(2)!;
-        Assert.Equal(("vxy", 3L, ExpirationMs, Outcome.Applied), (Make.Text(first.Value), first.Number, first.ExpiresAt, first.Outcome));
+        Assert.Equal(
+            ("vxy", 3L, ExpirationMs, Outcome.Applied),
+            (Make.Text(first.Value), first.Number, first.ExpiresAt, first.Outcome)
+        );
         owner.Retry(2, append);
         owner.DeliverAll();
         var retried = owner.ReplyTo(2)!;
@@ -181,7 +195,13 @@ public class OwnerExpiryTests
             "v",
             Make.Text(
                 owner
-                    .Run(3, Operation.FromUpdate(set with { If = UpdateCondition.Present }, Make.Bytes("w")) with { ReturnsOld = true })
+                    .Run(
+                        3,
+                        Operation.FromUpdate(set with { If = UpdateCondition.Present }, Make.Bytes("w")) with
+                        {
+                            ReturnsOld = true,
+                        }
+                    )
                     .Value
             )
         );
@@ -203,7 +223,10 @@ public class OwnerExpiryTests
         var owner = CreateOwner(ExpirationMs - 100);
         var getWithExpiry = Operation.Get with { ReturnsExpiry = true };
         var fromNow = new Update { Change = UpdateChange.Keep, Expiry = ExpiryRule.At };
-        Assert.Equal(Outcome.Applied, owner.Run(2, Operation.FromUpdate(fromNow, expiresAt: 250) with { ExpiresFromNow = true }).Outcome);
+        Assert.Equal(
+            Outcome.Applied,
+            owner.Run(2, Operation.FromUpdate(fromNow, expiresAt: 250) with { ExpiresFromNow = true }).Outcome
+        );
         Assert.Equal(ExpirationMs + 150, owner.Run(3, getWithExpiry).ExpiresAt);
         // Expiration conditions compare the absolute time, which is the owner's clock plus the relative duration.
         Assert.Equal(
@@ -233,7 +256,14 @@ public class OwnerExpiryTests
         foreach (var (durationMs, expectedExpiresAt) in new[] { (70L, ExpirationMs - 30), (long.MaxValue, long.MaxValue) })
         {
             // This loop covers a put on a cached key. The code after the loop covers a blind put.
-            owner.Run(6 + (ulong)expectedExpiresAt, Operation.Put(Make.Bytes("w")) with { ExpiresAt = durationMs, ExpiresFromNow = true });
+            owner.Run(
+                6 + (ulong)expectedExpiresAt,
+                Operation.Put(Make.Bytes("w")) with
+                {
+                    ExpiresAt = durationMs,
+                    ExpiresFromNow = true,
+                }
+            );
             Assert.Equal(expectedExpiresAt, owner.Run(7 + (ulong)expectedExpiresAt, getWithExpiry).ExpiresAt);
         }
         var blind = new OwnerHarness(new Replicas()).BecomeOwner();
@@ -303,7 +333,9 @@ public class OwnerExpiryTests
         var replicas = new Replicas();
         var old = new OwnerHarness(replicas, self: 3).BecomeOwner();
         old.Run(1, Operation.Get);
-        var next = new OwnerHarness(replicas, self: 0, OwnerHarness.Limits with { MaxCachedKeys = cachedKeys }).BecomeOwner(old.Ballot);
+        var next = new OwnerHarness(replicas, self: 0, OwnerHarness.Limits with { MaxCachedKeys = cachedKeys }).BecomeOwner(
+            old.Ballot
+        );
         old.Proposer.Context.WallMs = next.Proposer.Context.WallMs = 1;
         next.Submit(2, Operation.Get, new Key("other"));
         next.Deliver(0, 1);
@@ -382,7 +414,13 @@ public class OwnerExpiryTests
 
     // Creates an owner whose key has a value that expires at ExpirationMs, and then sets the wall clock. The optional operation
     // runs as request 2.
-    private OwnerHarness CreateOwner(long wallMs, string value = "v", Operation? nextOperation = null, bool retry = false, int dropAfterMs = 0)
+    private OwnerHarness CreateOwner(
+        long wallMs,
+        string value = "v",
+        Operation? nextOperation = null,
+        bool retry = false,
+        int dropAfterMs = 0
+    )
     {
         var limits = OwnerHarness.Limits with { TombstonePurgeDelayMs = dropAfterMs };
         var owner = new OwnerHarness(_replicas, limits: limits).BecomeOwner(above: _replicas.Stores[0].GetPromised(0));

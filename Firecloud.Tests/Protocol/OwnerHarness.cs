@@ -34,7 +34,8 @@ internal sealed class Replicas
 
     /// <summary>Stores an unaccepted record on a replica without raising the promised ballot of that replica.</summary>
     public void StoreAbovePromise(Record record, int member) =>
-        Stores[member].Replace(0, Make.Key, Stores[member].GetMetadata(0, Make.Key), new StoredRecord(record, IsUnaccepted: true));
+        Stores[member]
+            .Replace(0, Make.Key, Stores[member].GetMetadata(0, Make.Key), new StoredRecord(record, IsUnaccepted: true));
 
     public void StoreAccepted(Record record, params int[] members) => StoreRecord(record, false, members);
 

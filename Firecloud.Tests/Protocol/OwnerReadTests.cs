@@ -187,7 +187,10 @@ public class OwnerReadTests
         Assert.Null(_owner.ReplyTo(2));
         _owner.DeliverAll();
         var failed = _owner.ReplyTo(2)!;
-        Assert.Equal((Outcome.NotMatched, false, true, "v"), (failed.Outcome, failed.IsOutcomeRecorded, failed.ValueKnown, Make.Text(failed.Value)));
+        Assert.Equal(
+            (Outcome.NotMatched, false, true, "v"),
+            (failed.Outcome, failed.IsOutcomeRecorded, failed.ValueKnown, Make.Text(failed.Value))
+        );
     }
 
     [Fact]

@@ -56,7 +56,9 @@ public class OwnerRetryTests
     public void Retry_that_may_be_reordered_runs_under_a_strictly_higher_ballot_than_that_of_another_owner()
     {
         var owner = new OwnerHarness(_replicas).BecomeOwner();
-        owner.Submit(Make.Request(1, Make.Put("v"), owner.Ballot with { Boot = 5 }, attempt: 2, mode: RequestMode.RequireHigherBallot));
+        owner.Submit(
+            Make.Request(1, Make.Put("v"), owner.Ballot with { Boot = 5 }, attempt: 2, mode: RequestMode.RequireHigherBallot)
+        );
         owner.DeliverAll();
         Assert.Equal(ReplyStatus.Done, owner.ReplyTo(1)!.Status);
         Assert.True(owner.ReplyTo(1)!.Ballot.Round > owner.Ballot.Round);
@@ -180,7 +182,10 @@ public class OwnerRetryTests
         second.Retry(1, Operation.Increment(5));
         second.DeliverAll();
         var reply = second.ReplyTo(1)!;
-        Assert.Equal((ReplyStatus.Done, Outcome.Applied, 5, true), (reply.Status, reply.Outcome, (int)reply.Number, reply.IsOutcomeRecorded));
+        Assert.Equal(
+            (ReplyStatus.Done, Outcome.Applied, 5, true),
+            (reply.Status, reply.Outcome, (int)reply.Number, reply.IsOutcomeRecorded)
+        );
         Assert.Equal(done.VisibleVersion, reply.VisibleVersion);
         Assert.Equal(5, second.Run(2, Operation.Increment(0)).Number);
     }
@@ -293,7 +298,10 @@ public class OwnerRetryTests
         Assert.Equal((ReplicaOperation.Accept, "v"), (sent.Operation, Make.Text(sent.Record!.Value)));
         owner.DeliverAll();
         var failed = owner.ReplyTo(2)!;
-        Assert.Equal((Outcome.NotMatched, true, "v", floor), (failed.Outcome, failed.IsOutcomeRecorded, Make.Text(failed.Value), failed.VisibleVersion));
+        Assert.Equal(
+            (Outcome.NotMatched, true, "v", floor),
+            (failed.Outcome, failed.IsOutcomeRecorded, Make.Text(failed.Value), failed.VisibleVersion)
+        );
         // The next write stores the value that the request expected, but a further retry must still report the failed condition.
         owner.Run(3, Operation.CompareAndSet(Make.Bytes("v"), Make.Bytes("x")));
         var next = new OwnerHarness(_replicas, self: 1).BecomeOwner(above: owner.Ballot);

@@ -154,7 +154,10 @@ public class OwnerWriteTests
             _owner.Replies.Select(r => ((int)r.Id.Number, r.Status)).Order()
         );
         Assert.All(_owner.Replies, r => Assert.Equal(Make.Ballot(9, 1), r.Ballot));
-        Assert.Equal((0, 0, 0), (_owner.Proposer.OwnedShardCount, _owner.Proposer.CachedKeyCount, _owner.Proposer.Context.Calls.Count));
+        Assert.Equal(
+            (0, 0, 0),
+            (_owner.Proposer.OwnedShardCount, _owner.Proposer.CachedKeyCount, _owner.Proposer.Context.Calls.Count)
+        );
         // Late responses are ignored because their calls have been aborted.
         _owner.Deliver(0, 2, 3);
         Assert.Equal(3, _owner.Replies.Count);

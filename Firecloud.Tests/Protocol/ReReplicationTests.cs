@@ -72,7 +72,9 @@ public class ReReplicationTests
         Assert.Equal(3, reconfigurator.ScanRequests.Count);
         var end = new ScanPosition(ThreeMembers.Shards, 0, null);
         foreach (var (member, scanRequest) in reconfigurator.ScanRequests.ToArray())
-            reconfigurator.OnPage(new ScanResponse(member, Epoch, scanRequest.Nonce, new CrashVector(3), scanRequest.After, end, default, []));
+            reconfigurator.OnPage(
+                new ScanResponse(member, Epoch, scanRequest.Nonce, new CrashVector(3), scanRequest.After, end, default, [])
+            );
         reconfigurator.OnTick(100, activeMembers: 0b111);
         reconfigurator.Requests.Single().Complete(new OperationResult(ResultKind.Done));
         // Re-replication is complete, so the reconfigurator writes the updated configuration.
@@ -103,7 +105,10 @@ public class ReReplicationTests
                         ),
                     ];
             var end = new ScanPosition(ThreeMembers.Shards, 0, null);
-            reReplication.OnPage(new ScanResponse(member, epoch, scanRequest.Nonce, new CrashVector(3), scanRequest.After, end, default, entries), 0);
+            reReplication.OnPage(
+                new ScanResponse(member, epoch, scanRequest.Nonce, new CrashVector(3), scanRequest.After, end, default, entries),
+                0
+            );
         }
         return reReplication;
     }

@@ -10,8 +10,20 @@ namespace Firecloud.Tests.Protocol;
 public class ReclaimTests
 {
     private static readonly ProposerLimits Limits = OwnerHarness.Limits with { ReclaimAfterGets = 2 };
-    private static readonly ReplicaOperation[] ReclaimSequence = [ReplicaOperation.Read, ReplicaOperation.Read, ReplicaOperation.Prepare, ReplicaOperation.Confirm];
-    private static readonly ReplicaOperation[] ReadOnlySequence = [ReplicaOperation.Read, ReplicaOperation.Read, ReplicaOperation.Read, ReplicaOperation.Read];
+    private static readonly ReplicaOperation[] ReclaimSequence =
+    [
+        ReplicaOperation.Read,
+        ReplicaOperation.Read,
+        ReplicaOperation.Prepare,
+        ReplicaOperation.Confirm,
+    ];
+    private static readonly ReplicaOperation[] ReadOnlySequence =
+    [
+        ReplicaOperation.Read,
+        ReplicaOperation.Read,
+        ReplicaOperation.Read,
+        ReplicaOperation.Read,
+    ];
 
     private ulong _number;
 
@@ -25,7 +37,8 @@ public class ReclaimTests
     }
 
     [Fact]
-    public void Gets_do_not_depose_another_owner() => Assert.Equal(ReadOnlySequence, RunFourGets(CreateRestartedNode(self: 0, lastOwner: 1)));
+    public void Gets_do_not_depose_another_owner() =>
+        Assert.Equal(ReadOnlySequence, RunFourGets(CreateRestartedNode(self: 0, lastOwner: 1)));
 
     [Fact]
     public void Gets_do_not_depose_an_owner_that_is_known_only_from_a_stored_version()

@@ -79,7 +79,8 @@ public class ReconfiguratorTests
         private EntryVersion Version => _sequence == 0 ? EntryVersion.None : Make.Version(1, _sequence);
 
         public void SubmitCommand(int slot, MemberRequest request, Action<bool?>? onCompleted = null) =>
-            _reconfigurators[slot].ProposeChange(newest => MemberChange.Plan(newest, request, HealthyMembers).Record, onCompleted ?? (_ => { }));
+            _reconfigurators[slot]
+                .ProposeChange(newest => MemberChange.Plan(newest, request, HealthyMembers).Record, onCompleted ?? (_ => { }));
 
         public void RunToCompletion()
         {
@@ -122,7 +123,16 @@ public class ReconfiguratorTests
                 reconfigurator.ReReplication!.ScanRequests.Clear();
                 var end = new ScanPosition(1, 0, null);
                 reconfigurator.OnPage(
-                    new ScanResponse(member, scanRequest.Epoch, scanRequest.Nonce, new CrashVector(4), scanRequest.After, end, default, [])
+                    new ScanResponse(
+                        member,
+                        scanRequest.Epoch,
+                        scanRequest.Nonce,
+                        new CrashVector(4),
+                        scanRequest.After,
+                        end,
+                        default,
+                        []
+                    )
                 );
             }
             if (reconfigurator.PendingUpdate is not { } update)

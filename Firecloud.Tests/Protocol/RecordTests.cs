@@ -61,7 +61,10 @@ public class RecordTests
     {
         var record = Make.BlindWriteRecord(Make.Version(1, 1), "v");
         var failed = record.Apply(Make.Version(1, 2), Make.Id(2), Operation.CompareAndSet(Make.Bytes("x"), null).Decide(record));
-        Assert.Equal((Make.Version(1, 2), Make.Version(1, 1), "v"), (failed.Version, failed.VisibleVersion, Make.Text(failed.Value)));
+        Assert.Equal(
+            (Make.Version(1, 2), Make.Version(1, 1), "v"),
+            (failed.Version, failed.VisibleVersion, Make.Text(failed.Value))
+        );
         Assert.Equal((Make.Id(2), Outcome.NotMatched), (failed.RecentRequests[^1].Id, failed.RecentRequests[^1].Outcome));
     }
 

@@ -36,7 +36,8 @@ internal sealed class RecoveryHarness(
 
     public MemoryRecordStore RecoveringStore { get; } = new(configuration.Shards, 4);
 
-    public Recovery Recovery => _recovery ??= new Recovery(configuration, 3, new Random(7), RecoveringStore, maxBufferedBytes: maxBufferedBytes);
+    public Recovery Recovery =>
+        _recovery ??= new Recovery(configuration, 3, new Random(7), RecoveringStore, maxBufferedBytes: maxBufferedBytes);
 
     public void SetServer(int member, MemoryRecordStore store) =>
         SetServer(member, new CurrentStateTransferServer(new StateTransferServer(store, configuration, member, chunkSize)));
@@ -98,7 +99,9 @@ internal sealed class RecoveryHarness(
         {
             for (var leaf = 0; leaf < MerkleTree.LeafCount; leaf++)
                 Assert.Equal(Stores[0].GetLeafHash(shard, leaf), RecoveringStore.GetLeafHash(shard, leaf));
-            Assert.All(RecoveringStore.GetKeys(shard), key => Assert.Equal(isUnaccepted, RecoveringStore.Get(shard, key).IsUnaccepted));
+            Assert.All(RecoveringStore.GetKeys(shard), key =>
+                Assert.Equal(isUnaccepted, RecoveringStore.Get(shard, key).IsUnaccepted)
+            );
         }
     }
 
@@ -124,7 +127,8 @@ internal sealed class RecoveryHarness(
     {
         public IncarnationResponse OnRequest(IncarnationRequest request) => server.OnRequest(request);
 
-        public RegisterIncarnationAck OnAnnouncement(RegisterIncarnation registration) => server.OnRegisterIncarnation(registration);
+        public RegisterIncarnationAck OnAnnouncement(RegisterIncarnation registration) =>
+            server.OnRegisterIncarnation(registration);
 
         public StateChunk OnRequest(StateTransferRequest request) => server.OnRequest(request);
     }

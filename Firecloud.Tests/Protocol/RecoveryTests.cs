@@ -22,7 +22,12 @@ public class RecoveryTests
     {
         var rig = new RecoveryHarness(Make.Configuration(shards: 20), KeyCount, chunkSize: 400);
         var maxConcurrentShards = 0;
-        rig.Run(onRequests: requests => maxConcurrentShards = Math.Max(maxConcurrentShards, requests.OfType<StateTransferRequest>().GroupBy(q => q.Shard).Count()));
+        rig.Run(onRequests: requests =>
+            maxConcurrentShards = Math.Max(
+                maxConcurrentShards,
+                requests.OfType<StateTransferRequest>().GroupBy(q => q.Shard).Count()
+            )
+        );
         rig.AssertComplete();
         Assert.InRange(maxConcurrentShards, 2, 16);
     }
@@ -91,7 +96,12 @@ public class RecoveryTests
         var (replicatedKey, partialKey) = (new Key("key-1"), new Key("key-2"));
         // The master and one other member form a quorum, but only one of them has the latest version of this key.
         foreach (var member in (int[])[1, 2])
-            _rig.Stores[member].StoreRecord(0, partialKey, new StoredRecord(Make.BlindWriteRecord(Make.Version(2, 1), "newest"), IsUnaccepted: member == 1));
+            _rig.Stores[member]
+                .StoreRecord(
+                    0,
+                    partialKey,
+                    new StoredRecord(Make.BlindWriteRecord(Make.Version(2, 1), "newest"), IsUnaccepted: member == 1)
+                );
         _rig.Run();
         Assert.False(_rig.RecoveringStore.Get(0, replicatedKey).IsUnaccepted);
         Assert.Equal("newest", Make.Text(_rig.RecoveringStore.Get(0, partialKey).Record.Value));
@@ -103,7 +113,12 @@ public class RecoveryTests
     public void Recovery_discards_records_that_a_member_sent_before_losing_its_own_state()
     {
         var deleted = new Key("deleted");
-        _rig.Stores[2].StoreRecord(0, deleted, new StoredRecord(Make.BlindWriteRecord(Make.Version(1, 1000), "back again"), IsUnaccepted: false));
+        _rig.Stores[2]
+            .StoreRecord(
+                0,
+                deleted,
+                new StoredRecord(Make.BlindWriteRecord(Make.Version(1, 1000), "back again"), IsUnaccepted: false)
+            );
         var written = false;
         // Member 1 must not respond, because members 0 and 1 would form a quorum without member 2.
         _rig.Unresponsive = 0b0010;
@@ -175,7 +190,11 @@ public class RecoveryTests
         for (var time = 0; time < 3000; time += 100)
             _rig.Step(time);
         Assert.False(_rig.Recovery.IsDone);
-        Assert.Contains("Unresponsive or without state: 0, 1.", _rig.Recovery.DescribeProgress(i => $"{i}"), StringComparison.Ordinal);
+        Assert.Contains(
+            "Unresponsive or without state: 0, 1.",
+            _rig.Recovery.DescribeProgress(i => $"{i}"),
+            StringComparison.Ordinal
+        );
         _rig.Recovery.Force();
         for (var time = 3000; time < 60_000 && !_rig.Recovery.IsDone; time += 100)
             _rig.Step(time);

@@ -98,7 +98,10 @@ public class ReplicaTests
     {
         _replica.DiskSpace = Full;
         Send(0, ReplicaOperation.Accept);
-        Assert.False(_replica.HasOutput, "A replica with a full disk must ignore the Accept while the other members form a quorum.");
+        Assert.False(
+            _replica.HasOutput,
+            "A replica with a full disk must ignore the Accept while the other members form a quorum."
+        );
         Send(0, ReplicaOperation.Confirm);
         Assert.Equal([2ul], CallIds(_replica.Flush().AfterSync));
         Sync();
@@ -118,7 +121,10 @@ public class ReplicaTests
     {
         var store = new SimStore(1, 4, Rules.Protocol);
         var replica = CreateReplica(store);
-        replica.SetView(new ReplicaView(NodeState.Joining, AllMembers, AllMembers, 0) { ClusterId = 9, InitialStoreIds = [1, 2, 3, 4] }, 0);
+        replica.SetView(
+            new ReplicaView(NodeState.Joining, AllMembers, AllMembers, 0) { ClusterId = 9, InitialStoreIds = [1, 2, 3, 4] },
+            0
+        );
         var output = replica.Flush();
         Assert.Empty(output.Immediate);
         Assert.IsType<ClusterIdentitySynced>(Assert.Single(output.AfterSync).Message);

@@ -313,7 +313,8 @@ public class ScanTests
             );
         }
 
-        public void DeliverPage(int member, int size = 1000) => Assert.True(Scan.AddPage(Read(member, Scan.GetNextPosition(member), size)));
+        public void DeliverPage(int member, int size = 1000) =>
+            Assert.True(Scan.AddPage(Read(member, Scan.GetNextPosition(member), size)));
 
         public List<ScannedKey> RunRounds(int size, int rounds)
         {

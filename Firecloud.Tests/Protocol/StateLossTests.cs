@@ -53,7 +53,11 @@ public class StateLossTests
         _nodes[1] = CreateNode(1, CompleteStore(1));
         ExchangeHeartbeat(1, 0);
         Assert.Equal(NodeState.Recovering, _nodes[1].State);
-        Assert.Contains("last batch is 99, but member 0 has seen batch 100", _nodes[1].StaleStoreReason, StringComparison.Ordinal);
+        Assert.Contains(
+            "last batch is 99, but member 0 has seen batch 100",
+            _nodes[1].StaleStoreReason,
+            StringComparison.Ordinal
+        );
     }
 
     [Fact]
@@ -63,7 +67,11 @@ public class StateLossTests
             _crashVectors[i] = _crashVectors[i].WithIncarnation(1, 1);
         ExchangeHeartbeat(1, 0);
         Assert.Equal(NodeState.Recovering, _nodes[1].State);
-        Assert.Contains("the store has incarnation 0, but member 0 knows incarnation 1", _nodes[1].StaleStoreReason, StringComparison.Ordinal);
+        Assert.Contains(
+            "the store has incarnation 0, but member 0 knows incarnation 1",
+            _nodes[1].StaleStoreReason,
+            StringComparison.Ordinal
+        );
     }
 
     // Simulates a machine that was rolled back to its installation snapshot. The store is empty, but has the store ID that the
@@ -189,7 +197,8 @@ public class StateLossTests
                     break;
                 case < 10 when node.State == NodeState.Recovering:
                     for (var i = 0; i < 4; i++)
-                        _crashVectors[i] = _crashVectors[i].WithIncarnation(member, _crashVectors.Max(l => l[member]) + (i == 0 ? 1 : 0));
+                        _crashVectors[i] = _crashVectors[i]
+                            .WithIncarnation(member, _crashVectors.Max(l => l[member]) + (i == 0 ? 1 : 0));
                     stores[member] = stores[member] with { ClusterId = node.ClusterId, InitialStoreIds = node.InitialStoreIds };
                     node.OnRecoveryProgress(null);
                     break;
@@ -211,7 +220,10 @@ public class StateLossTests
             inFlight[next]();
             if (random.Next(4) != 0 || inFlight.Count > 100)
                 inFlight.RemoveAt(next);
-            Assert.True(_nodes.All(n => n.State != NodeState.StoreFailed && n.StaleStoreReason is null), $"seed {seed}, step {step}");
+            Assert.True(
+                _nodes.All(n => n.State != NodeState.StoreFailed && n.StaleStoreReason is null),
+                $"seed {seed}, step {step}"
+            );
         }
         Assert.True(Enumerable.Range(0, 4).All(i => _crashVectors[0][i] > 0), $"seed {seed}: not every member has recovered");
     }
@@ -250,7 +262,10 @@ public class StateLossTests
             new(0, store, "was wiped", SettingsFingerprint, new Votes([1]), 1000, () => 7, () => new CrashVector(1));
         var first = CreateSingleNode(new StoreIdentity(10));
         Assert.Equal((NodeState.Joining, 1000ul), (first.State, first.ClusterId));
-        Assert.Equal(NodeState.Voting, CreateSingleNode(new StoreIdentity(10) { ClusterId = 1000, InitialStoreIds = [10] }).State);
+        Assert.Equal(
+            NodeState.Voting,
+            CreateSingleNode(new StoreIdentity(10) { ClusterId = 1000, InitialStoreIds = [10] }).State
+        );
         var lost = CreateSingleNode(new StoreIdentity(10) { ReplacesLostStore = true });
         Assert.Equal(NodeState.Waiting, lost.State);
         Assert.Contains("this node (it was wiped) lost the data", lost.GetNotVotingReason(Name), StringComparison.Ordinal);
@@ -258,7 +273,8 @@ public class StateLossTests
 
     private static string Name(int member) => $"node {member}";
 
-    private static StoreIdentity CompleteStore(int member) => new(InitialStoreIds[member]) { ClusterId = 1000, InitialStoreIds = InitialStoreIds };
+    private static StoreIdentity CompleteStore(int member) =>
+        new(InitialStoreIds[member]) { ClusterId = 1000, InitialStoreIds = InitialStoreIds };
 
     private ClusterBootstrap CreateNode(int self, StoreIdentity store) =>
         new(
@@ -283,7 +299,8 @@ public class StateLossTests
 
     private void ExchangeHeartbeat(int from, int to) => ExchangeHeartbeatFrom(_nodes[from], to);
 
-    private void ExchangeHeartbeatFrom(ClusterBootstrap node, int to) => node.OnHeartbeatResponse(_nodes[to].OnHeartbeat(node.CreateHeartbeat()));
+    private void ExchangeHeartbeatFrom(ClusterBootstrap node, int to) =>
+        node.OnHeartbeatResponse(_nodes[to].OnHeartbeat(node.CreateHeartbeat()));
 
     private static void AssertStopped(ClusterBootstrap node, string reason)
     {

@@ -43,7 +43,11 @@ public class StateTransferQueueTests
                 _queue.Add(new StateTransferRequest(3, 1, shard, 0));
             served += ServeRequests(costMs);
         }
-        Assert.InRange(served * costMs, 10_000 * StateTransferQueue.TimeFraction * 0.9, 10_000 * StateTransferQueue.TimeFraction * 1.1);
+        Assert.InRange(
+            served * costMs,
+            10_000 * StateTransferQueue.TimeFraction * 0.9,
+            10_000 * StateTransferQueue.TimeFraction * 1.1
+        );
     }
 
     [Fact]
@@ -75,8 +79,14 @@ public class StateTransferQueueTests
         var replica = new Replica(Make.Configuration(), 2, store, limits, new Random(7));
         replica.SetView(new ReplicaView(NodeState.Voting, 0b1111, 0b1111, 0) { ClusterId = 1 }, 0);
         var now = 0L;
-        Assert.False(HasBacklogAfterTick(hasClientTraffic: false), "State transfers must not be throttled without client traffic.");
-        Assert.True(HasBacklogAfterTick(hasClientTraffic: true), "With client traffic, ten responses (20 ms) need the budget of 200 ms, so some must stay queued.");
+        Assert.False(
+            HasBacklogAfterTick(hasClientTraffic: false),
+            "State transfers must not be throttled without client traffic."
+        );
+        Assert.True(
+            HasBacklogAfterTick(hasClientTraffic: true),
+            "With client traffic, ten responses (20 ms) need the budget of 200 ms, so some must stay queued."
+        );
         Assert.True(HasBacklogAfterTick(hasClientTraffic: true));
         Assert.False(HasBacklogAfterTick(hasClientTraffic: false));
 

@@ -34,7 +34,10 @@ public class SteadyLoadTests
         SubmitNext();
         nodes.RunUntil(60_000);
         _output.WriteLine($"Completed {number} operations with a maximum latency of {maxLatencyMs} ms.");
-        Assert.True(nodes.Stores[0].GetPurgeWatermark(0) > default(Firecloud.Protocol.Model.EntryVersion), "No tombstone was purged.");
+        Assert.True(
+            nodes.Stores[0].GetPurgeWatermark(0) > default(Firecloud.Protocol.Model.EntryVersion),
+            "No tombstone was purged."
+        );
         Assert.InRange(maxLatencyMs, 1, 10);
         Assert.True(number > 10_000, $"{number}");
 
@@ -58,7 +61,10 @@ public class SteadyLoadTests
     [InlineData(3, true)]
     [InlineData(0, true)]
     [InlineData(-1, true)]
-    public void All_requests_complete_without_a_takeover_when_responses_take_longer_than_the_attempt_timeout(int failedMember, bool useBlindWrites)
+    public void All_requests_complete_without_a_takeover_when_responses_take_longer_than_the_attempt_timeout(
+        int failedMember,
+        bool useBlindWrites
+    )
     {
         var nodes = new VirtualTimeCluster(Limits, shards: 1) { ResponseDelayMs = 2000 };
         if (failedMember >= 0)
@@ -81,7 +87,11 @@ public class SteadyLoadTests
     [InlineData(RequestMode.MustOwn, 4)]
     [InlineData(RequestMode.Forward, 4)]
     [InlineData(RequestMode.MustOwn, 4, 5000)]
-    public void Client_that_floods_increasing_ballots_does_not_block_the_writes_of_other_clients(object modeValue, int targetCount, ulong roundIncrement = 1)
+    public void Client_that_floods_increasing_ballots_does_not_block_the_writes_of_other_clients(
+        object modeValue,
+        int targetCount,
+        ulong roundIncrement = 1
+    )
     {
         var mode = (RequestMode)modeValue;
         var nodes = new VirtualTimeCluster(Limits, shards: 1) { ResponseDelayMs = 5 };

@@ -23,7 +23,10 @@ public class TallyTests
                 if ((set >> i & 1) != 0)
                     tally.Add(i, InitialCrashVector);
             }
-            Assert.Equal((set, set, votes.IsQuorum(set)), (tally.Responded, tally.GetCountedMembers(votes), tally.IsQuorum(votes)));
+            Assert.Equal(
+                (set, set, votes.IsQuorum(set)),
+                (tally.Responded, tally.GetCountedMembers(votes), tally.IsQuorum(votes))
+            );
             for (var subset = 0u; subset < 16; subset++)
                 Assert.Equal(votes.IsQuorum(set & subset), tally.IsQuorum(votes, subset));
         }

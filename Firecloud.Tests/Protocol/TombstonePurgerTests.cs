@@ -55,7 +55,13 @@ public class TombstonePurgerTests
     [Fact]
     public void Tombstone_is_not_evicted_from_the_owner_cache_before_the_purge()
     {
-        var owner = new OwnerHarness(limits: OwnerHarness.Limits with { TombstonePurgeDelayMs = 5000, MaxCachedKeys = 5 }).BecomeOwner();
+        var owner = new OwnerHarness(
+            limits: OwnerHarness.Limits with
+            {
+                TombstonePurgeDelayMs = 5000,
+                MaxCachedKeys = 5,
+            }
+        ).BecomeOwner();
         for (var i = 1ul; i <= 30; i++)
         {
             owner.Submit(i, i <= 5 ? Operation.Delete() : Make.Put("v"), new Key($"k{i}"));

@@ -68,7 +68,10 @@ public class UpdateTests
         Assert.Equal(5, Set("xy", new Update { Change = UpdateChange.Append }).Decide(abc, 5).Number);
         AssertFails(Outcome.TooLarge, Set("xyz", new Update { Change = UpdateChange.Append }).Decide(abc, 5));
         AssertFails(Outcome.TooLarge, Set("x", new Update { Change = UpdateChange.SetRange, Offset = 5 }).Decide(abc, 5));
-        AssertFails(Outcome.TooLarge, Set("x", new Update { Change = UpdateChange.SetRange, Offset = int.MaxValue }).Decide(abc, 5));
+        AssertFails(
+            Outcome.TooLarge,
+            Set("x", new Update { Change = UpdateChange.SetRange, Offset = int.MaxValue }).Decide(abc, 5)
+        );
         AssertFails(Outcome.TooLarge, Set("sixsix", new Update { Change = UpdateChange.Set }).Decide(abc, 5));
         // The condition is evaluated before the size limit.
         AssertFails(
@@ -87,13 +90,16 @@ public class UpdateTests
         }
         Assert.Equal("a", Make.Text(Operation.FromUpdate(new Update { Change = UpdateChange.Keep }).Decide(RecordA).Value));
         Assert.True(
-            Operation.FromUpdate(new Update { Change = UpdateChange.Delete }).Decide(RecordA) is { Writes: true, Value: null, ExpiresAt: 0 }
+            Operation.FromUpdate(new Update { Change = UpdateChange.Delete }).Decide(RecordA)
+                is { Writes: true, Value: null, ExpiresAt: 0 }
         );
         Assert.True(
-            Operation.FromUpdate(new Update { Change = UpdateChange.Delete }) is { DeletesKey: true, RequiresDiskSpace: false, IsBlind: false }
+            Operation.FromUpdate(new Update { Change = UpdateChange.Delete })
+                is { DeletesKey: true, RequiresDiskSpace: false, IsBlind: false }
         );
         Assert.True(
-            Operation.FromUpdate(new Update { Change = UpdateChange.Keep }) is { DeletesKey: false, RequiresDiskSpace: true, IsBlind: false }
+            Operation.FromUpdate(new Update { Change = UpdateChange.Keep })
+                is { DeletesKey: false, RequiresDiskSpace: true, IsBlind: false }
         );
     }
 
@@ -108,7 +114,11 @@ public class UpdateTests
         foreach (var change in new[] { UpdateChange.Keep, UpdateChange.Set, UpdateChange.Append, UpdateChange.SetRange })
         {
             var value = change == UpdateChange.Keep ? null : Make.Bytes("b");
-            var operation = Operation.FromUpdate(new Update { Change = change, Expiry = rule }, value, rule == ExpiryRule.At ? 99 : 0);
+            var operation = Operation.FromUpdate(
+                new Update { Change = change, Expiry = rule },
+                value,
+                rule == ExpiryRule.At ? 99 : 0
+            );
             Assert.Null(operation.Update!.Validate(operation));
             Assert.Equal(after, operation.Decide(CreateRecord("a", before)).ExpiresAt);
         }
@@ -122,7 +132,13 @@ public class UpdateTests
     [InlineData(ExpiryConditions.Later, false, true, false, false)]
     [InlineData(ExpiryConditions.Earlier, true, false, false, true)]
     [InlineData(ExpiryConditions.Set | ExpiryConditions.Earlier, false, false, false, true)]
-    public void Update_evaluates_expiration_conditions_against_the_current_expiration(ExpiryConditions conditions, bool never, bool before, bool same, bool later)
+    public void Update_evaluates_expiration_conditions_against_the_current_expiration(
+        ExpiryConditions conditions,
+        bool never,
+        bool before,
+        bool same,
+        bool later
+    )
     {
         var operation = Operation.FromUpdate(
             new Update

@@ -118,7 +118,14 @@ public sealed class WatchCompletenessTests
         var limits = new ReplicaLimits(48 << 10, new AntiEntropyLimits(1000, 10, 48 << 10));
         var replica = new Replica(configuration, 0, store, limits, new Random(1));
         replica.SetView(new ReplicaView(NodeState.Voting, 15, 15, 0), 0);
-        var repair = new ReplicaItem(ReplicaOperation.Repair, 0, 0, default, Make.Key, Make.BlindWriteRecord(FirstWrite.Version, "v"));
+        var repair = new ReplicaItem(
+            ReplicaOperation.Repair,
+            0,
+            0,
+            default,
+            Make.Key,
+            Make.BlindWriteRecord(FirstWrite.Version, "v")
+        );
         replica.OnRequest(new ReplicaRequest(1, 1, 1, [repair]));
         replica.OnChangesRequest(new ChangesRequest(1, 1, 0, 0, 1, true));
         var page = Assert.Single(replica.Flush().AfterSync.Select(m => m.Message).OfType<ChangesResponse>());

@@ -45,7 +45,10 @@ internal sealed class WatchHubHarness
     }
 
     public void RespondWithChanges(int member, ulong log, long after, long ageMs, params Change[] changes) =>
-        _hub.OnChangesResponse(new ChangesResponse(member, 1, ulong.MaxValue, log, ageMs, after, changes, IsCaughtUp: true), NowMs);
+        _hub.OnChangesResponse(
+            new ChangesResponse(member, 1, ulong.MaxValue, log, ageMs, after, changes, IsCaughtUp: true),
+            NowMs
+        );
 
     public void CompleteGet(Key key, EntryVersion version, string value)
     {

@@ -71,7 +71,9 @@ public sealed class WatchHubTests
         bench.StartWatch();
         bench.RespondWithChanges(1, log: 11, after: 0, ageMs: 6000, new Change(ReservedKeys.Create("configuration"), Version(1)));
         Assert.Empty(bench.Gets);
-        Assert.IsType<Firecloud.Protocol.Messages.AdminReply>(bench.SendAndTakeRawResponse(new WatchRequest(new byte[2000], 0, 0, null)));
+        Assert.IsType<Firecloud.Protocol.Messages.AdminReply>(
+            bench.SendAndTakeRawResponse(new WatchRequest(new byte[2000], 0, 0, null))
+        );
     }
 
     // A write that members 0 and 1 chose before member 0 restarted appears in none of the change logs that the hub receives.

@@ -92,7 +92,11 @@ public sealed class NotificationLossTests
             var prefixes = Enumerable.Range(0, count).SelectMany(_ => new[] { "PREFIX", $"{number++}:" });
             clients.Add(await OpenAsync(cluster, 3, 0, ["CLIENT", "TRACKING", "ON", "BCAST", .. prefixes]));
         }
-        Assert.StartsWith("-ERR This user can subscribe to", await watch.ExecuteAsync("FIRECLOUD.WATCH", "other:"), StringComparison.Ordinal);
+        Assert.StartsWith(
+            "-ERR This user can subscribe to",
+            await watch.ExecuteAsync("FIRECLOUD.WATCH", "other:"),
+            StringComparison.Ordinal
+        );
         await clients[0].ExecuteAsync("SET", "first:1", "v");
         Assert.Equal("[\"firecloud.watch\", \"set\", \"first:1\", \"v\"]", await ObserveAsync(watch.ReadAsync()));
         foreach (var client in clients)

@@ -68,7 +68,9 @@ public sealed class RespFuzzTests(ITestOutputHelper output)
             var unfragmented = Digest(RespParserTests.Parse(bytes, _ => int.MaxValue / 2, MaxBytes));
             var fragmented = Digest(RespParserTests.Parse(bytes, _ => random.Next(1, 9), MaxBytes));
             if (unfragmented != fragmented)
-                Assert.Fail($"Seed {seed}: the digest is {unfragmented} for unfragmented input but {fragmented} for fragmented input. Input: {Convert.ToHexString(bytes)}");
+                Assert.Fail(
+                    $"Seed {seed}: the digest is {unfragmented} for unfragmented input but {fragmented} for fragmented input. Input: {Convert.ToHexString(bytes)}"
+                );
         }
     }
 

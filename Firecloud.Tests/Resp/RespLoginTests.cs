@@ -28,7 +28,11 @@ public sealed class RespLoginTests
         var (legitimate, attacker) = (new LoginSource(LegitimateAddress), new LoginSource(AttackerAddress));
         var flood = Enumerable.Range(0, 300).Select(i => Enqueue(attacker, $"guess {i}")).ToList();
         // One check may already be running, and the queue accepts further checks up to the limit per address.
-        Assert.InRange(flood.Count(t => t is not null), PasswordCheckQueue.MaxWaitingPerAddress, PasswordCheckQueue.MaxWaitingPerAddress + 1);
+        Assert.InRange(
+            flood.Count(t => t is not null),
+            PasswordCheckQueue.MaxWaitingPerAddress,
+            PasswordCheckQueue.MaxWaitingPerAddress + 1
+        );
         var login = Enqueue(legitimate, "honest");
         Assert.NotNull(login);
         gate.Release(2 * PasswordCheckQueue.MaxWaitingPerAddress);

@@ -122,7 +122,11 @@ public sealed class RespMemoryTests
             await wellBehaved.SendAsync(set[500_000..]);
             Assert.Equal("+OK", await wellBehaved.ReadAsync());
             Assert.Equal(":1000000", await wellBehaved.ExecuteAsync("STRLEN", "k"));
-            Assert.Contains("maxmemory_clients:8388608", await wellBehaved.ExecuteAsync("INFO", "memory"), StringComparison.Ordinal);
+            Assert.Contains(
+                "maxmemory_clients:8388608",
+                await wellBehaved.ExecuteAsync("INFO", "memory"),
+                StringComparison.Ordinal
+            );
             Assert.Contains(
                 $"evicted_clients:{connections - 1}",
                 await wellBehaved.ExecuteAsync("INFO", "stats"),
@@ -144,7 +148,9 @@ public sealed class RespMemoryTests
         await using var cluster = await InProcessCluster.StartWithRespAsync("memory = 40 MiB, output-timeout = 600 s", 2, 1);
         await using var wellBehaved = await cluster.ConnectAsync();
         Assert.Equal("+OK", await wellBehaved.ExecuteAsync("SET", "k", new string('x', 1_000_000)));
-        var request = RespClient.EncodeCommand([.. Enumerable.Range(0, 17).Select(i => i == 0 ? "MGET"u8.ToArray() : "k"u8.ToArray())]);
+        var request = RespClient.EncodeCommand([
+            .. Enumerable.Range(0, 17).Select(i => i == 0 ? "MGET"u8.ToArray() : "k"u8.ToArray()),
+        ]);
         var greedy = new List<RespTestClient>();
         try
         {
@@ -170,7 +176,8 @@ public sealed class RespMemoryTests
     }
 
     /// <summary>Creates a client memory account that is not attached to a connection.</summary>
-    internal static ClientMemoryAccount CreateAccount(RespMemory memory, string user, IPAddress from) => new(memory, from, () => user, () => { });
+    internal static ClientMemoryAccount CreateAccount(RespMemory memory, string user, IPAddress from) =>
+        new(memory, from, () => user, () => { });
 
     // Ignores I/O errors, because the server may evict the client while the client is still sending.
     private static async Task TrySendAsync(RespTestClient client, byte[] bytes)

@@ -151,7 +151,11 @@ public sealed class RespParserTests
     /// Feeds the input to a parser in fragments, as a network connection would, and returns the parsed commands and the parse
     /// error, if any.
     /// </summary>
-    internal static (List<byte[][]> Commands, string? Error) Parse(byte[] bytes, Func<int, int> fragmentSize, int maxBytes = MaxBytes)
+    internal static (List<byte[][]> Commands, string? Error) Parse(
+        byte[] bytes,
+        Func<int, int> fragmentSize,
+        int maxBytes = MaxBytes
+    )
     {
         var (parser, commands, at, end) = (new RespParser(maxBytes), new List<byte[][]>(), 0, 0);
         while (true)

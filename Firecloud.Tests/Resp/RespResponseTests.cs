@@ -131,7 +131,10 @@ public sealed class RespResponseTests(ITestOutputHelper output)
         {
             var token = response[1..^1];
             Assert.Equal(58, token.Length);
-            Assert.True(string.CompareOrdinal(previousToken, token) < 0, $"The fencing token {token} is not greater than the previous token {previousToken}.");
+            Assert.True(
+                string.CompareOrdinal(previousToken, token) < 0,
+                $"The fencing token {token} is not greater than the previous token {previousToken}."
+            );
             previousToken = token;
         }
     }

@@ -27,7 +27,10 @@ public sealed class RespSecurityTests
             await client.ExecuteAsync("HELLO", "3"),
             StringComparison.Ordinal
         );
-        Assert.Equal("-WRONGPASS invalid username-password pair or user is disabled.", await client.ExecuteAsync("AUTH", "wrong"));
+        Assert.Equal(
+            "-WRONGPASS invalid username-password pair or user is disabled.",
+            await client.ExecuteAsync("AUTH", "wrong")
+        );
         Assert.Equal(
             "-WRONGPASS invalid username-password pair or user is disabled.",
             await client.ExecuteAsync("AUTH", "nobody", "open sesame")
@@ -45,8 +48,14 @@ public sealed class RespSecurityTests
             StringComparison.Ordinal
         );
         Assert.Equal("\"v\"", await reader.ExecuteAsync("GET", "k"));
-        Assert.Equal("-NOPERM User reader has no permissions to run the 'set' command", await reader.ExecuteAsync("SET", "k", "w"));
-        Assert.Equal("-NOPERM User reader has no permissions to run the 'flushall' command", await reader.ExecuteAsync("FLUSHALL"));
+        Assert.Equal(
+            "-NOPERM User reader has no permissions to run the 'set' command",
+            await reader.ExecuteAsync("SET", "k", "w")
+        );
+        Assert.Equal(
+            "-NOPERM User reader has no permissions to run the 'flushall' command",
+            await reader.ExecuteAsync("FLUSHALL")
+        );
         Assert.Equal(
             "-NOPERM User reader has no permissions to run the 'client|list' command",
             await reader.ExecuteAsync("CLIENT", "LIST")
@@ -124,18 +133,30 @@ public sealed class RespSecurityTests
     [InlineData("output-timeout = 1 ms", "firecloud.resp.output-timeout = 1 ms", "100 ms to")]
     [InlineData("idle-timeout = 2 d", "firecloud.resp.idle-timeout = 172800000 ms", "allowed range is 0 ms to 86400000 ms")]
     [InlineData("users = [\"a b\"]", "firecloud.resp.users = \"a …\"", "NAME HASH RIGHTS")]
-    [InlineData("users = [\"a secret read\"]", "firecloud.resp.users = \"a …\"", "Run 'firecloud hash-password' to create a hash")]
+    [InlineData(
+        "users = [\"a secret read\"]",
+        "firecloud.resp.users = \"a …\"",
+        "Run 'firecloud hash-password' to create a hash"
+    )]
     [InlineData("audit = all", "firecloud.resp.audit = all", "must be off, admin")]
     [InlineData("tls.certificate = x", "firecloud.resp.tls.certificate = \"x\"", "set both the certificate and the key")]
     [InlineData("tls.client-ca = x", "firecloud.resp.tls.client-ca = \"x\"", "Set tls.certificate")]
     [InlineData("tls.client-crl = x", "firecloud.resp.tls.client-crl = \"x\"", "Set tls.client-ca as well")]
     [InlineData("tls.subject-is-user = on", "firecloud.resp.tls.subject-is-user = on", "Set tls.client-ca as well")]
-    [InlineData("max-unauthenticated-connections = 0", "firecloud.resp.max-unauthenticated-connections = 0", "allowed range is 1 to 100000")]
+    [InlineData(
+        "max-unauthenticated-connections = 0",
+        "firecloud.resp.max-unauthenticated-connections = 0",
+        "allowed range is 1 to 100000"
+    )]
     [InlineData("login-timeout = 1 ms", "firecloud.resp.login-timeout = 1 ms", "100 ms to")]
     [InlineData("keepalive = 3 h", "firecloud.resp.keepalive = 10800000 ms", "allowed range is 0 ms to 7200000 ms")]
     [InlineData("protected-mode = perhaps", "firecloud.resp.protected-mode = perhaps", "Expected on or off")]
     [InlineData("max-client = 1", "firecloud.resp.max-client is not a Firecloud setting", "firecloud.resp.max-clients")]
-    public void RespSettings_rejects_an_invalid_value_with_the_key_value_limit_and_remedy(string setting, string expectedProblem, string remedy)
+    public void RespSettings_rejects_an_invalid_value_with_the_key_value_limit_and_remedy(
+        string setting,
+        string expectedProblem,
+        string remedy
+    )
     {
         var e = Assert.ThrowsAny<ConfigurationException>(() => ParseSettings(setting));
         Assert.Contains(expectedProblem, e.Message, StringComparison.Ordinal);
@@ -156,7 +177,9 @@ public sealed class RespSecurityTests
         Assert.False(users[0].Password.Matches("a passwort"u8));
         Assert.Contains(
             "the user name appears twice",
-            Assert.ThrowsAny<ConfigurationException>(() => ParseSettings($"users = [\"a {hash} read\", \"a {hash} read\"]")).Message,
+            Assert
+                .ThrowsAny<ConfigurationException>(() => ParseSettings($"users = [\"a {hash} read\", \"a {hash} read\"]"))
+                .Message,
             StringComparison.Ordinal
         );
         Assert.Contains(
@@ -175,7 +198,10 @@ public sealed class RespSecurityTests
         Assert.True(hash!.Matches("correct horse"u8));
         Assert.NotEqual(result.Output, (await Command.RunAsync(Command.Host("hash-password"), "correct horse\n")).Output);
         var tooShort = await Command.RunAsync(Command.Host("hash-password"), "short\n");
-        Assert.Equal((2, "firecloud: The password is too short (5 characters). Use at least 8 characters.\n"), (tooShort.ExitCode, tooShort.Errors));
+        Assert.Equal(
+            (2, "firecloud: The password is too short (5 characters). Use at least 8 characters.\n"),
+            (tooShort.ExitCode, tooShort.Errors)
+        );
     }
 
     private static RespSettings ParseSettings(string setting) =>

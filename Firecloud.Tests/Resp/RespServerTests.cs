@@ -148,7 +148,10 @@ public sealed class RespServerTests(ITestOutputHelper output)
         Assert.Equal("+OK", await client.ExecuteAsync("SET", "k", new string('x', 1_000_000)));
         await using var slow = await cluster.ConnectAsync();
         slow.Socket.ReceiveBufferSize = 4096;
-        var gets = Enumerable.Repeat(RespClient.EncodeCommand("GET"u8.ToArray(), "k"u8.ToArray()), 40).SelectMany(b => b).ToArray();
+        var gets = Enumerable
+            .Repeat(RespClient.EncodeCommand("GET"u8.ToArray(), "k"u8.ToArray()), 40)
+            .SelectMany(b => b)
+            .ToArray();
         await slow.SendAsync(gets);
         for (var deadline = DateTime.UtcNow.AddSeconds(30); cluster.Resp(0).ClientCount > 1; await Task.Delay(20))
         {
@@ -169,7 +172,9 @@ public sealed class RespServerTests(ITestOutputHelper output)
         using var slow = new TcpClient { ReceiveBufferSize = 64 * 1024 };
         await slow.ConnectAsync(IPAddress.Loopback, cluster.RespPort());
         await slow.Client.SendAsync(
-            RespClient.EncodeCommand([.. Enumerable.Range(0, values + 1).Select(i => i == 0 ? "MGET"u8.ToArray() : "k"u8.ToArray())])
+            RespClient.EncodeCommand([
+                .. Enumerable.Range(0, values + 1).Select(i => i == 0 ? "MGET"u8.ToArray() : "k"u8.ToArray()),
+            ])
         );
         var (buffer, receivedBytes) = (new byte[100_000], 0L);
         var expected =
@@ -197,12 +202,20 @@ public sealed class RespServerTests(ITestOutputHelper output)
             ["GET", new string('k', 1025)],
             ["PING"]
         );
-        Assert.StartsWith("-ERR SET: The value has 1048577 bytes, but the limit is 1048576", responses[0], StringComparison.Ordinal);
+        Assert.StartsWith(
+            "-ERR SET: The value has 1048577 bytes, but the limit is 1048576",
+            responses[0],
+            StringComparison.Ordinal
+        );
         Assert.StartsWith("-ERR MSET: The value has 1048577 bytes", responses[1], StringComparison.Ordinal);
         Assert.Equal(":0", responses[2]);
         Assert.StartsWith("-ERR GET: The key has 1025 bytes", responses[3], StringComparison.Ordinal);
         Assert.Equal("+PONG", responses[4]);
-        Assert.Contains("reserved for internal use", await client.ExecuteAsync("GET", "\0firecloud\0x"), StringComparison.Ordinal);
+        Assert.Contains(
+            "reserved for internal use",
+            await client.ExecuteAsync("GET", "\0firecloud\0x"),
+            StringComparison.Ordinal
+        );
     }
 
     [Fact]

@@ -110,7 +110,10 @@ public sealed class RespTlsTests : IDisposable
         await using (var client = await ConnectAsync(cluster, admin))
         {
             Assert.Equal("\"v\"", await client.ExecuteAsync("GET", "app:k"));
-            Assert.Equal("-NOPERM User boss has no permissions to run the 'flushall' command", await client.ExecuteAsync("FLUSHALL"));
+            Assert.Equal(
+                "-NOPERM User boss has no permissions to run the 'flushall' command",
+                await client.ExecuteAsync("FLUSHALL")
+            );
             Assert.Equal("+OK", await client.ExecuteAsync("AUTH", "boss", "open sesame"));
             Assert.Equal("+OK", await client.ExecuteAsync("FLUSHALL"));
         }
@@ -167,7 +170,10 @@ public sealed class RespTlsTests : IDisposable
     [Fact]
     public async Task Client_certificate_grants_no_access_when_no_users_are_configured()
     {
-        await using var cluster = await InProcessCluster.StartWithRespAsync(await CreateTlsConfigAsync("subject-is-user = on"), 1);
+        await using var cluster = await InProcessCluster.StartWithRespAsync(
+            await CreateTlsConfigAsync("subject-is-user = on"),
+            1
+        );
         using var app = IssueCertificate(_authority, "app");
         await using var client = await ConnectAsync(cluster, app);
         Assert.StartsWith("-NOAUTH", await client.ExecuteAsync("GET", "k"), StringComparison.Ordinal);
@@ -219,7 +225,11 @@ public sealed class RespTlsTests : IDisposable
         return $"tls {{ certificate = \"{certificate}\", key = \"{KeyFile}\", client-ca = \"{ca}\"\n{extraSettings} }}";
     }
 
-    private async Task WriteRevocationListAsync(X509Certificate2 authority, DateTimeOffset nextUpdate, params X509Certificate2[] revoked)
+    private async Task WriteRevocationListAsync(
+        X509Certificate2 authority,
+        DateTimeOffset nextUpdate,
+        params X509Certificate2[] revoked
+    )
     {
         var list = new CertificateRevocationListBuilder();
         foreach (var certificate in revoked)

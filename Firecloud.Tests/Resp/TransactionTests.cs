@@ -28,7 +28,10 @@ public sealed class TransactionTests
                             ["EXEC"],
                             ["HMGET", "h", "up", "down"]
                         );
-                        var transactionResults = responses[3].Trim('[', ']').Replace(":", "", StringComparison.Ordinal).Split(", ");
+                        var transactionResults = responses[3]
+                            .Trim('[', ']')
+                            .Replace(":", "", StringComparison.Ordinal)
+                            .Split(", ");
                         Assert.Equal(transactionResults[0], transactionResults[1].TrimStart('-'));
                         var readValues = responses[4].Trim('[', ']').Replace("\"", "", StringComparison.Ordinal).Split(", ");
                         Assert.Equal(readValues[0], readValues[1].TrimStart('-'));

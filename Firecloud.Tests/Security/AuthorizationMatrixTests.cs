@@ -137,7 +137,11 @@ public sealed class AuthorizationMatrixTests
             AdminReply[] replies =
             [
                 await client.Nodes.ExecuteCommandAsync(node, AdminCommand.Bootstrap, timeout),
-                await client.Nodes.ExecuteCommandAsync(node, new MemberRequest(MembershipCommand.Remove, "127.0.0.1:1", ""), timeout),
+                await client.Nodes.ExecuteCommandAsync(
+                    node,
+                    new MemberRequest(MembershipCommand.Remove, "127.0.0.1:1", ""),
+                    timeout
+                ),
             ];
             Assert.All(replies, r => Assert.Equal(isDenied, r.Message.Contains("members' secret", StringComparison.Ordinal)));
         }
@@ -161,7 +165,8 @@ public sealed class AuthorizationMatrixTests
             FirecloudClient.Create([cluster.GetEndpoint(0)], new FirecloudClientOptions { Secret = secret });
     }
 
-    private static bool Includes(string level, string requiredLevel) => Array.IndexOf(Levels, level) >= Array.IndexOf(Levels, requiredLevel);
+    private static bool Includes(string level, string requiredLevel) =>
+        Array.IndexOf(Levels, level) >= Array.IndexOf(Levels, requiredLevel);
 
     private static bool ExplainsRemedy(string denial) =>
         denial.Contains("firecloud.resp.users", StringComparison.Ordinal)

@@ -55,10 +55,14 @@ public sealed class EnvironmentSettingsTests
     [InlineData("AKKA__LOGLEVL", "INFO", "Did you mean akka.loglevel?")]
     [InlineData("FIRECLOUD__MEMBERS", "[\"a:1\"", "Add the missing ']'")]
     [InlineData("FIRECLOUD__MEMBER", "a:1", "Did you mean firecloud.members?")]
-    public void EnvironmentSettings_rejects_an_unknown_or_malformed_variable_and_reports_its_name(string name, string value, string error)
+    public void EnvironmentSettings_rejects_an_unknown_or_malformed_variable_and_reports_its_name(
+        string name,
+        string value,
+        string error
+    )
     {
-    var thrown = Assert.Throws<ConfigurationException>(() => EnvironmentSettings.Read([KeyValuePair.Create(name, value)]));
-    Assert.StartsWith($"Invalid environment variable {name}: ", thrown.Message, StringComparison.Ordinal);
+        var thrown = Assert.Throws<ConfigurationException>(() => EnvironmentSettings.Read([KeyValuePair.Create(name, value)]));
+        Assert.StartsWith($"Invalid environment variable {name}: ", thrown.Message, StringComparison.Ordinal);
         Assert.Contains(error, thrown.Message, StringComparison.Ordinal);
     }
 

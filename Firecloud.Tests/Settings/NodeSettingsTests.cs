@@ -53,7 +53,10 @@ public class NodeSettingsTests
                 settings.Configuration.Votes.Quorum
             )
         );
-        Assert.Equal((1024, 1 << 20, 5000), (settings.Limits.MaxKeyBytes, settings.Limits.MaxValueBytes, settings.RequestTimeoutMs));
+        Assert.Equal(
+            (1024, 1 << 20, 5000),
+            (settings.Limits.MaxKeyBytes, settings.Limits.MaxValueBytes, settings.RequestTimeoutMs)
+        );
         Assert.Equal(new GatewayLimits(16384, 1500, 20, 300) { MaxBatches = 1, MaxPendingBytes = 128 << 20 }, settings.Gateway);
         Assert.Equal(settings.Gateway, FirecloudClientOptions.GatewayLimits);
         Assert.Equal(new Member("b", 2), settings.Address);
@@ -77,8 +80,16 @@ public class NodeSettingsTests
         "firecloud.votes = [0, 0, 0, 0]",
         "no quorum exists. Give at least one member a vote"
     )]
-    [InlineData("firecloud.votes = [2,-1,1,1]", "firecloud.votes = [2, -1, 1, 1]", "-1 votes, but the number must be between 0 and 100")]
-    [InlineData("firecloud.votes = [2,101,1,1]", "firecloud.votes = [2, 101, 1, 1]", "101 votes, but the number must be between 0 and 100")]
+    [InlineData(
+        "firecloud.votes = [2,-1,1,1]",
+        "firecloud.votes = [2, -1, 1, 1]",
+        "-1 votes, but the number must be between 0 and 100"
+    )]
+    [InlineData(
+        "firecloud.votes = [2,101,1,1]",
+        "firecloud.votes = [2, 101, 1, 1]",
+        "101 votes, but the number must be between 0 and 100"
+    )]
     [InlineData(
         "firecloud.votes = [2,1,1]",
         "firecloud.votes = [2, 1, 1]",
@@ -99,7 +110,11 @@ public class NodeSettingsTests
         "firecloud.members = \"b:0\"",
         "Specify a port from 1 to 65535"
     )]
-    [InlineData("firecloud.members = [\"a:1\", \":2\", \"c:3\", \"d:4\"]", "firecloud.members = \":2\"", "Use the form host:port")]
+    [InlineData(
+        "firecloud.members = [\"a:1\", \":2\", \"c:3\", \"d:4\"]",
+        "firecloud.members = \":2\"",
+        "Use the form host:port"
+    )]
     [InlineData("firecloud.node = -1", "firecloud.node = -1", "Specify this node's index in the member list, from 0 to 3")]
     [InlineData("firecloud.node = 4", "firecloud.node = 4", "There are 4 members, so the allowed range is 0 to 3")]
     [InlineData("firecloud.node = 8", "firecloud.node = 8", "out of range. The allowed range is -1 to 7")]
@@ -135,7 +150,11 @@ public class NodeSettingsTests
     )]
     [InlineData("firecloud.frame-size = 2 MiB", "firecloud.frame-size = 2097152 B", "allowed range is 1024 B to 1048576 B")]
     [InlineData("firecloud.kv739 = perhaps", "firecloud.kv739 = perhaps", "Expected on or off")]
-    public void NodeSettings_rejects_an_invalid_setting_and_reports_the_key_value_limit_and_remedy(string setting, string expectedProblem, string remedy)
+    public void NodeSettings_rejects_an_invalid_setting_and_reports_the_key_value_limit_and_remedy(
+        string setting,
+        string expectedProblem,
+        string remedy
+    )
     {
         var e = Assert.ThrowsAny<ConfigurationException>(() => Read(setting));
         Assert.Contains(expectedProblem, e.Message, StringComparison.Ordinal);
@@ -151,8 +170,10 @@ public class NodeSettingsTests
     [InlineData("20 ms", 2000)]
     [InlineData("200 ms", 2000)]
     [InlineData("60 s", 180_000)]
-    public void Unresponsive_timeout_is_three_heartbeat_intervals_but_at_least_two_seconds(string interval, int expectedTimeoutMs) =>
-        Assert.Equal(expectedTimeoutMs, Read($"firecloud.heartbeat-interval = {interval}").UnresponsiveTimeoutMs);
+    public void Unresponsive_timeout_is_three_heartbeat_intervals_but_at_least_two_seconds(
+        string interval,
+        int expectedTimeoutMs
+    ) => Assert.Equal(expectedTimeoutMs, Read($"firecloud.heartbeat-interval = {interval}").UnresponsiveTimeoutMs);
 
     [Fact]
     public void Fingerprint_depends_on_members_votes_and_shards_but_not_on_node_specific_settings()

@@ -131,7 +131,10 @@ public sealed partial class SettingTypesTests : IDisposable
     [InlineData("Firecloud__Resp__Users__0", "FIRECLOUD__RESP__USERS")]
     [InlineData("FIRECLOUD_RESP__TLS__CLIENT_CA", "FIRECLOUD__RESP__TLS__CLIENT_CA")]
     [InlineData("AKKA_REMOTE_FIRECLOUD_UDP_SECRETS", "AKKA__REMOTE__FIRECLOUD_UDP__SECRETS")]
-    public void EnvironmentSettings_rejects_a_misspelled_security_variable_unless_the_correct_variable_is_set(string name, string correctName)
+    public void EnvironmentSettings_rejects_a_misspelled_security_variable_unless_the_correct_variable_is_set(
+        string name,
+        string correctName
+    )
     {
         var error = Assert.Throws<ConfigurationException>(() => EnvironmentSettings.Read([new(name, "x")]));
         Assert.Contains($"Rename it to {correctName}.", error.Message, StringComparison.Ordinal);

@@ -61,7 +61,8 @@ public sealed class ModelCheckerTests
     }
 
     [Theory, MemberData(nameof(Mutants))]
-    public void ModelChecker_finds_a_violation_in_the_mutant_but_not_in_the_unmodified_protocol(string mutant) => AssertMutantIsDetected(mutant, maxControlStates: 30_000);
+    public void ModelChecker_finds_a_violation_in_the_mutant_but_not_in_the_unmodified_protocol(string mutant) =>
+        AssertMutantIsDetected(mutant, maxControlStates: 30_000);
 
     [Theory, MemberData(nameof(Mutants)), Trait("Category", "Soak")]
     public void Protocol_has_no_violation_within_the_states_that_reveal_the_mutant(string mutant) =>
@@ -105,7 +106,11 @@ public sealed class ModelCheckerTests
     [Fact]
     public void ModelChecker_prints_the_steps_that_lead_to_a_violation()
     {
-        var (result, trace) = Explore(NamedScope.ByMutant["TwoVotesFormQuorum"], ModelRules.ForMutant("TwoVotesFormQuorum"), Limits);
+        var (result, trace) = Explore(
+            NamedScope.ByMutant["TwoVotesFormQuorum"],
+            ModelRules.ForMutant("TwoVotesFormQuorum"),
+            Limits
+        );
         Assert.Contains(result.Violation!, trace, StringComparison.Ordinal);
         Assert.Contains("is sent to coordinator", trace, StringComparison.Ordinal);
     }

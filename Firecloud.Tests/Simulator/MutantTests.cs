@@ -74,7 +74,10 @@ public sealed class MutantTests(ITestOutputHelper output)
     [InlineData("UnacceptedRecordAbovePromise, in a recovery")]
     public void Each_redundant_ballot_check_hides_an_unaccepted_record_above_the_promise_from_clients(string script)
     {
-        foreach (var redundantCheck in (Rules[])[new MutantRules.OnlyOwnerChecksRecordBallot(), new MutantRules.OnlyReplicaChecksRecordBallot()])
+        foreach (
+            var redundantCheck in (Rules[])
+                [new MutantRules.OnlyOwnerChecksRecordBallot(), new MutantRules.OnlyReplicaChecksRecordBallot()]
+        )
         {
             var result = Scripts.Run(script, redundantCheck);
             // The replica state still violates an invariant, but clients cannot observe the violation.
@@ -83,5 +86,6 @@ public sealed class MutantTests(ITestOutputHelper output)
     }
 
     [Fact]
-    public void Every_scripted_schedule_belongs_to_a_mutant() => Assert.All(Scripts.ByName.Keys, name => Mutant.GetByName(Scripts.GetMutantName(name)));
+    public void Every_scripted_schedule_belongs_to_a_mutant() =>
+        Assert.All(Scripts.ByName.Keys, name => Mutant.GetByName(Scripts.GetMutantName(name)));
 }

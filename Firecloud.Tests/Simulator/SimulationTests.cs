@@ -56,7 +56,8 @@ public sealed class SimulationTests
             issuedAfterFaults += simulation.Workload.Operations.Count(a => a.MustSucceed);
             recovered += simulation.Nodes.Count(n => n.HasCompleteState && n.Store.CrashVector[n.Id] > 0);
             expired += simulation.Nodes.Count(n =>
-                n.HasCompleteState && simulation.Keys.Any(k => HasExpired(n.Store.Get(k.Shard(simulation.Options.Shards), k).Record))
+                n.HasCompleteState
+                && simulation.Keys.Any(k => HasExpired(n.Store.Get(k.Shard(simulation.Options.Shards), k).Record))
             );
             unaccepted += simulation.Nodes.Count(n =>
                 n.HasCompleteState && simulation.Keys.Any(k => n.Store.Get(k.Shard(simulation.Options.Shards), k).IsUnaccepted)

@@ -11,6 +11,7 @@ public sealed class DiskSpaceTests : IDisposable
     private const long WriteBufferBytes = 1 << 20;
     private const long ReserveBytes = 4 << 20;
     private readonly string _directory = Directory.CreateTempSubdirectory("firecloud-space-").FullName;
+
     // The number of free bytes on the simulated disk when the reserve file does not exist.
     private long _freeBytesWithoutReserve = 100 << 20;
 
@@ -36,7 +37,10 @@ public sealed class DiskSpaceTests : IDisposable
         space.Refresh(0);
         Assert.False(space.IsFull);
         space.Refresh(1); // A batch of one byte would leave less than three write buffers of free space.
-        Assert.Equal((true, false, false, ReserveBytes + 3 * WriteBufferBytes), (space.IsFull, space.IsExhausted, HasReserve, space.FreeBytes));
+        Assert.Equal(
+            (true, false, false, ReserveBytes + 3 * WriteBufferBytes),
+            (space.IsFull, space.IsExhausted, HasReserve, space.FreeBytes)
+        );
     }
 
     [Fact]
@@ -59,7 +63,16 @@ public sealed class DiskSpaceTests : IDisposable
     {
         var space = Open();
         var exhaustedStates = new List<bool>();
-        foreach (var freeBytes in new[] { 2 * WriteBufferBytes, 2 * WriteBufferBytes - 1, 3 * WriteBufferBytes - 1, 3 * WriteBufferBytes, 2 * WriteBufferBytes })
+        foreach (
+            var freeBytes in new[]
+            {
+                2 * WriteBufferBytes,
+                2 * WriteBufferBytes - 1,
+                3 * WriteBufferBytes - 1,
+                3 * WriteBufferBytes,
+                2 * WriteBufferBytes,
+            }
+        )
         {
             _freeBytesWithoutReserve = freeBytes;
             space.Refresh(0);

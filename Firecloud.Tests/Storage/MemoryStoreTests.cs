@@ -79,7 +79,10 @@ public sealed class MemoryStoreTests(ITestOutputHelper output)
     private StoredRecord CreateRecord(byte[] value)
     {
         var version = Make.Version(1, ++_sequence);
-        return new StoredRecord(Record.ForBlindWrite(version, Make.Id(_sequence), Decision.Write(value, 0, false)), IsUnaccepted: false);
+        return new StoredRecord(
+            Record.ForBlindWrite(version, Make.Id(_sequence), Decision.Write(value, 0, false)),
+            IsUnaccepted: false
+        );
     }
 
     private void Put(Key key, StoredRecord stored)

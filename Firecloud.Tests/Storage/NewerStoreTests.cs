@@ -23,7 +23,10 @@ public sealed class NewerStoreTests : IDisposable
         InlineData('H', "Header"),
         InlineData('N', "Batch")
     ]
-    public async Task Store_refuses_to_open_but_keeps_the_directory_when_a_row_with_a_valid_checksum_cannot_be_decoded(char table, string tableName)
+    public async Task Store_refuses_to_open_but_keeps_the_directory_when_a_row_with_a_valid_checksum_cannot_be_decoded(
+        char table,
+        string tableName
+    )
     {
         if (table == 'F')
             _fixture.LeavesPerRow = 0; // Store each Merkle tree leaf in its own row.
@@ -50,7 +53,8 @@ public sealed class NewerStoreTests : IDisposable
     [Fact]
     public void RocksErrors_does_not_treat_a_file_from_a_newer_RocksDB_version_as_corruption()
     {
-        const string RocksDbMessage = "Corruption: Unknown Footer version. Maybe this file was created with newer version of RocksDB?";
+        const string RocksDbMessage =
+            "Corruption: Unknown Footer version. Maybe this file was created with newer version of RocksDB?";
         Assert.IsType<StoreRefusedException>(RocksErrors.FromOpenError("folder", new IOException(RocksDbMessage)));
         Assert.IsType<StoreRefusedException>(RocksErrors.FromReadError("place", new IOException(RocksDbMessage)));
     }

@@ -28,7 +28,9 @@ public sealed class RocksCorruptionTests : IDisposable
             _fixture.ModifyDatabase(db => db.Put(rowKey, value));
             value[bit / 8] ^= (byte)(1 << bit % 8);
             using var store = _fixture.Open();
-            var corruption = Assert.Throws<StoreCorruptedException>(() => store.Get(StoreFixture.ShardOf(corruptKey), corruptKey));
+            var corruption = Assert.Throws<StoreCorruptedException>(() =>
+                store.Get(StoreFixture.ShardOf(corruptKey), corruptKey)
+            );
             Assert.Contains("key-0", corruption.Message, StringComparison.Ordinal);
             Assert.Throws<StoreCorruptedException>(() => StoreFixture.Put(store, corruptKey, StoreFixture.Value(99, "x")));
             Assert.Equal(2, store.Count);
@@ -41,10 +43,15 @@ public sealed class RocksCorruptionTests : IDisposable
     {
         await FillAsync(2);
         _fixture.ModifyDatabase(db =>
-            db.Put(GetRowKey(RocksTable.Record, StoreFixture.KeyOf(0)), db.Get(GetRowKey(RocksTable.Record, StoreFixture.KeyOf(1))))
+            db.Put(
+                GetRowKey(RocksTable.Record, StoreFixture.KeyOf(0)),
+                db.Get(GetRowKey(RocksTable.Record, StoreFixture.KeyOf(1)))
+            )
         );
         using var store = _fixture.Open();
-        Assert.Throws<StoreCorruptedException>(() => store.Get(StoreFixture.ShardOf(StoreFixture.KeyOf(0)), StoreFixture.KeyOf(0)));
+        Assert.Throws<StoreCorruptedException>(() =>
+            store.Get(StoreFixture.ShardOf(StoreFixture.KeyOf(0)), StoreFixture.KeyOf(0))
+        );
     }
 
     [

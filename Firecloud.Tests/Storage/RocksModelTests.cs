@@ -58,7 +58,9 @@ public sealed class RocksModelTests
                     Crash();
                     break;
                 case 6:
-                    ApplyToModelAndStore(s => s.CrashVector = s.CrashVector.WithIncarnation(_version % 2 == 0 ? 1 : 2, (int)_version + 1));
+                    ApplyToModelAndStore(s =>
+                        s.CrashVector = s.CrashVector.WithIncarnation(_version % 2 == 0 ? 1 : 2, (int)_version + 1)
+                    );
                     _version++;
                     break;
                 case 7:

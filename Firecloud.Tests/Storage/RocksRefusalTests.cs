@@ -17,10 +17,12 @@ public sealed class RocksRefusalTests : IDisposable
     public void Dispose() => _fixture.Dispose();
 
     [Fact]
-    public void Store_refuses_the_data_directory_of_another_member() => AssertRefusedOnReopen(o => o with { Member = 2 }, "member 1", "member 2");
+    public void Store_refuses_the_data_directory_of_another_member() =>
+        AssertRefusedOnReopen(o => o with { Member = 2 }, "member 1", "member 2");
 
     [Fact]
-    public void Store_refuses_a_data_directory_with_a_different_shard_count() => AssertRefusedOnReopen(o => o with { Shards = 256 }, "4 shards", "256");
+    public void Store_refuses_a_data_directory_with_a_different_shard_count() =>
+        AssertRefusedOnReopen(o => o with { Shards = 256 }, "4 shards", "256");
 
     [Theory, InlineData(2, 1, 1, 1, 1), InlineData(1, 1, 1, 1), InlineData(1, 2, 1, 1)]
     public void Store_refuses_a_data_directory_with_different_votes(params int[] votes) =>
@@ -37,7 +39,10 @@ public sealed class RocksRefusalTests : IDisposable
         await store.SyncAsync();
         store.Dispose();
         store = _fixture.Open();
-        Assert.Equal((initialIdentity.Id, 0xabcUL, true), (store.Identity.Id, store.Identity.ClusterId, store.Identity.IsComplete));
+        Assert.Equal(
+            (initialIdentity.Id, 0xabcUL, true),
+            (store.Identity.Id, store.Identity.ClusterId, store.Identity.IsComplete)
+        );
         Assert.Equal([1UL, initialIdentity.Id, 3, 4], store.Identity.InitialStoreIds);
     }
 

@@ -21,7 +21,10 @@ public sealed class RocksScrubTests : IDisposable
         var store = _fixture.Open(_fixture.Options with { ScrubBytesPerSecond = 1L << 30 });
         var scrub = store.StartScrub(e => Assert.Fail(e.ToString()), TimeSpan.Zero)!;
         await WaitUntilAsync(() => scrub.CompletedPasses >= 3);
-        Assert.True(scrub.BytesRead > 3L * KeyCount * 500, $"The scrub read only {scrub.BytesRead} bytes in {scrub.CompletedPasses} passes.");
+        Assert.True(
+            scrub.BytesRead > 3L * KeyCount * 500,
+            $"The scrub read only {scrub.BytesRead} bytes in {scrub.CompletedPasses} passes."
+        );
         store.Dispose(); // Dispose the store in the middle of a scrub pass.
     }
 
@@ -39,7 +42,10 @@ public sealed class RocksScrubTests : IDisposable
             value[^1] ^= 1;
             db.Put(key, value);
         });
-        await AssertScrubDetectsCorruptionAsync(_fixture.Open(_fixture.Options with { ScrubBytesPerSecond = 1L << 30 }), $"{(RocksTable)table} of shard");
+        await AssertScrubDetectsCorruptionAsync(
+            _fixture.Open(_fixture.Options with { ScrubBytesPerSecond = 1L << 30 }),
+            $"{(RocksTable)table} of shard"
+        );
     }
 
     [Fact]
@@ -51,7 +57,10 @@ public sealed class RocksScrubTests : IDisposable
         var bytes = File.ReadAllBytes(file);
         bytes[bytes.Length / 2] ^= 1;
         File.WriteAllBytes(file, bytes);
-        await AssertScrubDetectsCorruptionAsync(_fixture.Open(_fixture.Options with { ScrubBytesPerSecond = 1L << 30 }), "checksum");
+        await AssertScrubDetectsCorruptionAsync(
+            _fixture.Open(_fixture.Options with { ScrubBytesPerSecond = 1L << 30 }),
+            "checksum"
+        );
     }
 
     [Fact]
@@ -64,8 +73,14 @@ public sealed class RocksScrubTests : IDisposable
         await WaitUntilAsync(() => scrub.CompletedPasses == 1);
         // Subtract the last chunk, because the scrub does not pause after reading it.
         var minSeconds = (scrub.BytesRead - (512 << 10)) / (double)(1 << 20);
-        Assert.True(stopwatch.Elapsed.TotalSeconds > minSeconds, $"The scrub exceeded its rate limit by reading {scrub.BytesRead} bytes in {stopwatch.Elapsed}.");
-        Assert.True(minSeconds > 0.5, $"The scrub read only {scrub.BytesRead} bytes, which is too little to verify the rate limit.");
+        Assert.True(
+            stopwatch.Elapsed.TotalSeconds > minSeconds,
+            $"The scrub exceeded its rate limit by reading {scrub.BytesRead} bytes in {stopwatch.Elapsed}."
+        );
+        Assert.True(
+            minSeconds > 0.5,
+            $"The scrub read only {scrub.BytesRead} bytes, which is too little to verify the rate limit."
+        );
     }
 
     [Fact]

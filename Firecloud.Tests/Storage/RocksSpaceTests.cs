@@ -34,7 +34,10 @@ public sealed class RocksSpaceTests(ITestOutputHelper output) : IDisposable
         Assert.Equal(0, store.Count);
         for (var stopwatch = Stopwatch.StartNew(); GetSizeOnDisk() > before / 4; await Task.Delay(50))
         {
-            Assert.True(stopwatch.Elapsed < TimeSpan.FromMinutes(1), $"The store still uses {GetSizeOnDisk()} of the original {before} bytes after {stopwatch.Elapsed}.");
+            Assert.True(
+                stopwatch.Elapsed < TimeSpan.FromMinutes(1),
+                $"The store still uses {GetSizeOnDisk()} of the original {before} bytes after {stopwatch.Elapsed}."
+            );
             store.Poll();
         }
     }
@@ -55,7 +58,9 @@ public sealed class RocksSpaceTests(ITestOutputHelper output) : IDisposable
     [Fact]
     public async Task Store_lists_tombstones_without_rescanning_purged_tombstones()
     {
-        var keys = int.TryParse(Environment.GetEnvironmentVariable("FIRECLOUD_STORE_KEYS"), out var configuredKeys) ? configuredKeys : 3_000;
+        var keys = int.TryParse(Environment.GetEnvironmentVariable("FIRECLOUD_STORE_KEYS"), out var configuredKeys)
+            ? configuredKeys
+            : 3_000;
         var options = _fixture.Options with { WriteBufferBytes = 32 << 20, ReserveBytes = 96 << 20 };
         var store = _fixture.Open(options);
         for (var done = 0; done < keys; done += 1000)
@@ -96,7 +101,11 @@ public sealed class RocksSpaceTests(ITestOutputHelper output) : IDisposable
             var version = Make.Version(1, (ulong)step + 1);
             if (random.Next(3) > 0 && step < 400)
             {
-                store.StoreRecord(StoreFixture.ShardOf(key), key, new(Make.BlindWriteRecord(version, random.Next(3) == 0 ? "x" : null), false));
+                store.StoreRecord(
+                    StoreFixture.ShardOf(key),
+                    key,
+                    new(Make.BlindWriteRecord(version, random.Next(3) == 0 ? "x" : null), false)
+                );
                 if (store.Get(StoreFixture.ShardOf(key), key).Record.IsTombstone)
                     expected[key.ToString()] = version;
                 else
@@ -133,5 +142,8 @@ public sealed class RocksSpaceTests(ITestOutputHelper output) : IDisposable
     }
 
     private long GetSizeOnDisk() =>
-        _fixture.Files("*").Where(f => Path.GetFileName(f) != DiskSpace.ReserveFileName).Sum(f => File.Exists(f) ? new FileInfo(f).Length : 0);
+        _fixture
+            .Files("*")
+            .Where(f => Path.GetFileName(f) != DiskSpace.ReserveFileName)
+            .Sum(f => File.Exists(f) ? new FileInfo(f).Length : 0);
 }

@@ -102,7 +102,9 @@ public sealed class RocksSyncTests(ITestOutputHelper output) : IDisposable
     [Fact]
     public async Task Store_opens_without_reading_any_records()
     {
-        var keys = int.TryParse(Environment.GetEnvironmentVariable("FIRECLOUD_STORE_KEYS"), out var configuredKeys) ? configuredKeys : 5_000;
+        var keys = int.TryParse(Environment.GetEnvironmentVariable("FIRECLOUD_STORE_KEYS"), out var configuredKeys)
+            ? configuredKeys
+            : 5_000;
         const int batch = 500;
         var options = _fixture.Options with { BlockCacheBytes = 64 << 20, WriteBufferBytes = 32 << 20, ReserveBytes = 96 << 20 };
         var store = _fixture.Open(options);

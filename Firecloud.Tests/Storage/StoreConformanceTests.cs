@@ -82,7 +82,10 @@ public sealed class StoreConformanceTests : IDisposable
         store.DiscardRecord(shard, TestKey);
         await store.SyncAsync();
         Assert.Empty(store.GetExpiredKeys(10, 9));
-        Assert.Equal((0L, false, 0ul), (store.Count, store.Get(shard, TestKey).Record.Exists, store.GetLeafHash(shard, TestKey.Leaf)));
+        Assert.Equal(
+            (0L, false, 0ul),
+            (store.Count, store.Get(shard, TestKey).Record.Exists, store.GetLeafHash(shard, TestKey.Leaf))
+        );
     }
 
     [Theory, InlineData("memory"), InlineData("rocks")]

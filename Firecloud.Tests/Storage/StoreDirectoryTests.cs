@@ -161,7 +161,9 @@ public sealed class StoreDirectoryTests : IDisposable
     [Fact]
     public void StoreDirectory_throws_a_descriptive_error_when_the_directory_cannot_be_moved_aside()
     {
-        var error = Assert.Throws<StoreRefusedException>(() => StoreDirectory.MoveAside(_fixture.DataDirectory, "The header is corrupt."));
+        var error = Assert.Throws<StoreRefusedException>(() =>
+            StoreDirectory.MoveAside(_fixture.DataDirectory, "The header is corrupt.")
+        );
         Assert.Contains("The header is corrupt.", error.Message, StringComparison.Ordinal);
         Assert.Contains(_fixture.DataDirectory, error.Message, StringComparison.Ordinal);
     }

@@ -56,7 +56,10 @@ public class ConformanceTests(ITestOutputHelper output)
                 recorder.Tell(body);
             while (b.Received.Count < count && watch.Elapsed < UdpSystem.Timeout)
                 await Task.Delay(1);
-            Assert.True(b.Received.Count == count, $"{b.Received.Count} of {count} messages of {size} B; {await a.GetPeerStatistics(b)}");
+            Assert.True(
+                b.Received.Count == count,
+                $"{b.Received.Count} of {count} messages of {size} B; {await a.GetPeerStatistics(b)}"
+            );
             output.WriteLine(
                 $"{size} B: {count / watch.Elapsed.TotalSeconds:0} msg/s, {count * (double)size / watch.Elapsed.TotalSeconds / 1e6:0} MB/s"
             );

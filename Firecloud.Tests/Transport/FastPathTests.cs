@@ -111,7 +111,10 @@ public sealed class FastPathTests
         await using var node = UdpSystem.Start(hocon: FrameFastPathTests.FrameSerializerHocon + FastPathOff);
         await using var peer = UdpSystem.Start(hocon: FrameFastPathTests.FrameSerializerHocon);
         await node.PingBothDirections(peer);
-        var (fastPath, akka) = (FrameFastPath.For(node.System), new FrameFastPathTests.RecordingActorRef(peer.System, "recorder"));
+        var (fastPath, akka) = (
+            FrameFastPath.For(node.System),
+            new FrameFastPathTests.RecordingActorRef(peer.System, "recorder")
+        );
         var recorder = fastPath.Wrap(akka);
         recorder.Tell(new Frame(new byte[600_000]), ActorRefs.NoSender);
         Assert.True(fastPath.HasCapacity(peer.Address));
@@ -172,7 +175,10 @@ public sealed class FastPathTests
         cluster.StartNode(1, FastPathOn);
         foreach (var node in cluster.RunningNodes)
             await cluster.UntilAsync(node, s => s.Members.All(m => m is { Reachable: true, Voting: true }));
-        Assert.Equal([false, true, false], cluster.RunningNodes.Select(node => FrameFastPath.For(cluster.System(node)).IsEnabled));
+        Assert.Equal(
+            [false, true, false],
+            cluster.RunningNodes.Select(node => FrameFastPath.For(cluster.System(node)).IsEnabled)
+        );
 
         await cluster.PartitionAsync([0], [1]);
         await cluster.UntilAsync(0, s => s.Members[1].Route == $"via {nodes[2]}");
@@ -225,7 +231,10 @@ public sealed class FastPathTests
     {
         await using var peer = UdpSystem.Start(hocon: FrameFastPathTests.FrameSerializerHocon);
         var fastPath = FrameFastPath.For(node.System);
-        var (inbound, outbound) = (new FrameFastPathTests.RecordingActorRef(node.System, "recorder"), new FrameFastPathTests.RecordingActorRef(peer.System, "x"));
+        var (inbound, outbound) = (
+            new FrameFastPathTests.RecordingActorRef(node.System, "recorder"),
+            new FrameFastPathTests.RecordingActorRef(peer.System, "x")
+        );
         fastPath.Register(inbound);
         await node.PingBothDirections(peer);
 

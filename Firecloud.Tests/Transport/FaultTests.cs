@@ -61,7 +61,9 @@ public class FaultTests(ITestOutputHelper output)
         await using var d = UdpSystem.Start(hocon: Hocon);
         UdpSystem[] nodes = [a, b, c, d];
         var uids = nodes.Select(n => AddressUidExtension.Uid(n.System)).ToArray();
-        var quarantineEvents = nodes.Select(n => n.Subscribe(typeof(QuarantinedEvent), typeof(ThisActorSystemQuarantinedEvent))).ToArray();
+        var quarantineEvents = nodes
+            .Select(n => n.Subscribe(typeof(QuarantinedEvent), typeof(ThisActorSystemQuarantinedEvent)))
+            .ToArray();
         var clusters = nodes.Select(n => Akka.Cluster.Cluster.Get(n.System)).ToArray();
         await clusters[0].JoinAsync(a.Address).WaitAsync(UdpSystem.Timeout);
         await Task.WhenAll(clusters[1..].Select(cluster => cluster.JoinAsync(a.Address))).WaitAsync(UdpSystem.Timeout);

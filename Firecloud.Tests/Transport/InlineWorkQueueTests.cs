@@ -46,7 +46,11 @@ public sealed class InlineWorkQueueTests
         {
             queue.BindToCurrentThread();
             var threads = new ConcurrentBag<int>();
-            InlineWorkQueue.TryAdd(new WorkItem(() => SpinWait.SpinUntil(() => false, InlineWorkQueue.DefaultTimeLimit + InlineWorkQueue.DefaultTimeLimit)));
+            InlineWorkQueue.TryAdd(
+                new WorkItem(() =>
+                    SpinWait.SpinUntil(() => false, InlineWorkQueue.DefaultTimeLimit + InlineWorkQueue.DefaultTimeLimit)
+                )
+            );
             for (var i = 0; i < 2; i++)
                 InlineWorkQueue.TryAdd(new WorkItem(Signal));
             queue.Run();
@@ -64,7 +68,9 @@ public sealed class InlineWorkQueueTests
     [Theory]
     [InlineData(true)]
     [InlineData(false)]
-    public async Task Inline_dispatcher_runs_frames_on_the_receive_thread_and_local_messages_on_the_thread_pool(bool isInlineEnabled)
+    public async Task Inline_dispatcher_runs_frames_on_the_receive_thread_and_local_messages_on_the_thread_pool(
+        bool isInlineEnabled
+    )
     {
         var dispatcherConfig = AkkaOverUdp.Config.GetConfig(FrameFastPath.InlineDispatcherId);
         var executor = isInlineEnabled ? dispatcherConfig.GetString("executor") : "default-executor";
@@ -72,7 +78,10 @@ public sealed class InlineWorkQueueTests
         await using var a = UdpSystem.Start(hocon: hocon);
         await using var b = UdpSystem.Start(hocon: FrameFastPathTests.FrameSerializerHocon);
         var threads = new ConcurrentQueue<(object Message, string? Thread)>();
-        var echo = a.System.ActorOf(Props.Create(() => new Echo(threads)).WithDispatcher(FrameFastPath.InlineDispatcherId), "laned");
+        var echo = a.System.ActorOf(
+            Props.Create(() => new Echo(threads)).WithDispatcher(FrameFastPath.InlineDispatcherId),
+            "laned"
+        );
         await a.System.ActorSelection(echo.Path).ResolveOne(UdpSystem.Timeout);
         FrameFastPath.For(a.System).Register(echo);
         await b.PingBothDirections(a);
@@ -102,7 +111,9 @@ public sealed class InlineWorkQueueTests
             order.Enqueue("second");
             done.SetResult();
         });
-        InlineWorkQueue.QueueOnPool(new WorkItem(() => order.Enqueue(InlineWorkQueue.TryAdd(second) ? "first" : "no inline queue")));
+        InlineWorkQueue.QueueOnPool(
+            new WorkItem(() => order.Enqueue(InlineWorkQueue.TryAdd(second) ? "first" : "no inline queue"))
+        );
         await done.Task.WaitAsync(UdpSystem.Timeout);
         Assert.Equal(["first", "second"], order);
     }
@@ -120,7 +131,10 @@ public sealed class InlineWorkQueueTests
         await using var a = UdpSystem.Start(hocon: hocon);
         await using var b = UdpSystem.Start(hocon: FrameFastPathTests.FrameSerializerHocon);
         var threads = new ConcurrentQueue<(object Message, string? Thread)>();
-        var props = Props.Create(() => new Echo(threads)).WithDispatcher(FrameFastPath.InlineDispatcherId).WithMailbox(BlockingActorMailbox.Id);
+        var props = Props
+            .Create(() => new Echo(threads))
+            .WithDispatcher(FrameFastPath.InlineDispatcherId)
+            .WithMailbox(BlockingActorMailbox.Id);
         FrameFastPath.For(a.System).Register(a.System.ActorOf(props, "laned"));
         await b.PingBothDirections(a);
         var remote = FrameFastPath

@@ -71,7 +71,10 @@ public sealed class SpiTests : IAsyncLifetime
     [InlineData(16)]
     public async Task Association_preserves_message_boundaries_up_to_six_bytes_above_the_max_payload(int datagramsPerCall)
     {
-        var (a, b) = (await Start($"datagrams-per-call = {datagramsPerCall}"), await Start($"datagrams-per-call = {datagramsPerCall}"));
+        var (a, b) = (
+            await Start($"datagrams-per-call = {datagramsPerCall}"),
+            await Start($"datagrams-per-call = {datagramsPerCall}")
+        );
         var (local, remote) = await Connect(a, b);
         var max = (int)a.Transport.MaximumPayloadBytes;
         int[] sizes = [0, 1, 63, 64, 1_200, 16_384, 65_536, 1_000_000, max, max + 6, 0, 5];
@@ -94,7 +97,10 @@ public sealed class SpiTests : IAsyncLifetime
     [InlineData(64)]
     public async Task Association_delivers_the_messages_of_concurrent_writers_once_and_in_order(int datagramsPerCall)
     {
-        var (a, b) = (await Start($"datagrams-per-call = {datagramsPerCall}"), await Start($"datagrams-per-call = {datagramsPerCall}"));
+        var (a, b) = (
+            await Start($"datagrams-per-call = {datagramsPerCall}"),
+            await Start($"datagrams-per-call = {datagramsPerCall}")
+        );
         var (local, remote) = await Connect(a, b);
         const int Writers = 8,
             MessagesPerWriter = 2_000;
@@ -286,7 +292,10 @@ public sealed class SpiTests : IAsyncLifetime
             sent += datagram.Length;
         }
         local.Handle.Write(ByteString.CopyFromUtf8("through"));
-        await UdpSystem.Until(() => remote.Payloads.Count == 1 && Statistics(b).UnknownSession > 0, "the valid message arrives after the invalid datagrams");
+        await UdpSystem.Until(
+            () => remote.Payloads.Count == 1 && Statistics(b).UnknownSession > 0,
+            "the valid message arrives after the invalid datagrams"
+        );
         var statistics = Statistics(b);
         Assert.True(statistics.Malformed > 0 && statistics.WrongChecksum > 0);
         Assert.Equal(0, statistics.InternalErrors);
@@ -294,7 +303,10 @@ public sealed class SpiTests : IAsyncLifetime
         var responseBytes = 0L;
         while (attacker.Available > 0)
             responseBytes += (await attacker.ReceiveAsync()).Buffer.Length;
-        Assert.True(responseBytes <= sent, $"The transport amplified traffic by responding with {responseBytes} bytes to {sent} bytes.");
+        Assert.True(
+            responseBytes <= sent,
+            $"The transport amplified traffic by responding with {responseBytes} bytes to {sent} bytes."
+        );
     }
 
     [Fact]
@@ -377,7 +389,10 @@ public sealed class SpiTests : IAsyncLifetime
         return side;
     }
 
-    private static async Task<(AssociationEndpoint Local, AssociationEndpoint Remote)> Connect(TestTransport from, TestTransport to)
+    private static async Task<(AssociationEndpoint Local, AssociationEndpoint Remote)> Connect(
+        TestTransport from,
+        TestTransport to
+    )
     {
         var acceptedBefore = to.Accepted.Count;
         var local = new AssociationEndpoint(await from.Transport.Associate(to.Address));

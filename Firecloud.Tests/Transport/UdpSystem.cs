@@ -139,7 +139,10 @@ internal sealed class UdpSystem : IAsyncDisposable
         var watch = global::System.Diagnostics.Stopwatch.StartNew();
         while (!condition())
         {
-            Assert.True(watch.Elapsed.TotalSeconds < timeoutSeconds, $"Timed out after {timeoutSeconds} s while waiting for: {description}");
+            Assert.True(
+                watch.Elapsed.TotalSeconds < timeoutSeconds,
+                $"Timed out after {timeoutSeconds} s while waiting for: {description}"
+            );
             await Task.Delay(5);
         }
     }

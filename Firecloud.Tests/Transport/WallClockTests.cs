@@ -26,7 +26,10 @@ public sealed class WallClockTests(ITestOutputHelper output)
         await b.Manage(new Crash());
         await UdpSystem.Until(() => events.OfType<PeerUnreachable>().Any(), "PeerUnreachable", 2);
         output.WriteLine($"The crash was detected after {watch.ElapsedMilliseconds} ms");
-        Assert.True(watch.ElapsedMilliseconds < 600, $"Detecting the crash took {watch.ElapsedMilliseconds} ms, but the limit is 600 ms.");
+        Assert.True(
+            watch.ElapsedMilliseconds < 600,
+            $"Detecting the crash took {watch.ElapsedMilliseconds} ms, but the limit is 600 ms."
+        );
         await b.System.Terminate();
         await using var restarted = Start(b.Address.Port!.Value);
         var elapsed = await a.AskUntilResponse(restarted, TimeSpan.FromSeconds(3));
@@ -65,7 +68,10 @@ public sealed class WallClockTests(ITestOutputHelper output)
             2
         );
         output.WriteLine($"The peers were reachable again after {watch.ElapsedMilliseconds} ms");
-        Assert.True(watch.ElapsedMilliseconds < 400, $"Recovering from the partition took {watch.ElapsedMilliseconds} ms, but the limit is 400 ms.");
+        Assert.True(
+            watch.ElapsedMilliseconds < 400,
+            $"Recovering from the partition took {watch.ElapsedMilliseconds} ms, but the limit is 400 ms."
+        );
         await a.AskUntilResponse(b, TimeSpan.FromSeconds(3));
         await b.AskUntilResponse(a, TimeSpan.FromSeconds(3));
         Assert.Equal(before, (await a.GetPeerStatistics(b)).Associations);

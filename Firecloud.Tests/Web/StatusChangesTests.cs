@@ -27,26 +27,52 @@ public sealed class StatusChangesTests
             { "The node stopped responding.!", null },
             { "", Healthy with { UptimeMs = 200 } },
             { "The node restarted.", Healthy with { UptimeMs = 50 } },
-            { "The node is not serving requests (reachable votes: 1, quorum: 2).!", Healthy with { Serving = false, VotesReachable = 1 } },
-            { "The node is recovering its state from the other members. The node is serving requests.", Healthy with { State = "recovering" } },
+            {
+                "The node is not serving requests (reachable votes: 1, quorum: 2).!",
+                Healthy with
+                {
+                    Serving = false,
+                    VotesReachable = 1,
+                }
+            },
+            {
+                "The node is recovering its state from the other members. The node is serving requests.",
+                Healthy with
+                {
+                    State = "recovering",
+                }
+            },
             { "b:1 became unreachable.!", WithSecondMember(CreateMember(1, "b:1") with { Reachable = false }) },
             { "Traffic to b:1 is relayed via c:1.!", WithSecondMember(CreateMember(1, "b:1", "via c:1")) },
             { "d:1 joined the cluster. b:1 was removed from the cluster.", WithSecondMember(CreateMember(1, "d:1")) },
             { "replacing", Healthy with { Change = "replacing" } },
-            { "The disk is full, so the node cannot store new values.!", Healthy with { Store = new StoreStatus("disk", "/", 0, Full: true, []) } },
+            {
+                "The disk is full, so the node cannot store new values.!",
+                Healthy with
+                {
+                    Store = new StoreStatus("disk", "/", 0, Full: true, []),
+                }
+            },
         };
 
     [Theory]
     [MemberData(nameof(Changes))]
-    public void StatusChanges_describes_each_change_from_a_healthy_status(string expected, NodeStatus? after) => Assert.Equal(expected, DescribeChanges(Healthy, after));
+    public void StatusChanges_describes_each_change_from_a_healthy_status(string expected, NodeStatus? after) =>
+        Assert.Equal(expected, DescribeChanges(Healthy, after));
 
     [Fact]
     public void StatusChanges_reports_the_return_to_a_healthy_status()
     {
         Assert.Equal("The node started responding. The node is serving requests.", DescribeChanges(null, Healthy));
         Assert.Equal("", DescribeChanges(null, null));
-        Assert.Equal("b:1 became reachable.", DescribeChanges(WithSecondMember(CreateMember(1, "b:1") with { Reachable = false }), Healthy));
-        Assert.Equal("The direct link to b:1 was restored.", DescribeChanges(WithSecondMember(CreateMember(1, "b:1", "via c:1")), Healthy));
+        Assert.Equal(
+            "b:1 became reachable.",
+            DescribeChanges(WithSecondMember(CreateMember(1, "b:1") with { Reachable = false }), Healthy)
+        );
+        Assert.Equal(
+            "The direct link to b:1 was restored.",
+            DescribeChanges(WithSecondMember(CreateMember(1, "b:1", "via c:1")), Healthy)
+        );
         Assert.Equal("The membership change ended.", DescribeChanges(Healthy with { Change = "x" }, Healthy));
         Assert.Equal(
             "a:1 became the master.",
@@ -58,7 +84,11 @@ public sealed class StatusChangesTests
     private static string DescribeChanges(NodeStatus? before, NodeStatus? after) =>
         string.Join(' ', StatusChanges.Describe(before, after).Select(c => c.IsWarning ? $"{c.Text}!" : c.Text));
 
-    private static NodeStatus WithSecondMember(MemberStatus second) => Healthy with { Members = [Healthy.Members[0], second, Healthy.Members[2]] };
+    private static NodeStatus WithSecondMember(MemberStatus second) =>
+        Healthy with
+        {
+            Members = [Healthy.Members[0], second, Healthy.Members[2]],
+        };
 
     private static MemberStatus CreateMember(int node, string address, string? route = "direct", bool master = false) =>
         new(node, address, 1, master, true, true, false, route, true, 0, null);

@@ -56,7 +56,11 @@ public sealed class WebWatchTests : IAsyncLifetime, IDisposable
     {
         await PutAsync("%FF", "a\n\nevent: gap");
         using var events = new StreamReader(await (await WatchAsync("ann")).Content.ReadAsStreamAsync());
-        Assert.Contains("""{"keyBase64":"/w==","value":"a\n\nevent: gap",""", await ReadEventAsync(events), StringComparison.Ordinal);
+        Assert.Contains(
+            """{"keyBase64":"/w==","value":"a\n\nevent: gap",""",
+            await ReadEventAsync(events),
+            StringComparison.Ordinal
+        );
         Assert.Contains("\"keysBase64\":[\"/w==\"]", await _browser.GetStringAsync("/api/v1/keys"), StringComparison.Ordinal);
     }
 

@@ -216,7 +216,11 @@ public class GoldenBytesTests
                 + "020201020304050607080501AA0000"
         ),
         ("incarnation request", new IncarnationRequest(1, Boot), "010C0000000000000000010102030405060708"),
-        ("incarnation response", new IncarnationResponse(1, Boot, new CrashVector([0, 1, 0, 200])), "010D0000000000000000010102030405060708000100C801"),
+        (
+            "incarnation response",
+            new IncarnationResponse(1, Boot, new CrashVector([0, 1, 0, 200])),
+            "010D0000000000000000010102030405060708000100C801"
+        ),
         ("register incarnation", new RegisterIncarnation(1, Boot, 2), "010E000000000000000001010203040506070802"),
         (
             "register incarnation ack",
@@ -226,7 +230,16 @@ public class GoldenBytesTests
         ("state transfer request", new StateTransferRequest(1, Boot, 200, 3), "01100000000000000000010102030405060708C80103"),
         (
             "state chunk",
-            new StateChunk(1, Boot, new CrashVector([0, 1, 0, 0]), 200, 3, -1, [new(Key, new StoredRecord(Record, true))], Version),
+            new StateChunk(
+                1,
+                Boot,
+                new CrashVector([0, 1, 0, 0]),
+                200,
+                3,
+                -1,
+                [new(Key, new StoredRecord(Record, true))],
+                Version
+            ),
             "0111000000000000000001010203040506070800010000C80103000102676F7F01AC02020102030405060708"
                 + "0501AC020201020304050607080402AABB0601CC01AC02020102030405060708030281111213141516171809"
                 + "0503031112131415161718090101000102030405060708070001AC0202010203040506070805"
@@ -334,7 +347,9 @@ public class GoldenBytesTests
                         }
                     ),
                     Request(Operation.FromUpdate(new Update { Change = UpdateChange.SetBit, Offset = 200 }, [1])),
-                    Request(Operation.FromUpdate(new Update { Change = UpdateChange.HashSet }, HashValue.Encode([([0xAA], [0xBB])]))),
+                    Request(
+                        Operation.FromUpdate(new Update { Change = UpdateChange.HashSet }, HashValue.Encode([([0xAA], [0xBB])]))
+                    ),
                     Request(Operation.FromUpdate(new Update { Change = UpdateChange.Set, FailsOnHash = true }, [0xCC])),
                 ]
             ),
@@ -470,7 +485,10 @@ public class GoldenBytesTests
         var (_, message, hex) = Golden.Single(g => g.Name == name);
         var bytes = RandomMessages.Codec.Encode(message);
         var actualHex = Convert.ToHexString(bytes);
-        Assert.True(actualHex == hex.Replace(" ", "", StringComparison.Ordinal), $"The encoding of '{name}' has changed to {actualHex}.");
+        Assert.True(
+            actualHex == hex.Replace(" ", "", StringComparison.Ordinal),
+            $"The encoding of '{name}' has changed to {actualHex}."
+        );
         Assert.Equal(RandomMessages.Text(message), RandomMessages.Text(RandomMessages.Codec.Decode(bytes)));
     }
 

@@ -20,14 +20,23 @@ internal sealed class RandomMessages(Random random)
         kind switch
         {
             MessageKind.ReplicaRequest => ReplicaRequest(),
-            MessageKind.ReplicaResponse => new ReplicaResponse(Member(), Epoch(), NextUInt64(), CrashVector(), RandomArray(ResponseItem)),
+            MessageKind.ReplicaResponse => new ReplicaResponse(
+                Member(),
+                Epoch(),
+                NextUInt64(),
+                CrashVector(),
+                RandomArray(ResponseItem)
+            ),
             MessageKind.Requests => new RequestBatch(NextUInt64(), NextUInt64(), RandomArray(Request)),
             MessageKind.Replies => new ReplyBatch(Member(), RandomArray(Reply)),
             MessageKind.Announcements => new AnnouncementBatch(
                 Member(),
                 RandomArray(() => new Announcement(Shard(), Ballot(), Version()))
             ),
-            MessageKind.Heartbeat => new Heartbeat(Member(), NextUInt64(), NextUInt64()) { StoreWatermarks = RandomArray(() => new StoreWatermark(NextUInt64(), NextUInt64())) },
+            MessageKind.Heartbeat => new Heartbeat(Member(), NextUInt64(), NextUInt64())
+            {
+                StoreWatermarks = RandomArray(() => new StoreWatermark(NextUInt64(), NextUInt64())),
+            },
             MessageKind.HeartbeatResponse => HeartbeatResponse() with { NewestBatch = NextUInt64(), Incarnation = random.Next() },
             MessageKind.StatusRequest => new StatusRequest(),
             MessageKind.StatusReply => new StatusReply(Bytes(200)),
@@ -36,7 +45,12 @@ internal sealed class RandomMessages(Random random)
             MessageKind.IncarnationRequest => new IncarnationRequest(Member(), NextUInt64()),
             MessageKind.IncarnationResponse => new IncarnationResponse(Member(), NextUInt64(), CrashVector()),
             MessageKind.RegisterIncarnation => new RegisterIncarnation(Member(), NextUInt64(), random.Next()),
-            MessageKind.RegisterIncarnationAck => new RegisterIncarnationAck(Member(), NextUInt64(), CrashVector(), RandomArray(Ballot)),
+            MessageKind.RegisterIncarnationAck => new RegisterIncarnationAck(
+                Member(),
+                NextUInt64(),
+                CrashVector(),
+                RandomArray(Ballot)
+            ),
             MessageKind.StateTransferRequest => new StateTransferRequest(Member(), NextUInt64(), Shard(), random.Next()),
             MessageKind.StateChunk => new StateChunk(
                 Member(),
@@ -67,7 +81,10 @@ internal sealed class RandomMessages(Random random)
             ),
             MessageKind.RecordsRequest => new RecordsRequest(Member(), NextUInt64(), RandomArray(Key)),
             MessageKind.RecordsResponse => new RecordsResponse(Member(), NextUInt64(), RandomArray(RandomKeyedRecord)),
-            MessageKind.RefreshRequest => new RefreshRequest(Member(), RandomArray(Key), RandomArray(Key)) { Expired = RandomArray(Key) },
+            MessageKind.RefreshRequest => new RefreshRequest(Member(), RandomArray(Key), RandomArray(Key))
+            {
+                Expired = RandomArray(Key),
+            },
             MessageKind.AdminRequest => new AdminRequest((AdminCommand)random.Next(1, 3)),
             MessageKind.AdminReply => new AdminReply(NextBool(), $"wörtlich {NextUInt64()}")
             {
@@ -88,7 +105,14 @@ internal sealed class RandomMessages(Random random)
             ),
             MessageKind.KeysRequest => new KeysRequest(random.NextInt64(), random.Next(), Bytes(9)),
             MessageKind.KeysResponse => new KeysResponse(random.NextInt64(), RandomArray(Key)),
-            MessageKind.ChangesRequest => new ChangesRequest(Member(), Epoch(), NextUInt64(), random.NextInt64(), NextUInt64(), NextBool()),
+            MessageKind.ChangesRequest => new ChangesRequest(
+                Member(),
+                Epoch(),
+                NextUInt64(),
+                random.NextInt64(),
+                NextUInt64(),
+                NextBool()
+            ),
             MessageKind.ChangesResponse => new ChangesResponse(
                 Member(),
                 Epoch(),
@@ -121,10 +145,15 @@ internal sealed class RandomMessages(Random random)
                 NextBool(),
                 NextBool()
             ),
-            _ => throw new ArgumentOutOfRangeException(nameof(kind), kind, "RandomMessages has no generator for this message kind. Add one."),
+            _ => throw new ArgumentOutOfRangeException(
+                nameof(kind),
+                kind,
+                "RandomMessages has no generator for this message kind. Add one."
+            ),
         };
 
-    private WatchToken Token() => new([new LogPosition(0, NextUInt64(), random.NextInt64()), new LogPosition(1 + random.Next(2), NextUInt64(), 0)]);
+    private WatchToken Token() =>
+        new([new LogPosition(0, NextUInt64(), random.NextInt64()), new LogPosition(1 + random.Next(2), NextUInt64(), 0)]);
 
     private WatchedState State()
     {
@@ -158,7 +187,10 @@ internal sealed class RandomMessages(Random random)
     }
 
     private HeartbeatResponse HeartbeatResponse() =>
-        new(Member(), NextUInt64(), NextUInt64(), NextUInt64(), NextUInt64(), RandomArray(NextUInt64), NextBool(), NextBool()) { ReplacesLostStore = NextBool() };
+        new(Member(), NextUInt64(), NextUInt64(), NextUInt64(), NextUInt64(), RandomArray(NextUInt64), NextBool(), NextBool())
+        {
+            ReplacesLostStore = NextBool(),
+        };
 
     /// <summary>
     /// Formats all fields of a message, including private fields, so that a comparison reveals any field that the codec omits.
@@ -193,7 +225,9 @@ internal sealed class RandomMessages(Random random)
         ReplicaItem Item()
         {
             var operation = (ReplicaOperation)random.Next(1, 7);
-            var ballot = operation is ReplicaOperation.Read or ReplicaOperation.Repair ? default : new Ballot(epoch, NextUInt64() >> 2, from, boot);
+            var ballot = operation is ReplicaOperation.Read or ReplicaOperation.Repair
+                ? default
+                : new Ballot(epoch, NextUInt64() >> 2, from, boot);
             var key = operation == ReplicaOperation.Confirm ? default : Key();
             var record = operation switch
             {
@@ -207,7 +241,8 @@ internal sealed class RandomMessages(Random random)
 
     private KeyedRecord RandomKeyedRecord() => new(Key(), new StoredRecord(Record(NonEmptyVersion()), NextBool()));
 
-    private ScanPosition Position() => new(random.Next(Shards + 1), random.Next(MerkleTree.LeafCount), NextBool() ? Key() : default(Key?));
+    private ScanPosition Position() =>
+        new(random.Next(Shards + 1), random.Next(MerkleTree.LeafCount), NextBool() ? Key() : default(Key?));
 
     private ScanEntry ScanEntry()
     {

@@ -68,10 +68,16 @@ public class RoundTripTests(ITestOutputHelper output)
 
         static byte[] Encoded(Ballot ballot, int shard, Key key) =>
             RandomMessages.Codec.Encode(
-                new ReplicaRequest(ballot.Node, 1, ballot.Boot, [new ReplicaItem(ReplicaOperation.Prepare, 1, shard, ballot, key, null)])
+                new ReplicaRequest(
+                    ballot.Node,
+                    1,
+                    ballot.Boot,
+                    [new ReplicaItem(ReplicaOperation.Prepare, 1, shard, ballot, key, null)]
+                )
             );
 
-        static void AssertRoundTrips(Ballot ballot, int shard, Key key) => RandomMessages.Codec.Decode(Encoded(ballot, shard, key));
+        static void AssertRoundTrips(Ballot ballot, int shard, Key key) =>
+            RandomMessages.Codec.Decode(Encoded(ballot, shard, key));
 
         static void AssertRejected(Ballot ballot, int shard, Key key) =>
             Assert.Throws<InvariantViolationException>(() => Encoded(ballot, shard, key));

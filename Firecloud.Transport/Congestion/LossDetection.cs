@@ -53,6 +53,7 @@ internal sealed class SentPacket
 internal sealed class LossDetection(RttEstimator rtt, long maxAckDelayUs, long initialProbeUs, long minProbeUs, long maxProbeUs)
 {
     private readonly ReorderingThresholds _reordering = new();
+
     // Sorted by packet number. The entries before index _head are no longer in use.
     private readonly List<SentPacket> _sent = [];
     private int _head;
@@ -142,7 +143,10 @@ internal sealed class LossDetection(RttEstimator rtt, long maxAckDelayUs, long i
     public void DetectLost(long nowUs, List<SentPacket> lost)
     {
         LossTimeUs = long.MaxValue;
-        var delayUs = Math.Max(_reordering.TimeThresholdEighths * Math.Max(rtt.SmoothedUs, rtt.LatestUs) / 8, RttEstimator.GranularityUs);
+        var delayUs = Math.Max(
+            _reordering.TimeThresholdEighths * Math.Max(rtt.SmoothedUs, rtt.LatestUs) / 8,
+            RttEstimator.GranularityUs
+        );
         for (var i = _head; i < _sent.Count && _sent[i].Number < LargestAcked; i++)
         {
             var packet = _sent[i];

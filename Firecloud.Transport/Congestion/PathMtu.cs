@@ -48,6 +48,7 @@ internal sealed class PathMtu(int maxSize)
     private int _inFlightProbeSize; // The size of the probe in flight, or 0 if there is none.
     private int _probesLost;
     private int _consecutiveLargeLosses; // The number of consecutive lost datagrams that were larger than the base size.
+
     // The size of the smallest of the consecutively lost datagrams, in bytes.
     private int _minLostSize = int.MaxValue;
     private bool _smallerAcked;

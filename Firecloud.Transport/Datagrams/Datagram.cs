@@ -16,6 +16,7 @@ namespace Firecloud.Transport.Datagrams;
 internal enum DatagramKind : byte
 {
     None = 0,
+
     // Requests a session. The datagram is padded so that no response is larger, which prevents amplification attacks.
     Hello = 1,
     Retry = 2, // Responds to an initial Hello with a cookie, which the sender must echo to validate its address.
@@ -32,6 +33,7 @@ internal enum DatagramError
     Malformed,
     Checksum,
     WrongKey, // The datagram is encrypted with a secret that this node does not have.
+
     // Authentication failed, because the datagram was modified or uses a different secret with the same key ID.
     Forged,
     Replayed, // The packet number was already received or is too old to be checked.

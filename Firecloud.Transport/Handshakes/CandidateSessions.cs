@@ -17,7 +17,14 @@ namespace Firecloud.Transport.Handshakes;
 /// <param name="Seal">Encrypts and authenticates the packets of the session.</param>
 /// <param name="Secret">The secret of the key agreement, or null for none.</param>
 /// <param name="CreatedAtUs">The creation time in microseconds.</param>
-internal sealed record CandidateSession(Hello Hello, Hello LocalHello, ulong Token, ISeal Seal, SecretKey? Secret, long CreatedAtUs);
+internal sealed record CandidateSession(
+    Hello Hello,
+    Hello LocalHello,
+    ulong Token,
+    ISeal Seal,
+    SecretKey? Secret,
+    long CreatedAtUs
+);
 
 /// <summary>Holds a small number of candidate sessions until the peer confirms one of them.</summary>
 /// <param name="node">The local node, which dispatches the datagrams of the candidates to the link.</param>

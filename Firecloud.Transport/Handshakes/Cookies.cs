@@ -36,5 +36,6 @@ internal sealed class Cookies
 
     /// <summary>Returns true if a Hello carries a valid cookie for its source address.</summary>
     public bool IsValid(in Hello hello, ulong peerKey, long nowUs) =>
-        hello.Cookie != 0 && (hello.Cookie == Compute(hello, peerKey, nowUs) || hello.Cookie == Compute(hello, peerKey, nowUs - PeriodUs));
+        hello.Cookie != 0
+        && (hello.Cookie == Compute(hello, peerKey, nowUs) || hello.Cookie == Compute(hello, peerKey, nowUs - PeriodUs));
 }

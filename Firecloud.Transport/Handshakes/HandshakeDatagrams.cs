@@ -83,7 +83,14 @@ internal sealed class HandshakeDatagrams(
     public void SendReset(in DatagramHeader receivedHeader, SecretKey? secret, SocketAddress to, ulong key, int replyVia)
     {
         Span<byte> reset = stackalloc byte[DatagramHeader.Size + Overhead];
-        DatagramHeader.Between(network.GetHeaderIds(network.FindMember(key)), DatagramKind.Reset, receivedHeader.Token, receivedHeader.Number).Write(reset);
+        DatagramHeader
+            .Between(
+                network.GetHeaderIds(network.FindMember(key)),
+                DatagramKind.Reset,
+                receivedHeader.Token,
+                receivedHeader.Number
+            )
+            .Write(reset);
         Seal(reset, secret);
         network.Send(reset, to, key, replyVia: replyVia);
     }

@@ -53,7 +53,11 @@ internal sealed class HandshakeListener(UdpNode node)
     {
         if (!TryGetResetSecret(header.KeyId, out var secret))
         {
-            node.Rejections.Count(header.KeyId == 0 ? DatagramError.Unsealed : DatagramError.WrongKey, from, MonotonicClock.NowUs);
+            node.Rejections.Count(
+                header.KeyId == 0 ? DatagramError.Unsealed : DatagramError.WrongKey,
+                from,
+                MonotonicClock.NowUs
+            );
             return;
         }
         _unknownSessions++;
@@ -137,6 +141,7 @@ internal sealed class HandshakeListener(UdpNode node)
             if (!group.TryAcquireHandshake(nowUs) || !node.Clients.CanReserve(group, ClientBudgets.SessionBytes))
                 return;
         }
-        node.Links.GetOrCreate((IPEndPoint)new IPEndPoint(IPAddress.Any, 0).Create(from), group)?.OnHello(hello, secret, nowUs, via);
+        node.Links.GetOrCreate((IPEndPoint)new IPEndPoint(IPAddress.Any, 0).Create(from), group)
+            ?.OnHello(hello, secret, nowUs, via);
     }
 }

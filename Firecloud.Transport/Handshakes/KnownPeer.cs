@@ -64,7 +64,8 @@ internal sealed class KnownPeer(UdpNode node, ulong key, IPEndPoint remote)
     /// Gets the secrets to try in an outgoing handshake: the client's secrets if the peer authenticated as a client, and the
     /// member secrets otherwise.
     /// </summary>
-    public IReadOnlyList<SecretKey>? HandshakeSecrets => IsClient && !IsPersistent ? Secret!.Owner.Keys : node.Settings.Ring?.Members;
+    public IReadOnlyList<SecretKey>? HandshakeSecrets =>
+        IsClient && !IsPersistent ? Secret!.Owner.Keys : node.Settings.Ring?.Members;
 
     /// <summary>
     /// Returns true if a secret has the same owner as the secret in use. A secret of any other owner does not authenticate this
@@ -76,7 +77,8 @@ internal sealed class KnownPeer(UdpNode node, ulong key, IPEndPoint remote)
     /// Returns true if the address that a peer advertises equals the requested address. Akka compares addresses literally and
     /// drops messages that use a different spelling.
     /// </summary>
-    public static bool MatchesAddress(Address? peer, Address requested) => peer?.WithProtocol(requested.Protocol).Equals(requested) == true;
+    public static bool MatchesAddress(Address? peer, Address requested) =>
+        peer?.WithProtocol(requested.Protocol).Equals(requested) == true;
 
     /// <summary>Records the handshake fields and the secret of a newly established session.</summary>
     public void OnSessionEstablished(CandidateSession candidate)

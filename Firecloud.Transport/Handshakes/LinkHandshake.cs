@@ -294,7 +294,9 @@ internal sealed class LinkHandshake(UdpNode node, PeerLink link, LinkSessions se
         {
             if (sessions.PendingAssociations.IsPendingFor(address))
                 return true;
-            sessions.PendingAssociations.FailAll($"the peer advertises the address {address?.ToString() ?? "(invalid)"}; use exactly that address");
+            sessions.PendingAssociations.FailAll(
+                $"the peer advertises the address {address?.ToString() ?? "(invalid)"}; use exactly that address"
+            );
             // End the handshake because no association is pending. Otherwise, the next response would be accepted without an
             // address check.
             if (!peer.IsPersistent)

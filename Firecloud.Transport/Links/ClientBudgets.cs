@@ -22,6 +22,7 @@ internal sealed class ClientGroup(KeyOwner owner, uint host)
     private const int HandshakesPerSecond = 100;
 
     private long _bytes;
+
     // The token bucket balance in millionths of a handshake. Only the receive thread uses this field.
     private long _microTokens;
     private long _refilledAtUs = long.MinValue;

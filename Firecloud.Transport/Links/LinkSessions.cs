@@ -51,7 +51,12 @@ internal sealed class LinkSessions : ISessionOwner
         Handshake.OnSessionEstablished(candidate, nowUs);
         _peer.OnSessionEstablished(candidate);
         _budget.Open(_peer.IsClient);
-        var settings = _node.Settings.ForPeer(_peer.Remote.Address, _peer.IsPersistent, _node.CanDiscoverPathMtu, _budget.Account);
+        var settings = _node.Settings.ForPeer(
+            _peer.Remote.Address,
+            _peer.IsPersistent,
+            _node.CanDiscoverPathMtu,
+            _budget.Account
+        );
         var opensEven = candidate.LocalHello.Nonce < candidate.Hello.Nonce;
         Current = new Session(settings, candidate.Token, opensEven, candidate.Hello.WindowBytes, candidate.Seal, this, nowUs)
         {

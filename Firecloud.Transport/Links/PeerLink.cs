@@ -119,7 +119,14 @@ internal sealed class PeerLink
     /// True if the caller must call <see cref="SendPending"/> at the end of the receive loop iteration.
     /// </param>
     /// <returns>The reason why the datagram was dropped, or None.</returns>
-    public DatagramError OnData(in DatagramHeader header, Span<byte> datagram, long nowUs, ulong from, int via, out bool hasDataToSend)
+    public DatagramError OnData(
+        in DatagramHeader header,
+        Span<byte> datagram,
+        long nowUs,
+        ulong from,
+        int via,
+        out bool hasDataToSend
+    )
     {
         hasDataToSend = false;
         lock (_gate)
@@ -135,7 +142,10 @@ internal sealed class PeerLink
                 return DatagramError.None;
             if (!isValid)
             {
-                _node.Log.Warning("F102 Peer {Peer} violated the transport's protocol limits. Closing the session and reconnecting.", _peer.Name);
+                _node.Log.Warning(
+                    "F102 Peer {Peer} violated the transport's protocol limits. Closing the session and reconnecting.",
+                    _peer.Name
+                );
             }
             if (!isValid || session.IsClosedByPeer)
                 _sessions.End(reconnect: true, nowUs);
@@ -251,7 +261,8 @@ internal sealed class PeerLink
                 _sessions.Current?.CompensateForPause(pauseUs);
             _sessions.Current?.OnTimer(nowUs);
             _sessions.PendingAssociations.OnTimer(nowUs);
-            var isUnused = _sessions.Handshake.OnTimer(nowUs) && _sessions.Current is null && !_sessions.PendingAssociations.HasPending;
+            var isUnused =
+                _sessions.Handshake.OnTimer(nowUs) && _sessions.Current is null && !_sessions.PendingAssociations.HasPending;
             if (isUnused && _peer.Address is null)
                 Remove(nowUs);
             if (nowUs >= _housekeepingAtUs)
@@ -411,7 +422,11 @@ internal sealed class PeerLink
             if (Math.Max(unusedUs, session.Reachable ? 0 : nowUs - session.LastRoundTripUs) < reapUs)
                 return;
             _sessions.CloseGracefully(reconnect: false, nowUs);
-            _node.Log.Info("F103 Closed the session with {Peer} after {IdleSeconds} s of inactivity.", _peer.Name, reapUs / 1_000_000);
+            _node.Log.Info(
+                "F103 Closed the session with {Peer} after {IdleSeconds} s of inactivity.",
+                _peer.Name,
+                reapUs / 1_000_000
+            );
         }
         else if (!_sessions.Handshake.IsInProgress && nowUs - _sessions.Handshake.IdleSinceUs >= reapUs)
             Remove(nowUs);

@@ -19,7 +19,8 @@ internal sealed class PendingAssociations(UdpNode node, KnownPeer peer, Associat
     {
         public Address Remote { get; } = remote;
         public long DeadlineUs { get; } = deadlineUs;
-        public TaskCompletionSource<AssociationHandle> Completion { get; } = new(TaskCreationOptions.RunContinuationsAsynchronously);
+        public TaskCompletionSource<AssociationHandle> Completion { get; } =
+            new(TaskCreationOptions.RunContinuationsAsynchronously);
         public Association? Association { get; set; }
     }
 

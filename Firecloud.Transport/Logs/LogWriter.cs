@@ -138,7 +138,11 @@ public sealed class LogWriter(Func<Stream> open)
             _dropped += lines;
             Monitor.PulseAll(_gate);
             // New lines must not end the retry delay early, because each line would then trigger another failing write.
-            for (var deadlineMs = NowMs + (long)RetryDelay.TotalMilliseconds; failed && deadlineMs - NowMs is > 0 and var remainingMs; )
+            for (
+                var deadlineMs = NowMs + (long)RetryDelay.TotalMilliseconds;
+                failed && deadlineMs - NowMs is > 0 and var remainingMs;
+
+            )
             {
                 Monitor.Wait(_gate, (int)remainingMs);
             }

@@ -59,7 +59,8 @@ internal sealed class AkkaCodec(ExtendedActorSystem system) : IAkkaCodec
     {
         var payload = GetPropertyValue(CallCodec("DecodePdu", ByteString.CopyFrom(bytes)), "Bytes");
         var container = CallCodec("DecodeMessage", payload, system.Provider, system.Provider.DefaultAddress);
-        var message = GetPropertyValue(container, "MessageOption") ?? throw new InvalidDataException("Akka.Remote decoded no message.");
+        var message = GetPropertyValue(container, "MessageOption")
+            ?? throw new InvalidDataException("Akka.Remote decoded no message.");
         return new DecodedMessage(
             (IActorRef)GetPropertyValue(message, "Recipient")!,
             (IActorRef?)GetPropertyValue(message, "SenderOptional"),

@@ -92,7 +92,11 @@ internal readonly ref struct FrameEnvelope
             return false;
         if (!TryReadField(ref payload, EnvelopeTag, out var envelope) || !payload.IsEmpty)
             return false;
-        if (!TryReadField(ref envelope, RecipientTag, out var recipient) || !TryReadField(ref recipient, PathTag, out var to) || !recipient.IsEmpty)
+        if (
+            !TryReadField(ref envelope, RecipientTag, out var recipient)
+            || !TryReadField(ref recipient, PathTag, out var to)
+            || !recipient.IsEmpty
+        )
             return false;
         if (!TryReadField(ref envelope, MessageTag, out var content) || !TryReadField(ref content, ContentTag, out var frame))
             return false;
@@ -101,7 +105,10 @@ internal readonly ref struct FrameEnvelope
         if (serializer != FrameSerializer.SerializerId || !content.IsEmpty)
             return false;
         ReadOnlySpan<byte> from = default;
-        if (TryReadField(ref envelope, SenderTag, out var sender) && (!TryReadField(ref sender, PathTag, out from) || !sender.IsEmpty))
+        if (
+            TryReadField(ref envelope, SenderTag, out var sender)
+            && (!TryReadField(ref sender, PathTag, out from) || !sender.IsEmpty)
+        )
             return false;
         if (envelope.Length != SequenceBytes || envelope[0] != SequenceTag)
             return false;

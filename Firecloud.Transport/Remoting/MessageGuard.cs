@@ -17,8 +17,10 @@ namespace Firecloud.Transport.Remoting;
 internal enum MessageError
 {
     None,
+
     // The message is malformed, or uses an actor path, serializer or type that the peer is not allowed to use.
     NotAllowed,
+
     // The message is an Akka system message (watch, stop or deploy) or an acknowledgement of a system message.
     SystemMessage,
     ForeignSender, // The message claims to come from another peer.
@@ -99,6 +101,7 @@ internal sealed class MessageGuard(MessagePermissions permissions, Address peer)
 {
     // The sequence number that Akka uses for messages that are not system messages.
     private const ulong NoSequence = ulong.MaxValue;
+
     // The ID of Akka's serializer for actor selections, which wrap a payload that has its own serializer.
     private const ulong SelectionSerializerId = 6;
 
@@ -146,7 +149,8 @@ internal sealed class MessageGuard(MessagePermissions permissions, Address peer)
 
     private static MessageError AllowIf(bool isValid) => isValid ? MessageError.None : MessageError.NotAllowed;
 
-    private static MessageError AllowSystemMessageIf(bool isAllowed) => isAllowed ? MessageError.None : MessageError.SystemMessage;
+    private static MessageError AllowSystemMessageIf(bool isAllowed) =>
+        isAllowed ? MessageError.None : MessageError.SystemMessage;
 
     private MessageError CheckControl(ReadOnlySpan<byte> control)
     {
@@ -233,7 +237,9 @@ internal sealed class MessageGuard(MessagePermissions permissions, Address peer)
         {
             var error = fields.Field switch
             {
-                1 when fields.IsBytes => AllowIf(TryReadActorPath(fields.Bytes, out var recipient) && permissions.AllowsPath(recipient)),
+                1 when fields.IsBytes => AllowIf(
+                    TryReadActorPath(fields.Bytes, out var recipient) && permissions.AllowsPath(recipient)
+                ),
                 2 when fields.IsBytes => AllowIf(IsPayloadAllowed(fields.Bytes)),
                 4 when fields.IsBytes => CheckSender(fields.Bytes),
                 5 when !fields.IsBytes => AllowSystemMessageIf(permissions.AllowsSystemMessages || fields.Number == NoSequence),

@@ -17,10 +17,12 @@ internal sealed class UdpAssociationHandle : AssociationHandle, IAssociationSink
     private readonly FrameFastPath _fastPath;
     private readonly FrameDelivery _frames;
     private readonly Lock _gate = new();
+
     // Buffers events until Akka registers a listener, and is null afterwards.
     private Queue<IHandleEvent>? _bufferedEvents = new();
     private IHandleEventListener? _listener;
     private long _bufferedBytes;
+
     // True once the handle is registered with the fast path. Only Akka's writer uses this field.
     private bool _isRegistered;
     private volatile bool _isAkkaBackpressured;

@@ -56,7 +56,8 @@ internal sealed class MemberTable
     }
 
     /// <summary>Returns the ID that represents a member in datagram headers.</summary>
-    public ushort ToHeaderId(int memberId) => memberId < 0 ? DatagramHeader.NoMemberId : (ushort)(_listHash << MemberIdBits | memberId);
+    public ushort ToHeaderId(int memberId) =>
+        memberId < 0 ? DatagramHeader.NoMemberId : (ushort)(_listHash << MemberIdBits | memberId);
 
     /// <summary>Converts an ID from a datagram header to a member ID.</summary>
     /// <returns>The member ID, or -1 if the header ID belongs to a non-member or to a different member list.</returns>

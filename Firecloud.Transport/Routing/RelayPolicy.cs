@@ -27,7 +27,8 @@ internal sealed class RelayPolicy(int self, long bytesPerSecond)
     /// <summary>Returns the member ID of a datagram's next hop.</summary>
     /// <param name="hops">The hops field of the header, which must not be <see cref="RoutePath.Arrived"/>.</param>
     /// <param name="destination">The member ID of the final destination.</param>
-    public static int GetNextHop(byte hops, int destination) => hops == RoutePath.LastRelay ? destination : hops - RoutePath.SecondRelayBase;
+    public static int GetNextHop(byte hops, int destination) =>
+        hops == RoutePath.LastRelay ? destination : hops - RoutePath.SecondRelayBase;
 
     /// <summary>Returns the value of the hops field for the relayed datagram.</summary>
     public static byte GetNextHopsField(byte hops) => hops == RoutePath.LastRelay ? RoutePath.Arrived : RoutePath.LastRelay;

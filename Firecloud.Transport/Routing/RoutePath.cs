@@ -72,7 +72,13 @@ internal readonly record struct RoutePath(sbyte First, sbyte Second)
 /// </param>
 /// <param name="UnverifiedSecondaries">A bit mask of the members whose secondary path is not known to work.</param>
 /// <param name="InboundLinks">A bit mask of the members from which this node receives datagrams directly.</param>
-internal sealed record RouteTable(int Self, RoutePath[] Routes, RoutePath[] SecondaryRoutes, uint UnverifiedSecondaries, uint InboundLinks)
+internal sealed record RouteTable(
+    int Self,
+    RoutePath[] Routes,
+    RoutePath[] SecondaryRoutes,
+    uint UnverifiedSecondaries,
+    uint InboundLinks
+)
 {
     /// <summary>The maximum number of paths over which one datagram is sent.</summary>
     public const int MaxPaths = 5;

@@ -86,7 +86,13 @@ internal sealed class RoutedNetwork(DatagramSender sender)
     /// <param name="key">The peer's address, encoded as a peer key.</param>
     /// <param name="selection">The paths to use if the peer is a member.</param>
     /// <param name="replyVia">The member ID of an additional relay to use, or -1 for none.</param>
-    public void Send(Span<byte> datagram, SocketAddress to, ulong key, PathSelection selection = PathSelection.Primary, int replyVia = -1)
+    public void Send(
+        Span<byte> datagram,
+        SocketAddress to,
+        ulong key,
+        PathSelection selection = PathSelection.Primary,
+        int replyVia = -1
+    )
     {
         var overlay = _overlay;
         var member = overlay?.Members.FindByKey(key) ?? -1;

@@ -25,6 +25,7 @@ internal sealed class Router
     private readonly RoutePath[] _routes;
     private readonly RoutePath[] _reportedRoutes;
     private readonly Queue<RouteChange> _changes = new();
+
     // For each member, the highest local probe sequence number that the member has confirmed.
     private readonly long[] _confirmedSequences;
     private uint _pendingConfirmations;

@@ -13,6 +13,7 @@ internal sealed class HandshakeSeal : ISeal
 {
     private readonly KeyRing _ring;
     private readonly AesGcm[] _keys;
+
     // AesGcm is not thread-safe. A single lock is sufficient because handshakes are rare.
     private readonly Lock _gate = new();
     private ulong _prefix;

@@ -51,7 +51,10 @@ internal sealed class RejectionTracker(ILoggingAdapter log, bool hasSecret)
         var nowUs = MonotonicClock.NowUs;
         var count = Interlocked.Increment(ref _counts[MessageCounterIndex]);
         var dueUs = Interlocked.Read(ref _nextWarningAtUs[MessageCounterIndex]);
-        if (dueUs > nowUs || Interlocked.CompareExchange(ref _nextWarningAtUs[MessageCounterIndex], nowUs + WarningIntervalUs, dueUs) != dueUs)
+        if (
+            dueUs > nowUs
+            || Interlocked.CompareExchange(ref _nextWarningAtUs[MessageCounterIndex], nowUs + WarningIntervalUs, dueUs) != dueUs
+        )
             return;
         log.Warning("F110 Rejected traffic from a peer: {Reason} ({Count} rejections so far)", reason, count);
     }
@@ -72,10 +75,14 @@ internal sealed class RejectionTracker(ILoggingAdapter log, bool hasSecret)
     private string? Describe(DatagramError error) =>
         error switch
         {
-            DatagramError.WrongKey when !hasSecret => "the datagrams are encrypted, but this node has no secret. Set secrets to the cluster's secret",
-            DatagramError.WrongKey => "the datagrams are encrypted with a secret that this node does not have. Configure the same secret on both sides",
-            DatagramError.Forged => "the datagrams failed authentication, because the sender uses a different secret or they were modified in transit",
-            DatagramError.Unsealed => "the datagrams are not encrypted, but this node requires a secret. Configure the secret on the sender",
+            DatagramError.WrongKey when !hasSecret =>
+                "the datagrams are encrypted, but this node has no secret. Set secrets to the cluster's secret",
+            DatagramError.WrongKey =>
+                "the datagrams are encrypted with a secret that this node does not have. Configure the same secret on both sides",
+            DatagramError.Forged =>
+                "the datagrams failed authentication, because the sender uses a different secret or they were modified in transit",
+            DatagramError.Unsealed =>
+                "the datagrams are not encrypted, but this node requires a secret. Configure the secret on the sender",
             _ => null,
         };
 }

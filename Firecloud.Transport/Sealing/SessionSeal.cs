@@ -61,7 +61,10 @@ internal sealed class SessionSeal : ISeal, IDisposable
             return DatagramError.Replayed;
         // Accept any later key epoch, because many packet numbers may have been lost during a long link failure.
         var key = keys.GetKey(number / PacketsPerKey);
-        var opened = _safeOpenPacketsLeft > 0 ? Gcm.TryOpenWithoutException(key, nonce, datagram, Overhead) : Gcm.TryOpen(key, nonce, datagram, Overhead);
+        var opened =
+            _safeOpenPacketsLeft > 0
+                ? Gcm.TryOpenWithoutException(key, nonce, datagram, Overhead)
+                : Gcm.TryOpen(key, nonce, datagram, Overhead);
         if (!opened)
         {
             _safeOpenPacketsLeft = SafeOpenPacketsAfterForgery;

@@ -163,7 +163,8 @@ internal sealed class FailureDetector(SessionSettings settings, ISessionOwner ow
         var isUnreachable = silentUs >= settings.UnreachableAfterUs;
         // A suspicion also requires repeated probe timeouts. Either verdict is postponed while unread datagrams may contain the
         // missing acknowledgement.
-        var hasEvidence = isUnreachable || (probeTimeouts >= SuspectAfterProbeTimeouts && owner.CanSuspect(nowUs - _suspicionTimeoutUs));
+        var hasEvidence =
+            isUnreachable || (probeTimeouts >= SuspectAfterProbeTimeouts && owner.CanSuspect(nowUs - _suspicionTimeoutUs));
         if (!hasEvidence || !owner.CanDeclareUnreachable(silentUs))
         {
             _lastCheckAtUs = nowUs;

@@ -35,7 +35,9 @@ internal sealed class PacketBuilder(
 
     // If the peer is unreachable or the congestion window is full, only probe packets may be sent.
     private bool CanSendData =>
-        sent.ProbesLeft > 0 || (keepalive.IsDue && !failureDetector.Reachable) || (failureDetector.Reachable && !sent.IsWindowFull);
+        sent.ProbesLeft > 0
+        || (keepalive.IsDue && !failureDetector.Reachable)
+        || (failureDetector.Reachable && !sent.IsWindowFull);
 
     // Path MTU probes are large, so they are sent only on a link that is reachable and in use.
     private bool IsMtuProbeDue =>
@@ -49,7 +51,8 @@ internal sealed class PacketBuilder(
     // After two probe timeouts, use the base datagram size, because the path may drop only large datagrams.
     private int DatagramLimit => sent.ProbeTimeouts < 2 ? path.Mtu.Size : PathMtu.BaseSize;
 
-    private bool HasData => sent.ProbesLeft > 0 || keepalive.IsDue || associations.ControlFrames.Count > 0 || associations.HasData;
+    private bool HasData =>
+        sent.ProbesLeft > 0 || keepalive.IsDue || associations.ControlFrames.Count > 0 || associations.HasData;
 
     /// <summary>Returns true if <see cref="Build"/> would produce a datagram now.</summary>
     public bool WantsToSend(long nowUs) => received.IsAckDue(nowUs) || (CanSendData && HasData) || IsMtuProbeDue;

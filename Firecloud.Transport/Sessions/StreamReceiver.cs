@@ -36,6 +36,7 @@ internal sealed class StreamReceiver(int windowBytes, int maxMessageBytes, Recei
     private int _prefixLength;
     private Memory<byte> _message;
     private int _length; // The total length of the current message. The buffer may be shorter until the data arrives.
+
     // The number of bytes received for the current message, or -1 while its length prefix is being read.
     private int _filled = -1;
     private long _reservedBytes;

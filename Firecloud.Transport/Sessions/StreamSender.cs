@@ -32,6 +32,7 @@ internal sealed class StreamSender(long capacityBytes, long windowBytes, IByteAc
     private const int MessageOverhead = 64;
 
     private readonly ConcurrentQueue<(ReadOnlyMemory<byte> Body, bool IsPooled)> _pending = new();
+
     // The messages that have a stream offset and are not fully acknowledged. The entries before index _head are no longer in use.
     private readonly List<Message> _messages = [];
     private readonly RangeSet _acked = new(); // The acknowledged ranges above the contiguously acknowledged offset.
@@ -59,7 +60,8 @@ internal sealed class StreamSender(long capacityBytes, long windowBytes, IByteAc
     public long End => _endOffset;
 
     /// <summary>Gets whether <see cref="TakeSegment"/> would return any data.</summary>
-    public bool HasData => _lost.Count > 0 || ((_nextOffset < _endOffset || !_pending.IsEmpty) && _nextOffset < _ackedOffset + windowBytes);
+    public bool HasData =>
+        _lost.Count > 0 || ((_nextOffset < _endOffset || !_pending.IsEmpty) && _nextOffset < _ackedOffset + windowBytes);
 
     /// <summary>Queues a message. This method is thread-safe and does not block.</summary>
     /// <param name="message">The message, which must not be modified afterwards.</param>

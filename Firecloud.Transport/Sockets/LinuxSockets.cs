@@ -132,7 +132,8 @@ internal sealed class DatagramTable
     }
 
     /// <summary>Sets the destination address of a datagram.</summary>
-    public void SetDestination(int index, SocketAddress to) => to.Buffer.Span[..AddressSize].CopyTo(_addresses.AsSpan(index * AddressSize));
+    public void SetDestination(int index, SocketAddress to) =>
+        to.Buffer.Span[..AddressSize].CopyTo(_addresses.AsSpan(index * AddressSize));
 
     /// <summary>Copies the source address of a received datagram.</summary>
     public void CopySource(int index, SocketAddress from)

@@ -14,6 +14,7 @@ internal sealed class UdpSocket : IDisposable
 
     private const int LevelIp = 0; // IPPROTO_IP
     private const int MtuDiscover = 10; // IP_MTU_DISCOVER
+
     // IP_PMTUDISC_PROBE sets the Don't Fragment bit and ignores the kernel's path MTU estimate.
     private const int ProbeOnly = 3;
 

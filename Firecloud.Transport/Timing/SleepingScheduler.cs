@@ -119,6 +119,7 @@ public sealed class SleepingScheduler(Config config, ILoggingAdapter log)
         private readonly ITimer _timer;
         private CancellationTokenRegistration _registration;
         private TimeSpan _remainingDelay; // The part of the delay that remains after the current timer period.
+
         // The job's lock protects this field and the timer, because a disposed timer must not be changed.
         private bool _isStopped;
 

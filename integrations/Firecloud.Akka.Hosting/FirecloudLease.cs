@@ -26,6 +26,7 @@ public sealed class FirecloudLease : Lease, IDisposable
 
     private readonly FirecloudClient _client;
     private readonly SemaphoreSlim _operationLock = new(1);
+
     // Kept until the lease is acquired, so that a retry after an unknown outcome uses the same holder name.
     private LockKey? _pendingKey;
     private FirecloudLock? _heldLock;
@@ -55,7 +56,9 @@ public sealed class FirecloudLease : Lease, IDisposable
         // Each request gets less than half of the operation timeout, because an unknown outcome requires a second request.
         var requestTimeout = Settings.TimeoutSettings.OperationTimeout * 0.45;
         if (!await _operationLock.WaitAsync(requestTimeout * 2).ConfigureAwait(false))
-            throw new LeaseTimeoutException($"Timed out waiting for another acquire or release operation on the lease {Settings.LeaseName}.");
+            throw new LeaseTimeoutException(
+                $"Timed out waiting for another acquire or release operation on the lease {Settings.LeaseName}."
+            );
         try
         {
             ObjectDisposedException.ThrowIf(Volatile.Read(ref _isDisposed), this);
@@ -64,7 +67,9 @@ public sealed class FirecloudLease : Lease, IDisposable
             if (CheckLease())
                 return true;
             var key = _pendingKey ??= CreateLockKey();
-            var result = key.GetOverallResult(await key.TryAcquireAsync(_client, requestTimeout, CancellationToken.None).ConfigureAwait(false));
+            var result = key.GetOverallResult(
+                await key.TryAcquireAsync(_client, requestTimeout, CancellationToken.None).ConfigureAwait(false)
+            );
             var heldLock = result switch
             {
                 Refused<FirecloudLock?> refused => throw new LeaseTimeoutException($"{Settings.LeaseName}: {refused.Message}"),

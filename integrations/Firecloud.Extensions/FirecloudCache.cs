@@ -39,9 +39,15 @@ internal sealed class FirecloudCache(FirecloudClient client, string prefix) : IB
     )
     {
         var now = client.Time.GetUtcNow();
-        var absoluteExpiration = options.AbsoluteExpirationRelativeToNow is { } lifetime ? now + lifetime : options.AbsoluteExpiration;
+        var absoluteExpiration = options.AbsoluteExpirationRelativeToNow is { } lifetime
+            ? now + lifetime
+            : options.AbsoluteExpiration;
         if (absoluteExpiration <= now)
-            throw new ArgumentOutOfRangeException(nameof(options), absoluteExpiration, "The absolute expiration must be in the future.");
+            throw new ArgumentOutOfRangeException(
+                nameof(options),
+                absoluteExpiration,
+                "The absolute expiration must be in the future."
+            );
         // Ignore the sliding expiration if the absolute expiration comes first, because the sliding one could never take effect.
         var sliding = absoluteExpiration - now <= options.SlidingExpiration ? null : options.SlidingExpiration;
         var (hasBothExpirations, headerSize) = (sliding is not null && absoluteExpiration is not null, 1);

@@ -27,7 +27,9 @@ internal sealed class FirecloudConfigurationSource(FirecloudOptions options, str
             }
         );
 
-    private sealed class Provider(FirecloudOptions options, string prefix, TimeSpan startupTimeout) : ConfigurationProvider, IDisposable
+    private sealed class Provider(FirecloudOptions options, string prefix, TimeSpan startupTimeout)
+        : ConfigurationProvider,
+            IDisposable
     {
         private readonly CancellationTokenSource _stopSource = new();
         private readonly ManualResetEventSlim _initialLoad = new();

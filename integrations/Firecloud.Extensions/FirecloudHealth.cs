@@ -30,6 +30,8 @@ internal sealed class FirecloudHealth(FirecloudClient client, IConfiguration? co
         string[] errors = [.. client.Watches.Stalled.Values, .. FirecloudConfigurationSource.GetErrors(configuration)];
         return errors.Length == 0
             ? HealthCheckResult.Healthy("A quorum is reachable.")
-            : HealthCheckResult.Degraded($"{errors.Length} watch(es) are not delivering changes. {string.Join(" ", errors.Take(3))}");
+            : HealthCheckResult.Degraded(
+                $"{errors.Length} watch(es) are not delivering changes. {string.Join(" ", errors.Take(3))}"
+            );
     }
 }

@@ -160,7 +160,12 @@ public static class FirecloudServices
             .Get(name)
             .CreateClient(services.GetService<ILogger<FirecloudClient>>());
 
-    private static void AddClientOptions(IServiceCollection services, string name, string section, Action<FirecloudOptions>? configure)
+    private static void AddClientOptions(
+        IServiceCollection services,
+        string name,
+        string section,
+        Action<FirecloudOptions>? configure
+    )
     {
         var options = services.AddOptions<FirecloudOptions>(name).ValidateOnStart();
         if (configure is null)

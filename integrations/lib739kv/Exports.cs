@@ -37,7 +37,9 @@ internal static unsafe class Exports
         {
             if (Volatile.Read(ref _client) is not { } client || value == null)
                 return -1;
-            return TryReadString(key, TextCodec.MaxKeyLength, out var bytes) ? TerminateAndGetStatus(client.Get(bytes, AsValueBuffer(value)), value) : -1;
+            return TryReadString(key, TextCodec.MaxKeyLength, out var bytes)
+                ? TerminateAndGetStatus(client.Get(bytes, AsValueBuffer(value)), value)
+                : -1;
         }
         catch (Exception)
         {
@@ -52,7 +54,10 @@ internal static unsafe class Exports
         {
             if (Volatile.Read(ref _client) is not { } client || oldValue == null)
                 return -1;
-            if (!TryReadString(key, TextCodec.MaxKeyLength, out var name) || !TryReadString(value, TextCodec.MaxValueLength, out var bytes))
+            if (
+                !TryReadString(key, TextCodec.MaxKeyLength, out var name)
+                || !TryReadString(value, TextCodec.MaxValueLength, out var bytes)
+            )
                 return -1;
             return TerminateAndGetStatus(client.Put(name, bytes, AsValueBuffer(oldValue)), oldValue);
         }

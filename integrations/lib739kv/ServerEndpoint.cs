@@ -14,7 +14,8 @@ internal sealed class ServerEndpoint
     private readonly byte[] _name;
     private volatile bool _failed;
 
-    private ServerEndpoint(byte[] name, IPEndPoint endPoint) => (_name, Address, EndPoint) = (name, endPoint.Serialize(), endPoint);
+    private ServerEndpoint(byte[] name, IPEndPoint endPoint) =>
+        (_name, Address, EndPoint) = (name, endPoint.Serialize(), endPoint);
 
     public IPEndPoint EndPoint { get; }
 
@@ -41,7 +42,8 @@ internal sealed class ServerEndpoint
         if (colon <= 0 || name.Length > MaxNameLength)
             return null;
         var digits = name[(colon + 1)..];
-        var isPort = Utf8Parser.TryParse(digits, out ushort port, out var bytesConsumed) && bytesConsumed == digits.Length && port > 0;
+        var isPort =
+            Utf8Parser.TryParse(digits, out ushort port, out var bytesConsumed) && bytesConsumed == digits.Length && port > 0;
         if (!isPort || ResolveHost(Encoding.UTF8.GetString(name[..colon])) is not { } host)
             return null;
         return new ServerEndpoint(name.ToArray(), new IPEndPoint(host, port));

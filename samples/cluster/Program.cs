@@ -35,5 +35,6 @@ await builder.Build().RunAsync();
 
 internal sealed class Clock : ReceiveActor
 {
-    public Clock() => Console.WriteLine($"The Clock singleton started on this instance: {Context.System.Settings.System.Name}, {Self.Path}");
+    public Clock() =>
+        Console.WriteLine($"The Clock singleton started on this instance: {Context.System.Settings.System.Name}, {Self.Path}");
 }

@@ -38,7 +38,9 @@ internal static class LabProgram
         }
         catch (OperationCanceledException)
         {
-            await Console.Error.WriteLineAsync("The run was interrupted. All processes and network namespaces that it created were removed.");
+            await Console.Error.WriteLineAsync(
+                "The run was interrupted. All processes and network namespaces that it created were removed."
+            );
             return ExitInterrupted;
         }
     }
@@ -92,7 +94,9 @@ internal static class LabProgram
             if (scenario.ForClusterSize(arguments.Members) is { } adapted)
                 chosen.Add(arguments.Seconds is { } s ? adapted.WithDuration(s * 1000) : adapted);
             else
-                Console.WriteLine($"{name}: skipped, because it affects only nodes that a cluster of {arguments.Members} members does not have.");
+                Console.WriteLine(
+                    $"{name}: skipped, because it affects only nodes that a cluster of {arguments.Members} members does not have."
+                );
         }
         return chosen;
     }
@@ -128,7 +132,10 @@ internal static class LabProgram
                 : result.MissedTargets.Count > 0 ? "missed a target"
                 : "ok";
             var locked = result.LockAcquisitions > 0 ? $", {result.LockAcquisitions} lock acquisitions" : "";
-            var watched = result.WatchEvents > 0 ? $", watchers received {result.WatchEvents} changes and {result.WatchGaps} gap events" : "";
+            var watched =
+                result.WatchEvents > 0
+                    ? $", watchers received {result.WatchEvents} changes and {result.WatchGaps} gap events"
+                    : "";
             Console.WriteLine(
                 string.Create(
                     CultureInfo.InvariantCulture,
@@ -229,7 +236,9 @@ internal sealed record LabArguments
                 "list" => arguments with { List = true },
                 "--peer" => arguments with
                 {
-                    Peer = ReadValue() is "etcd" or "firecloud" ? args[i] : throw InvalidValue("--peer must be etcd or firecloud"),
+                    Peer = ReadValue() is "etcd" or "firecloud"
+                        ? args[i]
+                        : throw InvalidValue("--peer must be etcd or firecloud"),
                 },
                 "--members" => arguments with { Members = ReadNumber(3, 4) },
                 "--seconds" => arguments with { Seconds = ReadNumber(2, 600) },
@@ -247,7 +256,8 @@ internal sealed record LabArguments
                 _ => AddScenarioName(args[i]),
             };
 
-            string ReadValue() => ++i < args.Length ? args[i] : throw new ScenarioException($"Option {args[i - 1]} requires a value.");
+            string ReadValue() =>
+                ++i < args.Length ? args[i] : throw new ScenarioException($"Option {args[i - 1]} requires a value.");
 
             ScenarioException InvalidValue(string allowed) => new($"{allowed}, but was '{args[i]}'.");
 

@@ -19,8 +19,10 @@ internal static class BitCommands
             Group = Group,
             Since = "2.2.0",
             Keys = KeyPositions.One,
-            Summary = "Sets the bit at an offset to 0 or 1 and returns its previous value. A value that is too short is padded with zero bytes.",
-            Differences = "The command fails if the result would exceed the maximum value size (`limits.value`, 1 MiB by default).",
+            Summary =
+                "Sets the bit at an offset to 0 or 1 and returns its previous value. A value that is too short is padded with zero bytes.",
+            Differences =
+                "The command fails if the result would exceed the maximum value size (`limits.value`, 1 MiB by default).",
             Plan = SetBit,
         },
         new("GETBIT", 3, CommandFlags.ReadOnly | CommandFlags.Fast)
@@ -93,7 +95,9 @@ internal static class BitCommands
             return Fail(RespErrors.Syntax);
         return ReadAndCompute(call, value =>
         {
-            var (from, length) = SubstringCommands.ToRange(start, end, value.Length * unitsPerByte).GetOffsetAndLength(value.Length * unitsPerByte);
+            var (from, length) = SubstringCommands
+                .ToRange(start, end, value.Length * unitsPerByte)
+                .GetOffsetAndLength(value.Length * unitsPerByte);
             return CountSetBits(value, from * (8L / unitsPerByte), (from + length) * (8L / unitsPerByte));
         });
     }
@@ -116,7 +120,9 @@ internal static class BitCommands
             // A missing key is treated as an infinite sequence of zeros, regardless of the requested range.
             if (value.IsEmpty)
                 return bit == 0 ? 0 : -1;
-            var (from, length) = SubstringCommands.ToRange(start, end, value.Length * unitsPerByte).GetOffsetAndLength(value.Length * unitsPerByte);
+            var (from, length) = SubstringCommands
+                .ToRange(start, end, value.Length * unitsPerByte)
+                .GetOffsetAndLength(value.Length * unitsPerByte);
             if (length == 0)
                 return -1;
             var (first, last) = (from * (8L / unitsPerByte), (from + length) * (8L / unitsPerByte));

@@ -210,7 +210,8 @@ internal static class ClientCommand
             client.Abort("CLIENT KILL");
     }
 
-    private static bool MatchesAddress(EndPoint? address, string text) => string.Create(CultureInfo.InvariantCulture, $"{address}") == text;
+    private static bool MatchesAddress(EndPoint? address, string text) =>
+        string.Create(CultureInfo.InvariantCulture, $"{address}") == text;
 
     // Validates a client type. Every connection has the type "normal", because other nodes use a separate endpoint and
     // subscribers are not classified separately.

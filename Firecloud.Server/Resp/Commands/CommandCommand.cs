@@ -17,7 +17,8 @@ internal static class CommandCommand
             Since = "2.8.13",
             Subcommands = SubcommandNames,
             Summary = "Returns information about the supported commands.",
-            Differences = "DOCS does not describe individual arguments. The MODULE and ACLCAT filters of LIST always return an empty result.",
+            Differences =
+                "DOCS does not describe individual arguments. The MODULE and ACLCAT filters of LIST always return an empty result.",
             Plan = Run,
         },
     ];
@@ -40,7 +41,10 @@ internal static class CommandCommand
                 return writer => WriteInfo(writer, names.Select(FindSupported).ToList());
             case "DOCS":
                 return writer =>
-                    WriteDocs(writer, names.Length == 0 ? CommandTable.Supported : [.. names.Select(FindSupported).OfType<CommandSpec>()]);
+                    WriteDocs(
+                        writer,
+                        names.Length == 0 ? CommandTable.Supported : [.. names.Select(FindSupported).OfType<CommandSpec>()]
+                    );
             case "LIST":
                 return List(call);
             case "GETKEYS" when call.Count > 3:

@@ -82,7 +82,10 @@ internal static class CommandsMarkdown
         var text = new StringBuilder(Introduction.ReplaceLineEndings("\n"));
         AppendLine(text, "");
         AppendLine(text, "## Compatible .NET packages");
-        AppendLine(text, "These NuGet packages work without modification. Tests cover the features that are listed as supported.");
+        AppendLine(
+            text,
+            "These NuGet packages work without modification. Tests cover the features that are listed as supported."
+        );
         AppendLine(text, "");
         AppendLine(text, "| Package | Compatibility |");
         AppendLine(text, "| --- | --- |");

@@ -33,7 +33,8 @@ internal static class ConnectionCommands
         {
             Syntax = "[message]",
             Group = Group,
-            Summary = "Returns PONG, or the message if one is given. The response does not indicate whether the cluster is healthy.",
+            Summary =
+                "Returns PONG, or the message if one is given. The response does not indicate whether the cluster is healthy.",
             Plan = Ping,
         },
         new("ECHO", 2, CommandFlags.Fast)
@@ -53,7 +54,8 @@ internal static class ConnectionCommands
         {
             Group = Group,
             Since = "6.2.0",
-            Summary = "Resets the connection to its initial state. It selects RESP2, clears the connection name and logs the user out.",
+            Summary =
+                "Resets the connection to its initial state. It selects RESP2, clears the connection name and logs the user out.",
             Run = Reset,
         },
         new("SELECT", 2, CommandFlags.Fast)

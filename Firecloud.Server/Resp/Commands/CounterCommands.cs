@@ -8,15 +8,24 @@ namespace Firecloud.Server.Resp.Commands;
 internal static class CounterCommands
 {
     private const CommandFlags Flags = CommandFlags.Write | CommandFlags.Fast;
-    private const string IntegerFormatDifference = "Stored values such as +5 or 007 are accepted as integers. Redis accepts only the canonical forms 5 and 7.";
+    private const string IntegerFormatDifference =
+        "Stored values such as +5 or 007 are accepted as integers. Redis accepts only the canonical forms 5 and 7.";
 
     private static readonly Update AddDecimal = new() { Change = UpdateChange.AddDecimal, ReturnsNew = true };
 
     public static readonly CommandSpec[] All =
     [
-        CreateSpec("INCR", 2, "key", "Increments a 64-bit integer by 1 and returns the result. A missing key is treated as 0.", _ => 1),
+        CreateSpec(
+            "INCR",
+            2,
+            "key",
+            "Increments a 64-bit integer by 1 and returns the result. A missing key is treated as 0.",
+            _ => 1
+        ),
         CreateSpec("DECR", 2, "key", "Decrements a 64-bit integer by 1 and returns the result.", _ => -1),
-        CreateSpec("INCRBY", 3, "key number", "Increments a 64-bit integer by the given number and returns the result.", call => call.TryGetInteger(2, out var number) ? number : null),
+        CreateSpec("INCRBY", 3, "key number", "Increments a 64-bit integer by the given number and returns the result.", call =>
+            call.TryGetInteger(2, out var number) ? number : null
+        ),
         CreateSpec("DECRBY", 3, "key number", "Decrements a 64-bit integer by the given number and returns the result.", call =>
             call.TryGetInteger(2, out var number) ? unchecked(-number) : null
         ),
@@ -34,7 +43,13 @@ internal static class CounterCommands
         },
     ];
 
-    private static CommandSpec CreateSpec(string name, int arity, string syntax, string summary, Func<CommandCall, long?> delta) =>
+    private static CommandSpec CreateSpec(
+        string name,
+        int arity,
+        string syntax,
+        string summary,
+        Func<CommandCall, long?> delta
+    ) =>
         new(name, arity, Flags)
         {
             Syntax = syntax,

@@ -36,7 +36,13 @@ internal static class ExpiryCommands
             1000,
             isAbsolute: false
         ),
-        CreateQuerySpec("PTTL", "2.6.0", "Returns the remaining time to live of a key like TTL, but in milliseconds.", 1, isAbsolute: false),
+        CreateQuerySpec(
+            "PTTL",
+            "2.6.0",
+            "Returns the remaining time to live of a key like TTL, but in milliseconds.",
+            1,
+            isAbsolute: false
+        ),
         CreateQuerySpec(
             "EXPIRETIME",
             "7.0.0",
@@ -44,9 +50,27 @@ internal static class ExpiryCommands
             1000,
             isAbsolute: true
         ),
-        CreateQuerySpec("PEXPIRETIME", "7.0.0", "Returns the expiration time of a key like EXPIRETIME, but in milliseconds.", 1, isAbsolute: true),
-        CreateExpireSpec("EXPIRE", "1.0.0", "seconds", $"Sets the time to live of a key in seconds. {ConditionsDescription}", ExpiryFormat.Seconds),
-        CreateExpireSpec("PEXPIRE", "2.6.0", "milliseconds", "Sets the time to live of a key like EXPIRE, but in milliseconds.", ExpiryFormat.Milliseconds),
+        CreateQuerySpec(
+            "PEXPIRETIME",
+            "7.0.0",
+            "Returns the expiration time of a key like EXPIRETIME, but in milliseconds.",
+            1,
+            isAbsolute: true
+        ),
+        CreateExpireSpec(
+            "EXPIRE",
+            "1.0.0",
+            "seconds",
+            $"Sets the time to live of a key in seconds. {ConditionsDescription}",
+            ExpiryFormat.Seconds
+        ),
+        CreateExpireSpec(
+            "PEXPIRE",
+            "2.6.0",
+            "milliseconds",
+            "Sets the time to live of a key like EXPIRE, but in milliseconds.",
+            ExpiryFormat.Milliseconds
+        ),
         CreateExpireSpec(
             "EXPIREAT",
             "1.2.0",
@@ -54,14 +78,21 @@ internal static class ExpiryCommands
             $"Sets the expiration time of a key as a Unix timestamp in seconds. {ConditionsDescription}",
             ExpiryFormat.UnixSeconds
         ),
-        CreateExpireSpec("PEXPIREAT", "2.6.0", "milliseconds", "Sets the expiration time of a key like EXPIREAT, but in milliseconds.", ExpiryFormat.UnixMilliseconds),
+        CreateExpireSpec(
+            "PEXPIREAT",
+            "2.6.0",
+            "milliseconds",
+            "Sets the expiration time of a key like EXPIREAT, but in milliseconds.",
+            ExpiryFormat.UnixMilliseconds
+        ),
         new("PERSIST", 2, CommandFlags.Write | CommandFlags.Fast)
         {
             Syntax = "key",
             Group = Group,
             Since = "2.2.0",
             Keys = KeyPositions.One,
-            Summary = "Removes the expiration of a key. Returns 1 on success, and 0 if the key does not exist or has no expiration.",
+            Summary =
+                "Removes the expiration of a key. Returns 1 on success, and 0 if the key does not exist or has no expiration.",
             Plan = call => StringCommands.RespondWithApplied(call.Submit(call[1], Operation.FromUpdate(RemoveExpiry))),
         },
     ];

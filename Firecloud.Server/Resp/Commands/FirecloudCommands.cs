@@ -46,7 +46,8 @@ internal static class FirecloudCommands
         {
             Group = Group,
             Since = RespInfo.Version,
-            Summary = "Returns this node's view of every cluster member, with the fields node, address, votes, master, reachable, voting, full and route.",
+            Summary =
+                "Returns this node's view of every cluster member, with the fields node, address, votes, master, reachable, voting, full and route.",
             Run = call => StatusAsync(call, WriteNodes),
         },
         MemberCommand.Spec,

@@ -12,6 +12,7 @@ internal static class HashCommands
 {
     private const string Group = "hash";
     private const CommandFlags Write = CommandFlags.Write | CommandFlags.Fast;
+
     // The maximum cost of an HSCAN, measured as the pattern length times the hash size in bytes.
     private const long MaxMatchCost = 64 << 20;
     private const string FieldOrderDifference = "Fields are returned in bytewise order of their names.";
@@ -47,7 +48,9 @@ internal static class HashCommands
             Keys = KeyPositions.One,
             Summary = "Sets a field only if it does not exist. Returns 1 if the field was set, and 0 otherwise.",
             Plan = call =>
-                UpdateFields(call, UpdateChange.HashSetAbsent, [(call[2], call[3])], (writer, request) => writer.Flag(request.Applied)),
+                UpdateFields(call, UpdateChange.HashSetAbsent, [(call[2], call[3])], (writer, request) =>
+                    writer.Flag(request.Applied)
+                ),
         },
         new("HDEL", -3, Write)
         {
@@ -55,7 +58,8 @@ internal static class HashCommands
             Group = Group,
             Since = "2.0.0",
             Keys = KeyPositions.One,
-            Summary = "Removes fields from a hash and returns the number of removed fields. Removing the last field deletes the key.",
+            Summary =
+                "Removes fields from a hash and returns the number of removed fields. Removing the last field deletes the key.",
             Plan = call =>
                 UpdateFields(
                     call,
@@ -83,54 +87,113 @@ internal static class HashCommands
             Differences = "Firecloud uses exact decimal arithmetic, as in INCRBYFLOAT.",
             Plan = IncrementFloat,
         },
-        CreateReadSpec("HGET", 3, "key field", "2.0.0", "Returns the value of a field, or null if the field does not exist.", null, (writer, hash, call) =>
-        {
-            var fields = new HashFields(hash);
-            if (fields.Find(call[2]))
-                writer.Bulk(fields.Value);
-            else
-                writer.Null();
-        }),
-        CreateReadSpec("HMGET", -3, "key field [field …]", "2.0.0", "Returns the values of the given fields, with null for each field that does not exist.", null, WriteFieldValues),
-        CreateReadSpec("HGETALL", 2, "key", "2.0.0", "Returns all fields of a hash and their values.", FieldOrderDifference, (writer, hash, _) =>
-        {
-            writer.Map(CountFields(hash));
-            for (var fields = new HashFields(hash); fields.MoveNext(); )
+        CreateReadSpec(
+            "HGET",
+            3,
+            "key field",
+            "2.0.0",
+            "Returns the value of a field, or null if the field does not exist.",
+            null,
+            (writer, hash, call) =>
             {
-                writer.Bulk(fields.Name);
-                writer.Bulk(fields.Value);
+                var fields = new HashFields(hash);
+                if (fields.Find(call[2]))
+                    writer.Bulk(fields.Value);
+                else
+                    writer.Null();
             }
-        }),
-        CreateReadSpec("HKEYS", 2, "key", "2.0.0", "Returns the names of all fields of a hash.", FieldOrderDifference, (writer, hash, _) =>
-        {
-            writer.Array(CountFields(hash));
-            for (var fields = new HashFields(hash); fields.MoveNext(); )
-                writer.Bulk(fields.Name);
-        }),
-        CreateReadSpec("HVALS", 2, "key", "2.0.0", "Returns the values of all fields of a hash.", FieldOrderDifference, (writer, hash, _) =>
-        {
-            writer.Array(CountFields(hash));
-            for (var fields = new HashFields(hash); fields.MoveNext(); )
-                writer.Bulk(fields.Value);
-        }),
-        CreateReadSpec("HLEN", 2, "key", "2.0.0", "Returns the number of fields in a hash.", null, (writer, hash, _) => writer.Integer(CountFields(hash))),
-        CreateReadSpec("HEXISTS", 3, "key field", "2.0.0", "Returns 1 if the field exists, and 0 otherwise.", null, (writer, hash, call) =>
-        {
-            var fields = new HashFields(hash);
-            writer.Flag(fields.Find(call[2]));
-        }),
-        CreateReadSpec("HSTRLEN", 3, "key field", "3.2.0", "Returns the length of a field's value in bytes, or 0 if the field does not exist.", null, (writer, hash, call) =>
-        {
-            var fields = new HashFields(hash);
-            writer.Integer(fields.Find(call[2]) ? fields.Value.Length : 0);
-        }),
+        ),
+        CreateReadSpec(
+            "HMGET",
+            -3,
+            "key field [field …]",
+            "2.0.0",
+            "Returns the values of the given fields, with null for each field that does not exist.",
+            null,
+            WriteFieldValues
+        ),
+        CreateReadSpec(
+            "HGETALL",
+            2,
+            "key",
+            "2.0.0",
+            "Returns all fields of a hash and their values.",
+            FieldOrderDifference,
+            (writer, hash, _) =>
+            {
+                writer.Map(CountFields(hash));
+                for (var fields = new HashFields(hash); fields.MoveNext(); )
+                {
+                    writer.Bulk(fields.Name);
+                    writer.Bulk(fields.Value);
+                }
+            }
+        ),
+        CreateReadSpec(
+            "HKEYS",
+            2,
+            "key",
+            "2.0.0",
+            "Returns the names of all fields of a hash.",
+            FieldOrderDifference,
+            (writer, hash, _) =>
+            {
+                writer.Array(CountFields(hash));
+                for (var fields = new HashFields(hash); fields.MoveNext(); )
+                    writer.Bulk(fields.Name);
+            }
+        ),
+        CreateReadSpec(
+            "HVALS",
+            2,
+            "key",
+            "2.0.0",
+            "Returns the values of all fields of a hash.",
+            FieldOrderDifference,
+            (writer, hash, _) =>
+            {
+                writer.Array(CountFields(hash));
+                for (var fields = new HashFields(hash); fields.MoveNext(); )
+                    writer.Bulk(fields.Value);
+            }
+        ),
+        CreateReadSpec("HLEN", 2, "key", "2.0.0", "Returns the number of fields in a hash.", null, (writer, hash, _) =>
+            writer.Integer(CountFields(hash))
+        ),
+        CreateReadSpec(
+            "HEXISTS",
+            3,
+            "key field",
+            "2.0.0",
+            "Returns 1 if the field exists, and 0 otherwise.",
+            null,
+            (writer, hash, call) =>
+            {
+                var fields = new HashFields(hash);
+                writer.Flag(fields.Find(call[2]));
+            }
+        ),
+        CreateReadSpec(
+            "HSTRLEN",
+            3,
+            "key field",
+            "3.2.0",
+            "Returns the length of a field's value in bytes, or 0 if the field does not exist.",
+            null,
+            (writer, hash, call) =>
+            {
+                var fields = new HashFields(hash);
+                writer.Integer(fields.Find(call[2]) ? fields.Value.Length : 0);
+            }
+        ),
         new("HSCAN", -3, CommandFlags.ReadOnly)
         {
             Syntax = "key cursor [MATCH pattern] [COUNT count] [NOVALUES]",
             Group = Group,
             Since = "2.8.0",
             Keys = KeyPositions.One,
-            Summary = "Returns the fields of a hash and their values. One call returns all matching fields, so the returned cursor is always 0.",
+            Summary =
+                "Returns the fields of a hash and their values. One call returns all matching fields, so the returned cursor is always 0.",
             Differences = FieldOrderDifference + " NOVALUES requires Redis 7.4 or later.",
             Plan = Scan,
         },
@@ -305,7 +368,9 @@ internal static class HashCommands
             // Limit the cost of matching, which grows with the product of the pattern length and the hash size.
             if ((long)(pattern?.Length ?? 0) * hash.Length > MaxMatchCost)
             {
-                writer.Error($"ERR A pattern of {pattern!.Length} bytes is too long to match against a hash of {hash.Length} bytes. Use a shorter pattern.");
+                writer.Error(
+                    $"ERR A pattern of {pattern!.Length} bytes is too long to match against a hash of {hash.Length} bytes. Use a shorter pattern."
+                );
                 return;
             }
             var count = 0;

@@ -7,7 +7,8 @@ namespace Firecloud.Server.Resp.Commands;
 internal static class KeyCommands
 {
     private const string Group = "generic";
-    private const string PerKeyAtomicity = "Atomic per key only. Each key is processed independently at some point between the request and the response.";
+    private const string PerKeyAtomicity =
+        "Atomic per key only. Each key is processed independently at some point between the request and the response.";
 
     private const CommandFlags Write = CommandFlags.Write;
     private const CommandFlags Read = CommandFlags.ReadOnly;
@@ -54,7 +55,8 @@ internal static class KeyCommands
             Group = Group,
             Since = "8.4.0",
             Keys = KeyPositions.One,
-            Summary = "Deletes a key if its value or digest equals (IFEQ, IFDEQ) or differs from (IFNE, IFDNE) the argument. Returns 1 if the key was deleted, and 0 otherwise.",
+            Summary =
+                "Deletes a key if its value or digest equals (IFEQ, IFDEQ) or differs from (IFNE, IFDNE) the argument. Returns 1 if the key was deleted, and 0 otherwise.",
             Differences = "This command requires Redis 8.4 or later.",
             Plan = DeleteIf,
         },
@@ -73,7 +75,8 @@ internal static class KeyCommands
             Group = Group,
             Since = "3.2.1",
             Keys = KeyPositions.All,
-            Summary = "Returns how many of the given keys exist, like EXISTS. It has no other effect, because Firecloud never evicts keys.",
+            Summary =
+                "Returns how many of the given keys exist, like EXISTS. It has no other effect, because Firecloud never evicts keys.",
             Atomicity = PerKeyAtomicity,
             Plan = CountExisting,
         },
@@ -90,7 +93,8 @@ internal static class KeyCommands
             Syntax = "key newkey",
             Group = Group,
             Keys = new KeyPositions(1, 2, 1),
-            Summary = "Supported only if both names are the same, in which case it returns OK if the key exists. Any other rename is refused.",
+            Summary =
+                "Supported only if both names are the same, in which case it returns OK if the key exists. Any other rename is refused.",
             Atomicity = "The command never modifies a key.",
             Differences = "Firecloud cannot change two keys atomically. Use COPY followed by DEL instead.",
             Plan = call => RenameToItself(call, writer => writer.Ok()),
@@ -100,7 +104,8 @@ internal static class KeyCommands
             Syntax = "key newkey",
             Group = Group,
             Keys = new KeyPositions(1, 2, 1),
-            Summary = "Supported only if both names are the same, in which case it returns 0 if the key exists. Any other rename is refused.",
+            Summary =
+                "Supported only if both names are the same, in which case it returns 0 if the key exists. Any other rename is refused.",
             Atomicity = "The command never modifies a key.",
             Differences = "Firecloud cannot change two keys atomically. Use COPY followed by DEL instead.",
             Plan = call => RenameToItself(call, writer => writer.Flag(false)),

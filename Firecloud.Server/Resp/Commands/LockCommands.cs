@@ -30,12 +30,22 @@ internal static class LockCommands
                 + "Use this command after an UNKNOWN error to find out whether the lock was acquired.",
             call => AcquireOrRenew(call, LockOperations.Renew(call[2]))
         ),
-        CreateSpec("FIRECLOUD.UNLOCK", 3, "key holder", "Releases a lock if the given holder owns it. Returns 1 if the lock was released, and 0 otherwise.", call =>
-            StringCommands.RespondWithApplied(call.Submit(call[1], LockOperations.Release(call[2])))
+        CreateSpec(
+            "FIRECLOUD.UNLOCK",
+            3,
+            "key holder",
+            "Releases a lock if the given holder owns it. Returns 1 if the lock was released, and 0 otherwise.",
+            call => StringCommands.RespondWithApplied(call.Submit(call[1], LockOperations.Release(call[2])))
         ),
     ];
 
-    private static CommandSpec CreateSpec(string name, int arity, string syntax, string summary, Func<CommandCall, ResponseWriter> plan) =>
+    private static CommandSpec CreateSpec(
+        string name,
+        int arity,
+        string syntax,
+        string summary,
+        Func<CommandCall, ResponseWriter> plan
+    ) =>
         new(name, arity, Flags)
         {
             Syntax = syntax,

@@ -32,7 +32,9 @@ internal static class MemberCommand
         }
         try
         {
-            var reply = await call.Server.Node.ExecuteMembershipCommandAsync(request, CommandTimeout).WaitAsync(call.Server.Stopping);
+            var reply = await call
+                .Server.Node.ExecuteMembershipCommandAsync(request, CommandTimeout)
+                .WaitAsync(call.Server.Stopping);
             return writer =>
             {
                 if (reply.Done)
@@ -43,7 +45,10 @@ internal static class MemberCommand
         }
         catch (AskTimeoutException)
         {
-            return writer => writer.Error("UNKNOWN The membership command timed out and may still take effect. Use FIRECLOUD.NODES to check the current members.");
+            return writer =>
+                writer.Error(
+                    "UNKNOWN The membership command timed out and may still take effect. Use FIRECLOUD.NODES to check the current members."
+                );
         }
     }
 

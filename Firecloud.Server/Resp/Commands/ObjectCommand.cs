@@ -21,7 +21,8 @@ internal static class ObjectCommand
             Subcommands = ["ENCODING", "FREQ", "IDLETIME", "REFCOUNT"],
             Summary =
                 "Inspects a key. ENCODING returns the encoding that Redis would use for the value. IDLETIME always returns 0, because Firecloud never evicts keys. Returns null if the key does not exist.",
-            Differences = "Firecloud stores every value as plain bytes and derives the encoding from the current value. Redis keeps reporting `raw` after APPEND or SETRANGE.",
+            Differences =
+                "Firecloud stores every value as plain bytes and derives the encoding from the current value. Redis keeps reporting `raw` after APPEND or SETRANGE.",
             Plan = Inspect,
         },
     ];
@@ -59,7 +60,11 @@ internal static class ObjectCommand
         var count = 0;
         for (var fields = new HashFields(value); fields.MoveNext(); count++)
         {
-            if (count == MaxListpackEntries || fields.Name.Length > MaxListpackValueLength || fields.Value.Length > MaxListpackValueLength)
+            if (
+                count == MaxListpackEntries
+                || fields.Name.Length > MaxListpackValueLength
+                || fields.Value.Length > MaxListpackValueLength
+            )
                 return "hashtable";
         }
         return "listpack";

@@ -87,7 +87,9 @@ internal static class PushCommands
             Syntax = syntax,
             Group = "pubsub",
             Since = "2.0.0",
-            Summary = isPattern ? "Subscribes to the keyspace notification channels that match the given patterns." : "Subscribes to the given keyspace notification channels.",
+            Summary = isPattern
+                ? "Subscribes to the keyspace notification channels that match the given patterns."
+                : "Subscribes to the given keyspace notification channels.",
             Differences = PubSubDifferences,
             Run = call => SubscribeAsync(call, isPattern),
         };
@@ -134,7 +136,9 @@ internal static class PushCommands
                 counts.Add(pushes.SubscriptionCount);
             }
         });
-        return error is null ? RespondWithSubscriptionCounts(isPattern ? "psubscribe" : "subscribe", channels, counts) : Fail(error);
+        return error is null
+            ? RespondWithSubscriptionCounts(isPattern ? "psubscribe" : "subscribe", channels, counts)
+            : Fail(error);
     }
 
     private static async Task<ResponseWriter> UnsubscribeAsync(CommandCall call, bool isPattern)

@@ -47,7 +47,10 @@ internal static class RespInfo
         return writer => writer.Verbatim(text.ToString());
     }
 
-    private static async Task<IReadOnlyList<(string Name, object Value)>> GetSectionFieldsAsync(string section, RespServer server) =>
+    private static async Task<IReadOnlyList<(string Name, object Value)>> GetSectionFieldsAsync(
+        string section,
+        RespServer server
+    ) =>
         section switch
         {
             "server" => GetServerFields(server),

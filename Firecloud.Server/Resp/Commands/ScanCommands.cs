@@ -38,9 +38,11 @@ internal static class ScanCommands
         {
             Syntax = "pattern",
             Group = Group,
-            Summary = "Returns all keys that match a pattern. The command reads every key on every member, so use SCAN for large keyspaces.",
+            Summary =
+                "Returns all keys that match a pattern. The command reads every key on every member, so use SCAN for large keyspaces.",
             Atomicity = ScanAtomicity,
-            Differences = "Redis returns a point-in-time snapshot. The command fails if the keys total more than `max-output` bytes.",
+            Differences =
+                "Redis returns a point-in-time snapshot. The command fails if the keys total more than `max-output` bytes.",
             Run = call => HandleScanFailureAsync(call, KeysAsync(call)),
         },
         new("RANDOMKEY", 1, CommandFlags.ReadOnly)
@@ -163,7 +165,9 @@ internal static class ScanCommands
             found.AddRange(page.Keys);
             bytes += page.Keys.Sum(k => (long)k.Length + RespParser.ArgumentOverheadBytes);
             if (bytes > maxBytes)
-                return Fail($"ERR KEYS matched more than {maxBytes} bytes of keys (firecloud.resp.max-output). Use SCAN instead.");
+                return Fail(
+                    $"ERR KEYS matched more than {maxBytes} bytes of keys (firecloud.resp.max-output). Use SCAN instead."
+                );
             if (!call.Connection.ChargeRetainedBytes(bytes))
                 return Fail(RespErrors.Evicted);
             cursor = page.Cursor;

@@ -23,7 +23,10 @@ internal static class ScriptCommands
             Keys = new KeyPositions(3, 3, 1),
             Summary = "Performs the atomic operation that is equivalent to a recognized lock script.",
             Differences = ScriptDifferences,
-            Run = call => KnownScripts.Find(call[1]) is { } known ? RunAsync(call, known.Script) : Task.FromResult(Fail(UnsupportedScriptError)),
+            Run = call =>
+                KnownScripts.Find(call[1]) is { } known
+                    ? RunAsync(call, known.Script)
+                    : Task.FromResult(Fail(UnsupportedScriptError)),
         },
         new("EVALSHA", -3, CommandFlags.Write)
         {
@@ -44,7 +47,8 @@ internal static class ScriptCommands
             Group = Group,
             Since = "2.6.0",
             Subcommands = ["EXISTS", "FLUSH", "LOAD"],
-            Summary = "Manages this node's script cache. LOAD returns the SHA-1 hash of a recognized script, and EXISTS reports which scripts are cached.",
+            Summary =
+                "Manages this node's script cache. LOAD returns the SHA-1 hash of a recognized script, and EXISTS reports which scripts are cached.",
             Differences = ScriptDifferences + " FLUSH has no effect.",
             Plan = Script,
         },

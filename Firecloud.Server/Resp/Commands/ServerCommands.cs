@@ -25,8 +25,10 @@ internal static class ServerCommands
         {
             Syntax = "[section …]",
             Group = Group,
-            Summary = "Returns information and statistics about this node, in the sections server, clients, memory, persistence, stats, replication, cpu, keyspace and firecloud.",
-            Differences = "Only the fields that apply to Firecloud are returned. Every node reports the role `master`, because every node accepts writes.",
+            Summary =
+                "Returns information and statistics about this node, in the sections server, clients, memory, persistence, stats, replication, cpu, keyspace and firecloud.",
+            Differences =
+                "Only the fields that apply to Firecloud are returned. Every node reports the role `master`, because every node accepts writes.",
             Run = RespInfo.RunAsync,
         },
         new("CONFIG", -2, CommandFlags.None)
@@ -63,7 +65,8 @@ internal static class ServerCommands
             Keys = new KeyPositions(2, 2, 1),
             Subcommands = ["USAGE"],
             Summary = "Returns the approximate number of bytes that a key occupies on each member.",
-            Differences = "The result is a Firecloud-specific estimate. Other subcommands, such as DOCTOR and STATS, are not supported.",
+            Differences =
+                "The result is a Firecloud-specific estimate. Other subcommands, such as DOCTOR and STATS, are not supported.",
             Plan = MemoryUsage,
         },
     ];

@@ -107,7 +107,12 @@ internal sealed class SetOptions
             return ReturnsPreviousValue = true;
         if (call.Is(index, "KEEPTTL") && _format is null)
             return _keepsExpiry = true;
-        if (ExpiryFormat.FromOption(call[index]) is not { } format || _keepsExpiry || !hasNext || (_format is { } other && other != format))
+        if (
+            ExpiryFormat.FromOption(call[index]) is not { } format
+            || _keepsExpiry
+            || !hasNext
+            || (_format is { } other && other != format)
+        )
             return false;
         (_format, _timeIndex) = (format, ++index);
         return true;

@@ -8,7 +8,8 @@ namespace Firecloud.Server.Resp.Commands;
 internal static class StringCommands
 {
     private const string Group = "string";
-    private const string PerKeyAtomicity = "Atomic per key only. Each key is processed independently at some point between the request and the response.";
+    private const string PerKeyAtomicity =
+        "Atomic per key only. Each key is processed independently at some point between the request and the response.";
 
     private const CommandFlags Write = CommandFlags.Write;
     private const CommandFlags Read = CommandFlags.ReadOnly;
@@ -77,7 +78,8 @@ internal static class StringCommands
             Group = Group,
             Keys = KeyPositions.One,
             Summary = "Sets the value of a key, removes any expiration, and returns the previous value.",
-            Plan = call => RespondWithReturnedValue(call.Submit(call[1], Operation.FromUpdate(Replace, call[2]) with { ReturnsOld = true })),
+            Plan = call =>
+                RespondWithReturnedValue(call.Submit(call[1], Operation.FromUpdate(Replace, call[2]) with { ReturnsOld = true })),
         },
         new("GETDEL", 2, Write | Fast)
         {
@@ -86,7 +88,8 @@ internal static class StringCommands
             Since = "6.2.0",
             Keys = KeyPositions.One,
             Summary = "Deletes a key and returns its value.",
-            Plan = call => RespondWithReturnedValue(call.Submit(call[1], Operation.FromUpdate(Remove) with { ReturnsOld = true })),
+            Plan = call =>
+                RespondWithReturnedValue(call.Submit(call[1], Operation.FromUpdate(Remove) with { ReturnsOld = true })),
         },
         new("GETEX", -2, Write | Fast)
         {
@@ -94,7 +97,8 @@ internal static class StringCommands
             Group = Group,
             Since = "6.2.0",
             Keys = KeyPositions.One,
-            Summary = "Returns the value of a key, or null if the key does not exist, and optionally sets or removes (PERSIST) its expiration.",
+            Summary =
+                "Returns the value of a key, or null if the key does not exist, and optionally sets or removes (PERSIST) its expiration.",
             Plan = GetEx,
         },
         new("SETNX", 3, Write | Fast)
@@ -122,7 +126,8 @@ internal static class StringCommands
             Group = Group,
             Since = "8.4.0",
             Keys = KeyPositions.One,
-            Summary = "Returns the XXH3 digest of a value as 16 hexadecimal digits, for use with SET and DELEX. Returns null if the key does not exist.",
+            Summary =
+                "Returns the XXH3 digest of a value as 16 hexadecimal digits, for use with SET and DELEX. Returns null if the key does not exist.",
             Differences = "This command requires Redis 8.4 or later.",
             Plan = Digest,
         },
@@ -144,7 +149,8 @@ internal static class StringCommands
             Keys = KeyPositions.Pairs,
             Summary = "Sets the values of several keys.",
             Atomicity =
-                PerKeyAtomicity + " If only some of the writes succeed, the command returns PARTIAL or UNKNOWN. It is safe to retry the same MSET.",
+                PerKeyAtomicity
+                + " If only some of the writes succeed, the command returns PARTIAL or UNKNOWN. It is safe to retry the same MSET.",
             Differences = "Redis sets all keys atomically.",
             Plan = MSet,
         },
@@ -222,7 +228,9 @@ internal static class StringCommands
             return Fail(error);
         var request = call.Submit(call[1], options.ToOperation(call[2]));
         if (options.ReturnsPreviousValue)
-            return options.ConditionImpliesPreviousValue ? RespondWithPreviousValue(request, options) : RespondWithReturnedValue(request);
+            return options.ConditionImpliesPreviousValue
+                ? RespondWithPreviousValue(request, options)
+                : RespondWithReturnedValue(request);
         return options.Condition == UpdateCondition.None ? Ok(request) : OkOrNull(request);
     }
 
@@ -297,7 +305,10 @@ internal static class StringCommands
     {
         if (call.Count % 2 == 0)
             return Fail(RespErrors.WrongArity("mset"));
-        var puts = Enumerable.Range(0, call.Count / 2).Select(i => (Key: call[1 + (2 * i)], RespondWithValue: call[2 + (2 * i)])).ToArray();
+        var puts = Enumerable
+            .Range(0, call.Count / 2)
+            .Select(i => (Key: call[1 + (2 * i)], RespondWithValue: call[2 + (2 * i)]))
+            .ToArray();
         // Validate all sizes first, so that an oversized key or value fails the command before any key is written.
         var limits = call.Server.Node.Settings.Limits;
         foreach (var (key, value) in puts)
@@ -330,7 +341,9 @@ internal static class StringCommands
         var unknown = requests.FirstOrDefault(r => r.Result.Kind == ResultKind.Unknown)?.Error;
         if (unknown is not null)
             return $"{unknown} The command completed for {completedCount} of {requests.Length} keys.";
-        return completedCount == 0 ? error : $"PARTIAL {command} completed for only {completedCount} of {requests.Length} keys. First error: {error}";
+        return completedCount == 0
+            ? error
+            : $"PARTIAL {command} completed for only {completedCount} of {requests.Length} keys. First error: {error}";
     }
 
     private static ResponseWriter Fail(string error) => writer => writer.Error(error);

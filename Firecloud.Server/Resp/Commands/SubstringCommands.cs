@@ -49,7 +49,8 @@ internal static class SubstringCommands
             Group = Group,
             Since = "2.4.0",
             Keys = KeyPositions.One,
-            Summary = "Returns the bytes of a value between two inclusive offsets. Negative offsets count from the end. The node reads the entire value internally.",
+            Summary =
+                "Returns the bytes of a value between two inclusive offsets. Negative offsets count from the end. The node reads the entire value internally.",
             Plan = GetRange,
         },
         new("SUBSTR", 4, CommandFlags.ReadOnly)

@@ -191,7 +191,9 @@ internal static class TransactionCommands
             if (isDifferentKey || call.Arguments.Skip(2).Any(key => !key.AsSpan().SequenceEqual(call[1])))
             {
                 session.Watched = new WatchedKey(get.Key, null);
-                writer.Error("ERR Firecloud cannot WATCH more than one key at a time. The next EXEC will abort unless you send UNWATCH first.");
+                writer.Error(
+                    "ERR Firecloud cannot WATCH more than one key at a time. The next EXEC will abort unless you send UNWATCH first."
+                );
             }
             else if (get.Failure is { } error)
             {
@@ -221,7 +223,9 @@ internal static class TransactionCommands
         foreach (var queued in transaction.Calls)
             call.Connection.Notifications.TrackReads(queued.Spec, queued.Arguments);
         var requests = new List<RespRequest>();
-        var responses = transaction.Calls.Select(c => (Call: c, Response: c.Spec.Plan!(c with { TransactionRequests = requests }))).ToList();
+        var responses = transaction
+            .Calls.Select(c => (Call: c, Response: c.Spec.Plan!(c with { TransactionRequests = requests })))
+            .ToList();
         var key = requests.Count > 0 ? requests[0].Key : watched?.Key;
         if (key is { } transactionKey && watched is not null && transactionKey != watched.Key)
             return Fail("EXECABORT Transaction discarded because its key differs from the watched key.");
@@ -237,7 +241,12 @@ internal static class TransactionCommands
     /// <returns>
     /// Null if the transaction committed. Otherwise, the response that EXEC returns instead of the individual results.
     /// </returns>
-    private static async Task<ResponseWriter?> CommitAsync(CommandCall call, Key key, List<RespRequest> requests, EntryVersion? watchedVersion)
+    private static async Task<ResponseWriter?> CommitAsync(
+        CommandCall call,
+        Key key,
+        List<RespRequest> requests,
+        EntryVersion? watchedVersion
+    )
     {
         var (node, time) = (call.Server.Node, call.Server.Time);
         var startedMs = time.MonotonicMs();
@@ -267,12 +276,18 @@ internal static class TransactionCommands
             if (written.Kind != ResultKind.Done)
                 return Fail(RespErrors.FromResult("EXEC", written)); // The write was refused, or its outcome is unknown.
             if (time.MonotonicMs() - startedMs > node.Settings.RequestTimeoutMs)
-                return Fail("TIMEDOUT EXEC: the key kept changing because of concurrent writes. The transaction was not applied and can be retried.");
+                return Fail(
+                    "TIMEDOUT EXEC: the key kept changing because of concurrent writes. The transaction was not applied and can be retried."
+                );
             current = written is { Kind: ResultKind.Done, ValueKnown: false } ? await call.RunAsync(key, GetWithExpiry) : written;
         }
     }
 
-    private static void WriteResponses(RespWriter writer, RespSession session, List<(CommandCall Call, ResponseWriter Response)> responses)
+    private static void WriteResponses(
+        RespWriter writer,
+        RespSession session,
+        List<(CommandCall Call, ResponseWriter Response)> responses
+    )
     {
         session.Executing = null;
         writer.Array(responses.Count);

@@ -43,7 +43,12 @@ internal readonly record struct ValueComparison(UpdateCondition Condition, byte[
         : null;
 
     /// <summary>Returns a copy of the update that is applied only if this comparison holds.</summary>
-    public Operation ApplyTo(Operation update) => update with { Update = update.Update! with { If = Condition }, Expected = Expected };
+    public Operation ApplyTo(Operation update) =>
+        update with
+        {
+            Update = update.Update! with { If = Condition },
+            Expected = Expected,
+        };
 
     private static bool TryParseHex(byte[] text, byte[] bytes) =>
         Convert.FromHexString(System.Text.Encoding.Latin1.GetString(text), bytes, out _, out _)

@@ -20,6 +20,7 @@ internal sealed class ClientInput(PipeReader pipe)
     public const int MaxReadAhead = RespMemory.GranularityBytes;
 
     private long _consumedBytes; // The number of bytes that the parser consumed while the client was unauthenticated.
+
     // The number of unconsumed bytes examined by read-ahead. The pipe requires later calls to report them as examined.
     private long _examinedBytes;
 
@@ -39,7 +40,12 @@ internal sealed class ClientInput(PipeReader pipe)
     /// True if the remainder may contain complete commands. If false, the next read waits for new input.
     /// </param>
     /// <param name="isUnauthenticated">True if the client is unauthenticated, so that the consumed bytes count toward its limit.</param>
-    public void Advance(in ReadOnlySequence<byte> buffer, in ReadOnlySequence<byte> remaining, bool hasMore, bool isUnauthenticated)
+    public void Advance(
+        in ReadOnlySequence<byte> buffer,
+        in ReadOnlySequence<byte> remaining,
+        bool hasMore,
+        bool isUnauthenticated
+    )
     {
         var examined = 0L;
         if (isUnauthenticated || _examinedBytes > 0)

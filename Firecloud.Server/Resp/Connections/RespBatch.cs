@@ -130,7 +130,12 @@ internal sealed class RespRequest : PendingRequest
         var completedCount = 0;
         for (var request = this; request is not null; request = request.Coalesced)
             completedCount++;
-        var retained = _batch.TryReserve((long)completedCount * (result.Value?.Length ?? 0)) ? result : result with { Value = null };
+        var retained = _batch.TryReserve((long)completedCount * (result.Value?.Length ?? 0))
+            ? result
+            : result with
+            {
+                Value = null,
+            };
         for (var request = this; request is not null; request = request.Coalesced)
         {
             request.Result = retained;

@@ -203,7 +203,9 @@ internal sealed class RespConnection
             }
             _parser.Release();
             MemoryAccount.SetUsage(ref _inputBytes, unparsedBytes + _parser.RetainedBytes);
-            var error = evictionError ?? _parser.Error ?? (exceedsInputLimit && Session.User is null ? RespErrors.UnauthenticatedInputTooLarge : null);
+            var error = evictionError
+                ?? _parser.Error
+                ?? (exceedsInputLimit && Session.User is null ? RespErrors.UnauthenticatedInputTooLarge : null);
             if (error is not null && !_closing)
             {
                 if (evictionError is null)

@@ -140,7 +140,11 @@ internal sealed class RespServer : IAsyncDisposable
     /// <summary>Computes how many connections the open-file limit of this process allows.</summary>
     /// <exception cref="RespStartException">The limit is too low for any client.</exception>
     public static ConnectionQuota ComputeConnectionLimits(RespSettings settings) =>
-        ConnectionQuota.Compute(settings, OpenFiles.GetLimit(), OpenFiles.CountOpen() + OpenFiles.StoreLimit + WebServer.MaxConnections);
+        ConnectionQuota.Compute(
+            settings,
+            OpenFiles.GetLimit(),
+            OpenFiles.CountOpen() + OpenFiles.StoreLimit + WebServer.MaxConnections
+        );
 
     /// <summary>Starts listening on the address in the node's settings.</summary>
     /// <param name="system">The actor system, which provides the log.</param>
@@ -280,7 +284,12 @@ internal sealed class RespServer : IAsyncDisposable
         }
         catch (Exception e)
         {
-            Log.Error(e, "F305 Disconnected client {ClientAddress} because of an internal error in command {Command}. Please report this bug", session.RemoteEndPoint, session.LastCommand);
+            Log.Error(
+                e,
+                "F305 Disconnected client {ClientAddress} because of an internal error in command {Command}. Please report this bug",
+                session.RemoteEndPoint,
+                session.LastCommand
+            );
             context.Abort(new ConnectionAbortedException(e.Message));
         }
         finally
@@ -306,7 +315,9 @@ internal sealed class RespServer : IAsyncDisposable
     {
         var anonymous = Node.Settings.Access.Anonymous;
         var isAdmitted =
-            !Settings.IsProtected || Settings.ClientCa.Length > 0 || (clientAddress is not null && IPAddress.IsLoopback(clientAddress));
+            !Settings.IsProtected
+            || Settings.ClientCa.Length > 0
+            || (clientAddress is not null && IPAddress.IsLoopback(clientAddress));
         return isAdmitted && AccessPolicy.Authorize(anonymous, AccessLevel.Read) == AccessDecision.Allowed ? anonymous : null;
     }
 
@@ -337,7 +348,9 @@ internal sealed class RespServer : IAsyncDisposable
         if (slot is null)
             return;
         Counters.CountRejected();
-        _unauthenticatedDisconnectWarning.Log($"Closed an unauthenticated connection from {slot.Context.RemoteEndPoint}: {reason}");
+        _unauthenticatedDisconnectWarning.Log(
+            $"Closed an unauthenticated connection from {slot.Context.RemoteEndPoint}: {reason}"
+        );
         slot.Context.Abort(new ConnectionAbortedException(reason));
     }
 

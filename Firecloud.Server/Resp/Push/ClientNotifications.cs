@@ -34,12 +34,14 @@ internal sealed class ClientNotifications(RespConnection connection, Action wake
 
     private readonly Lock _lock = new();
     private readonly Queue<ResponseWriter> _pendingMessages = [];
+
     // The keys that the client has read and may have cached.
     private readonly HashSet<byte[]> _trackedKeys = new(BytesComparer.Instance);
 
     // Maps each subscribed channel or pattern to the prefix of the keys that it can report on.
     private readonly Dictionary<byte[], string> _channels = new(BytesComparer.Instance);
     private readonly Dictionary<byte[], string> _patterns = new(BytesComparer.Instance);
+
     // The key prefixes that are tracked in broadcast mode, or null if that mode is off.
     private IReadOnlySet<string>? _broadcastPrefixes;
     private bool _tracksReadKeys;
@@ -70,7 +72,10 @@ internal sealed class ClientNotifications(RespConnection connection, Action wake
         {
             lock (_lock)
             {
-                var prefixes = _channels.Values.Concat(_patterns.Values).Concat(_broadcastPrefixes ?? new HashSet<string>()).ToHashSet();
+                var prefixes = _channels
+                    .Values.Concat(_patterns.Values)
+                    .Concat(_broadcastPrefixes ?? new HashSet<string>())
+                    .ToHashSet();
                 if (_tracksReadKeys)
                     prefixes.Add("");
                 if (_watchedPrefix is not null)
@@ -88,7 +93,10 @@ internal sealed class ClientNotifications(RespConnection connection, Action wake
     public void EnableTracking(IReadOnlySet<string>? prefixes)
     {
         lock (_lock)
-            (_broadcastPrefixes, _tracksReadKeys) = (prefixes?.Union(_broadcastPrefixes ?? prefixes).ToHashSet(), prefixes is null);
+            (_broadcastPrefixes, _tracksReadKeys) = (
+                prefixes?.Union(_broadcastPrefixes ?? prefixes).ToHashSet(),
+                prefixes is null
+            );
     }
 
     /// <summary>Disables tracking and discards the set of tracked keys.</summary>

@@ -140,7 +140,8 @@ internal sealed class KeyWatches(Func<FirecloudClient> client, TimeProvider time
         public void Add(IKeySubscriber subscriber) => _subscribers = [.. _subscribers, subscriber];
 
         /// <returns>True if the watch still has subscribers.</returns>
-        public bool Remove(IKeySubscriber subscriber) => (_subscribers = [.. _subscribers.Where(f => f != subscriber)]).Length > 0;
+        public bool Remove(IKeySubscriber subscriber) =>
+            (_subscribers = [.. _subscribers.Where(f => f != subscriber)]).Length > 0;
 
         public void Stop()
         {

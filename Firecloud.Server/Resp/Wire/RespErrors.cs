@@ -54,18 +54,33 @@ internal static class RespErrors
     /// </summary>
     public static IReadOnlyList<(string Prefix, string Meaning)> Prefixes { get; } =
     [
-        ("NOQUORUM", "The node cannot reach a quorum. The command was not applied. Retry when `FIRECLOUD.NODES` shows enough reachable members."),
+        (
+            "NOQUORUM",
+            "The node cannot reach a quorum. The command was not applied. Retry when `FIRECLOUD.NODES` shows enough reachable members."
+        ),
         ("BUSY", "The node is overloaded. The command was not applied. Retry with fewer concurrent commands."),
         ("TIMEDOUT", "The command did not complete within `request-timeout`. It was not applied and will not be applied later."),
-        ("NOTREADY", "The node has not joined a cluster yet, or is shutting down. The command was not applied. Try another node."),
+        (
+            "NOTREADY",
+            "The node has not joined a cluster yet, or is shutting down. The command was not applied. Try another node."
+        ),
         ("DISKFULL", "Too many members have full disks. The command was not applied. Reads and deletes still work."),
-        ("UNKNOWN", "The outcome of a write is unknown. It may have been applied, or may still be applied later. Read the key before you retry the write."),
+        (
+            "UNKNOWN",
+            "The outcome of a write is unknown. It may have been applied, or may still be applied later. Read the key before you retry the write."
+        ),
         (
             "PARTIAL",
             "A multi-key command completed for only some of its keys. The message gives the number of completed keys and the reason for the failure."
         ),
-        ("EXECABORT", "The transaction was not applied, because one of its commands was refused before EXEC. That command's own error gives the reason."),
-        ("DENIED", "The server is in protected mode and accepts only local connections. The message names the settings to change."),
+        (
+            "EXECABORT",
+            "The transaction was not applied, because one of its commands was refused before EXEC. That command's own error gives the reason."
+        ),
+        (
+            "DENIED",
+            "The server is in protected mode and accepts only local connections. The message names the settings to change."
+        ),
         ("NOPERM", "The user has no permission to run this command or to access this key (`firecloud.resp.users`)."),
     ];
 

@@ -12,6 +12,7 @@ namespace Firecloud.Server.Resp.Wire;
 internal sealed class RespWriter(IBufferWriter<byte> output)
 {
     private const int MaxHeaderLength = 24; // The maximum length of a type and length header, in bytes.
+
     // The maximum size in bytes of a value that is written together with its header in a single span.
     private const int MaxSingleSpanValueLength = 512;
 

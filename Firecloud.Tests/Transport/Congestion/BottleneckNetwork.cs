@@ -24,7 +24,10 @@ internal sealed class BottleneckNetwork
         _random = new Random(seed);
         for (var i = 0; i < senders; i++)
         {
-            var (sender, receiver) = (new Endpoint(this, true, datagram, sendWindow), new Endpoint(this, false, datagram, sendWindow));
+            var (sender, receiver) = (
+                new Endpoint(this, true, datagram, sendWindow),
+                new Endpoint(this, false, datagram, sendWindow)
+            );
             (sender.Peer, receiver.Peer) = (receiver, sender);
             _endpoints.AddRange([sender, receiver]);
             sender.Association = sender.Session.Open(Now)!;

@@ -19,17 +19,29 @@ public class LossTests(ITestOutputHelper output)
     [InlineData(65_507, 5_000, 0.05, 0.5)]
     [InlineData(1_472, 1_000, 0.1, 0.5)]
     [InlineData(8_972, 1_000, 0.1, 0.5)]
-    public void Session_keeps_at_least_half_of_its_throughput_under_random_packet_loss(int datagram, long roundTrip, double loss, double minThroughputRatio)
+    public void Session_keeps_at_least_half_of_its_throughput_under_random_packet_loss(
+        int datagram,
+        long roundTrip,
+        double loss,
+        double minThroughputRatio
+    )
     {
         double MeasureThroughput(double lossProbability)
         {
-            var network = new BottleneckNetwork(1, senders: 1, datagram) { RoundTripUs = roundTrip, LossProbability = lossProbability };
+            var network = new BottleneckNetwork(1, senders: 1, datagram)
+            {
+                RoundTripUs = roundTrip,
+                LossProbability = lossProbability,
+            };
             network.Run(100_000);
             return network.Run(200_000);
         }
         var (lossless, lossy) = (MeasureThroughput(0), MeasureThroughput(loss));
         output.WriteLine($"Throughput in bytes per microsecond: {lossless:0.0} without loss, {lossy:0.0} with loss");
-        Assert.True(lossy >= minThroughputRatio * lossless, $"Packet loss reduced the throughput from {lossless:0.0} to {lossy:0.0} bytes per microsecond.");
+        Assert.True(
+            lossy >= minThroughputRatio * lossless,
+            $"Packet loss reduced the throughput from {lossless:0.0} to {lossy:0.0} bytes per microsecond."
+        );
     }
 
     [Theory]
@@ -53,7 +65,10 @@ public class LossTests(ITestOutputHelper output)
         output.WriteLine(
             $"{rate:0.0} bytes per microsecond, {network.DatagramsSent - sent} datagrams sent, {network.OverflowDrops} dropped by the queue, senders got {shares[0]:0.00} to {shares[^1]:0.00} of a fair share"
         );
-        Assert.True(rate >= 0.9 * network.BytesPerMicrosecond, $"The throughput was only {rate:0.0} of {network.BytesPerMicrosecond} bytes per microsecond.");
+        Assert.True(
+            rate >= 0.9 * network.BytesPerMicrosecond,
+            $"The throughput was only {rate:0.0} of {network.BytesPerMicrosecond} bytes per microsecond."
+        );
         Assert.Equal(0, network.UnreachableEvents);
         Assert.True(shares[0] > 0.1, $"The slowest sender got only {shares[0]:0.00} of its fair share.");
     }
@@ -71,7 +86,9 @@ public class LossTests(ITestOutputHelper output)
             if (network.DeliveredBytes == before && i >= 1_000)
                 late++;
         }
-        output.WriteLine($"{late} of 2,000 messages were late, {network.GetSender().Counters.DuplicatedTailPackets} tail packets were duplicated");
+        output.WriteLine(
+            $"{late} of 2,000 messages were late, {network.GetSender().Counters.DuplicatedTailPackets} tail packets were duplicated"
+        );
         Assert.InRange(late, 0, 40); // Without duplication, 5 % loss would delay about 100 messages.
         network.LossProbability = 0;
         network.WritesContinuously = true;
@@ -127,10 +144,18 @@ public class LossTests(ITestOutputHelper output)
         network.Run(100_000);
         var (lostDuringWarmUp, sent) = (network.GetSender().Counters.Lost, network.GetSender().Counters.PacketsOut);
         var rate = network.Run(300_000);
-        var (late, sentAfterWarmUp) = (network.GetSender().Counters.Lost - lostDuringWarmUp, network.GetSender().Counters.PacketsOut - sent);
-        output.WriteLine($"Packets declared lost: {lostDuringWarmUp} of {sent} during warm-up, then {late} of {sentAfterWarmUp}. Spurious losses: {network.GetSender().Counters.SpuriousLosses}");
+        var (late, sentAfterWarmUp) = (
+            network.GetSender().Counters.Lost - lostDuringWarmUp,
+            network.GetSender().Counters.PacketsOut - sent
+        );
+        output.WriteLine(
+            $"Packets declared lost: {lostDuringWarmUp} of {sent} during warm-up, then {late} of {sentAfterWarmUp}. Spurious losses: {network.GetSender().Counters.SpuriousLosses}"
+        );
         Assert.True(network.GetSender().Counters.SpuriousLosses > 0);
-        Assert.True(late < sentAfterWarmUp / 500, $"{late} of {sentAfterWarmUp} packets were declared lost, but fewer than 0.2 % were expected.");
+        Assert.True(
+            late < sentAfterWarmUp / 500,
+            $"{late} of {sentAfterWarmUp} packets were declared lost, but fewer than 0.2 % were expected."
+        );
         Assert.True(rate > 0.9 * network.BytesPerMicrosecond);
     }
 
@@ -190,7 +215,10 @@ public class LossTests(ITestOutputHelper output)
         for (var i = 0; i < 1_000; i++)
             reordering.OnLost(i);
         Assert.Equal(32, reordering.OnAck(Frames.Ack(0, 5_000), 0)); // Only the 32 most recent losses are tracked.
-        Assert.Equal((int.MaxValue, ReorderingThresholds.MaxTimeThresholdEighths), (reordering.PacketThreshold, reordering.TimeThresholdEighths));
+        Assert.Equal(
+            (int.MaxValue, ReorderingThresholds.MaxTimeThresholdEighths),
+            (reordering.PacketThreshold, reordering.TimeThresholdEighths)
+        );
         reordering.OnAck(Frames.Ack(0, 6_000), ReorderingThresholds.ResetAfterPackets);
         Assert.Equal(int.MaxValue, reordering.PacketThreshold);
         reordering.OnAck(Frames.Ack(0, 6_001), 1);

@@ -25,7 +25,10 @@ public class PathMtuTests
         Assert.Equal((0, 0), (network.GetSender().Counters.Lost, network.UnreachableEvents));
         var sent = network.DatagramsSent;
         network.Run(10_000_000);
-        Assert.True(network.DatagramsSent - sent < 1_000, "The session kept sending MTU probes after the search should have finished.");
+        Assert.True(
+            network.DatagramsSent - sent < 1_000,
+            "The session kept sending MTU probes after the search should have finished."
+        );
     }
 
     [Fact]
@@ -67,7 +70,11 @@ public class PathMtuTests
 
     private static void ShrinkPath(int initialMtu, int reducedMtu, bool busy, bool searchesUnderLoad)
     {
-        var network = new BottleneckNetwork(1, 1, datagram: 65_507) { PathMtu = initialMtu, WritesContinuously = searchesUnderLoad };
+        var network = new BottleneckNetwork(1, 1, datagram: 65_507)
+        {
+            PathMtu = initialMtu,
+            WritesContinuously = searchesUnderLoad,
+        };
         network.Run(1_900_000);
         network.WritesContinuously = true;
         network.Run(100_000);
@@ -77,7 +84,10 @@ public class PathMtuTests
         network.WritesContinuously = true;
         var before = network.DeliveredBytes;
         network.Run(200_000);
-        Assert.True(network.DeliveredBytes > before + (1 << 20), $"Only {network.DeliveredBytes - before} bytes were delivered in 200 ms.");
+        Assert.True(
+            network.DeliveredBytes > before + (1 << 20),
+            $"Only {network.DeliveredBytes - before} bytes were delivered in 200 ms."
+        );
         Assert.Equal((1, 0), (network.BlackHoles, network.UnreachableEvents));
         network.WritesContinuously = searchesUnderLoad;
         network.Run(3_000_000);
@@ -129,7 +139,10 @@ public class PathMtuTests
         (network.LossProbability, network.PathMtu) = (0, 1_472);
         var before = network.DeliveredBytes;
         network.Run(300_000);
-        Assert.True(network.GetSender().Reachable && network.DeliveredBytes > before + (1 << 20), $"The session did not recover. It delivered {network.DeliveredBytes - before} bytes.");
+        Assert.True(
+            network.GetSender().Reachable && network.DeliveredBytes > before + (1 << 20),
+            $"The session did not recover. It delivered {network.DeliveredBytes - before} bytes."
+        );
     }
 
     [Fact]

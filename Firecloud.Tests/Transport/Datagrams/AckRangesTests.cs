@@ -28,7 +28,10 @@ public class AckRangesTests
                     Assert.Equal(numbers.Count(n => !expected.Contains(n)), ranges.Add(start, end));
                     expected.UnionWith(numbers);
                 }
-                Assert.True(expected.SetEquals(Enumerable.Range(0, 80).Select(i => (long)i).Where(ranges.Contains)), $"seed {seed}");
+                Assert.True(
+                    expected.SetEquals(Enumerable.Range(0, 80).Select(i => (long)i).Where(ranges.Contains)),
+                    $"seed {seed}"
+                );
                 for (var i = 1; i < ranges.Count; i++)
                     Assert.True(ranges[i - 1].End < ranges[i].Start, $"Seed {seed}: two ranges overlap or are adjacent.");
             }

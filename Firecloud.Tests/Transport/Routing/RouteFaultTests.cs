@@ -39,7 +39,8 @@ public sealed class RouteFaultTests(ITestOutputHelper output) : IAsyncLifetime
         };
 
     [Theory, MemberData(nameof(FailureTopologies))]
-    public Task All_pairs_of_nodes_keep_exchanging_messages_when_links_fail(string name, string failedLinks) => FailAndRestoreLinksAsync(name, failedLinks, hocon: "");
+    public Task All_pairs_of_nodes_keep_exchanging_messages_when_links_fail(string name, string failedLinks) =>
+        FailAndRestoreLinksAsync(name, failedLinks, hocon: "");
 
     // This variant needs a machine that is not overloaded. RoutedMeshTests checks the same timing on virtual time.
     [Theory, MemberData(nameof(FailureTopologies))]
@@ -100,7 +101,10 @@ public sealed class RouteFaultTests(ITestOutputHelper output) : IAsyncLifetime
         output.WriteLine(
             $"The restarted node was reachable after {inboundDelay.TotalMilliseconds:0} ms and reached another node {outboundDelay.TotalMilliseconds:0} ms later"
         );
-        await UdpSystem.Until(() => _nodes[0].GetPeerStatistics(_nodes[3]).Result.Relays.SequenceEqual([GetNodeAddress(2)]), "a route through node 2");
+        await UdpSystem.Until(
+            () => _nodes[0].GetPeerStatistics(_nodes[3]).Result.Relays.SequenceEqual([GetNodeAddress(2)]),
+            "a route through node 2"
+        );
     }
 
     [Fact]
@@ -114,13 +118,17 @@ public sealed class RouteFaultTests(ITestOutputHelper output) : IAsyncLifetime
             await SetBidirectionalFailureAsync(a, b, true);
         await UdpSystem.Until(
             () =>
-                failedLinks.All(c => !_nodes[c.A].GetPeerStatistics(_nodes[c.B]).Result.Reachable && !_nodes[c.B].GetPeerStatistics(_nodes[c.A]).Result.Reachable),
+                failedLinks.All(c =>
+                    !_nodes[c.A].GetPeerStatistics(_nodes[c.B]).Result.Reachable
+                    && !_nodes[c.B].GetPeerStatistics(_nodes[c.A]).Result.Reachable
+                ),
             "the peers across the partition become unreachable"
         );
         await UdpSystem.Until(
             () =>
                 failedLinks.All(c =>
-                    !_nodes[c.A].GetPeerStatistics(_nodes[c.B]).Result.RouteKnown && !_nodes[c.B].GetPeerStatistics(_nodes[c.A]).Result.RouteKnown
+                    !_nodes[c.A].GetPeerStatistics(_nodes[c.B]).Result.RouteKnown
+                    && !_nodes[c.B].GetPeerStatistics(_nodes[c.A]).Result.RouteKnown
                 ),
             "no route across the partition"
         );
@@ -128,12 +136,19 @@ public sealed class RouteFaultTests(ITestOutputHelper output) : IAsyncLifetime
             await SetBidirectionalFailureAsync(a, b, false);
         var watch = System.Diagnostics.Stopwatch.StartNew();
         await UdpSystem.Until(
-            () => failedLinks.All(c => _nodes[c.A].GetPeerStatistics(_nodes[c.B]).Result.Reachable && _nodes[c.B].GetPeerStatistics(_nodes[c.A]).Result.Reachable),
+            () =>
+                failedLinks.All(c =>
+                    _nodes[c.A].GetPeerStatistics(_nodes[c.B]).Result.Reachable
+                    && _nodes[c.B].GetPeerStatistics(_nodes[c.A]).Result.Reachable
+                ),
             "all peers become reachable again"
         );
         output.WriteLine($"The partition healed after {watch.ElapsedMilliseconds} ms");
         await PingAllPairsAsync();
-        Assert.Equal(before.Select(FormatSessionCounts), (await Task.WhenAll(_nodes.Select(n => n.Statistics()))).Select(FormatSessionCounts));
+        Assert.Equal(
+            before.Select(FormatSessionCounts),
+            (await Task.WhenAll(_nodes.Select(n => n.Statistics()))).Select(FormatSessionCounts)
+        );
     }
 
     [Fact]
@@ -164,7 +179,10 @@ public sealed class RouteFaultTests(ITestOutputHelper output) : IAsyncLifetime
             await nonMember.SendAsync(datagram);
             // Batches of 50 fit into the small receive buffer that a process without privileges gets.
             if (i % 50 == 49)
-                await UdpSystem.Until(() => _nodes[1].Statistics().Result.RelayRefused > before + i, "all forged datagrams are rejected");
+                await UdpSystem.Until(
+                    () => _nodes[1].Statistics().Result.RelayRefused > before + i,
+                    "all forged datagrams are rejected"
+                );
         }
         Assert.Equal(0, (await _nodes[1].Statistics()).InternalErrors);
         await PingAllPairsAsync();
@@ -181,7 +199,10 @@ public sealed class RouteFaultTests(ITestOutputHelper output) : IAsyncLifetime
         await SetBidirectionalFailureAsync(0, 3, true);
         await UdpSystem.Until(() => events.Any(t => t.To == GetNodeAddress(0) && t.Relays.Count == 1), "blocked");
         await SetBidirectionalFailureAsync(0, 3, false);
-        await UdpSystem.Until(() => events.Any(t => t.To == GetNodeAddress(0) && t.Relays.Count == 0), "the direct route is restored");
+        await UdpSystem.Until(
+            () => events.Any(t => t.To == GetNodeAddress(0) && t.Relays.Count == 0),
+            "the direct route is restored"
+        );
         var texts = events.Where(t => t.To == GetNodeAddress(0)).Select(t => t.ToString()).ToList();
         Assert.Contains(
             $"The direct UDP link from {GetNodeAddress(3)} to {GetNodeAddress(0)} is down; relaying through {events.First(t => t.To == GetNodeAddress(0) && t.Relays.Count == 1).Relays[0]}",
@@ -216,7 +237,8 @@ public sealed class RouteFaultTests(ITestOutputHelper output) : IAsyncLifetime
 
     private string GetNodeAddress(int node) => $"127.0.0.1:{_ports[node]}";
 
-    private Task<TimeSpan[]> PingAllPairsAsync() => Task.WhenAll(Pairs.Select(p => _nodes[p.From].AskUntilResponse(_nodes[p.To])));
+    private Task<TimeSpan[]> PingAllPairsAsync() =>
+        Task.WhenAll(Pairs.Select(p => _nodes[p.From].AskUntilResponse(_nodes[p.To])));
 
     private async Task SetBidirectionalFailureAsync(int a, int b, bool cut)
     {
@@ -250,7 +272,12 @@ public sealed class RouteFaultTests(ITestOutputHelper output) : IAsyncLifetime
             statistics.Peers.Where(p => p.Member >= 0).OrderBy(p => p.Member).Select(p => $"{p.Member}: {p.Sessions}")
         );
 
-    private async Task<(int Failed, double MaxLatencyMs)> PingUntilStoppedAsync(int from, int to, Action onResponse, CancellationToken stop)
+    private async Task<(int Failed, double MaxLatencyMs)> PingUntilStoppedAsync(
+        int from,
+        int to,
+        Action onResponse,
+        CancellationToken stop
+    )
     {
         var (failed, maxLatencyMs) = (0, 0.0);
         var target = _nodes[from].SelectActor(_nodes[to], "echo");

@@ -158,9 +158,13 @@ internal sealed class RoutedMesh
                 _peers[origin]!.Receive(source, datagram);
                 return;
             }
-            if (_relayPolicy.Evaluate(kind, hops, source, origin, destination, Count, datagram.Length, _mesh.Now) != RelayDecision.Forward)
+            if (
+                _relayPolicy.Evaluate(kind, hops, source, origin, destination, Count, datagram.Length, _mesh.Now)
+                != RelayDecision.Forward
+            )
             {
-                _mesh.Violation ??= $"Member {Number} refused to relay a datagram from {origin} to {destination} that it received from {source}.";
+                _mesh.Violation ??=
+                    $"Member {Number} refused to relay a datagram from {origin} to {destination} that it received from {source}.";
                 return;
             }
             datagram[DatagramHeader.HopsOffset] = RelayPolicy.GetNextHopsField(hops);

@@ -116,7 +116,9 @@ internal sealed class RouterMesh
             (current, next, hops) = (next, RelayPolicy.GetNextHop(hops, to), RelayPolicy.GetNextHopsField(hops));
         }
         Assert.True(visited.Count == visited.Distinct().Count(), "The route visits a node twice.");
-        return current == to || next == to ? visited : throw new InvalidOperationException($"The route from {from} to {to} ended at node {next}.");
+        return current == to || next == to
+            ? visited
+            : throw new InvalidOperationException($"The route from {from} to {to} ended at node {next}.");
     }
 
     /// <summary>Returns the number of links on the shortest working path between two nodes, or 0 if no path exists.</summary>

@@ -87,7 +87,9 @@ public sealed class RouterTests(ITestOutputHelper output)
             var failedAtUs = mesh.Now;
             mesh.Run(ConvergenceTimeUs, until: () =>
                 mesh.Pairs.All(p =>
-                    mesh.GetDistance(p.From, p.To) == 0 || mesh.GetDistance(p.To, p.From) == 0 || mesh.TraceRoute(p.From, p.To) is not null
+                    mesh.GetDistance(p.From, p.To) == 0
+                    || mesh.GetDistance(p.To, p.From) == 0
+                    || mesh.TraceRoute(p.From, p.To) is not null
                 )
             );
             slowestUs = Math.Max(slowestUs, mesh.Now - failedAtUs);
@@ -267,12 +269,21 @@ public sealed class RouterTests(ITestOutputHelper output)
     [InlineData(1, 0, 0, 3, true)]
     [InlineData(4, 0, 0, 3, true)]
     [InlineData(1, 2, 0, 3, true)]
-    public void RelayPolicy_forwards_only_datagrams_with_a_valid_route_between_members(int hops, int source, int origin, int destination, bool isRelayed)
+    public void RelayPolicy_forwards_only_datagrams_with_a_valid_route_between_members(
+        int hops,
+        int source,
+        int origin,
+        int destination,
+        bool isRelayed
+    )
     {
         var policy = new RelayPolicy(self: 1, bytesPerSecond: 1 << 20);
         var decision = policy.Evaluate(DatagramKind.Data, (byte)hops, source, origin, destination, 4, 100, 0);
         Assert.Equal(isRelayed ? RelayDecision.Forward : RelayDecision.Rejected, decision);
-        Assert.Equal(RelayDecision.Rejected, policy.Evaluate(DatagramKind.Probe, (byte)hops, source, origin, destination, 4, 100, 0));
+        Assert.Equal(
+            RelayDecision.Rejected,
+            policy.Evaluate(DatagramKind.Probe, (byte)hops, source, origin, destination, 4, 100, 0)
+        );
     }
 
     [Fact]

@@ -109,7 +109,10 @@ public sealed class SecondaryPathTests
         public void Open()
         {
             _association = _session.Open(_test._now)!;
-            Assert.True(_test.Run(TimeoutUs, () => _association.State == AssociationState.Open), "The association did not open in time.");
+            Assert.True(
+                _test.Run(TimeoutUs, () => _association.State == AssociationState.Open),
+                "The association did not open in time."
+            );
         }
 
         /// <summary>Writes a message and waits until the peer receives it.</summary>

@@ -147,7 +147,10 @@ public class ClientBudgetTests
                 ),
             "the node logs that it disconnected the greedy client"
         );
-        await UdpSystem.Until(() => node.Statistics().Result.ClientBytes < 1 << 20, "the buffers of the greedy client are released");
+        await UdpSystem.Until(
+            () => node.Statistics().Result.ClientBytes < 1 << 20,
+            "the buffers of the greedy client are released"
+        );
         foreach (var client in new[] { neighbour, other })
         {
             await ClientSecretTests.AssertServed(client, node);
@@ -175,7 +178,10 @@ public class ClientBudgetTests
             await using var late = UdpSystem.Start(hocon: ClientSecretTests.ClientHocon(TestSecrets.New, "127.0.0.3"));
             await ClientSecretTests.AssertServed(late, node);
             await ClientSecretTests.AssertServed(modest, node);
-            Assert.Equal((1, 1), ((await node.GetPeerStatistics(modest)).Sessions, (await node.GetPeerStatistics(late)).Sessions));
+            Assert.Equal(
+                (1, 1),
+                ((await node.GetPeerStatistics(modest)).Sessions, (await node.GetPeerStatistics(late)).Sessions)
+            );
             Assert.True((await node.Statistics()).Peers.Count <= 4);
         }
         finally
@@ -212,7 +218,10 @@ public class ClientBudgetTests
         await ClientSecretTests.AssertServed(other, node);
 
         var token = Hello.DeriveToken(hello.BootId, hello.Nonce, response.BootId, response.Nonce);
-        using var session = SealTests.CreateSessionSeal(ring, new KeyAgreement(pair.DeriveSharedSecret(response.Key)!, hello.Digest, response.Digest));
+        using var session = SealTests.CreateSessionSeal(
+            ring,
+            new KeyAgreement(pair.DeriveSharedSecret(response.Key)!, hello.Digest, response.Digest)
+        );
         var data = new byte[100];
         DatagramHeader.Direct(DatagramKind.Data, token, 1).Write(data);
         session.Seal(data);
@@ -224,7 +233,8 @@ public class ClientBudgetTests
     public async Task Transport_limits_the_associations_of_a_client_and_charges_them_to_its_budget()
     {
         await using var node = UdpSystem.Start(
-            hocon: ClientSecretTests.NodeHocon(("one", TestSecrets.Old)) + "akka.remote.firecloud-udp.client-max-associations = 2\n"
+            hocon: ClientSecretTests.NodeHocon(("one", TestSecrets.Old))
+                + "akka.remote.firecloud-udp.client-max-associations = 2\n"
         );
         await using var client = UdpSystem.Start(hocon: ClientSecretTests.ClientHocon(TestSecrets.Old));
         await ClientSecretTests.AssertServed(client, node);

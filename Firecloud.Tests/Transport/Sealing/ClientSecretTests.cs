@@ -19,12 +19,18 @@ public class ClientSecretTests(ITestOutputHelper output)
         var node = UdpSystem.Start(hocon: NodeHocon(("billing", TestSecrets.Old), ("web", TestSecrets.New)));
         await AssertServed(billing, node);
         await AssertServed(web, node);
-        Assert.Equal(("billing", "web"), ((await node.GetPeerStatistics(billing)).Client, (await node.GetPeerStatistics(web)).Client));
+        Assert.Equal(
+            ("billing", "web"),
+            ((await node.GetPeerStatistics(billing)).Client, (await node.GetPeerStatistics(web)).Client)
+        );
         await node.Crash();
         await using var restarted = UdpSystem.Start(node.Address.Port!.Value, NodeHocon(("web", TestSecrets.New)));
         await AssertServed(web, restarted);
         billing.SelectActor(restarted, "recorder").Tell(Message);
-        await UdpSystem.Until(() => restarted.Statistics().Result.WrongKey + restarted.Statistics().Result.Forged > 3, "the revoked client is rejected");
+        await UdpSystem.Until(
+            () => restarted.Statistics().Result.WrongKey + restarted.Statistics().Result.Forged > 3,
+            "the revoked client is rejected"
+        );
         Assert.DoesNotContain((await restarted.Statistics()).Peers, p => p.Client == "billing");
         Assert.Empty(restarted.Received);
     }
@@ -112,14 +118,20 @@ public class ClientSecretTests(ITestOutputHelper output)
         await victim.Manage(new Inject(node.Address, SecrecyTests.CreateHandshakeDatagram(handshake, DatagramKind.Hello, hello)));
         await UdpSystem.Until(() => cookie != 0, "a Retry with a cookie");
         await victim.Manage(
-            new Inject(node.Address, SecrecyTests.CreateHandshakeDatagram(handshake, DatagramKind.Hello, hello with { Cookie = cookie }))
+            new Inject(
+                node.Address,
+                SecrecyTests.CreateHandshakeDatagram(handshake, DatagramKind.Hello, hello with { Cookie = cookie })
+            )
         );
         await UdpSystem.Until(
             () => log.Lines.Any(l => l.Contains("(authenticated as: attacker)", StringComparison.Ordinal)),
             "the node logs that it rejected the attacker's handshake"
         );
         await AssertServed(victim, node);
-        Assert.Equal((1, "victim"), ((await node.GetPeerStatistics(victim)).Sessions, (await node.GetPeerStatistics(victim)).Client));
+        Assert.Equal(
+            (1, "victim"),
+            ((await node.GetPeerStatistics(victim)).Sessions, (await node.GetPeerStatistics(victim)).Client)
+        );
     }
 
     // The peer claims an Akka address that differs from its UDP source address. If the claim were accepted, Akka would treat the
@@ -165,7 +177,8 @@ public class ClientSecretTests(ITestOutputHelper output)
 
     internal static Frame Message => new((byte[])[7]);
 
-    internal static Task AssertServed(UdpSystem client, UdpSystem node) => UdpSystem.AskUntilResponse(ResolveEcho(client, node), Message);
+    internal static Task AssertServed(UdpSystem client, UdpSystem node) =>
+        UdpSystem.AskUntilResponse(ResolveEcho(client, node), Message);
 
     internal static IActorRef ResolveEcho(UdpSystem client, UdpSystem node) =>
         ((ExtendedActorSystem)client.System).Provider.ResolveActorRef($"{node.Address}/user/echo");

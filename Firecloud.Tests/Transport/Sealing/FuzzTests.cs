@@ -26,12 +26,18 @@ public class FuzzTests(ITestOutputHelper output)
         var handshake = new HandshakeSeal(ring);
         using var sender = SealTests.CreateSessionSeal(ring, SealTests.NewAgreement());
         using var receiver = SealTests.CreateSessionSeal(ring, SealTests.NewAgreement().Reverse());
-        var guard = new MessageGuard(new MessagePermissions(["/user/a"], [739], []), new Akka.Actor.Address("akka.udp", "s", "h", 1));
+        var guard = new MessageGuard(
+            new MessagePermissions(["/user/a"], [739], []),
+            new Akka.Actor.Address("akka.udp", "s", "h", 1)
+        );
         var valid = Enumerable.Range(0, 8).Select(i => CreateValidDatagram(i % 2 == 0 ? handshake : sender, i)).ToArray();
         var (buffer, accepted) = (new byte[600], 0);
         for (var i = 0; i < datagrams; i++)
         {
-            var datagram = i % 2 == 0 ? CreateRandomDatagram(random, buffer) : CreateAlteredDatagram(random, valid[random.Next(valid.Length)], buffer);
+            var datagram =
+                i % 2 == 0
+                    ? CreateRandomDatagram(random, buffer)
+                    : CreateAlteredDatagram(random, valid[random.Next(valid.Length)], buffer);
             Hello.TryRead(datagram, out _);
             guard.Check(datagram);
             if (!DatagramHeader.TryParse(datagram, out var header))

@@ -48,7 +48,10 @@ public class ReplayTests(ITestOutputHelper output)
         var (before, events) = (await CountAssociations(a, b), await SubscribeToReachability(a, b));
         b.SelectActor(a, "recorder").Tell("before");
         a.SelectActor(b, "recorder").Tell("before");
-        await UdpSystem.Until(() => a.Received.Contains("before") && b.Received.Contains("before"), "the messages sent before the replay");
+        await UdpSystem.Until(
+            () => a.Received.Contains("before") && b.Received.Contains("before"),
+            "the messages sent before the replay"
+        );
         var (receivedByA, receivedByB) = (a.Received.Count, b.Received.Count);
         // Only the encryption keys distinguish the two directions of a session. Without a secret, reflected data packets cannot
         // be detected, so the test omits them.
@@ -70,7 +73,10 @@ public class ReplayTests(ITestOutputHelper output)
         var (statisticsA, statisticsB) = (await a.Statistics(), await b.Statistics());
         Assert.Equal((0, 0), (statisticsA.InternalErrors, statisticsB.InternalErrors));
         if (isSealed)
-            Assert.True(statisticsA.Replayed + statisticsB.Replayed > 10, $"The nodes detected only {statisticsA.Replayed} and {statisticsB.Replayed} replayed packets.");
+            Assert.True(
+                statisticsA.Replayed + statisticsB.Replayed > 10,
+                $"The nodes detected only {statisticsA.Replayed} and {statisticsB.Replayed} replayed packets."
+            );
         output.WriteLine(
             $"Recorded {fromA.Count + fromB.Count} datagrams ({string.Join(", ", kinds)}). Node B rejected {statisticsB.Replayed} as replays and {statisticsB.UnknownSession} for an unknown session."
         );
@@ -119,7 +125,10 @@ public class ReplayTests(ITestOutputHelper output)
         );
         foreach (var hello in hellos)
             await restarted.Manage(new Inject(b.Address, hello));
-        await UdpSystem.Until(() => responses.Any(d => d[1] == (byte)DatagramKind.HelloAck), "a HelloAck that shows the cookie is still valid");
+        await UdpSystem.Until(
+            () => responses.Any(d => d[1] == (byte)DatagramKind.HelloAck),
+            "a HelloAck that shows the cookie is still valid"
+        );
         await restarted.PingBothDirections(b);
         await b.PingBothDirections(restarted);
         Assert.Empty(events);

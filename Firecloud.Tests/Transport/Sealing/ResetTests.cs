@@ -154,7 +154,10 @@ public class ResetTests(ITestOutputHelper output)
         });
         var target = new Address("akka.udp", "test", "127.0.0.2", port);
         a.System.ActorSelection($"{target}/user/echo").Tell("hi");
-        await UdpSystem.Until(() => responses.Any(d => d[1] == (byte)DatagramKind.HelloAck), "C responds to the redirected Hello");
+        await UdpSystem.Until(
+            () => responses.Any(d => d[1] == (byte)DatagramKind.HelloAck),
+            "C responds to the redirected Hello"
+        );
         await a.PingBothDirections(c);
         Assert.Empty(unreachableEvents);
         Assert.Equal((1, 1), ((await a.GetPeerStatistics(c)).Sessions, (await c.GetPeerStatistics(a)).Sessions));

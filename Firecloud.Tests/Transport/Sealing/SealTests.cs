@@ -230,7 +230,10 @@ public class SealTests
     public void KeyRing_rejects_duplicate_secrets_and_member_secrets_with_the_same_key_ID()
     {
         var first = CreateKeyRing(OldSecret).Members[0].Id;
-        var collidingSecret = Enumerable.Range(0, 10_000).Select(i => $"another secret {i:D5}").First(s => ComputeKeyId(s) == first);
+        var collidingSecret = Enumerable
+            .Range(0, 10_000)
+            .Select(i => $"another secret {i:D5}")
+            .First(s => ComputeKeyId(s) == first);
         Assert.Contains(
             "have the same key ID (a 1 in 255 chance)",
             Assert.Throws<ConfigurationException>(() => CreateKeyRing(OldSecret, collidingSecret)).Message,
@@ -243,7 +246,9 @@ public class SealTests
         );
         Assert.Contains(
             "are the same secret",
-            Assert.Throws<ConfigurationException>(() => new KeyRing([OldSecret], [(KeyRing.DefaultClientName, OldSecret)])).Message,
+            Assert
+                .Throws<ConfigurationException>(() => new KeyRing([OldSecret], [(KeyRing.DefaultClientName, OldSecret)]))
+                .Message,
             StringComparison.Ordinal
         );
     }

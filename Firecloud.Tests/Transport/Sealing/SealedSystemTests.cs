@@ -118,7 +118,9 @@ public class SealedSystemTests
             Assert.Contains(part, $"{e}", StringComparison.Ordinal);
         }
         await using var allowed = UdpSystem.Start(hocon: "akka.remote.firecloud-udp { hostname = 0.0.0.0\nallow-insecure = on }");
-        await using var secret = UdpSystem.Start(hocon: "akka.remote.firecloud-udp.hostname = 0.0.0.0\n" + SecretsHocon(OldSecret));
+        await using var secret = UdpSystem.Start(
+            hocon: "akka.remote.firecloud-udp.hostname = 0.0.0.0\n" + SecretsHocon(OldSecret)
+        );
         Assert.Equal(("0.0.0.0", "0.0.0.0"), (allowed.Address.Host, secret.Address.Host));
     }
 
@@ -131,7 +133,10 @@ public class SealedSystemTests
     [InlineData("secrets = [\"a fine long secret of fifty letters and more than that\"]", "does not encode 32 random bytes")]
     [InlineData("secrets = [\"00112233445566778899aabbccddeeff\"]", "has 32 characters and does not encode 32 random bytes")]
     [InlineData("secrets = [\"00112233445566778899aabbccddeeff0011223344556677\"]", "does not encode 32 random bytes")]
-    [InlineData("secrets = [\"1111111111111111111111111111111111111111111111111111111111111111\"]", "is too repetitive to be random")]
+    [InlineData(
+        "secrets = [\"1111111111111111111111111111111111111111111111111111111111111111\"]",
+        "is too repetitive to be random"
+    )]
     [InlineData("secrets = [\"file:/no/such/file\"]", "secrets[0]: cannot read the file /no/such/file")]
     [InlineData("secrets = { fine = \"" + OldSecret + "\" }", "secrets = {…}: expected a list")]
     [InlineData("client-secrets = [\"" + OldSecret + "\"]", "client-secrets is set, but secrets is empty")]
@@ -144,7 +149,10 @@ public class SealedSystemTests
         "secrets = [\"" + OldSecret + "\"]\n client-secrets = [{ name = billing, secret = \"shorty\" }]",
         "client-secrets[0] has 6 characters"
     )]
-    [InlineData("secrets = [\"" + OldSecret + "\"]\n client-secrets = [{ name = billing }]", "client-secrets[0].secret is missing")]
+    [InlineData(
+        "secrets = [\"" + OldSecret + "\"]\n client-secrets = [{ name = billing }]",
+        "client-secrets[0].secret is missing"
+    )]
     [InlineData(
         "secrets = [\"" + OldSecret + "\"]\n client-secrets = [{ name = \"a b\", secret = \"" + NewSecret + "\" }]",
         "client-secrets[0].name must consist of 1 to 64 letters"

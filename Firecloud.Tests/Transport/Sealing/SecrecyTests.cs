@@ -105,7 +105,10 @@ public class SecrecyTests
             await a.Manage(new Inject(b.Address, altered));
         }
         await a.Manage(new Inject(b.Address, hello.AsMemory(0, hello.Length - 44)));
-        await UdpSystem.Until(() => b.Statistics().Result.Forged == before.Forged + hello.Length - end + 1, "all altered Hellos are rejected");
+        await UdpSystem.Until(
+            () => b.Statistics().Result.Forged == before.Forged + hello.Length - end + 1,
+            "all altered Hellos are rejected"
+        );
         Assert.Equal(VersionRange.Supported.Max, UdpTransport.FindPeer(b.System, a.Address)!.Version);
     }
 
@@ -154,7 +157,8 @@ public class SecrecyTests
         await UdpSystem.Until(
             () =>
                 log.Lines.Any(l =>
-                    l.Contains("Failed to associate with", StringComparison.Ordinal) && l.Contains(expectedMessage, StringComparison.Ordinal)
+                    l.Contains("Failed to associate with", StringComparison.Ordinal)
+                    && l.Contains(expectedMessage, StringComparison.Ordinal)
                 ),
             "the association error reports the version mismatch"
         );

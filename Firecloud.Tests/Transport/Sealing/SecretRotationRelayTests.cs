@@ -18,7 +18,10 @@ public class SecretRotationRelayTests(ITestOutputHelper output)
     [Theory]
     [InlineData(New + "," + Old, Old)]
     [InlineData(Old + "," + New, New)]
-    public async Task Node_with_only_one_of_two_secrets_relays_between_nodes_that_have_both(string endpointSecrets, string relaySecrets)
+    public async Task Node_with_only_one_of_two_secrets_relays_between_nodes_that_have_both(
+        string endpointSecrets,
+        string relaySecrets
+    )
     {
         var ports = FreePorts.Udp(3);
         var names = ports.Select(p => $"127.0.0.1:{p}").ToArray();
@@ -29,8 +32,13 @@ public class SecretRotationRelayTests(ITestOutputHelper output)
             await from.AskUntilResponse(to, Timeout);
         await a.SetFault(c, LinkFault.Partition);
         await c.SetFault(a, LinkFault.Partition);
-        await UdpSystem.Until(() => FormatRelays(a, c) == names[1] && FormatRelays(c, a) == names[1], "both routes use the relay");
-        output.WriteLine($"Response times through the relay: {await a.AskUntilResponse(c, Timeout)} and {await c.AskUntilResponse(a, Timeout)}");
+        await UdpSystem.Until(
+            () => FormatRelays(a, c) == names[1] && FormatRelays(c, a) == names[1],
+            "both routes use the relay"
+        );
+        output.WriteLine(
+            $"Response times through the relay: {await a.AskUntilResponse(c, Timeout)} and {await c.AskUntilResponse(a, Timeout)}"
+        );
         // The relay must be able to decrypt every link probe from the members that it has a session with.
         var before = (await b.Statistics()).WrongKey;
         var datagramsBefore = (await b.Statistics()).DatagramsIn;

@@ -147,6 +147,7 @@ public class SessionSimulationTests
         private double _duplicateProbability;
         private double _reorderProbability;
         private bool _isDownAToB;
+
         // True if other traffic from the peer, such as link probes, shows that it is alive.
         public bool HasRecentTraffic { get; set; }
         private bool _isDownBToA;
@@ -156,7 +157,11 @@ public class SessionSimulationTests
         {
             _random = new Random(seed);
             if (!lossless)
-                (_lossProbability, _duplicateProbability, _reorderProbability) = (_random.NextDouble() * 0.3, _random.NextDouble() * 0.2, _random.NextDouble() * 0.3);
+                (_lossProbability, _duplicateProbability, _reorderProbability) = (
+                    _random.NextDouble() * 0.3,
+                    _random.NextDouble() * 0.2,
+                    _random.NextDouble() * 0.3
+                );
             A = new Node(this, true);
             B = new Node(this, false);
             A.OpenAssociation();
@@ -173,7 +178,8 @@ public class SessionSimulationTests
         public bool AllArrived => A.AllArrived && B.AllArrived;
         public string Missing => $"{A.Missing} {B.Missing}";
 
-        public void Heal() => (_lossProbability, _duplicateProbability, _reorderProbability, _isDownAToB, _isDownBToA) = (0, 0, 0, false, false);
+        public void Heal() =>
+            (_lossProbability, _duplicateProbability, _reorderProbability, _isDownAToB, _isDownBToA) = (0, 0, 0, false, false);
 
         public void Partition(bool oneWay) => (_isDownAToB, _isDownBToA) = (true, !oneWay);
 
@@ -308,7 +314,8 @@ public class SessionSimulationTests
 
         public void OnProbeTimeout() { }
 
-        public void OnBlackHole() => _mesh.Violation ??= "An MTU black hole was reported, although no datagram exceeds the base MTU.";
+        public void OnBlackHole() =>
+            _mesh.Violation ??= "An MTU black hole was reported, although no datagram exceeds the base MTU.";
 
         public void OnSuspicion(bool suspected) => Suspicions += suspected ? 1 : 0;
 

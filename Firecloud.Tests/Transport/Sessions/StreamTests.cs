@@ -47,7 +47,10 @@ public class StreamTests
             while (segments.Count > 0)
                 Deliver();
             Assert.Equal(messages.Select(Convert.ToHexString), completed.Select(m => Convert.ToHexString(m.Span)));
-            Assert.True(sender.IsFlushed && sender.QueuedBytes == 0, $"Seed {seed}: the sender is not flushed and has {sender.QueuedBytes} bytes queued.");
+            Assert.True(
+                sender.IsFlushed && sender.QueuedBytes == 0,
+                $"Seed {seed}: the sender is not flushed and has {sender.QueuedBytes} bytes queued."
+            );
 
             void Deliver()
             {

@@ -26,7 +26,11 @@ public sealed class KernelDropsTests : IDisposable
     [InlineData("0.0.0.0", 40_001, 14)]
     [InlineData("127.0.0.1", 40_001, -1)] // The socket is not in the table.
     [InlineData("127.0.0.1", 40_002, -1)] // The line of the socket is truncated.
-    public void KernelDrops_reads_the_counter_of_the_socket_with_the_matching_address_and_port(string address, int port, long drops)
+    public void KernelDrops_reads_the_counter_of_the_socket_with_the_matching_address_and_port(
+        string address,
+        int port,
+        long drops
+    )
     {
         File.WriteAllText(_file, Table);
         Assert.Equal(drops, new KernelDrops(new IPEndPoint(IPAddress.Parse(address), port), _file).Read());

@@ -24,7 +24,10 @@ internal static class DurableBench
             DefaultValueFactory = _ => 3,
         };
         seconds.RequireRange(1, 600);
-        var command = new Command("durable", "Compare put latency on four in-memory nodes and four durable nodes with the latency of one disk sync.")
+        var command = new Command(
+            "durable",
+            "Compare put latency on four in-memory nodes and four durable nodes with the latency of one disk sync."
+        )
         {
             seconds,
         };
@@ -57,7 +60,9 @@ internal static class DurableBench
         {
             Directory.Delete(root, recursive: true);
         }
-        PrintLine($"Sync latency: {Median(singleStoreSyncMs):f2} ms for one store, {Median(concurrentSyncMs):f2} ms for four concurrent stores");
+        PrintLine(
+            $"Sync latency: {Median(singleStoreSyncMs):f2} ms for one store, {Median(concurrentSyncMs):f2} ms for four concurrent stores"
+        );
         foreach (var callers in Callers)
         {
             var sum = Median(concurrentSyncMs) + Median(memory[callers]);
@@ -106,7 +111,12 @@ internal static class DurableBench
                             Modified = version,
                             Value = new byte[100],
                         };
-                        store.Replace(key.Shard(256), key, store.GetMetadata(key.Shard(256), key), new StoredRecord(record, false));
+                        store.Replace(
+                            key.Shard(256),
+                            key,
+                            store.GetMetadata(key.Shard(256), key),
+                            new StoredRecord(record, false)
+                        );
                         await store.SyncAsync();
                         durationsMs.Add(clock.Elapsed.TotalMilliseconds);
                     }

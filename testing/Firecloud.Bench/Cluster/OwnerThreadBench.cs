@@ -53,7 +53,10 @@ internal sealed class OwnerThreadBench
 
     public static Command Command()
     {
-        var command = new Command("lane", "Measure the maximum throughput of one shard owner thread, excluding network and disk.");
+        var command = new Command(
+            "lane",
+            "Measure the maximum throughput of one shard owner thread, excluding network and disk."
+        );
         command.SetAction(_ => Console.WriteLine(new OwnerThreadBench().Measure().ToText()));
         return command;
     }
@@ -135,6 +138,7 @@ internal sealed class OwnerThreadBench
 
     private sealed class MustSucceedRequest(Key key, Operation operation) : PendingRequest(key, operation, int.MaxValue)
     {
-        public override void Complete(in OperationResult result) => Firecloud.Protocol.Model.Invariant.That(result.Kind == ResultKind.Done);
+        public override void Complete(in OperationResult result) =>
+            Firecloud.Protocol.Model.Invariant.That(result.Kind == ResultKind.Done);
     }
 }

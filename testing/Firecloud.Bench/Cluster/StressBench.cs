@@ -26,7 +26,13 @@ internal static class StressBench
     public static Command OverloadCommand()
     {
         var seconds = CreateSecondsOption();
-        var command = new Command("overload", "Find the peak throughput of 64 KiB puts, then overload the cluster with 256 concurrent callers.") { seconds };
+        var command = new Command(
+            "overload",
+            "Find the peak throughput of 64 KiB puts, then overload the cluster with 256 concurrent callers."
+        )
+        {
+            seconds,
+        };
         command.SetAction((parsed, _) => OverloadAsync(TimeSpan.FromSeconds(parsed.GetValue(seconds))));
         return command;
     }

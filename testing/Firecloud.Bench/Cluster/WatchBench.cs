@@ -26,7 +26,10 @@ internal static class WatchBench
         var rate = new Option<int>("--rate") { Description = "Number of puts per second.", DefaultValueFactory = _ => 5000 };
         var keys = new Option<int>("--keys") { Description = "Number of distinct keys.", DefaultValueFactory = _ => 100 };
         var seconds = new Option<int>("--seconds") { DefaultValueFactory = _ => 10 };
-        var command = new Command("watch", "Measure CPU usage, memory usage and event latency for watchers of one prefix under write load.");
+        var command = new Command(
+            "watch",
+            "Measure CPU usage, memory usage and event latency for watchers of one prefix under write load."
+        );
         foreach (var option in (Option<int>[])[watchers, clients, rate, keys, seconds])
         {
             option.RequireRange(1, option == clients ? 200 : 1_000_000);
@@ -150,6 +153,7 @@ internal static class WatchBench
         public const long MaxMicros = 60_000_000;
 
         private readonly TaskCompletionSource _started = new(TaskCreationOptions.RunContinuationsAsynchronously);
+
         // The time from the start of a put to its watch event, in microseconds.
         private readonly LongHistogram _delays = new(MaxMicros, 2);
 

@@ -48,7 +48,13 @@ internal readonly record struct Measurement(
 internal static class LoadRun
 {
     /// <summary>Runs a workload for the given duration, after an unmeasured warm-up.</summary>
-    public static async Task<Measurement> RunAsync(IBenchmarkStore peer, Workload workload, TimeSpan warmUp, TimeSpan time, int seed)
+    public static async Task<Measurement> RunAsync(
+        IBenchmarkStore peer,
+        Workload workload,
+        TimeSpan warmUp,
+        TimeSpan time,
+        int seed
+    )
     {
         var connections = await peer.ConnectAsync(workload.Clients, new Dataset(workload.Bytes));
         using var window = new MeasurementWindow();

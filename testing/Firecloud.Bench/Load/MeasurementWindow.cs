@@ -35,7 +35,9 @@ internal sealed class MeasurementWindow : IDisposable
             return;
         var counts = _counts.Value!;
         if (succeeded)
-            (call.Kind == Kind.Get ? counts.Gets : counts.Writes).RecordValue(Micros(Stopwatch.GetElapsedTime(call.StartTimestamp)));
+            (call.Kind == Kind.Get ? counts.Gets : counts.Writes).RecordValue(
+                Micros(Stopwatch.GetElapsedTime(call.StartTimestamp))
+            );
         else
             counts.FailedCount++;
     }

@@ -21,7 +21,9 @@ internal readonly record struct Spread(double Median, double Low, double High)
 
     /// <summary>Gets the median followed by the range if the values differ, for example "2.72 (2.41–3.02)".</summary>
     public string DisplayText =>
-        Low == High ? Format(Median) : string.Create(CultureInfo.InvariantCulture, $"{Format(Median)} ({Format(Low)}–{Format(High)})");
+        Low == High
+            ? Format(Median)
+            : string.Create(CultureInfo.InvariantCulture, $"{Format(Median)} ({Format(Low)}–{Format(High)})");
 
     /// <summary>Formats a number with up to two decimals below 100 and with no decimals otherwise.</summary>
     public static string Format(double value) =>

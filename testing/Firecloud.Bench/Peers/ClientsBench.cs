@@ -38,7 +38,9 @@ internal static class ClientsBench
             callers,
             rounds,
         };
-        command.SetAction((parsed, _) => SetupErrorHandler.RunAsync(() => RunAsync(parsed.GetValue(callers), parsed.GetValue(rounds))));
+        command.SetAction(
+            (parsed, _) => SetupErrorHandler.RunAsync(() => RunAsync(parsed.GetValue(callers), parsed.GetValue(rounds)))
+        );
         return command;
     }
 
@@ -74,7 +76,9 @@ internal static class ClientsBench
         for (var i = 0; i < workloads.Length; i++)
         {
             var (perSecond, bytes) = (Median(results[i].Select(r => r.PerSecond)), Median(results[i].Select(r => r.Bytes)));
-            Console.WriteLine(string.Create(CultureInfo.InvariantCulture, $"| {workloads[i].Name} | {perSecond:n0} | {bytes:n0} |"));
+            Console.WriteLine(
+                string.Create(CultureInfo.InvariantCulture, $"| {workloads[i].Name} | {perSecond:n0} | {bytes:n0} |")
+            );
         }
         return 0;
     }

@@ -52,9 +52,15 @@ internal static class ComparisonBench
 
     public static Command Command()
     {
-        var seconds = new Option<double?>("--seconds") { Description = "Duration of each run in seconds (0.2 to 60). The default is 3, or 0.8 with --quick." };
+        var seconds = new Option<double?>("--seconds")
+        {
+            Description = "Duration of each run in seconds (0.2 to 60). The default is 3, or 0.8 with --quick.",
+        };
         var rounds = new Option<int>("--rounds") { Description = "Number of rounds (1 to 99).", DefaultValueFactory = _ => 3 };
-        var quick = new Option<bool>("--quick") { Description = "Measure only puts and gets, which takes less than five minutes." };
+        var quick = new Option<bool>("--quick")
+        {
+            Description = "Measure only puts and gets, which takes less than five minutes.",
+        };
         var only = new Option<string?>("--only")
         {
             Description =
@@ -77,7 +83,14 @@ internal static class ComparisonBench
                 {
                     var isQuick = parsed.GetValue(quick);
                     var time = TimeSpan.FromSeconds(parsed.GetValue(seconds) ?? (isQuick ? 0.8 : 3));
-                    return RunAsync(time, parsed.GetValue(rounds), isQuick, parsed.GetValue(only), parsed.GetValue(directory), stop);
+                    return RunAsync(
+                        time,
+                        parsed.GetValue(rounds),
+                        isQuick,
+                        parsed.GetValue(only),
+                        parsed.GetValue(directory),
+                        stop
+                    );
                 })
         );
         return command;
@@ -105,7 +118,12 @@ internal static class ComparisonBench
         var results = await ComparisonRunner.RunAsync(arena, events, new Plan(rounds, time), stop);
         var memory = await MeasureMemoryAsync(arena, chosen, quick);
         var figures = only is null
-            ? await new MetricRunner(arena) { WarmUp = TimeSpan.FromSeconds(1) }.RunAsync(RedisBenchmarkMetrics, rounds, time, stop)
+            ? await new MetricRunner(arena) { WarmUp = TimeSpan.FromSeconds(1) }.RunAsync(
+                RedisBenchmarkMetrics,
+                rounds,
+                time,
+                stop
+            )
             : new Dictionary<Metric, List<double>>();
         var report = new ComparisonReport(
             results,

@@ -95,7 +95,11 @@ internal sealed class ComparisonReport(
     {
         var table = new Table("", "bytes per key", "keys written");
         foreach (var (contender, keys, bytes) in memory)
-            table.Add(contender.Title.Replace(", RESP", "", StringComparison.Ordinal), FormatInvariant($"{bytes:n0}"), FormatInvariant($"{keys:n0}"));
+            table.Add(
+                contender.Title.Replace(", RESP", "", StringComparison.Ordinal),
+                FormatInvariant($"{bytes:n0}"),
+                FormatInvariant($"{keys:n0}")
+            );
         return table;
     }
 

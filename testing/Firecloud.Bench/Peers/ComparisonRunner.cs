@@ -73,7 +73,13 @@ internal static class ComparisonRunner
         return [.. cases.SelectMany(e => e.Contenders.Select(c => new Result(e.Workload, c, [.. runs[(e.Workload, c)]])))];
     }
 
-    private static async Task<Measurement> RunAsync(StoreManager stores, Contender contender, Workload workload, TimeSpan time, int round)
+    private static async Task<Measurement> RunAsync(
+        StoreManager stores,
+        Contender contender,
+        Workload workload,
+        TimeSpan time,
+        int round
+    )
     {
         var peer = await stores.ActivateAsync(contender);
         if (contender.StopsAfterEachRun && (workload.ReadFraction > 0 || workload.UseCompareAndSet))

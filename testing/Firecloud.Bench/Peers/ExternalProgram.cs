@@ -8,7 +8,8 @@ namespace Firecloud.Bench.Peers;
 /// <param name="FromNuGet">True if the package is a .NET tool, or false if it is a Debian package.</param>
 internal sealed record ExternalProgram(string Program, string Package, bool FromNuGet = false)
 {
-    private string InstallCommand => FromNuGet ? $"dotnet tool install --global {Package}" : $"RUNLEVEL=1 apt-get install {Package}";
+    private string InstallCommand =>
+        FromNuGet ? $"dotnet tool install --global {Package}" : $"RUNLEVEL=1 apt-get install {Package}";
 
     /// <summary>
     /// Filters out the benchmarks whose required programs are missing, and prints the commands that install those programs.
@@ -18,8 +19,13 @@ internal sealed record ExternalProgram(string Program, string Package, bool From
     /// <exception cref="SetupException">None of the benchmarks can run.</exception>
     public static T[] FilterRunnable<T>(IReadOnlyCollection<T> all, Func<T, IEnumerable<ExternalProgram?>> getRequirements)
     {
-        var missing = all.SelectMany(getRequirements).OfType<ExternalProgram>().Where(i => !Command.IsInstalled(i.Program)).ToHashSet();
-        var lines = missing.Select(i => $"{i.Program} is not installed, so the benchmarks that need it are skipped. To install it, run: {i.InstallCommand}");
+        var missing = all.SelectMany(getRequirements)
+            .OfType<ExternalProgram>()
+            .Where(i => !Command.IsInstalled(i.Program))
+            .ToHashSet();
+        var lines = missing.Select(i =>
+            $"{i.Program} is not installed, so the benchmarks that need it are skipped. To install it, run: {i.InstallCommand}"
+        );
         T[] runnable = [.. all.Where(a => !getRequirements(a).OfType<ExternalProgram>().Any(missing.Contains))];
         if (runnable.Length == 0)
             throw new SetupException(string.Join('\n', lines));

@@ -53,12 +53,19 @@ internal sealed class FirecloudServers : IAsyncDisposable
     /// <param name="onDisk">True to store data on disk, or false to keep data in memory.</param>
     /// <param name="baseline">True to run the baseline build.</param>
     /// <param name="monitored">True to enable all monitoring features.</param>
-    public static async Task<FirecloudServers> StartAsync(string directory, bool onDisk, bool baseline = false, bool monitored = false)
+    public static async Task<FirecloudServers> StartAsync(
+        string directory,
+        bool onDisk,
+        bool baseline = false,
+        bool monitored = false
+    )
     {
         var variable = baseline ? BaselineHostVariable : HostVariable;
         var host = Environment.GetEnvironmentVariable(variable);
         if (!File.Exists(host))
-            throw new SetupException($"{variable} is set to '{host}', but that file does not exist. Run the benchmarks with scripts/bench.sh.");
+            throw new SetupException(
+                $"{variable} is set to '{host}', but that file does not exist. Run the benchmarks with scripts/bench.sh."
+            );
         var servers = new FirecloudServers(host, directory, onDisk, monitored);
         try
         {

@@ -51,7 +51,8 @@ internal static class GrowthBench
     {
         var minutes = new Option<double>("--minutes")
         {
-            Description = "Time limit in minutes for preloading each store (0.1 to 60). Key counts that are not reached in time are skipped.",
+            Description =
+                "Time limit in minutes for preloading each store (0.1 to 60). Key counts that are not reached in time are skipped.",
             DefaultValueFactory = _ => 4,
         };
         var only = new Option<string?>("--only")
@@ -88,7 +89,13 @@ internal static class GrowthBench
         return command;
     }
 
-    private static async Task<int> RunAsync(TimeSpan preloadTimeLimit, string? only, string[] over, string? directory, CancellationToken stop)
+    private static async Task<int> RunAsync(
+        TimeSpan preloadTimeLimit,
+        string? only,
+        string[] over,
+        string? directory,
+        CancellationToken stop
+    )
     {
         var contenders = ExternalProgram.FilterRunnable(Contender.Select(only, Contenders), c => [c.RequiredProgram]);
         var report = new ReportDirectory(directory);
@@ -112,7 +119,12 @@ internal static class GrowthBench
         return 0;
     }
 
-    private static async Task MeasureKeyCountsAsync(IBenchmarkStore peer, Contender contender, TimeSpan preloadTimeLimit, GrowthPoints points)
+    private static async Task MeasureKeyCountsAsync(
+        IBenchmarkStore peer,
+        Contender contender,
+        TimeSpan preloadTimeLimit,
+        GrowthPoints points
+    )
     {
         await WarmUpAsync(peer);
         var clock = new Stopwatch();
@@ -147,7 +159,12 @@ internal static class GrowthBench
         }
     }
 
-    private static async Task MeasureClientsAndSizesAsync(IBenchmarkStore peer, Contender contender, string[] over, GrowthPoints points)
+    private static async Task MeasureClientsAndSizesAsync(
+        IBenchmarkStore peer,
+        Contender contender,
+        string[] over,
+        GrowthPoints points
+    )
     {
         await WarmUpAsync(peer);
         await Preloader.FillAsync(peer, 0, new Workload().Keys, new Workload().Bytes);

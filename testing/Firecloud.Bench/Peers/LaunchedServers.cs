@@ -7,7 +7,8 @@ using Firecloud.Testing.Processes;
 namespace Firecloud.Bench.Peers;
 
 /// <summary>A four-node cluster started by scripts/launch.sh, used for cold-start measurements.</summary>
-internal sealed class LaunchedServers(ProcessCluster cluster, int[] respPorts, int targetNodeCount, Stopwatch sinceLaunch) : IRespStore
+internal sealed class LaunchedServers(ProcessCluster cluster, int[] respPorts, int targetNodeCount, Stopwatch sinceLaunch)
+    : IRespStore
 {
     private const int Nodes = 4;
 

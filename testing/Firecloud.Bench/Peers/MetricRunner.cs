@@ -27,7 +27,11 @@ internal sealed class MetricRunner(StoreManager stores)
         CancellationToken stop
     )
     {
-        foreach (var metric in ExternalProgram.FilterRunnable([.. metrics.Distinct()], f => [f.RequiredProgram, f.Contender.RequiredProgram]))
+        foreach (
+            var metric in ExternalProgram.FilterRunnable([.. metrics.Distinct()], f =>
+                [f.RequiredProgram, f.Contender.RequiredProgram]
+            )
+        )
             _measured.Add(metric, []);
         // Warm up with a long-running etcd cluster, so that the client code is already compiled when the etcd cold start is
         // measured.
@@ -90,7 +94,8 @@ internal sealed class MetricRunner(StoreManager stores)
             await stores.StopAsync(contender);
     }
 
-    private static Task<double> FillAsync(IBenchmarkStore peer) => Preloader.FillAsync(peer, 0, new Workload().Keys, new Workload().Bytes);
+    private static Task<double> FillAsync(IBenchmarkStore peer) =>
+        Preloader.FillAsync(peer, 0, new Workload().Keys, new Workload().Bytes);
 
     private static void PrintLine(FormattableString line) => Console.Error.WriteLine(line.ToString(CultureInfo.InvariantCulture));
 }

@@ -42,7 +42,10 @@ internal static class RatioTable
         var table = new Table(["", .. contenders.Select(c => c.Title)]);
         foreach (var workload in Workloads(results))
         {
-            table.Add([Describe(workload), .. contenders.Select(c => Find(results, workload, c) is { } result ? format(result) : "")]);
+            table.Add([
+                Describe(workload),
+                .. contenders.Select(c => Find(results, workload, c) is { } result ? format(result) : ""),
+            ]);
         }
         return table;
     }
@@ -64,7 +67,12 @@ internal static class RatioTable
 
     private static IEnumerable<Workload> Workloads(IEnumerable<Result> results) => results.Select(r => r.Workload).Distinct();
 
-    private static string Cell(IReadOnlyList<Result> results, Workload workload, Pairing pairing, Func<Measurement, double> metric)
+    private static string Cell(
+        IReadOnlyList<Result> results,
+        Workload workload,
+        Pairing pairing,
+        Func<Measurement, double> metric
+    )
     {
         if (Find(results, workload, pairing.Ours) is not { } ours || Find(results, workload, pairing.Theirs) is not { } theirs)
             return "";

@@ -43,7 +43,9 @@ internal static class ReplaceBench
         };
         command.SetAction(
             (parsed, stop) =>
-                SetupErrorHandler.RunAsync(() => RunAsync(parsed.GetValue(keys), parsed.GetValue(clients), !parsed.GetValue(memory), stop))
+                SetupErrorHandler.RunAsync(() =>
+                    RunAsync(parsed.GetValue(keys), parsed.GetValue(clients), !parsed.GetValue(memory), stop)
+                )
         );
         return command;
     }

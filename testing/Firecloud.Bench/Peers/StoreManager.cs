@@ -16,8 +16,14 @@ internal sealed record Contender(string Id, string Title, bool Durable)
     public static readonly Contender DiskResp = new("disk-resp", "Firecloud, RESP", true);
     public static readonly Contender DiskOwner = new("disk-owner", "Firecloud, RESP, owner node", true);
     public static readonly Contender DiskOther = new("disk-other", "Firecloud, RESP, non-owner node", true);
-    public static readonly Contender Etcd = new("etcd", "etcd", true) { RequiredProgram = new ExternalProgram("etcd", "etcd-server") };
-    public static readonly Contender RedisSynced = new("redis-synced", "Redis, synced and WAIT 2", true) { RequiredProgram = Redis };
+    public static readonly Contender Etcd = new("etcd", "etcd", true)
+    {
+        RequiredProgram = new ExternalProgram("etcd", "etcd-server"),
+    };
+    public static readonly Contender RedisSynced = new("redis-synced", "Redis, synced and WAIT 2", true)
+    {
+        RequiredProgram = Redis,
+    };
     public static readonly Contender MemoryLibrary = new("memory", "Firecloud in memory, library", false);
     public static readonly Contender MemoryResp = new("memory-resp", "Firecloud in memory, RESP", false);
     public static readonly Contender RedisAsync = new("redis-async", "Redis, asynchronous", false) { RequiredProgram = Redis };
@@ -34,12 +40,18 @@ internal sealed record Contender(string Id, string Title, bool Durable)
         StopsAfterEachRun = true,
         RequiredProgram = Etcd.RequiredProgram,
     };
-    public static readonly Contender Launched = new("launched", "Firecloud cold start, one node", true) { StopsAfterEachRun = true };
+    public static readonly Contender Launched = new("launched", "Firecloud cold start, one node", true)
+    {
+        StopsAfterEachRun = true,
+    };
     public static readonly Contender LaunchedAll = new("launched-all", "Firecloud cold start, all nodes", true)
     {
         StopsAfterEachRun = true,
     };
-    public static readonly Contender DistributedData = new("ddata", "Akka.DistributedData, majority", false) { StopsAfterEachRun = true };
+    public static readonly Contender DistributedData = new("ddata", "Akka.DistributedData, majority", false)
+    {
+        StopsAfterEachRun = true,
+    };
     public static readonly Contender Plain = new("plain", "plain datagrams", false);
     public static readonly Contender DiskBaseline = new("disk-before", "Firecloud baseline, library", true) { IsBaseline = true };
     public static readonly Contender MemoryBaseline = new("memory-before", "Firecloud baseline, in memory, library", false)
@@ -47,7 +59,10 @@ internal sealed record Contender(string Id, string Title, bool Durable)
         IsBaseline = true,
     };
 
-    public static readonly Contender DiskMonitored = new("disk-watched", "Firecloud monitored, library", true) { IsMonitored = true };
+    public static readonly Contender DiskMonitored = new("disk-watched", "Firecloud monitored, library", true)
+    {
+        IsMonitored = true,
+    };
     public static readonly Contender MemoryMonitored = new("memory-watched", "Firecloud monitored, in memory, library", false)
     {
         IsMonitored = true,

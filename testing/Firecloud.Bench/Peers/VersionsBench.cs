@@ -94,7 +94,16 @@ internal static class VersionsBench
             await using var arena = new StoreManager();
             all.AddRange(await ComparisonRunner.RunAsync(arena, events, plan, stop));
         }
-        var table = new Table("", "ops/s", other, $"ratio to {other}", "range over starts", "server CPU, µs", other, $"ratio to {other}");
+        var table = new Table(
+            "",
+            "ops/s",
+            other,
+            $"ratio to {other}",
+            "range over starts",
+            "server CPU, µs",
+            other,
+            $"ratio to {other}"
+        );
         foreach (var workload in events.Select(e => e.Workload))
         {
             Measurement[] MediansOf(Contender contender) =>

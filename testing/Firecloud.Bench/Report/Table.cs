@@ -11,7 +11,10 @@ internal sealed class Table(params string[] header)
     public void Add(params string[] cells)
     {
         if (cells.Length != header.Length)
-            throw new ArgumentException($"The row has {cells.Length} cells, but the table has {header.Length} columns.", nameof(cells));
+            throw new ArgumentException(
+                $"The row has {cells.Length} cells, but the table has {header.Length} columns.",
+                nameof(cells)
+            );
         _rows.Add(cells);
     }
 

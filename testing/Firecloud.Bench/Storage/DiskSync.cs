@@ -20,7 +20,8 @@ internal readonly record struct DiskSync(double MedianMs, double P99Ms)
     /// <summary>
     /// Measures the sync latency again and formats the result together with the latency from before the benchmark.
     /// </summary>
-    public static string DescribeBeforeAndAfter(DiskSync before) => $"fdatasync latency was {before} before the benchmark and {Measure()} after it";
+    public static string DescribeBeforeAndAfter(DiskSync before) =>
+        $"fdatasync latency was {before} before the benchmark and {Measure()} after it";
 
     public override string ToString() => string.Create(CultureInfo.InvariantCulture, $"{MedianMs:f2} ms (p99 {P99Ms:f1} ms)");
 

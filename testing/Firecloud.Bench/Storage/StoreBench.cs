@@ -19,7 +19,11 @@ internal static class StoreBench
 
     public static Command Command()
     {
-        var keys = new Option<int>("--keys") { Description = "Number of keys (1000 to 100000000).", DefaultValueFactory = _ => 1_000_000 };
+        var keys = new Option<int>("--keys")
+        {
+            Description = "Number of keys (1000 to 100000000).",
+            DefaultValueFactory = _ => 1_000_000,
+        };
         var bytes = new Option<int>("--bytes")
         {
             Description = "Value size in bytes (1 to 65536).",
@@ -32,7 +36,10 @@ internal static class StoreBench
         var fill = new Option<bool>("--fill") { Description = "Only fill the store, without measuring it.", Hidden = true };
         keys.RequireRange(1000, 100_000_000);
         bytes.RequireRange(1, 65_536);
-        var command = new Command("store", "Measure the disk usage, memory usage, open time and sync latency of a store with many keys.")
+        var command = new Command(
+            "store",
+            "Measure the disk usage, memory usage, open time and sync latency of a store with many keys."
+        )
         {
             keys,
             bytes,
@@ -40,7 +47,8 @@ internal static class StoreBench
             fill,
         };
         command.SetAction(
-            (parsed, _) => RunAsync(parsed.GetValue(keys), parsed.GetValue(bytes), parsed.GetValue(directory), parsed.GetValue(fill))
+            (parsed, _) =>
+                RunAsync(parsed.GetValue(keys), parsed.GetValue(bytes), parsed.GetValue(directory), parsed.GetValue(fill))
         );
         return command;
     }
@@ -134,7 +142,9 @@ internal static class StoreBench
             times.Add(stopwatch.Elapsed.TotalMilliseconds);
         }
         times.Sort();
-        PrintLine($"sync latency for one record: median {times[SyncSamples / 2]:f2} ms, p99 {times[SyncSamples * 99 / 100]:f2} ms");
+        PrintLine(
+            $"sync latency for one record: median {times[SyncSamples / 2]:f2} ms, p99 {times[SyncSamples * 99 / 100]:f2} ms"
+        );
         stopwatch.Restart();
         for (var i = 0; i < 1000; i++)
             store.Poll();

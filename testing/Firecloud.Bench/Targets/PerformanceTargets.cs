@@ -71,8 +71,10 @@ internal static class PerformanceTargets
     private static readonly Metric InMemoryPut = Metric.P50(Contender.MemoryLibrary, new Workload());
 
     private static readonly Metric FirstSets = Metric.ColdStartSets(Contender.Launched);
-    private static readonly Metric LaunchTime = new("seconds until every node has completed a put", Contender.Launched, (peer, _) =>
-        ((LaunchedServers)peer).SecondsToServeAsync()
+    private static readonly Metric LaunchTime = new(
+        "seconds until every node has completed a put",
+        Contender.Launched,
+        (peer, _) => ((LaunchedServers)peer).SecondsToServeAsync()
     );
     private static readonly Metric LegacyClientFailures = new(
         "failed legacy client calls in the first 5 s",
@@ -80,7 +82,14 @@ internal static class PerformanceTargets
         (peer, _) => Task.Run(double () => LegacyClientLoad.Run(((LaunchedServers)peer).Addresses, DatagramTime).Failed)
     );
 
-    private static readonly Metric Idle = new("idle CPU usage of all nodes, % of one core", Contender.DiskOwner, MeasureIdleCpuAsync) { IsMeasuredOnce = true };
+    private static readonly Metric Idle = new(
+        "idle CPU usage of all nodes, % of one core",
+        Contender.DiskOwner,
+        MeasureIdleCpuAsync
+    )
+    {
+        IsMeasuredOnce = true,
+    };
     private static readonly Metric BytesPerKey = new(
         "bytes of memory per key, all nodes",
         Contender.MemoryResp,
@@ -93,19 +102,39 @@ internal static class PerformanceTargets
     public static readonly PerformanceTarget[] All =
     [
         new("set", "SET throughput (redis-benchmark -c 64, one node) relative to etcd", 5, Sets) { Baseline = EtcdPuts },
-        new("redis", "SET throughput (64 clients, one node) relative to Redis with WAIT 2", 1, Metric.PerSecond(Contender.DiskOwner, Puts))
+        new(
+            "redis",
+            "SET throughput (64 clients, one node) relative to Redis with WAIT 2",
+            1,
+            Metric.PerSecond(Contender.DiskOwner, Puts)
+        )
         {
             Baseline = Metric.PerSecond(Contender.RedisSynced, Puts),
         },
-        new("library-set", "put throughput (client library, 256 callers) relative to etcd", 6, Metric.PerSecond(Contender.DiskLibrary, ManyPuts))
+        new(
+            "library-set",
+            "put throughput (client library, 256 callers) relative to etcd",
+            6,
+            Metric.PerSecond(Contender.DiskLibrary, ManyPuts)
+        )
         {
             Baseline = Metric.PerSecond(Contender.Etcd, ManyPuts),
         },
-        new("pipelined", "in-memory SET throughput (64 clients, pipeline depth 32) relative to Redis", 0.4, InMemory(PipelinedPuts))
+        new(
+            "pipelined",
+            "in-memory SET throughput (64 clients, pipeline depth 32) relative to Redis",
+            0.4,
+            InMemory(PipelinedPuts)
+        )
         {
             Baseline = Metric.PerSecond(Contender.RedisAsync, PipelinedPuts),
         },
-        new("pipelined", "in-memory GET throughput (64 clients, pipeline depth 32) relative to Redis", 0.25, InMemory(PipelinedGets))
+        new(
+            "pipelined",
+            "in-memory GET throughput (64 clients, pipeline depth 32) relative to Redis",
+            0.25,
+            InMemory(PipelinedGets)
+        )
         {
             Baseline = Metric.PerSecond(Contender.RedisAsync, PipelinedGets),
         },
@@ -116,28 +145,59 @@ internal static class PerformanceTargets
             IsUpperBound = true,
         },
         // This target must precede the cold-start SET targets, which run next on the same nodes.
-        new("launch", "seconds from launching four nodes until every node has completed a put", 5, LaunchTime) { IsUpperBound = true },
+        new("launch", "seconds from launching four nodes until every node has completed a put", 5, LaunchTime)
+        {
+            IsUpperBound = true,
+        },
         new("first", "throughput of the first 20,000 SETs after launch.sh relative to an etcd cold start", 1, FirstSets)
         {
             Baseline = Metric.ColdStartPuts(Contender.FreshEtcd),
         },
-        new("first", "throughput of the first 20,000 SETs after launch.sh relative to warm throughput", 0.6, FirstSets) { Baseline = Sets },
+        new("first", "throughput of the first 20,000 SETs after launch.sh relative to warm throughput", 0.6, FirstSets)
+        {
+            Baseline = Sets,
+        },
         new("one-client", "SET throughput (redis-benchmark -c 1) relative to etcd", 1.3, Set) { Baseline = EtcdPut },
         new("get", "GET throughput (redis-benchmark -c 64, owner node) relative to etcd", 5, OwnerGets) { Baseline = EtcdGets },
-        new("get", "GET throughput (redis-benchmark -c 64, non-owner node) relative to etcd", 5, OtherGets) { Baseline = EtcdGets },
-        new("get", "GET throughput (redis-benchmark -c 64, owner node) relative to Garnet", 0.85, OwnerGets) { Baseline = GarnetGets },
-        new("get", "GET throughput (redis-benchmark -c 64, non-owner node) relative to Garnet", 0.85, OtherGets) { Baseline = GarnetGets },
-        new("library-get", "get throughput (client library, 64 callers) relative to etcd", 13, Metric.PerSecond(Contender.DiskLibrary, Gets))
+        new("get", "GET throughput (redis-benchmark -c 64, non-owner node) relative to etcd", 5, OtherGets)
         {
             Baseline = EtcdGets,
         },
-        new("mix", "p99 get latency in a 50/50 mix (owner node) relative to a read-only load", 3, Metric.GetP99(Contender.DiskOwner, Mix))
+        new("get", "GET throughput (redis-benchmark -c 64, owner node) relative to Garnet", 0.85, OwnerGets)
+        {
+            Baseline = GarnetGets,
+        },
+        new("get", "GET throughput (redis-benchmark -c 64, non-owner node) relative to Garnet", 0.85, OtherGets)
+        {
+            Baseline = GarnetGets,
+        },
+        new(
+            "library-get",
+            "get throughput (client library, 64 callers) relative to etcd",
+            13,
+            Metric.PerSecond(Contender.DiskLibrary, Gets)
+        )
+        {
+            Baseline = EtcdGets,
+        },
+        new(
+            "mix",
+            "p99 get latency in a 50/50 mix (owner node) relative to a read-only load",
+            3,
+            Metric.GetP99(Contender.DiskOwner, Mix)
+        )
         {
             Baseline = Metric.GetP99(Contender.DiskOwner, Gets),
             IsUpperBound = true,
         },
-        new("idle", "idle CPU usage of four nodes over 60 s, starting one minute after a load, % of one core", 4, Idle) { IsUpperBound = true },
-        new("datagrams", "failed legacy client calls in the first 5 s after launch.sh", 0, LegacyClientFailures) { IsUpperBound = true },
+        new("idle", "idle CPU usage of four nodes over 60 s, starting one minute after a load, % of one core", 4, Idle)
+        {
+            IsUpperBound = true,
+        },
+        new("datagrams", "failed legacy client calls in the first 5 s after launch.sh", 0, LegacyClientFailures)
+        {
+            IsUpperBound = true,
+        },
         new("memory", "memory per key in bytes, total of four in-memory replicas", 900, BytesPerKey) { IsUpperBound = true },
     ];
 

@@ -64,7 +64,10 @@ internal static class TargetsBench
         }
         Console.WriteLine($"{targets.ToText()}\n{metrics.ToText()}\n{conditions}");
         if (only is null)
-            new ReportDirectory(null).UpdatePageSection("targets", $"{targets.ToMarkdown()}\n{metrics.ToMarkdown()}\n{conditions}\n");
+            new ReportDirectory(null).UpdatePageSection(
+                "targets",
+                $"{targets.ToMarkdown()}\n{metrics.ToMarkdown()}\n{conditions}\n"
+            );
         return 0;
     }
 

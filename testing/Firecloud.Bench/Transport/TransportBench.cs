@@ -43,7 +43,11 @@ internal static class TransportBench
             DefaultValueFactory = _ => 2,
         };
         var rounds = new Option<int>("--rounds") { Description = "Number of rounds (1 to 99).", DefaultValueFactory = _ => 3 };
-        var pairs = new Option<int>("--pairs") { Description = "Number of actor pairs (1 to 1000).", DefaultValueFactory = _ => 16 };
+        var pairs = new Option<int>("--pairs")
+        {
+            Description = "Number of actor pairs (1 to 1000).",
+            DefaultValueFactory = _ => 16,
+        };
         var depth = new Option<int>("--depth")
         {
             Description = "Number of messages in flight per pair (1 to 10000).",

@@ -13,7 +13,8 @@ namespace Firecloud.Lab.Clients;
 /// <param name="supportsIncrement">True if the store supports increments.</param>
 /// <param name="seed">The random seed for choosing operations and keys.</param>
 /// <param name="timeout">The timeout of each operation.</param>
-internal sealed class LabLoad(IReadOnlyList<ILabClient> clients, bool supportsIncrement, int seed, TimeSpan timeout) : IAsyncDisposable
+internal sealed class LabLoad(IReadOnlyList<ILabClient> clients, bool supportsIncrement, int seed, TimeSpan timeout)
+    : IAsyncDisposable
 {
     private const int Keys = 12;
     private const int Counters = 3;
@@ -130,7 +131,12 @@ internal sealed class LabLoad(IReadOnlyList<ILabClient> clients, bool supportsIn
                 string.Create(CultureInfo.InvariantCulture, $"n{random.Next(Counters)}"),
                 1
             ),
-            _ when knownVersions.TryGetValue(key, out var version) => Operation.CompareAndSetByVersion(clientIndex, key, version, value),
+            _ when knownVersions.TryGetValue(key, out var version) => Operation.CompareAndSetByVersion(
+                clientIndex,
+                key,
+                version,
+                value
+            ),
             _ => Operation.Get(clientIndex, key),
         };
     }

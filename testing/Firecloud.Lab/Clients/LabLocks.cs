@@ -37,17 +37,27 @@ internal sealed class LabLocks : IAsyncDisposable
     /// <returns>The number of lock acquisitions, and a description of each violation.</returns>
     public async Task<(int Acquisitions, IReadOnlyList<string> Violations)> StopAsync()
     {
-        var violations = _holders.Where(h => !h.IsRunning).Select(h => $"a lock client process exited unexpectedly: {h.LogTail}").ToList();
+        var violations = _holders
+            .Where(h => !h.IsRunning)
+            .Select(h => $"a lock client process exited unexpectedly: {h.LogTail}")
+            .ToList();
         var exits = await Task.WhenAll(_holders.Where(h => h.IsRunning).Select(h => h.TerminateAsync()));
         if (exits.Any(e => e.ExitCode != 0))
             violations.Add("a lock client process exited with a non-zero exit code");
-        var holds = _holders.SelectMany(h => h.Log.Split('\n')).Select(HoldInterval.ParseOrNull).OfType<HoldInterval>().OrderBy(h => h.From).ToList();
+        var holds = _holders
+            .SelectMany(h => h.Log.Split('\n'))
+            .Select(HoldInterval.ParseOrNull)
+            .OfType<HoldInterval>()
+            .OrderBy(h => h.From)
+            .ToList();
         foreach (var (before, after) in holds.Zip(holds.Skip(1)))
         {
             if (after.From < before.To)
             {
                 var time = Stopwatch.GetElapsedTime(after.From, before.To);
-                violations.Add($"two processes held the lock concurrently for {time.TotalMilliseconds:0.0} ms (fencing tokens {before.Token} and {after.Token})");
+                violations.Add(
+                    $"two processes held the lock concurrently for {time.TotalMilliseconds:0.0} ms (fencing tokens {before.Token} and {after.Token})"
+                );
             }
             if (string.CompareOrdinal(before.Token, after.Token) >= 0)
                 violations.Add($"fencing tokens did not increase: {before.Token} was followed by {after.Token}");
@@ -67,7 +77,11 @@ internal sealed class LabLocks : IAsyncDisposable
     {
         public static HoldInterval? ParseOrNull(string line) =>
             line.Split(' ') is [LockHolder.HeldPrefix, var from, var to, var token]
-                ? new HoldInterval(long.Parse(from, CultureInfo.InvariantCulture), long.Parse(to, CultureInfo.InvariantCulture), token)
+                ? new HoldInterval(
+                    long.Parse(from, CultureInfo.InvariantCulture),
+                    long.Parse(to, CultureInfo.InvariantCulture),
+                    token
+                )
                 : null;
     }
 }

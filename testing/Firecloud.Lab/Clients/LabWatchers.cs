@@ -50,16 +50,20 @@ internal sealed class LabWatchers : IAsyncDisposable
             var existing = keys.Zip(read).Where(r => r.Second.Value is not null).ToDictionary(r => r.First, r => r.Second.Value!);
             var events = _events.Select(t => t.ToArray()).ToArray();
             var failedReads = read.Count(r => r.Outcome != Outcome.Done);
-            if ((failedReads > 0 || events.Any(t => WatchChecker.FindMissedChanges(t, existing).Any())) && clock.Elapsed < CatchUpTimeout)
+            if (
+                (failedReads > 0 || events.Any(t => WatchChecker.FindMissedChanges(t, existing).Any()))
+                && clock.Elapsed < CatchUpTimeout
+            )
                 continue;
             var history = _recorder.ToHistory();
-            var violations = events.SelectMany(
-                    (t, i) => WatchChecker.Check(history, t, existing).Take(3).Select(w => $"watcher {i}, {w}")
-                )
+            var violations = events
+                .SelectMany((t, i) => WatchChecker.Check(history, t, existing).Take(3).Select(w => $"watcher {i}, {w}"))
                 .Concat(_watching.Where(w => w.IsCompleted).Select(w => $"a watch ended unexpectedly: {w.Exception}"))
                 .ToList();
             if (failedReads > 0 || existing.Count == 0)
-                violations.Add($"final read of the watched keys: {existing.Count} keys exist, and {failedReads} keys could not be read");
+                violations.Add(
+                    $"final read of the watched keys: {existing.Count} keys exist, and {failedReads} keys could not be read"
+                );
             var gaps = events.Sum(t => t.Count(e => e.Key is null));
             return (events.Sum(t => t.Length) - gaps, gaps, violations);
         }

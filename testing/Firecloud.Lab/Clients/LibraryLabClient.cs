@@ -25,7 +25,9 @@ internal sealed class LibraryLabClient(FirecloudClient client) : ILabClient
                 ),
                 s => s.Swapped ? Response.Swapped(VersionOf(s.Version)) : Response.NotSwapped()
             ),
-            OperationKind.Delete => ToLabResult(await client.DeleteAsync(operation.Key, timeout: timeout), _ => Response.Written()),
+            OperationKind.Delete => ToLabResult(await client.DeleteAsync(operation.Key, timeout: timeout), _ =>
+                Response.Written()
+            ),
             OperationKind.Increment => ToLabResult(await client.IncrementAsync(operation.Key, operation.Delta, timeout), n =>
                 Response.Incremented(n)
             ),

@@ -58,7 +58,13 @@ internal sealed class FaultState
     /// </exception>
     public FaultState With(Fault fault)
     {
-        var next = new FaultState([.. _nodes], (bool[,])_cut.Clone(), (double[,])_loss.Clone(), [.. _isDiskFull], [.. _clockOffsets]);
+        var next = new FaultState(
+            [.. _nodes],
+            (bool[,])_cut.Clone(),
+            (double[,])_loss.Clone(),
+            [.. _isDiskFull],
+            [.. _clockOffsets]
+        );
         foreach (var (from, to) in fault.Arcs)
             next.Apply(fault, from, to);
         foreach (var node in fault.Nodes)

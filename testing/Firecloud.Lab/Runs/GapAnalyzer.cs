@@ -67,7 +67,13 @@ internal static class GapAnalyzer
     /// <param name="samples">The samples of all clients, ordered by completion time.</param>
     /// <param name="expectations">The intervals in which each client must be served.</param>
     /// <param name="endUs">The time at which the load ended, in microseconds.</param>
-    public static ClientResult Analyze(int client, int members, IEnumerable<Sample> samples, ExpectedAvailability expectations, long endUs)
+    public static ClientResult Analyze(
+        int client,
+        int members,
+        IEnumerable<Sample> samples,
+        ExpectedAvailability expectations,
+        long endUs
+    )
     {
         var clientSamples = samples.Where(s => s.Client == client).ToList();
         var done = clientSamples.Where(s => s.IsDone).Select(s => s.ReturnUs).ToList();
@@ -129,7 +135,13 @@ internal static class GapAnalyzer
 
     // Returns the longest response time while the node was running but could not serve. Operations that started earlier are
     // excluded, because they may have been applied and must wait for their outcome.
-    private static double? SlowestRejection(int client, int members, List<Sample> clientSamples, ExpectedAvailability expectations, long endUs)
+    private static double? SlowestRejection(
+        int client,
+        int members,
+        List<Sample> clientSamples,
+        ExpectedAvailability expectations,
+        long endUs
+    )
     {
         if (client >= members)
             return null;
@@ -145,7 +157,8 @@ internal static class GapAnalyzer
             )
                 continue;
             foreach (
-                var wait in clientSamples.Where(s => s.CallUs >= span.FromUs)
+                var wait in clientSamples
+                    .Where(s => s.CallUs >= span.FromUs)
                     .Select(s => new Interval(s.CallUs, s.ReturnUs).Intersect(span))
                     .Where(w => w.Length > 0)
             )

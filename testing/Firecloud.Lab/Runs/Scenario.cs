@@ -94,7 +94,14 @@ internal sealed record Step(long AtMs, Fault Fault);
 /// </param>
 /// <param name="EndMs">The duration of the scenario, in milliseconds.</param>
 /// <param name="Steps">The faults, in chronological order.</param>
-internal sealed record Scenario(string Name, string Description, int TargetMs, int RecoveryTargetMs, long EndMs, IReadOnlyList<Step> Steps)
+internal sealed record Scenario(
+    string Name,
+    string Description,
+    int TargetMs,
+    int RecoveryTargetMs,
+    long EndMs,
+    IReadOnlyList<Step> Steps
+)
 {
     public const string NodeNames = "Mabc";
 

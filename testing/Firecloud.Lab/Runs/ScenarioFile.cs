@@ -134,7 +134,10 @@ internal static class ScenarioFile
                     },
                 ];
             case "clock" when rest.Length == 2:
-                return [new Fault(FaultKind.Clock, text) { Nodes = ParseNodes(rest[..1]), Amount = ParseNumber(rest[1], -1e6, 1e6) }];
+                return
+                [
+                    new Fault(FaultKind.Clock, text) { Nodes = ParseNodes(rest[..1]), Amount = ParseNumber(rest[1], -1e6, 1e6) },
+                ];
             case "links":
                 var remaining = ParseArcs(rest);
                 return
@@ -160,7 +163,9 @@ internal static class ScenarioFile
         foreach (var word in words)
         {
             if (word.Length != 3 || word[1] is not ('-' or '>'))
-                throw new ScenarioException($"Invalid link '{word}'. Use M-a (both directions), M>a (one direction) or M-* (all links of M).");
+                throw new ScenarioException(
+                    $"Invalid link '{word}'. Use M-a (both directions), M>a (one direction) or M-* (all links of M)."
+                );
             foreach (var from in ParseEndpoints(word[0]))
             {
                 foreach (var to in ParseEndpoints(word[2]).Where(t => t != from))
@@ -189,9 +194,7 @@ internal static class ScenarioFile
     private static ScenarioException UnknownNodeError(string name) => new($"Unknown node '{name}'. Use M, a, b or c.");
 
     private static double ParseNumber(string text, double min, double max) =>
-        double.TryParse(text, NumberStyles.Float, CultureInfo.InvariantCulture, out var number)
-        && number >= min
-        && number <= max
+        double.TryParse(text, NumberStyles.Float, CultureInfo.InvariantCulture, out var number) && number >= min && number <= max
             ? number
             : throw new ScenarioException(
                 string.Create(CultureInfo.InvariantCulture, $"'{text}' is not a number from {min} to {max}.")

@@ -95,14 +95,18 @@ internal sealed record ScenarioResult
                 CheckTarget(client, "recovered only after", client.RecoveryMs, RecoveryTargetMs);
                 CheckTarget(client, "waited for a rejection for", client.SlowestRejectionMs, RejectionTargetMs);
                 if (client.Unexpected.Count > 0)
-                    missed.Add($"client {client.Client} received unexpected errors: {ClientResult.FormatErrors(client.Unexpected)}");
+                    missed.Add(
+                        $"client {client.Client} received unexpected errors: {ClientResult.FormatErrors(client.Unexpected)}"
+                    );
             }
             return missed;
 
             void CheckTarget(ClientResult client, string description, double? ms, double target)
             {
                 if (ms >= target)
-                    missed.Add(FormattableString.Invariant($"client {client.Client} {description} {ms:0} ms (target {target:0})"));
+                    missed.Add(
+                        FormattableString.Invariant($"client {client.Client} {description} {ms:0} ms (target {target:0})")
+                    );
             }
         }
     }

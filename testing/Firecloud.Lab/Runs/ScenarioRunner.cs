@@ -42,10 +42,15 @@ internal sealed class ScenarioRunner(string storeName, int members, string? outp
         {
             await store.WaitUntilReadyAsync().WaitAsync(stop);
             var memberOfNode = MapNodesToMembers(await store.GetMasterAsync());
-            var clients = new List<ILabClient>(memberOfNode.Select(store.CreateNodeClient)) { await store.CreateClusterClientAsync() };
+            var clients = new List<ILabClient>(memberOfNode.Select(store.CreateNodeClient))
+            {
+                await store.CreateClusterClientAsync(),
+            };
             await using var locks =
                 scenario.Locks > 0 && store is FirecloudStore firecloud
-                    ? await LabLocks.StartAsync(Enumerable.Range(0, scenario.Locks).Select(i => firecloud.CreateLockClientStartInfo(seed + i)))
+                    ? await LabLocks.StartAsync(
+                        Enumerable.Range(0, scenario.Locks).Select(i => firecloud.CreateLockClientStartInfo(seed + i))
+                    )
                     : null;
             await using var watchers =
                 scenario.Watchers > 0 && store is FirecloudStore watched
@@ -174,7 +179,10 @@ internal sealed class ScenarioRunner(string storeName, int members, string? outp
             samples.Count > 0 ? Math.Min(0, samples[0].CallUs) : 0,
             endUs
         );
-        var results = Enumerable.Range(0, members + 1).Select(c => GapAnalyzer.Analyze(c, members, samples, expectations, endUs)).ToList();
+        var results = Enumerable
+            .Range(0, members + 1)
+            .Select(c => GapAnalyzer.Analyze(c, members, samples, expectations, endUs))
+            .ToList();
         var history = load.History;
         var check = LinearizabilityChecker.Check(history);
         if (!check.IsOk && outputDirectory is not null)
@@ -186,7 +194,11 @@ internal sealed class ScenarioRunner(string storeName, int members, string? outp
             .Range(0, members)
             .Where(n => last.Node(n) != NodeState.Up)
             .Select(n => $"node {Scenario.NodeNames[n]} did not recover before the scenario ended")
-            .Concat(exitedMembers.Select(m => $"the process of node {Scenario.NodeNames[Array.IndexOf(memberOfNode, m)]} exited unexpectedly"))
+            .Concat(
+                exitedMembers.Select(m =>
+                    $"the process of node {Scenario.NodeNames[Array.IndexOf(memberOfNode, m)]} exited unexpectedly"
+                )
+            )
             .ToList();
         return new ScenarioResult
         {

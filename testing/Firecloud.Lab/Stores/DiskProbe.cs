@@ -22,7 +22,13 @@ internal sealed class DiskProbe : IDisposable
     public DiskProbe(string directory, Func<long> nowUs)
     {
         _nowUs = nowUs;
-        _file = new FileStream(Path.Combine(directory, "probe"), FileMode.Create, FileAccess.Write, FileShare.None, bufferSize: 0);
+        _file = new FileStream(
+            Path.Combine(directory, "probe"),
+            FileMode.Create,
+            FileAccess.Write,
+            FileShare.None,
+            bufferSize: 0
+        );
         _thread = new Thread(Run) { IsBackground = true, Name = "disk-probe" };
         _thread.Start();
     }

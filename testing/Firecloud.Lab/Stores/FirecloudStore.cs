@@ -90,7 +90,10 @@ internal sealed class FirecloudStore : LabStore
     {
         if (!extraMember)
             _removed.Add(member);
-        return SendMembershipCommandAsync(member, new MemberRequest(MembershipCommand.Remove, extraMember ? _extraMemberAddress : Addresses[member], ""));
+        return SendMembershipCommandAsync(
+            member,
+            new MemberRequest(MembershipCommand.Remove, extraMember ? _extraMemberAddress : Addresses[member], "")
+        );
     }
 
     /// <summary>Adds a removed node to the cluster again.</summary>
@@ -105,7 +108,11 @@ internal sealed class FirecloudStore : LabStore
         await using var client = await ConnectAsync();
         for (var clock = Stopwatch.StartNew(); ; await Task.Delay(100))
         {
-            var reply = await client.Nodes.ExecuteCommandAsync(Addresses[affectedMember == 1 ? 2 : 1], request, TimeSpan.FromSeconds(10));
+            var reply = await client.Nodes.ExecuteCommandAsync(
+                Addresses[affectedMember == 1 ? 2 : 1],
+                request,
+                TimeSpan.FromSeconds(10)
+            );
             if (reply.Done)
                 return;
             // The cluster refuses a command while the previous change waits for a node that is still starting.

@@ -54,7 +54,8 @@ internal abstract class LabStore(LabNetwork network, int members) : IAsyncDispos
     /// </summary>
     public virtual Task RemoveAsync(int member, bool extraMember) => throw MembershipChangesUnsupported;
 
-    private static InvalidOperationException MembershipChangesUnsupported => new("The fault-injection tests do not support membership changes for this store.");
+    private static InvalidOperationException MembershipChangesUnsupported =>
+        new("The fault-injection tests do not support membership changes for this store.");
 
     /// <summary>Waits until every member is serving, and throws a TimeoutException with the cause otherwise.</summary>
     public abstract Task WaitUntilReadyAsync();

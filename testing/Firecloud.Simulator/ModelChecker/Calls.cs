@@ -79,7 +79,9 @@ internal sealed record Call(CallKind Kind, int Expected, int Coordinator, int Pr
         }
 
         ArgumentException CreateParseError() =>
-            new($"'{text}' is not a valid call. Use p, d, x, e, g, r or c<expected value>, optionally followed by @<coordinator>, :<preceding call> and !.");
+            new(
+                $"'{text}' is not a valid call. Use p, d, x, e, g, r or c<expected value>, optionally followed by @<coordinator>, :<preceding call> and !."
+            );
     }
 
     /// <summary>

@@ -42,7 +42,11 @@ internal sealed class Canonicalizer(Step step, Messages messages, GatewaySteps g
     {
         ref var latest = ref _after.Owner(coordinator, OwnerField.Latest);
         var staysCached = _scope.CachesIdleKey || (_scope.PurgesTombstones && PackedRecord.IsTombstone(latest));
-        if (!staysCached && _after.Owner(coordinator, OwnerField.IsCached) == 1 && OwnerSteps.IsIdle(_after, coordinator, _scope.TotalAttempts))
+        if (
+            !staysCached
+            && _after.Owner(coordinator, OwnerField.IsCached) == 1
+            && OwnerSteps.IsIdle(_after, coordinator, _scope.TotalAttempts)
+        )
             _after.Owner(coordinator, OwnerField.IsCached) = latest = 0;
         if (_after.Owner(coordinator, OwnerField.PrepareInitiator) != 0)
             return;
@@ -53,8 +57,14 @@ internal sealed class Canonicalizer(Step step, Messages messages, GatewaySteps g
     private void NormalizeAttempt(int attemptIndex, int call, int attempt)
     {
         ref var state = ref _after.Attempt(attemptIndex, AttemptField.State);
-        var newestSeen = _after.Call(call, CallField.HighestAttemptSeen) >> 4 * (int)_after.Attempt(attemptIndex, AttemptField.Coordinator) & 15;
-        var overtaken = state == AttemptState.InTransit && _rules.DiscardsReorderedRequests && !_scope.ReordersAttempts && newestSeen > attempt;
+        var newestSeen =
+            _after.Call(call, CallField.HighestAttemptSeen) >> 4 * (int)_after.Attempt(attemptIndex, AttemptField.Coordinator)
+            & 15;
+        var overtaken =
+            state == AttemptState.InTransit
+            && _rules.DiscardsReorderedRequests
+            && !_scope.ReordersAttempts
+            && newestSeen > attempt;
         if (overtaken || (state == AttemptState.Finished && _scope.Attempts == 1))
         {
             _after.ClearAttempt(attemptIndex);
@@ -75,7 +85,13 @@ internal sealed class Canonicalizer(Step step, Messages messages, GatewaySteps g
         for (var i = 0; i < _scope.Members; i++)
         {
             if (state != AttemptState.Confirming)
-                step.ClearResponse(i, ReplicaField.Confirms, 1L << attemptIndex, ReplicaField.ConfirmCrashVectors, 8 * attemptIndex);
+                step.ClearResponse(
+                    i,
+                    ReplicaField.Confirms,
+                    1L << attemptIndex,
+                    ReplicaField.ConfirmCrashVectors,
+                    8 * attemptIndex
+                );
             if (state == AttemptState.Reading || attempt > 1 || !ReadResponse.Of(_after, i, call).Exists)
                 continue;
             step.ClearResponse(i, ReplicaField.Reads, ReadResponse.Mask << 13 * call, ReplicaField.ReadCrashVectors, 8 * call);
@@ -89,7 +105,10 @@ internal sealed class Canonicalizer(Step step, Messages messages, GatewaySteps g
         _after.Call(call, CallField.HighestReturnedAtStart) = 0;
         for (var a = 0; a < _scope.Attempts; a++)
         {
-            if (_after.Attempt(call * _scope.Attempts + a, AttemptField.State) is not (AttemptState.NotSent or AttemptState.Finished))
+            if (
+                _after.Attempt(call * _scope.Attempts + a, AttemptField.State)
+                is not (AttemptState.NotSent or AttemptState.Finished)
+            )
                 return;
         }
         _after.ClearRetryState(call);
@@ -102,7 +121,10 @@ internal sealed class Canonicalizer(Step step, Messages messages, GatewaySteps g
         var (record, flags) = (_after.Message(message), _after.Flags(message));
         var version = PackedRecord.Version(record);
         var owner = _scope.Ballots[version >> 3].Node;
-        var (ownsBallot, purgeSent) = (_after.Owner(owner, OwnerField.Ballot) == version >> 3, (flags & MessageFlags.PurgeSent) != 0);
+        var (ownsBallot, purgeSent) = (
+            _after.Owner(owner, OwnerField.Ballot) == version >> 3,
+            (flags & MessageFlags.PurgeSent) != 0
+        );
         if ((flags & MessageFlags.OtherKey) != 0)
         {
             if (!ownsBallot && !purgeSent)
@@ -120,7 +142,14 @@ internal sealed class Canonicalizer(Step step, Messages messages, GatewaySteps g
         var awaited = ownsBallot && (version > _after.Owner(owner, OwnerField.Chosen) || canBePurged);
         if (!awaited)
             messages.ClearAcks(message);
-        if (awaited || canLoseState || ((_scope.PurgesTombstones || _scope.PurgesOtherKey) && !(_rules.AcceptChecksPurgeWatermark && _rules.RepairChecksPurgeWatermark)))
+        if (
+            awaited
+            || canLoseState
+            || (
+                (_scope.PurgesTombstones || _scope.PurgesOtherKey)
+                && !(_rules.AcceptChecksPurgeWatermark && _rules.RepairChecksPurgeWatermark)
+            )
+        )
             return false;
         var isCached = ownsBallot && !purgeSent && _after.Owner(owner, OwnerField.IsCached) == 1;
         var isRewritten =
@@ -141,7 +170,10 @@ internal sealed class Canonicalizer(Step step, Messages messages, GatewaySteps g
     private bool CanChangeReplica(int replica, int version, long flags)
     {
         var stored = _after.Replica(replica, ReplicaField.Record);
-        var (storedVersion, purgeWatermark) = (PackedRecord.Version(stored), _after.Replica(replica, ReplicaField.PurgeWatermark));
+        var (storedVersion, purgeWatermark) = (
+            PackedRecord.Version(stored),
+            _after.Replica(replica, ReplicaField.PurgeWatermark)
+        );
         var newer = version > storedVersion && (storedVersion != 0 || version > purgeWatermark);
         if (newer && _scope.HasAntiEntropy && (flags & MessageFlags.Stored) != 0)
             return true;

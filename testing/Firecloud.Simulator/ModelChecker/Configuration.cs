@@ -19,7 +19,9 @@ internal sealed record Configuration(IReadOnlyList<int> Members, IReadOnlyList<i
             _ => (-1, 0),
         };
         if (slot < 0 || slot >= Votes.Count || member is < 0 or > 9)
-            throw new ArgumentException($"'{step}' is not a valid membership change for {Votes.Count} slots. Use +<slot>, -<slot> or <slot>=<replica>.");
+            throw new ArgumentException(
+                $"'{step}' is not a valid membership change for {Votes.Count} slots. Use +<slot>, -<slot> or <slot>=<replica>."
+            );
         if (step[0] is not ('+' or '-'))
             return this with { Members = [.. Members.Select((m, p) => p == slot ? member : m)] };
         var votes = Votes[slot] + (step[0] == '+' ? 1 : -1);
@@ -41,7 +43,10 @@ internal sealed record Configuration(IReadOnlyList<int> Members, IReadOnlyList<i
     public int VotesOf(int replica) => Members.Select((m, slot) => m == replica ? Votes[slot] : 0).Sum();
 
     public override string ToString() =>
-        string.Join(", ", Members.Select((m, slot) => string.Create(CultureInfo.InvariantCulture, $"replica {m} has {Votes[slot]} votes")));
+        string.Join(
+            ", ",
+            Members.Select((m, slot) => string.Create(CultureInfo.InvariantCulture, $"replica {m} has {Votes[slot]} votes"))
+        );
 
     private bool IsQuorum(int slots) => 2 * Votes.Where((_, slot) => (slots >> slot & 1) != 0).Sum() > Votes.Sum();
 }

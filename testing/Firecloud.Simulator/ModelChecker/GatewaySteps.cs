@@ -1,7 +1,13 @@
 // Models the gateways, which start client calls, send and retry their attempts, and perform quorum reads.
 namespace Firecloud.Simulator.ModelChecker;
 
-internal sealed class GatewaySteps(Step step, IReadOnlyList<Quorums> quorums, RequestExecutor requests, History history, ReconfigurationSteps reconfiguration)
+internal sealed class GatewaySteps(
+    Step step,
+    IReadOnlyList<Quorums> quorums,
+    RequestExecutor requests,
+    History history,
+    ReconfigurationSteps reconfiguration
+)
 {
     private readonly Scope _scope = step.Scope;
     private readonly ModelRules _rules = step.Rules;
@@ -179,7 +185,10 @@ internal sealed class GatewaySteps(Step step, IReadOnlyList<Quorums> quorums, Re
             || _scope.EpochOf(ballot) > _before.Global(GlobalField.Epoch)
         )
             return false;
-        var (currentBallot, highest) = (_before.Owner(coordinator, OwnerField.Ballot), _before.Owner(coordinator, OwnerField.HighestBallot));
+        var (currentBallot, highest) = (
+            _before.Owner(coordinator, OwnerField.Ballot),
+            _before.Owner(coordinator, OwnerField.HighestBallot)
+        );
         if (ballot == currentBallot)
             return currentBallot >= highest;
         var boot = _rules.BallotIncludesBootId ? _before.Owner(coordinator, OwnerField.Boot) : 0;
@@ -198,7 +207,10 @@ internal sealed class GatewaySteps(Step step, IReadOnlyList<Quorums> quorums, Re
             return;
         if (attempt == 1)
         {
-            var runs = currentBallot != 0 && (currentBallot == firstAttemptBallot || !_rules.ChecksFirstAttemptBallot) && currentBallot >= floor >> 3;
+            var runs =
+                currentBallot != 0
+                && (currentBallot == firstAttemptBallot || !_rules.ChecksFirstAttemptBallot)
+                && currentBallot >= floor >> 3;
             var isOvertaken = _scope.ReordersAttempts && seen > 1 && _rules.DetectsOvertakenAttempts;
             var action = isOvertaken ? "executed as a retry" : "executed";
             step.Begin(
@@ -217,7 +229,10 @@ internal sealed class GatewaySteps(Step step, IReadOnlyList<Quorums> quorums, Re
         // The owner of that ballot only records that it has seen a retry.
         var minBallot = !_rules.EnforcesRetryBallot
             ? floor >> 3
-            : Math.Max(floor >> 3, _scope.ReordersAttempts && currentBallot != firstAttemptBallot ? firstAttemptBallot + 1 : firstAttemptBallot);
+            : Math.Max(
+                floor >> 3,
+                _scope.ReordersAttempts && currentBallot != firstAttemptBallot ? firstAttemptBallot + 1 : firstAttemptBallot
+            );
         for (var ballot = 1; ballot < _scope.Ballots.Count; ballot++)
         {
             if (!MayRunUnder(coordinator, ballot, minBallot))
@@ -240,7 +255,10 @@ internal sealed class GatewaySteps(Step step, IReadOnlyList<Quorums> quorums, Re
         {
             step.Begin($"call {call + 1} (quorum read) starts in epoch {epoch + 1}");
             StartCall(call);
-            (_after.Attempt(attemptIndex, AttemptField.State), _after.Attempt(attemptIndex, AttemptField.Result)) = (AttemptState.Reading, epoch);
+            (_after.Attempt(attemptIndex, AttemptField.State), _after.Attempt(attemptIndex, AttemptField.Result)) = (
+                AttemptState.Reading,
+                epoch
+            );
             step.End();
         }
     }

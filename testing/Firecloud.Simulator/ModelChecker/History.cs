@@ -81,7 +81,9 @@ internal sealed class History(Step step)
     {
         var returned = _after.Call(call, CallField.HighestReturnedAtStart);
         if (version < returned)
-            step.ReportViolation($"call {call + 1} returns version {_scope.FormatVersion(version)}, but the higher version {_scope.FormatVersion(returned)} was returned before the call started");
+            step.ReportViolation(
+                $"call {call + 1} returns version {_scope.FormatVersion(version)}, but the higher version {_scope.FormatVersion(returned)} was returned before the call started"
+            );
         ref var highest = ref _after.Global(GlobalField.HighestReturned);
         highest = Math.Max(highest, version);
     }
@@ -131,7 +133,9 @@ internal sealed class History(Step step)
     private void Write()
     {
         if (_candidates.Count > Layout.MaxLinearizations)
-            throw new InvalidOperationException("The state has more linearizations than it can store. Use fewer calls in the scope.");
+            throw new InvalidOperationException(
+                "The state has more linearizations than it can store. Use fewer calls in the scope."
+            );
         _candidates.Sort();
         for (var k = 0; k < _candidates.Count; k++)
             _after.Linearization(k) = _candidates[k];

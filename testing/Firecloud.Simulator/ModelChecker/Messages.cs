@@ -26,12 +26,19 @@ internal sealed class Messages(Step step, IReadOnlyList<Quorums> quorums)
     /// <summary>Returns the quorums of the epoch to which the message's ballot belongs.</summary>
     public Quorums QuorumsOf(int message) => quorums[step.Scope.EpochOf(PackedRecord.Ballot(step.Before.Message(message)))];
 
-    public void SaveCrashVector(int replica, int message) => step.SaveCrashVector(replica, ReplicaField.AcceptCrashVectors + message / 8, message % 8 * 8);
+    public void SaveCrashVector(int replica, int message) =>
+        step.SaveCrashVector(replica, ReplicaField.AcceptCrashVectors + message / 8, message % 8 * 8);
 
     public void ClearAcks(int message)
     {
         for (var i = 0; i < _members; i++)
-            step.ClearResponse(i, ReplicaField.AcceptAcks, 1L << message, ReplicaField.AcceptCrashVectors + message / 8, message % 8 * 8);
+            step.ClearResponse(
+                i,
+                ReplicaField.AcceptAcks,
+                1L << message,
+                ReplicaField.AcceptCrashVectors + message / 8,
+                message % 8 * 8
+            );
     }
 
     public void Add(long record, long flags)
@@ -90,7 +97,9 @@ internal sealed class Messages(Step step, IReadOnlyList<Quorums> quorums)
             ref var low = ref _after.Replica(i, ReplicaField.AcceptCrashVectors);
             ref var high = ref _after.Replica(i, ReplicaField.AcceptCrashVectors + 1);
             var (both, lowerVectorsMask) = (new UInt128((ulong)high, (ulong)low), (UInt128.One << 8 * at) - 1);
-            both = added ? both & lowerVectorsMask | (both & ~lowerVectorsMask) << 8 : both & lowerVectorsMask | both >> 8 & ~lowerVectorsMask;
+            both = added
+                ? both & lowerVectorsMask | (both & ~lowerVectorsMask) << 8
+                : both & lowerVectorsMask | both >> 8 & ~lowerVectorsMask;
             (low, high) = ((long)(ulong)both, (long)(ulong)(both >> 64));
         }
     }

@@ -131,5 +131,7 @@ internal sealed record ModelRules
     public static ModelRules ForMutant(string mutant) =>
         ByMutant.TryGetValue(mutant, out var rules)
             ? rules
-            : throw new ArgumentException($"The model checker has no mutant named '{mutant}'. Valid names: {string.Join(", ", ByMutant.Keys)}.");
+            : throw new ArgumentException(
+                $"The model checker has no mutant named '{mutant}'. Valid names: {string.Join(", ", ByMutant.Keys)}."
+            );
 }

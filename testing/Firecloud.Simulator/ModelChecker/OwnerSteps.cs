@@ -27,7 +27,11 @@ internal sealed class OwnerSteps(
             return false;
         for (var attemptIndex = 0; attemptIndex < totalAttempts; attemptIndex++)
         {
-            var isWaiting = state.Attempt(attemptIndex, AttemptField.State) is AttemptState.Preparing or AttemptState.Writing or AttemptState.Confirming;
+            var isWaiting =
+                state.Attempt(attemptIndex, AttemptField.State)
+                is AttemptState.Preparing
+                    or AttemptState.Writing
+                    or AttemptState.Confirming;
             if (isWaiting && state.Attempt(attemptIndex, AttemptField.Coordinator) == coordinator)
                 return false;
         }
@@ -60,7 +64,10 @@ internal sealed class OwnerSteps(
                 continue;
             var state = _before.Attempt(attemptIndex, AttemptField.State);
             isWaiting |= state is AttemptState.Preparing or AttemptState.Confirming;
-            if (state == AttemptState.Confirming && (!_rules.GetWaitsUntilChosen || _before.Attempt(attemptIndex, AttemptField.Version) <= chosen))
+            if (
+                state == AttemptState.Confirming
+                && (!_rules.GetWaitsUntilChosen || _before.Attempt(attemptIndex, AttemptField.Version) <= chosen)
+            )
                 CompleteConfirm(coordinator, attemptIndex);
         }
         if (isWaiting)
@@ -74,14 +81,19 @@ internal sealed class OwnerSteps(
 
     private void StepDown(int coordinator)
     {
-        step.Begin($"coordinator {coordinator} steps down from ballot {_scope.FormatBallot((int)_before.Owner(coordinator, OwnerField.Ballot))}");
+        step.Begin(
+            $"coordinator {coordinator} steps down from ballot {_scope.FormatBallot((int)_before.Owner(coordinator, OwnerField.Ballot))}"
+        );
         requests.ReleaseBallot(coordinator);
         step.End();
     }
 
     private void Evict(int coordinator)
     {
-        if (_before.Owner(coordinator, OwnerField.IsCached) == 0 || (_rules.EvictsOnlyIdleKeys && !IsIdle(_before, coordinator, _scope.TotalAttempts)))
+        if (
+            _before.Owner(coordinator, OwnerField.IsCached) == 0
+            || (_rules.EvictsOnlyIdleKeys && !IsIdle(_before, coordinator, _scope.TotalAttempts))
+        )
             return;
         step.Begin($"coordinator {coordinator} evicts the key from its cache");
         _after.Owner(coordinator, OwnerField.IsCached) = _after.Owner(coordinator, OwnerField.Latest) = 0;
@@ -90,7 +102,8 @@ internal sealed class OwnerSteps(
         step.End();
     }
 
-    private bool CanLoseReply(int attemptIndex) => _scope.Attempts > 1 && !_scope.Calls[attemptIndex / _scope.Attempts].IsTriedOnce;
+    private bool CanLoseReply(int attemptIndex) =>
+        _scope.Attempts > 1 && !_scope.Calls[attemptIndex / _scope.Attempts].IsTriedOnce;
 
     private void CompleteConfirm(int coordinator, int attemptIndex)
     {
@@ -98,9 +111,15 @@ internal sealed class OwnerSteps(
         for (var i = 0; i < _scope.Members; i++)
             confirms |= (int)(_before.Replica(i, ReplicaField.Confirms) >> attemptIndex & 1) << i;
         var flags = _before.Attempt(attemptIndex, AttemptField.Confirmed);
-        if ((flags & 1) == 0 && !QuorumsOf(coordinator).ContainsQuorum(_before, confirms, ReplicaField.ConfirmCrashVectors, 8 * attemptIndex))
+        if (
+            (flags & 1) == 0
+            && !QuorumsOf(coordinator).ContainsQuorum(_before, confirms, ReplicaField.ConfirmCrashVectors, 8 * attemptIndex)
+        )
             return;
-        var (result, version) = ((int)_before.Attempt(attemptIndex, AttemptField.Result), (int)_before.Attempt(attemptIndex, AttemptField.Version));
+        var (result, version) = (
+            (int)_before.Attempt(attemptIndex, AttemptField.Result),
+            (int)_before.Attempt(attemptIndex, AttemptField.Version)
+        );
         for (var lost = 0; lost <= (CanLoseReply(attemptIndex) ? 1 : 0); lost++)
         {
             step.Begin(
@@ -121,12 +140,20 @@ internal sealed class OwnerSteps(
             canLose |= IsDecided(attemptIndex) && CanLoseReply(attemptIndex);
         for (var lost = 0; lost <= (canLose ? 1 : 0); lost++)
         {
-            step.Begin($"coordinator {coordinator} learns that {_scope.FormatRecord(_before.Message(message))} is chosen", lost == 1);
+            step.Begin(
+                $"coordinator {coordinator} learns that {_scope.FormatRecord(_before.Message(message))} is chosen",
+                lost == 1
+            );
             RecordChosen(coordinator, version);
             for (var attemptIndex = 0; attemptIndex < _scope.TotalAttempts; attemptIndex++)
             {
                 if (IsDecided(attemptIndex))
-                    history.CompleteAttempt(attemptIndex, (int)_before.Attempt(attemptIndex, AttemptField.Result), (int)_before.Attempt(attemptIndex, AttemptField.Version), isRecorded: true);
+                    history.CompleteAttempt(
+                        attemptIndex,
+                        (int)_before.Attempt(attemptIndex, AttemptField.Result),
+                        (int)_before.Attempt(attemptIndex, AttemptField.Version),
+                        isRecorded: true
+                    );
             }
             step.End();
         }
@@ -173,7 +200,13 @@ internal sealed class OwnerSteps(
                     acceptedBy |= 1 << i;
                 purgeWatermark = Math.Max(purgeWatermark, PackedRecord.PurgeWatermark(response));
             }
-            OnPrepareCompleted(coordinator, set, newest & PackedRecord.ContentMask, !_rules.WritesBackAfterPrepare || votes[acceptedBy & counted], purgeWatermark);
+            OnPrepareCompleted(
+                coordinator,
+                set,
+                newest & PackedRecord.ContentMask,
+                !_rules.WritesBackAfterPrepare || votes[acceptedBy & counted],
+                purgeWatermark
+            );
         }
     }
 
@@ -195,13 +228,25 @@ internal sealed class OwnerSteps(
         }
         if (_scope.ChecksVersionOrder)
             CheckPrepareFindsChosen(coordinator, version);
-        var (initiator, waiting) = (_after.Owner(coordinator, OwnerField.PrepareInitiator) - 1, _after.Owner(coordinator, OwnerField.Waiting));
+        var (initiator, waiting) = (
+            _after.Owner(coordinator, OwnerField.PrepareInitiator) - 1,
+            _after.Owner(coordinator, OwnerField.Waiting)
+        );
         _after.Owner(coordinator, OwnerField.PrepareInitiator) = _after.Owner(coordinator, OwnerField.Waiting) = 0;
         ref var latest = ref _after.Owner(coordinator, OwnerField.Latest);
         if (_after.Owner(coordinator, OwnerField.IsCached) == 0)
         {
             _after.Owner(coordinator, OwnerField.IsCached) = 1;
-            latest = version != 0 ? newest : PackedRecord.Create(0, 0, 0, 0, _rules.AbsentKeySetsDedupWatermark && _scope.DedupCapacity > 0 ? purgeWatermark : 0);
+            latest =
+                version != 0
+                    ? newest
+                    : PackedRecord.Create(
+                        0,
+                        0,
+                        0,
+                        0,
+                        _rules.AbsentKeySetsDedupWatermark && _scope.DedupCapacity > 0 ? purgeWatermark : 0
+                    );
             if (decided)
                 RecordChosen(coordinator, version);
             else
@@ -233,7 +278,10 @@ internal sealed class OwnerSteps(
     private void Restart(int coordinator)
     {
         var boot = _before.Owner(coordinator, OwnerField.Boot);
-        if (_before.Global(GlobalField.Restarts) >= _scope.MaxRestarts || _before.Owner(coordinator, OwnerField.HighestBallot) == 0)
+        if (
+            _before.Global(GlobalField.Restarts) >= _scope.MaxRestarts
+            || _before.Owner(coordinator, OwnerField.HighestBallot) == 0
+        )
             return;
         if (_rules.BallotIncludesBootId && boot + 1 >= _scope.Boots)
             return;
@@ -246,7 +294,10 @@ internal sealed class OwnerSteps(
                 || _before.Attempt(attemptIndex, AttemptField.State) is < AttemptState.InTransit or > AttemptState.Confirming
             )
                 continue;
-            (_after.Attempt(attemptIndex, AttemptField.State), _after.Attempt(attemptIndex, AttemptField.Version)) = (AttemptState.Finished, 0);
+            (_after.Attempt(attemptIndex, AttemptField.State), _after.Attempt(attemptIndex, AttemptField.Version)) = (
+                AttemptState.Finished,
+                0
+            );
         }
         _after.ClearOwner(coordinator);
         _after.Owner(coordinator, OwnerField.Boot) = boot + (_rules.BallotIncludesBootId ? 1 : 0);

@@ -47,7 +47,11 @@ internal static class PackedRecord
     public static int ResultOf(int entry) => entry >> 11;
 
     public static long Create(int version, int value, int firstEntry = 0, int secondEntry = 0, int dedupWatermark = 0) =>
-        (uint)version | (long)value << 8 | (long)firstEntry << 12 | (long)secondEntry << 27 | (long)dedupWatermark << DedupWatermarkShift;
+        (uint)version
+        | (long)value << 8
+        | (long)firstEntry << 12
+        | (long)secondEntry << 27
+        | (long)dedupWatermark << DedupWatermarkShift;
 
     /// <summary>Returns a copy of the record with a new version.</summary>
     public static long WithVersion(long record, int version) => record & ContentMask & ~255L | (uint)version;
@@ -77,5 +81,7 @@ internal static class PackedRecord
 
     /// <summary>Returns the record that a blind write creates without reading the previous record.</summary>
     public static long CreateBlind(int version, int value, int call, int dedupCapacity, bool setsDedupWatermark) =>
-        dedupCapacity == 0 ? Create(version, value) : Create(version, value, call + 1 | version << 3, 0, setsDedupWatermark ? version - 1 : 0);
+        dedupCapacity == 0
+            ? Create(version, value)
+            : Create(version, value, call + 1 | version << 3, 0, setsDedupWatermark ? version - 1 : 0);
 }

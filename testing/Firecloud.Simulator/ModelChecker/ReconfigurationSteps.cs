@@ -22,7 +22,11 @@ internal sealed class ReconfigurationSteps(Step step, IReadOnlyList<Quorums> quo
             adopted |= (_before.Replica(i, ReplicaField.Epoch) == epoch && CanVote(i) ? 1 : 0) << i;
         if (!quorums[epoch][adopted])
             return;
-        for (var unsettled = (int)_before.Global(GlobalField.ReReplicatedEpoch); unsettled <= epoch && _rules.RequiresQuorumOverlap; unsettled++)
+        for (
+            var unsettled = (int)_before.Global(GlobalField.ReReplicatedEpoch);
+            unsettled <= epoch && _rules.RequiresQuorumOverlap;
+            unsettled++
+        )
         {
             if (!_scope.QuorumsIntersect(epoch + 1, unsettled))
                 return;
@@ -46,7 +50,9 @@ internal sealed class ReconfigurationSteps(Step step, IReadOnlyList<Quorums> quo
             _after.Replica(replica, ReplicaField.Epoch) = epoch;
             if (_scope.CanLoseState)
             {
-                var isNewMember = _scope.WasNonMember(replica, replicaEpoch, epoch) && (_rules.DiscardsStoreOnRejoin || !_scope.IsMember(replica, replicaEpoch));
+                var isNewMember =
+                    _scope.WasNonMember(replica, replicaEpoch, epoch)
+                    && (_rules.DiscardsStoreOnRejoin || !_scope.IsMember(replica, replicaEpoch));
                 if (isNewMember || !CanVote(replica))
                     RecoverySteps.StartRecovery(_after, replica, _scope.Members);
             }

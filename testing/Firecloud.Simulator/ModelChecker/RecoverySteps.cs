@@ -36,7 +36,10 @@ internal sealed class RecoverySteps(Step step, IReadOnlyList<Quorums> quorums)
 
     public void Expand(int replica)
     {
-        var (phase, epoch) = ((int)_before.Replica(replica, ReplicaField.Phase), (int)_before.Replica(replica, ReplicaField.Epoch));
+        var (phase, epoch) = (
+            (int)_before.Replica(replica, ReplicaField.Phase),
+            (int)_before.Replica(replica, ReplicaField.Epoch)
+        );
         if (!_scope.IsMember(replica, epoch))
             return;
         if (_before.Global(GlobalField.StateLosses) < _scope.MaxStateLosses)
@@ -58,7 +61,12 @@ internal sealed class RecoverySteps(Step step, IReadOnlyList<Quorums> quorums)
         }
         var completedSources = 0;
         for (var k = 0; k < _scope.Members; k++)
-            completedSources |= ((GetSourceState(replica, k) & (phase == RequestingIncarnation ? IncarnationReported : TransferComplete)) != 0 ? 1 : 0) << k;
+            completedSources |=
+                (
+                    (GetSourceState(replica, k) & (phase == RequestingIncarnation ? IncarnationReported : TransferComplete)) != 0
+                        ? 1
+                        : 0
+                ) << k;
         for (var set = 1; set <= quorums[epoch].AllReplicas; set++)
         {
             if ((set & ~completedSources) != 0)
@@ -77,9 +85,7 @@ internal sealed class RecoverySteps(Step step, IReadOnlyList<Quorums> quorums)
 
     private void LoseState(int replica, bool isRecovering)
     {
-        step.Begin(
-            $"replica {step.Names[replica]} {(isRecovering ? "restarts during its recovery" : "loses its state")}"
-        );
+        step.Begin($"replica {step.Names[replica]} {(isRecovering ? "restarts during its recovery" : "loses its state")}");
         StartRecovery(_after, replica, _scope.Members);
         _after.Global(GlobalField.StateLosses)++;
         step.End();
@@ -96,7 +102,9 @@ internal sealed class RecoverySteps(Step step, IReadOnlyList<Quorums> quorums)
         if (GetSourceState(replica, source) != 0)
             return;
         var crashVector = _before.Replica(source, ReplicaField.CrashVector);
-        step.Begin($"replica {step.Names[source]} reports incarnation {Quorums.GetIncarnation(crashVector, replica)} for replica {step.Names[replica]}");
+        step.Begin(
+            $"replica {step.Names[source]} reports incarnation {Quorums.GetIncarnation(crashVector, replica)} for replica {step.Names[replica]}"
+        );
         _after.Replica(replica, ReplicaField.RecoveryData + 2 * source) = IncarnationReported | crashVector;
         step.End();
     }
@@ -116,7 +124,8 @@ internal sealed class RecoverySteps(Step step, IReadOnlyList<Quorums> quorums)
         var crashVector = Quorums.WithIncarnation(_before.Replica(source, ReplicaField.CrashVector), replica, incarnation);
         if (_rules.RegistersIncarnations)
             _after.Replica(source, ReplicaField.CrashVector) = crashVector;
-        _after.Replica(replica, ReplicaField.RecoveryData + 2 * source) = Registered | crashVector | _before.Replica(source, ReplicaField.Promised) << 8;
+        _after.Replica(replica, ReplicaField.RecoveryData + 2 * source) =
+            Registered | crashVector | _before.Replica(source, ReplicaField.Promised) << 8;
         // The mutant reads the purge watermark too early, because the source can purge tombstones before it sends its record.
         if (!_rules.SendsPurgeWatermarkLast)
         {
@@ -139,7 +148,9 @@ internal sealed class RecoverySteps(Step step, IReadOnlyList<Quorums> quorums)
         ref var response = ref _after.Replica(replica, ReplicaField.RecoveryData + 2 * source + 1);
         if (Quorums.GetIncarnation(sourceState, source) != Quorums.GetIncarnation(crashVector, source))
         {
-            step.Begin($"replica {step.Names[source]} has a new incarnation, so replica {step.Names[replica]} restarts the transfer from it");
+            step.Begin(
+                $"replica {step.Names[source]} has a new incarnation, so replica {step.Names[replica]} restarts the transfer from it"
+            );
             state = response = 0;
         }
         else if ((sourceState & HasRecord) == 0)
@@ -199,7 +210,10 @@ internal sealed class RecoverySteps(Step step, IReadOnlyList<Quorums> quorums)
         var (newest, crashVector, promised, purgeWatermark, acceptedBy) = (0L, 0L, 0, 0, 0);
         for (var k = 0; k < _scope.Members; k++)
         {
-            var (sourceState, record) = (GetSourceState(replica, k), _before.Replica(replica, ReplicaField.RecoveryData + 2 * k + 1));
+            var (sourceState, record) = (
+                GetSourceState(replica, k),
+                _before.Replica(replica, ReplicaField.RecoveryData + 2 * k + 1)
+            );
             if ((sourceState & HasRecord) != 0)
             {
                 if (PackedRecord.Version(record) > PackedRecord.Version(newest))
@@ -225,7 +239,8 @@ internal sealed class RecoverySteps(Step step, IReadOnlyList<Quorums> quorums)
             $"replica {step.Names[replica]} has recovered: {_scope.FormatRecord(newest & PackedRecord.ContentMask)}, "
                 + $"promised {_scope.FormatBallot(promised)}"
         );
-        _after.Replica(replica, ReplicaField.Record) = newest & PackedRecord.ContentMask | (isUnaccepted ? PackedRecord.UnacceptedFlag : 0);
+        _after.Replica(replica, ReplicaField.Record) =
+            newest & PackedRecord.ContentMask | (isUnaccepted ? PackedRecord.UnacceptedFlag : 0);
         _after.Replica(replica, ReplicaField.Promised) = promised;
         _after.Replica(replica, ReplicaField.PurgeWatermark) = purgeWatermark;
         _after.Replica(replica, ReplicaField.CrashVector) = Quorums.WithIncarnation(

@@ -22,7 +22,10 @@ internal sealed class ReplicaSteps(Step step, Messages messages, RequestExecutor
             var state = _before.Attempt(attemptIndex, AttemptField.State);
             if (state == AttemptState.Confirming)
                 HandleConfirm(replica, attemptIndex);
-            if (state == AttemptState.Reading && _before.Attempt(attemptIndex, AttemptField.Result) == _before.Replica(replica, ReplicaField.Epoch))
+            if (
+                state == AttemptState.Reading
+                && _before.Attempt(attemptIndex, AttemptField.Result) == _before.Replica(replica, ReplicaField.Epoch)
+            )
                 HandleRead(replica, attemptIndex / _scope.Attempts);
         }
         for (var m = 0; m < _before.Messages; m++)
@@ -43,15 +46,21 @@ internal sealed class ReplicaSteps(Step step, Messages messages, RequestExecutor
     private void HandlePrepare(int replica, int coordinator)
     {
         var (ballot, record) = (_before.Owner(coordinator, OwnerField.Ballot), _before.Replica(replica, ReplicaField.Record));
-        if (_before.Owner(coordinator, OwnerField.PrepareInitiator) == 0 || _before.Replica(replica, _prepareResponsesOffset + coordinator) != 0)
+        if (
+            _before.Owner(coordinator, OwnerField.PrepareInitiator) == 0
+            || _before.Replica(replica, _prepareResponsesOffset + coordinator) != 0
+        )
             return;
         if (IsRejected(replica, ballot))
             return;
-        step.Begin($"replica {step.Names[replica]} responds to the Prepare for ballot {_scope.FormatBallot((int)ballot)}: {_scope.FormatRecord(record)}");
+        step.Begin(
+            $"replica {step.Names[replica]} responds to the Prepare for ballot {_scope.FormatBallot((int)ballot)}: {_scope.FormatRecord(record)}"
+        );
         if (_rules.PrepareRaisesPromise)
             _after.Replica(replica, ReplicaField.Promised) = ballot;
         _after.Replica(replica, _prepareResponsesOffset + coordinator) =
-            PackedRecord.WithPurgeWatermark(record, _before.Replica(replica, ReplicaField.PurgeWatermark)) | PackedRecord.RespondedFlag;
+            PackedRecord.WithPurgeWatermark(record, _before.Replica(replica, ReplicaField.PurgeWatermark))
+            | PackedRecord.RespondedFlag;
         step.SaveCrashVector(replica, ReplicaField.PrepareCrashVectors, 8 * coordinator);
         step.End();
     }
@@ -59,7 +68,10 @@ internal sealed class ReplicaSteps(Step step, Messages messages, RequestExecutor
     private void HandleConfirm(int replica, int attemptIndex)
     {
         var ballot = _before.Owner((int)_before.Attempt(attemptIndex, AttemptField.Coordinator), OwnerField.Ballot);
-        if ((_before.Attempt(attemptIndex, AttemptField.Confirmed) & 1) != 0 || (_before.Replica(replica, ReplicaField.Confirms) >> attemptIndex & 1) != 0)
+        if (
+            (_before.Attempt(attemptIndex, AttemptField.Confirmed) & 1) != 0
+            || (_before.Replica(replica, ReplicaField.Confirms) >> attemptIndex & 1) != 0
+        )
             return;
         if (IsRejected(replica, ballot))
             return;
@@ -75,7 +87,9 @@ internal sealed class ReplicaSteps(Step step, Messages messages, RequestExecutor
         if (ReadResponse.Of(_before, replica, call).Exists)
             return;
         var record = _before.Replica(replica, ReplicaField.Record);
-        step.Begin($"replica {step.Names[replica]} responds to the quorum read of call {call + 1}: {_scope.FormatRecord(record)}");
+        step.Begin(
+            $"replica {step.Names[replica]} responds to the quorum read of call {call + 1}: {_scope.FormatRecord(record)}"
+        );
         _after.Replica(replica, ReplicaField.Reads) |= (long)ReadResponse.Of(record).Bits << 13 * call;
         step.SaveCrashVector(replica, ReplicaField.ReadCrashVectors, 8 * call);
         step.End();
@@ -88,7 +102,11 @@ internal sealed class ReplicaSteps(Step step, Messages messages, RequestExecutor
         var ballot = version >> 3;
         if (IsRejected(replica, ballot) || (_rules.RejectsAcceptBelowRecord && storedVersion >> 3 > ballot))
             return;
-        if (storedVersion == 0 && _rules.AcceptChecksPurgeWatermark && version <= _before.Replica(replica, ReplicaField.PurgeWatermark))
+        if (
+            storedVersion == 0
+            && _rules.AcceptChecksPurgeWatermark
+            && version <= _before.Replica(replica, ReplicaField.PurgeWatermark)
+        )
         {
             ReportBelowPurgeWatermark(replica, message);
             return;
@@ -158,7 +176,9 @@ internal sealed class ReplicaSteps(Step step, Messages messages, RequestExecutor
             return;
         if (_rules.RewritesLatestRecord && PackedRecord.Version(latest) != version)
             return;
-        step.Begin($"replica {step.Names[replica]} rejects {_scope.FormatRecord(record)} because of its purge watermark; coordinator {owner} rewrites the record");
+        step.Begin(
+            $"replica {step.Names[replica]} rejects {_scope.FormatRecord(record)} because of its purge watermark; coordinator {owner} rewrites the record"
+        );
         _after.Replica(replica, ReplicaField.Promised) = version >> 3;
         requests.Rewrite(owner, _rules.RewritesLatestRecord ? latest : record);
         step.End();
@@ -169,8 +189,18 @@ internal sealed class ReplicaSteps(Step step, Messages messages, RequestExecutor
     private void StoreUnaccepted(int replica, int message)
     {
         var record = _before.Message(message);
-        var (version, stored) = (PackedRecord.Version(record), PackedRecord.Version(_before.Replica(replica, ReplicaField.Record)));
-        if (version <= stored || (stored == 0 && _rules.RepairChecksPurgeWatermark && version <= _before.Replica(replica, ReplicaField.PurgeWatermark)))
+        var (version, stored) = (
+            PackedRecord.Version(record),
+            PackedRecord.Version(_before.Replica(replica, ReplicaField.Record))
+        );
+        if (
+            version <= stored
+            || (
+                stored == 0
+                && _rules.RepairChecksPurgeWatermark
+                && version <= _before.Replica(replica, ReplicaField.PurgeWatermark)
+            )
+        )
             return;
         step.Begin($"replica {step.Names[replica]} stores an unaccepted copy of {_scope.FormatRecord(record)}");
         _after.Replica(replica, ReplicaField.Record) = record | PackedRecord.UnacceptedFlag;

@@ -69,7 +69,12 @@ internal sealed class RequestExecutor(Step step, Messages messages)
         {
             var version = NextVersion(coordinator);
             var value = _scope.Calls[call].Apply(call, 0).Value;
-            Accept(coordinator, PackedRecord.CreateBlind(version, value, call, _scope.DedupCapacity, _rules.BlindWriteSetsDedupWatermark), attemptIndex, 0);
+            Accept(
+                coordinator,
+                PackedRecord.CreateBlind(version, value, call, _scope.DedupCapacity, _rules.BlindWriteSetsDedupWatermark),
+                attemptIndex,
+                0
+            );
         }
         else
         {
@@ -102,7 +107,11 @@ internal sealed class RequestExecutor(Step step, Messages messages)
                 Confirm(coordinator, attemptIndex, PackedRecord.ResultOf(dedupEntry), confirmed, isRecorded: true);
                 return;
             }
-            if (!isFirstAttempt && _rules.ChecksDedupWatermark && PackedRecord.DedupWatermark(latest) > _after.Call(call, CallField.Floor))
+            if (
+                !isFirstAttempt
+                && _rules.ChecksDedupWatermark
+                && PackedRecord.DedupWatermark(latest) > _after.Call(call, CallField.Floor)
+            )
             {
                 ReturnUnknown(attemptIndex, call);
                 return;
@@ -130,9 +139,18 @@ internal sealed class RequestExecutor(Step step, Messages messages)
     {
         for (var other = call * _scope.Attempts; other < (call + 1) * _scope.Attempts; other++)
         {
-            if (_after.Attempt(other, AttemptField.State) != AttemptState.Writing || _after.Attempt(other, AttemptField.Coordinator) != coordinator)
+            if (
+                _after.Attempt(other, AttemptField.State) != AttemptState.Writing
+                || _after.Attempt(other, AttemptField.Coordinator) != coordinator
+            )
                 continue;
-            Confirm(coordinator, attemptIndex, (int)_after.Attempt(other, AttemptField.Result), confirmed: true, isRecorded: true);
+            Confirm(
+                coordinator,
+                attemptIndex,
+                (int)_after.Attempt(other, AttemptField.Result),
+                confirmed: true,
+                isRecorded: true
+            );
             _after.Attempt(attemptIndex, AttemptField.Version) = _after.Attempt(other, AttemptField.Version);
             return true;
         }
@@ -172,7 +190,8 @@ internal sealed class RequestExecutor(Step step, Messages messages)
         _after.Attempt(attemptIndex, AttemptField.State) = AttemptState.Confirming;
         _after.Attempt(attemptIndex, AttemptField.Version) = PackedRecord.Version(_after.Owner(coordinator, OwnerField.Latest));
         _after.Attempt(attemptIndex, AttemptField.Result) = result;
-        _after.Attempt(attemptIndex, AttemptField.Confirmed) = (confirmed || !_rules.GetRequiresConfirm ? 1 : 0) | (isRecorded ? 2 : 0);
+        _after.Attempt(attemptIndex, AttemptField.Confirmed) =
+            (confirmed || !_rules.GetRequiresConfirm ? 1 : 0) | (isRecorded ? 2 : 0);
     }
 
     private void ReturnUnknown(int attemptIndex, int call)

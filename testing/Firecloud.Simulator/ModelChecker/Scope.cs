@@ -89,14 +89,20 @@ internal sealed class Scope
         MaxRewrites = GetIntOption("rewrites", 1, 0, 9);
         var with = GetOption("with", "").Split(',', StringSplitOptions.RemoveEmptyEntries);
         if (with.Except(Features).FirstOrDefault() is { } unknown)
-            throw new ArgumentException($"'{unknown}' is not a valid feature for --with. Valid features: {string.Join(", ", Features)}.");
+            throw new ArgumentException(
+                $"'{unknown}' is not a valid feature for --with. Valid features: {string.Join(", ", Features)}."
+            );
         (HasAntiEntropy, EvictsKey, PurgesTombstones, PurgesOtherKey) = (
             with.Contains("repair"),
             with.Contains("evict"),
             with.Contains("purge"),
             with.Contains("purge-other")
         );
-        (CachesIdleKey, ReordersAttempts, ChecksVersionOrder) = (EvictsKey || with.Contains("cache"), with.Contains("reorder"), with.Contains("version-checks"));
+        (CachesIdleKey, ReordersAttempts, ChecksVersionOrder) = (
+            EvictsKey || with.Contains("cache"),
+            with.Contains("reorder"),
+            with.Contains("version-checks")
+        );
         // Ballots are listed in ascending order (by epoch, round, node and boot ID), so that comparing indexes compares ballots.
         Ballots =
         [
@@ -113,9 +119,18 @@ internal sealed class Scope
         Check(Calls.Count <= MaxCalls, $"at most {MaxCalls} calls are supported");
         var maxTotalAttempts = CanLoseState ? MaxTotalAttemptsWithStateLoss : MaxTotalAttempts;
         Check(TotalAttempts <= maxTotalAttempts, $"at most {maxTotalAttempts} attempts are supported across all calls");
-        Check(Ballots.Count <= MaxBallots + 1, $"at most {MaxBallots} ballots (epochs * coordinators * rounds * boots) are supported");
-        Check(Calls.Skip(MaxReads).All(c => c.Kind != CallKind.QuorumRead), $"only the first {MaxReads} calls can be quorum reads (r)");
-        Check(Calls.All(c => c.PrecedingCall < Calls.Count && c.Coordinator < Coordinators), "a call refers to a coordinator or a preceding call that does not exist");
+        Check(
+            Ballots.Count <= MaxBallots + 1,
+            $"at most {MaxBallots} ballots (epochs * coordinators * rounds * boots) are supported"
+        );
+        Check(
+            Calls.Skip(MaxReads).All(c => c.Kind != CallKind.QuorumRead),
+            $"only the first {MaxReads} calls can be quorum reads (r)"
+        );
+        Check(
+            Calls.All(c => c.PrecedingCall < Calls.Count && c.Coordinator < Coordinators),
+            "a call refers to a coordinator or a preceding call that does not exist"
+        );
         if (Enumerable.Range(0, Calls.Count).Any(HasCircularDependency))
             throw new ArgumentException("The calls have a circular dependency, so some of them can never start.");
 

@@ -54,7 +54,8 @@ internal sealed record NamedScope(string Name, string Flags)
             ["UnacceptedRecordAbovePromise"] = "--calls p@0,p@1,x@0,g@0:1 --rounds 1 --with repair",
             ["KeepBallotAcrossEpochs"] = "--votes 1,0 --changes +1,-0 --calls p@0,r,g@1:1 --rounds 1",
             ["StateTransferAcrossEpochs"] = "--changes 2=3 --calls p@0,g@0:1 --coordinators 1 --rounds 1",
-            ["RejoinWithOldStore"] = "--changes 2=3,2=2 --calls p@0,d@0:1,g@0:2 --coordinators 1 --rounds 1 --rewrites 0 --with purge",
+            ["RejoinWithOldStore"] =
+                "--changes 2=3,2=2 --calls p@0,d@0:1,g@0:2 --coordinators 1 --rounds 1 --rewrites 0 --with purge",
             ["ReconfigureWithoutQuorumOverlap"] = "--votes 1,0 --changes +1,-0 --calls p@0,g@1:1 --rounds 1",
             ["PrepareWithoutPromise"] = "--calls x@0,x@1 --rounds 1",
             ["BallotWithoutBootId"] = "--calls p@0,p@0,g@1 --restarts 1 --rounds 1",
@@ -76,7 +77,8 @@ internal sealed record NamedScope(string Name, string Flags)
             ["PurgeTombstoneAfterQuorum"] = "--calls p@0,d@0:1,g@1:2 --rounds 1 --rewrites 0 --with purge,repair",
             ["IgnorePurgeWatermark"] = "--calls p@0,d@0:1,g@0:2 --rounds 1 --rewrites 0 --with purge",
             ["RepairIgnoresPurgeWatermark"] = "--calls p@0,d@0:1,g@0:2 --rounds 1 --rewrites 0 --with purge,repair",
-            ["AbsentKeyOmitsDedupWatermark"] = "--calls x@0,e@0!,g@0:2 --coordinators 1 --attempts 2 --rounds 1 --rewrites 0 --with purge",
+            ["AbsentKeyOmitsDedupWatermark"] =
+                "--calls x@0,e@0!,g@0:2 --coordinators 1 --attempts 2 --rounds 1 --rewrites 0 --with purge",
             ["RewriteRejectedRecord"] = "--calls p@0,x@0,g@0:2 --coordinators 1 --rounds 1 --rewrites 0 --with purge,purge-other",
         };
 
@@ -90,7 +92,12 @@ internal sealed record NamedScope(string Name, string Flags)
         NamedScope[] all = [.. Small, .. Large];
         if (names.Count == 0)
             return Small;
-        return [.. names.SelectMany(n => n == "large" ? Large : [all.FirstOrDefault(s => s.Name == n) ?? throw CreateUnknownScopeError(n)])];
+        return
+        [
+            .. names.SelectMany(n =>
+                n == "large" ? Large : [all.FirstOrDefault(s => s.Name == n) ?? throw CreateUnknownScopeError(n)]
+            ),
+        ];
 
         ArgumentException CreateUnknownScopeError(string name) =>
             new($"Unknown scope '{name}'. Valid names: {string.Join(", ", all.Select(s => s.Name))}, large.");

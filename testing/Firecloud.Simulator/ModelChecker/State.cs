@@ -42,7 +42,8 @@ internal sealed class State(Layout layout)
 
     public Span<long> History => Words.AsSpan(_linearizations, Linearizations);
 
-    public void ClearAttempt(int attemptIndex) => Array.Clear(Words, _attemptsOffset + attemptIndex * AttemptField.Size, AttemptField.Size);
+    public void ClearAttempt(int attemptIndex) =>
+        Array.Clear(Words, _attemptsOffset + attemptIndex * AttemptField.Size, AttemptField.Size);
 
     public void ClearOwner(int coordinator) => Array.Clear(Words, _owners + coordinator * OwnerField.Size, OwnerField.Size);
 

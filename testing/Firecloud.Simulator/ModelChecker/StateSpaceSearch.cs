@@ -135,7 +135,10 @@ internal sealed class StateSpaceSearch(Scope scope, ModelRules rules, SearchLimi
             state.CopyFrom(after);
             names = nextNames;
             yield return $"{++count, 3}. {note}";
-            var replicas = Enumerable.Range(0, scope.Members).OrderBy(i => names[i]).Select(i => FormatReplica(state, i, names[i]));
+            var replicas = Enumerable
+                .Range(0, scope.Members)
+                .OrderBy(i => names[i])
+                .Select(i => FormatReplica(state, i, names[i]));
             yield return $"       [{string.Join("  ", replicas)}]";
         }
         yield return $"Calls: {string.Join(", ", scope.Calls.Select((c, k) => $"{k + 1} is {c.Describe(k + 1)}"))}.";
@@ -201,7 +204,10 @@ internal sealed class StateSpaceSearch(Scope scope, ModelRules rules, SearchLimi
 
     private string FormatReplica(State state, int replica, int name)
     {
-        var (record, promised) = (state.Replica(replica, ReplicaField.Record), (int)state.Replica(replica, ReplicaField.Promised));
+        var (record, promised) = (
+            state.Replica(replica, ReplicaField.Record),
+            (int)state.Replica(replica, ReplicaField.Promised)
+        );
         var text = $"{name}: {scope.FormatRecord(record)}, promised {scope.FormatBallot(promised)}";
         if (state.Replica(replica, ReplicaField.PurgeWatermark) is > 0 and var purgeWatermark)
             text += $", purge watermark {scope.FormatVersion(purgeWatermark)}";
@@ -210,7 +216,9 @@ internal sealed class StateSpaceSearch(Scope scope, ModelRules rules, SearchLimi
         if (!scope.CanLoseState)
             return text;
         var crashVector = state.Replica(replica, ReplicaField.CrashVector);
-        var crashVectorText = string.Concat(Enumerable.Range(0, scope.Members).Select(k => Quorums.GetIncarnation(crashVector, k)));
+        var crashVectorText = string.Concat(
+            Enumerable.Range(0, scope.Members).Select(k => Quorums.GetIncarnation(crashVector, k))
+        );
         return $"{text}, crash vector {crashVectorText}{(state.Replica(replica, ReplicaField.Phase) != 0 ? " recovering" : "")}";
     }
 }

@@ -23,7 +23,10 @@ internal sealed class TombstoneSteps(Step step, Messages messages, RequestExecut
             SendPurge(coordinator, m);
         // The owner rewrites the key when a replica reports an old tombstone or a record that it had to reject. This can happen
         // even if a quorum has no record of the key.
-        var (isCached, latest) = (_before.Owner(coordinator, OwnerField.IsCached) == 1, _before.Owner(coordinator, OwnerField.Latest));
+        var (isCached, latest) = (
+            _before.Owner(coordinator, OwnerField.IsCached) == 1,
+            _before.Owner(coordinator, OwnerField.Latest)
+        );
         var isOfCurrentBallot = isCached && PackedRecord.Ballot(latest) == ballot && !_scope.PurgesOtherKey;
         if (_before.Global(GlobalField.Rewrites) >= _scope.MaxRewrites || isOfCurrentBallot)
             return;
@@ -34,7 +37,8 @@ internal sealed class TombstoneSteps(Step step, Messages messages, RequestExecut
         if (isCached)
             requests.Rewrite(coordinator, latest);
         else
-            (_after.Owner(coordinator, OwnerField.RewritesAfterPrepare), _after.Owner(coordinator, OwnerField.PrepareInitiator)) = (1, NoAttempt);
+            (_after.Owner(coordinator, OwnerField.RewritesAfterPrepare), _after.Owner(coordinator, OwnerField.PrepareInitiator)) =
+                (1, NoAttempt);
         step.End();
     }
 
@@ -69,13 +73,18 @@ internal sealed class TombstoneSteps(Step step, Messages messages, RequestExecut
         var isNewest =
             _before.Owner(coordinator, OwnerField.IsCached) == 1
             && PackedRecord.Version(_before.Owner(coordinator, OwnerField.Latest)) == version;
-        if (!isOther && (!isNewest || !PackedRecord.IsTombstone(record) || version > _before.Owner(coordinator, OwnerField.Chosen)))
+        if (
+            !isOther
+            && (!isNewest || !PackedRecord.IsTombstone(record) || version > _before.Owner(coordinator, OwnerField.Chosen))
+        )
             return;
         var counted = messages.GetCountedAcks(message, messages.GetAcks(message));
         var votes = messages.QuorumsOf(message);
         if ((votes.AllMembers & ~counted) != 0 && (step.Rules.PurgeRequiresAllMembers || !votes[counted]))
             return;
-        step.Begin($"coordinator {coordinator} requests the purge of {(isOther ? "the other key's tombstone" : _scope.FormatRecord(record))}");
+        step.Begin(
+            $"coordinator {coordinator} requests the purge of {(isOther ? "the other key's tombstone" : _scope.FormatRecord(record))}"
+        );
         _after.Flags(message) |= MessageFlags.PurgeSent;
         if (!isOther && OwnerSteps.IsIdle(_before, coordinator, _scope.TotalAttempts))
             _after.Owner(coordinator, OwnerField.IsCached) = _after.Owner(coordinator, OwnerField.Latest) = 0;
@@ -101,7 +110,10 @@ internal sealed class TombstoneSteps(Step step, Messages messages, RequestExecut
         var responded = (_before.Replica(replica, ReplicaField.AcceptAcks) >> message & 1) != 0;
         if (responded)
         {
-            if ((_before.Flags(message) & MessageFlags.PurgeSent) == 0 || _before.Replica(replica, ReplicaField.PurgeWatermark) >= version)
+            if (
+                (_before.Flags(message) & MessageFlags.PurgeSent) == 0
+                || _before.Replica(replica, ReplicaField.PurgeWatermark) >= version
+            )
                 return;
             step.Begin($"replica {step.Names[replica]} purges the other key's tombstone {_scope.FormatVersion(version)}");
             _after.Replica(replica, ReplicaField.PurgeWatermark) = version;

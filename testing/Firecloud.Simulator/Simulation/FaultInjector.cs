@@ -159,7 +159,10 @@ internal sealed class FaultInjector
     {
         if (_simulation.Options.MeanFaultIntervalMs == 0)
             return;
-        _simulation.Schedule(1 + _random.Next(2 * _simulation.Options.MeanFaultIntervalMs), new SimEvent(EventKind.Fault, 0, 0, null, -1));
+        _simulation.Schedule(
+            1 + _random.Next(2 * _simulation.Options.MeanFaultIntervalMs),
+            new SimEvent(EventKind.Fault, 0, 0, null, -1)
+        );
     }
 
     private void Disconnect(uint members)
@@ -334,7 +337,9 @@ internal sealed class FaultInjector
 
     private void FillDisk(SimNode node)
     {
-        node.DiskSpace = node.DiskSpace.IsFull ? DiskSpaceStatus.NoDisk : new DiskSpaceStatus(true, IsExhausted: _random.OneIn(3), 0);
+        node.DiskSpace = node.DiskSpace.IsFull
+            ? DiskSpaceStatus.NoDisk
+            : new DiskSpaceStatus(true, IsExhausted: _random.OneIn(3), 0);
         if (node.IsUp)
             node.SetFullDiskMembers(_simulation.GetFullDiskMembers(node));
         ScheduleViewUpdates();
@@ -369,7 +374,10 @@ internal sealed class FaultInjector
     private Configuration? GenerateConfiguration(Configuration current)
     {
         var slotCount = Math.Min(current.Members.Count + 1, Votes.MaxMembers);
-        var members = Enumerable.Range(0, slotCount).Select(i => i < current.Members.Count ? current.Members[i] : Member.Vacant).ToArray();
+        var members = Enumerable
+            .Range(0, slotCount)
+            .Select(i => i < current.Members.Count ? current.Members[i] : Member.Vacant)
+            .ToArray();
         var votes = Enumerable.Range(0, slotCount).Select(i => current.Votes[i]).ToArray();
         int[] occupiedSlots = [.. Enumerable.Range(0, slotCount).Where(i => members[i] != Member.Vacant)];
         int[] freeSlots = [.. Enumerable.Range(0, slotCount).Where(i => members[i] == Member.Vacant)];

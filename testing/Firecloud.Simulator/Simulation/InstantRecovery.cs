@@ -45,7 +45,9 @@ internal static class InstantRecovery
         }
         if (!newest.Exists)
             return;
-        var acceptedBy = others.Where(n => n.Store.Get(shard, key) is { IsUnaccepted: false } s && s.Record.Version == newest.Version);
+        var acceptedBy = others.Where(n =>
+            n.Store.Get(shard, key) is { IsUnaccepted: false } s && s.Record.Version == newest.Version
+        );
         if (rules.PromisesOnCopy)
             node.Store.RaisePromised(shard, newest.Version.Ballot);
         var isUnaccepted = !node.Configuration.Votes.IsQuorum(acceptedBy.Aggregate(0u, (mask, n) => mask | 1u << n.Id));

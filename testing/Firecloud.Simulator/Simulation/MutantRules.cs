@@ -107,7 +107,8 @@ internal static class MutantRules
 
     internal sealed class PrepareWithoutPromise : Rules
     {
-        public override bool MakesPromise(ReplicaOperation operation) => operation is ReplicaOperation.Accept or ReplicaOperation.Confirm;
+        public override bool MakesPromise(ReplicaOperation operation) =>
+            operation is ReplicaOperation.Accept or ReplicaOperation.Confirm;
     }
 
     internal sealed class RespondBeforeSync : Rules
@@ -173,7 +174,8 @@ internal static class MutantRules
 
     internal sealed class BlindWriteOvertakesPrepare : Rules
     {
-        public override bool CanWriteBlindly(KeyState state, in PendingOperation pendingOperation) => pendingOperation.IsFirstAttempt && pendingOperation.Request.Operation.IsBlind;
+        public override bool CanWriteBlindly(KeyState state, in PendingOperation pendingOperation) =>
+            pendingOperation.IsFirstAttempt && pendingOperation.Request.Operation.IsBlind;
 
         public override bool IsPrepareObsolete(KeyState state) => false;
     }
@@ -199,7 +201,8 @@ internal static class MutantRules
 
     internal sealed class FirstAttemptUnderAnyBallot : Rules
     {
-        public override bool IsFirstAttempt(Request request, Ballot currentBallot, bool isReordered) => request.Attempt == 1 && !isReordered;
+        public override bool IsFirstAttempt(Request request, Ballot currentBallot, bool isReordered) =>
+            request.Attempt == 1 && !isReordered;
     }
 
     internal sealed class RetryBelowFirstAttemptBallot : Rules
@@ -296,7 +299,8 @@ internal static class MutantRules
 
     internal sealed class ExpireByReaderClock : Rules
     {
-        public override Record? GetQuorumReadResult(Record newest, long wallMs) => IsExpired(newest, wallMs) ? newest.AsExpired : newest;
+        public override Record? GetQuorumReadResult(Record newest, long wallMs) =>
+            IsExpired(newest, wallMs) ? newest.AsExpired : newest;
     }
 
     internal sealed class ReadReturnsExpiredValue : Rules
@@ -306,7 +310,8 @@ internal static class MutantRules
 
     internal sealed class ExpireTooEarly : Rules
     {
-        public override bool IsExpired(Record record, long wallMs) => record.EffectiveExpiresAt != 0 && record.EffectiveExpiresAt - 200 <= wallMs;
+        public override bool IsExpired(Record record, long wallMs) =>
+            record.EffectiveExpiresAt != 0 && record.EffectiveExpiresAt - 200 <= wallMs;
     }
 
     internal sealed class ExpireLeaseByWallClock : Rules
@@ -343,7 +348,13 @@ internal static class MutantRules
     {
         public override bool CanCrossEpochs(object message) =>
             base.CanCrossEpochs(message)
-            || message is StateTransferRequest or StateChunk or IncarnationRequest or IncarnationResponse or RegisterIncarnation or RegisterIncarnationAck;
+            || message
+                is StateTransferRequest
+                    or StateChunk
+                    or IncarnationRequest
+                    or IncarnationResponse
+                    or RegisterIncarnation
+                    or RegisterIncarnationAck;
     }
 
     internal sealed class ReconfigureWithoutQuorumOverlap : Rules

@@ -72,7 +72,10 @@ internal sealed record Mutant(string Name, Func<Rules> CreateRules)
         new("CountMemberWithMissingEntries", () => new CountMemberWithMissingEntries()) { PreferredSwarm = Swarm.Overflowing },
         new("IgnoreLateFirstWrite", () => new IgnoreLateFirstWrite()) { PreferredSwarm = Swarm.Stalling },
         new("CountAdoptedLeaseFromTakeover", () => new CountAdoptedLeaseFromTakeover()) { PreferredSwarm = Swarm.Leasing },
-        new("ReconfigureWithoutQuorumOverlap", () => new ReconfigureWithoutQuorumOverlap()) { PreferredSwarm = Swarm.VoteChanges },
+        new("ReconfigureWithoutQuorumOverlap", () => new ReconfigureWithoutQuorumOverlap())
+        {
+            PreferredSwarm = Swarm.VoteChanges,
+        },
     ];
 
     /// <summary>

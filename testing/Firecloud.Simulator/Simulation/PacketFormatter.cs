@@ -48,7 +48,8 @@ internal static class PacketFormatter
         i.Status switch
         {
             ReplicaStatus.Refused => $"rejected #{i.CallId} promised {i.Promised}",
-            ReplicaStatus.RecordReturned => $"#{i.CallId} {(i.Stored.IsUnaccepted ? "unaccepted" : "accepted")} {Format(i.Stored.Record)}",
+            ReplicaStatus.RecordReturned =>
+                $"#{i.CallId} {(i.Stored.IsUnaccepted ? "unaccepted" : "accepted")} {Format(i.Stored.Record)}",
             _ => $"{i.Status} #{i.CallId}",
         };
 
@@ -57,5 +58,9 @@ internal static class PacketFormatter
 
     private static string Format(Reply r) =>
         $"{r.Id} attempt {r.Attempt} {r.Status} {r.Ballot} chosen {r.Chosen}"
-        + (r.Status == ReplyStatus.Done ? $" {r.Outcome} {FormatValue(r.Value)} visible {r.VisibleVersion} recorded {r.IsOutcomeRecorded}" : "");
+        + (
+            r.Status == ReplyStatus.Done
+                ? $" {r.Outcome} {FormatValue(r.Value)} visible {r.VisibleVersion} recorded {r.IsOutcomeRecorded}"
+                : ""
+        );
 }

@@ -23,7 +23,12 @@ internal static class QuorumOracle
     /// <param name="versionBound">
     /// An exclusive upper bound on the version of the responses to consider, or the default value for no bound.
     /// </param>
-    public static bool CanFormQuorum(List<MemberResponse> responses, Votes votes, bool requireAllMembers, EntryVersion versionBound = default)
+    public static bool CanFormQuorum(
+        List<MemberResponse> responses,
+        Votes votes,
+        bool requireAllMembers,
+        EntryVersion versionBound = default
+    )
     {
         var (members, crashVector, hasSameCrashVectors) = (0u, (CrashVector?)null, true);
         foreach (var response in responses)
@@ -36,10 +41,23 @@ internal static class QuorumOracle
         }
         if (!IsSufficient(members, votes, requireAllMembers))
             return false;
-        return hasSameCrashVectors || CanSelectQuorum(responses.FindAll(a => versionBound.IsNone || a.Version < versionBound), votes, requireAllMembers, 0, []);
+        return hasSameCrashVectors
+            || CanSelectQuorum(
+                responses.FindAll(a => versionBound.IsNone || a.Version < versionBound),
+                votes,
+                requireAllMembers,
+                0,
+                []
+            );
     }
 
-    private static bool CanSelectQuorum(List<MemberResponse> responses, Votes votes, bool requireAllMembers, int member, List<MemberResponse> selected)
+    private static bool CanSelectQuorum(
+        List<MemberResponse> responses,
+        Votes votes,
+        bool requireAllMembers,
+        int member,
+        List<MemberResponse> selected
+    )
     {
         if (IsSufficient(selected.Aggregate(0u, (mask, a) => mask | 1u << a.Member), votes, requireAllMembers))
             return true;

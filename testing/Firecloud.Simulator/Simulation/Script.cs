@@ -60,8 +60,13 @@ internal sealed class Script
     public ClientOperation Read(int node, int key = 0) => Submit(node, Operation.Get, key, RequestMode.Any);
 
     /// <summary>Sends the first attempt of an operation with an explicit ballot and floor.</summary>
-    public ClientOperation CallWithBallot(int node, Operation operation, Ballot firstAttemptBallot, EntryVersion floor, int key = 0) =>
-        Submit(node, operation, key, RequestMode.MustOwn, firstAttemptBallot, floor);
+    public ClientOperation CallWithBallot(
+        int node,
+        Operation operation,
+        Ballot firstAttemptBallot,
+        EntryVersion floor,
+        int key = 0
+    ) => Submit(node, operation, key, RequestMode.MustOwn, firstAttemptBallot, floor);
 
     /// <summary>
     /// Starts an operation whose first attempt is delayed in the network. Call <see cref="DeliverAttempt"/> to deliver an attempt.
@@ -77,11 +82,27 @@ internal sealed class Script
     /// <param name="gateway">
     /// The ID of a gateway that forwarded the attempt, or null if the script's gateway sends it directly.
     /// </param>
-    public void DeliverAttempt(ClientOperation clientOperation, int node, int attempt, Ballot firstAttemptBallot, ulong? serial = null, ulong? gateway = null)
+    public void DeliverAttempt(
+        ClientOperation clientOperation,
+        int node,
+        int attempt,
+        Ballot firstAttemptBallot,
+        ulong? serial = null,
+        ulong? gateway = null
+    )
     {
         var mode = RequestMode.MustOwn | (gateway is null ? RequestMode.Any : RequestMode.RequireHigherBallot);
-        var floor = attempt == 1 || !_requests.TryGetValue(Id(clientOperation), out var known) ? EntryVersion.None : known.Request.Floor;
-        var request = new Request(Id(clientOperation), clientOperation.Key, clientOperation.Operation, attempt, firstAttemptBallot, floor, mode);
+        var floor =
+            attempt == 1 || !_requests.TryGetValue(Id(clientOperation), out var known) ? EntryVersion.None : known.Request.Floor;
+        var request = new Request(
+            Id(clientOperation),
+            clientOperation.Key,
+            clientOperation.Operation,
+            attempt,
+            firstAttemptBallot,
+            floor,
+            mode
+        );
         Send(clientOperation, request, node, serial, gateway);
     }
 
@@ -102,7 +123,9 @@ internal sealed class Script
             _pendingPackets.RemoveAt(i);
             Deliver(packet);
         }
-        throw new InvalidOperationException("The script delivered 1000 packets without becoming idle. The nodes may be in a message loop.");
+        throw new InvalidOperationException(
+            "The script delivered 1000 packets without becoming idle. The nodes may be in a message loop."
+        );
     }
 
     /// <summary>Delivers the first matching packet twice.</summary>
@@ -120,7 +143,15 @@ internal sealed class Script
     public Ballot GetBallot(int node)
     {
         var id = new RequestId(ClientNumber, ulong.MaxValue);
-        var request = new Request(id, Simulation.Keys[^1], Operation.Delete(), 1, Ballot.None, EntryVersion.None, RequestMode.MustOwn);
+        var request = new Request(
+            id,
+            Simulation.Keys[^1],
+            Operation.Delete(),
+            1,
+            Ballot.None,
+            EntryVersion.None,
+            RequestMode.MustOwn
+        );
         Deliver(node, new RequestBatch(ClientNumber, ++_serial, [request]));
         Deliver(p => p.To == Client);
         return LastBallot;
@@ -172,13 +203,22 @@ internal sealed class Script
     )
     {
         var clientOperation = CreateOperation(node, operation, key);
-        Send(clientOperation, new Request(Id(clientOperation), clientOperation.Key, operation, 1, firstAttemptBallot, floor, mode), node, null, null);
+        Send(
+            clientOperation,
+            new Request(Id(clientOperation), clientOperation.Key, operation, 1, firstAttemptBallot, floor, mode),
+            node,
+            null,
+            null
+        );
         return clientOperation;
     }
 
     private ClientOperation CreateOperation(int endpoint, Operation operation, int key)
     {
-        var clientOperation = new ClientOperation(_operations.Count, endpoint, Simulation.Keys[key], operation) { CalledAt = ++_time };
+        var clientOperation = new ClientOperation(_operations.Count, endpoint, Simulation.Keys[key], operation)
+        {
+            CalledAt = ++_time,
+        };
         _operations.Add(clientOperation);
         return clientOperation;
     }
@@ -188,7 +228,9 @@ internal sealed class Script
     private void Send(ClientOperation clientOperation, Request request, int node, ulong? serial, ulong? gateway)
     {
         _requests[request.Id] = (clientOperation, request, node);
-        Log.Add($"#{clientOperation.Number} attempt {request.Attempt} at {node}: {PacketFormatter.Format(clientOperation.Operation)}");
+        Log.Add(
+            $"#{clientOperation.Number} attempt {request.Attempt} at {node}: {PacketFormatter.Format(clientOperation.Operation)}"
+        );
         var batch = new RequestBatch(gateway ?? ClientNumber, serial ?? (gateway is null ? ++_serial : 1), [request]);
         Deliver(node, batch);
         Deliver(p => p.To == Client);
@@ -300,7 +342,13 @@ internal static class PacketFilters
     public static bool IsResponse(this Packet packet) => packet.Message is ReplicaResponse;
 
     public static bool IsRecoveryMessage(this Packet packet) =>
-        packet.Message is IncarnationRequest or IncarnationResponse or RegisterIncarnation or RegisterIncarnationAck or StateTransferRequest or StateChunk;
+        packet.Message
+            is IncarnationRequest
+                or IncarnationResponse
+                or RegisterIncarnation
+                or RegisterIncarnationAck
+                or StateTransferRequest
+                or StateChunk;
 
     public static bool IsBetween(this Packet packet, params ReadOnlySpan<int> nodes) =>
         nodes.Contains(packet.From) && nodes.Contains(packet.To);

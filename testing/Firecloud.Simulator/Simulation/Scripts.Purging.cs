@@ -18,7 +18,9 @@ internal static partial class Scripts
         s.At(1).LoseState();
         s.Deliver(PacketFilters.IsRecoveryMessage);
         s.Call(3, GetAndPut(303)); // The old owner writes to nodes 1, 2 and 3.
-        s.Deliver(p => (p.IsRequest(ReplicaOperation.Accept) && p.From == 3 && p.To != 0) || (p.IsResponse() && p.To == 3) || p.To == 4);
+        s.Deliver(p =>
+            (p.IsRequest(ReplicaOperation.Accept) && p.From == 3 && p.To != 0) || (p.IsResponse() && p.To == 3) || p.To == 4
+        );
         s.Deliver(p => p.IsBetween(0, 2) && (p.IsRequest(ReplicaOperation.Prepare) || p.IsResponse()));
         s.Deliver(p => p.IsBetween(0, 1, 2) && (p.IsRequest(ReplicaOperation.Accept) || p.IsResponse()));
         s.DeliverAll();

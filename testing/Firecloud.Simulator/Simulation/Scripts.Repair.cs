@@ -54,7 +54,9 @@ internal static partial class Scripts
         s.Deliver(p => p.IsResponse() && p.To == 1);
         s.At(2).LoseState();
         s.Deliver(PacketFilters.IsRecoveryMessage);
-        s.Deliver(p => p.IsRequest(ReplicaOperation.Accept) || (p.IsResponse() && p.To == 0) || p.IsRequest(ReplicaOperation.Purge));
+        s.Deliver(p =>
+            p.IsRequest(ReplicaOperation.Accept) || (p.IsResponse() && p.To == 0) || p.IsRequest(ReplicaOperation.Purge)
+        );
         s.Deliver(p => p.IsRequest(ReplicaOperation.Prepare) && p.To is 0 or 1);
         s.DeliverAll();
     }

@@ -69,7 +69,9 @@ internal static partial class Scripts
         s.Deliver(p => (p.IsRequest(ReplicaOperation.Prepare) && p.To == 1) || (p.IsResponse() && p.From == 1));
         s.At(1).LoseStateAndRecoverFrom(s.Simulation.Nodes[0], s.Simulation.Nodes[2], s.Simulation.Nodes[3]);
         s.Call(3, GetAndPut(303)); // The old owner writes to nodes 1, 2 and 3.
-        s.Deliver(p => (p.IsRequest(ReplicaOperation.Accept) && p.From == 3 && p.To != 0) || (p.IsResponse() && p.To == 3) || p.To == 4);
+        s.Deliver(p =>
+            (p.IsRequest(ReplicaOperation.Accept) && p.From == 3 && p.To != 0) || (p.IsResponse() && p.To == 3) || p.To == 4
+        );
         // The master now receives node 2's Prepare.
         s.Deliver(p => p.IsBetween(0, 2) && (p.IsRequest(ReplicaOperation.Prepare) || p.IsResponse()));
         s.Deliver(p => p.IsBetween(0, 1, 2) && (p.IsRequest(ReplicaOperation.Accept) || p.IsResponse()));

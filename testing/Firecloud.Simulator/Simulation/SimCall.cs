@@ -44,7 +44,8 @@ internal sealed class ClientOperation(int number, int endpoint, Key key, Operati
     public bool WasReissued { get; set; }
 
     /// <summary>Returns a copy of this operation with the given index in the history.</summary>
-    public ClientOperation WithIndex(int index) => new(index, Endpoint, Key, Operation) { MustSucceed = MustSucceed, TriesLeft = TriesLeft };
+    public ClientOperation WithIndex(int index) =>
+        new(index, Endpoint, Key, Operation) { MustSucceed = MustSucceed, TriesLeft = TriesLeft };
 
     /// <summary>Records that the operation was submitted at another endpoint.</summary>
     public void AddSubmission(PendingRequest call) => _calls.Add(call);

@@ -76,7 +76,9 @@ internal sealed class SimClient : ISimEndpoint
                     Gateway.OnAnnouncement(update.From, announcement);
                 break;
             default:
-                throw new InvalidOperationException($"A simulated client cannot handle a message of type {message.GetType().Name}.");
+                throw new InvalidOperationException(
+                    $"A simulated client cannot handle a message of type {message.GetType().Name}."
+                );
         }
         AfterInput();
     }

@@ -59,10 +59,12 @@ internal static class SimHistory
     private static long GetWriteId(string text) =>
         long.Parse(text, System.Globalization.CultureInfo.InvariantCulture) / RegisterModel.CounterRange;
 
-    private static bool IsTouch(Firecloud.Protocol.Model.Operation operation) => operation.Update is { Change: UpdateChange.Keep };
+    private static bool IsTouch(Firecloud.Protocol.Model.Operation operation) =>
+        operation.Update is { Change: UpdateChange.Keep };
 
     private static bool MayExpire(ClientOperation clientOperation) =>
-        clientOperation.Operation.ExpiresAt != 0 && !(clientOperation.HasReturned && clientOperation.Result.Kind == ResultKind.Refused);
+        clientOperation.Operation.ExpiresAt != 0
+        && !(clientOperation.HasReturned && clientOperation.Result.Kind == ResultKind.Refused);
 
     private static Operation CreateExpireOperation(Simulation simulation, ClientOperation clientOperation)
     {
@@ -73,7 +75,9 @@ internal static class SimHistory
         var first =
             clientOperation.Operation.IsLease ? (clientOperation.CalledAt >> SequenceBits) + clientOperation.Operation.ExpiresAt
             : clientOperation.Operation.ExpiresFromNow
-                ? (clientOperation.CalledAt >> SequenceBits) + clientOperation.Operation.ExpiresAt - 2 * simulation.Options.MaxClockSkewMs
+                ? (clientOperation.CalledAt >> SequenceBits)
+                    + clientOperation.Operation.ExpiresAt
+                    - 2 * simulation.Options.MaxClockSkewMs
             : clientOperation.Operation.ExpiresAt - simulation.Options.MaxClockSkewMs - Simulation.StartWallMs;
         return new Operation(clientOperation.Number, clientOperation.Key.ToString(), OperationKind.Expire)
         {
@@ -87,10 +91,15 @@ internal static class SimHistory
     private static long GetLatestExpiration(Simulation simulation, ClientOperation clientOperation)
     {
         // A lease has no latest expiration time, because each new owner restarts it.
-        if (clientOperation.Operation.IsLease || clientOperation.Operation.ExpiresFromNow && clientOperation.Result.Kind != ResultKind.Done)
+        if (
+            clientOperation.Operation.IsLease
+            || clientOperation.Operation.ExpiresFromNow && clientOperation.Result.Kind != ResultKind.Done
+        )
             return Operation.Never;
         var last = clientOperation.Operation.ExpiresFromNow
-            ? (clientOperation.ReturnedAt >> SequenceBits) + clientOperation.Operation.ExpiresAt + 2 * simulation.Options.MaxClockSkewMs
+            ? (clientOperation.ReturnedAt >> SequenceBits)
+                + clientOperation.Operation.ExpiresAt
+                + 2 * simulation.Options.MaxClockSkewMs
             : clientOperation.Operation.ExpiresAt + simulation.Options.MaxClockSkewMs - Simulation.StartWallMs;
         return (last + 1 << SequenceBits) - 1;
     }
@@ -156,7 +165,9 @@ internal static class SimHistory
                 return operation.ReturnsOld ? resultWithValue with { Applied = applied } : baseResult;
             case ProtocolKind.Increment:
                 if (!applied)
-                    throw new InvalidOperationException($"An increment returned {result.Outcome}, although every value in the workload is a number.");
+                    throw new InvalidOperationException(
+                        $"An increment returned {result.Outcome}, although every value in the workload is a number."
+                    );
                 return baseResult with { Number = result.Number };
             case ProtocolKind.Update when operation.Update is { Change: UpdateChange.Append or UpdateChange.SetRange }:
                 return resultWithValue;

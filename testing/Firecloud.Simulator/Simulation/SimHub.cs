@@ -11,7 +11,13 @@ internal sealed class SimHub(Simulation simulation, SimNode node, Replica replic
 {
     private const int GetTimeoutMs = 3000;
 
-    private readonly WatchHub _hub = new(node.Configuration, node.Slot, new WatchLimits(100_000), simulation.Random, simulation.Rules);
+    private readonly WatchHub _hub = new(
+        node.Configuration,
+        node.Slot,
+        new WatchLimits(100_000),
+        simulation.Random,
+        simulation.Rules
+    );
     private Configuration _configuration = node.Configuration;
 
     private long NowMs => simulation.NowMs;

@@ -49,6 +49,7 @@ internal sealed class SimNetwork(Simulation simulation, SimOptions options, int 
     private readonly bool[,] _cut = new bool[endpointCount, endpointCount];
     private readonly long[,] _lastDue = new long[endpointCount, endpointCount];
     private readonly List<Packet> _buffered = [];
+
     // The nonce of the latest recovery that each node has announced.
     private readonly Dictionary<int, ulong> _recoveryNonces = [];
     private readonly long[] _stalledUntilMs = new long[endpointCount];
@@ -73,7 +74,8 @@ internal sealed class SimNetwork(Simulation simulation, SimOptions options, int 
 
     public bool IsUpBothWays(int a, int b) => !_cut[a, b] && !_cut[b, a];
 
-    public bool IsIsolated(int endpoint) => Enumerable.Range(0, endpointCount).All(other => other == endpoint || _cut[endpoint, other]);
+    public bool IsIsolated(int endpoint) =>
+        Enumerable.Range(0, endpointCount).All(other => other == endpoint || _cut[endpoint, other]);
 
     public void Cut(int from, int to, bool cut) => _cut[from, to] = cut && from != to;
 
@@ -112,7 +114,9 @@ internal sealed class SimNetwork(Simulation simulation, SimOptions options, int 
     /// discards such a message, because it belongs to an old session.
     /// </summary>
     public bool IsFromOldSession(int from, object? message) =>
-        message is RegisterIncarnation registration && _recoveryNonces.TryGetValue(from, out var newest) && newest != registration.Nonce;
+        message is RegisterIncarnation registration
+        && _recoveryNonces.TryGetValue(from, out var newest)
+        && newest != registration.Nonce;
 
     public void Send(int from, int to, object message, uint epoch)
     {
@@ -132,7 +136,11 @@ internal sealed class SimNetwork(Simulation simulation, SimOptions options, int 
         if (from == to)
         {
             // A local message uses an in-process mailbox, so it is lost only if the node crashes.
-            simulation.DeliverAfter(options.MaxLocalDelayMs == 0 ? 0 : random.Next(options.MaxLocalDelayMs + 1), packet, simulation.Endpoints[to].Incarnation);
+            simulation.DeliverAfter(
+                options.MaxLocalDelayMs == 0 ? 0 : random.Next(options.MaxLocalDelayMs + 1),
+                packet,
+                simulation.Endpoints[to].Incarnation
+            );
             return;
         }
         if (_cut[from, to])

@@ -105,7 +105,14 @@ internal sealed class SimNode(Simulation simulation, int id) : ISimEndpoint
             HasCompleteState = false;
             CreateEmptyStore();
         }
-        Coordinator = new Coordinator(Configuration, Slot, simulation.Random.NextUInt64(), simulation.Limits, simulation.Random, simulation.Rules)
+        Coordinator = new Coordinator(
+            Configuration,
+            Slot,
+            simulation.Random.NextUInt64(),
+            simulation.Limits,
+            simulation.Random,
+            simulation.Rules
+        )
         {
             IsReady = true,
             WallMs = WallMs,
@@ -231,7 +238,11 @@ internal sealed class SimNode(Simulation simulation, int id) : ISimEndpoint
             return;
         }
         var localEpoch = Packet.IsForReplica(message) ? _replica.Epoch : Coordinator!.Epoch;
-        if (!simulation.Rules.IsSameEpoch(epoch, localEpoch) && !simulation.Rules.CanCrossEpochs(message) && message is not SimHub.GetCompleted)
+        if (
+            !simulation.Rules.IsSameEpoch(epoch, localEpoch)
+            && !simulation.Rules.CanCrossEpochs(message)
+            && message is not SimHub.GetCompleted
+        )
         {
             HandleEpochMismatch(from, epoch, localEpoch);
             return;
@@ -283,7 +294,9 @@ internal sealed class SimNode(Simulation simulation, int id) : ISimEndpoint
                 Coordinator!.OnPromises(promises.ByShard);
                 break;
             default:
-                throw new InvalidOperationException($"A simulated node cannot handle a message of type {message.GetType().Name}.");
+                throw new InvalidOperationException(
+                    $"A simulated node cannot handle a message of type {message.GetType().Name}."
+                );
         }
         AfterInput();
     }
@@ -297,7 +310,12 @@ internal sealed class SimNode(Simulation simulation, int id) : ISimEndpoint
         if (epoch < localEpoch)
             simulation.Network.Send(id, from, new ConfigurationUpdate(InstalledConfiguration), localEpoch);
         else
-            simulation.Network.Send(id, from, new ConfigurationUpdateRequest(Configuration.Epoch, InstalledConfiguration.Revision), localEpoch);
+            simulation.Network.Send(
+                id,
+                from,
+                new ConfigurationUpdateRequest(Configuration.Epoch, InstalledConfiguration.Revision),
+                localEpoch
+            );
     }
 
     // Sends the reconfigurator's pending requests, and broadcasts a newly chosen configuration to all nodes.
@@ -346,7 +364,9 @@ internal sealed class SimNode(Simulation simulation, int id) : ISimEndpoint
         new(
             Addresses[endpoint],
             Hosts[endpoint],
-            endpoint < simulation.NodeCount || (simulation.Options.Faults & Faults.Restore) != 0 || simulation.Network.ScriptedPackets is not null
+            endpoint < simulation.NodeCount
+                || (simulation.Options.Faults & Faults.Restore) != 0
+                || simulation.Network.ScriptedPackets is not null
         );
 
     public void Submit(PendingRequest call)
@@ -457,17 +477,23 @@ internal sealed class SimNode(Simulation simulation, int id) : ISimEndpoint
             Store.Identity = CreateCompleteIdentity();
     }
 
-    private StoreIdentity CreateCompleteIdentity() => new(1) { ClusterId = SimReplica.ClusterId, JoinedInEpoch = Configuration.Members[Slot].JoinedInEpoch };
+    private StoreIdentity CreateCompleteIdentity() =>
+        new(1) { ClusterId = SimReplica.ClusterId, JoinedInEpoch = Configuration.Members[Slot].JoinedInEpoch };
 
     // True if the node has background work, even without client requests.
-    private bool IsBusy => _replica.IsBusy || (simulation.Options.AllowsReconfiguration && InstalledConfiguration.IsChangeInProgress);
+    private bool IsBusy =>
+        _replica.IsBusy || (simulation.Options.AllowsReconfiguration && InstalledConfiguration.IsChangeInProgress);
 
     private bool HasOutput
     {
         get
         {
             var (proposer, gateway) = (Coordinator!.Proposer.Outbox, Coordinator.Gateway.Outbox);
-            if (proposer.ToAll.Count > 0 || Coordinator.Proposer.Context.Calls.HedgedReads.HasUnsent || proposer.Replies.Count > 0)
+            if (
+                proposer.ToAll.Count > 0
+                || Coordinator.Proposer.Context.Calls.HedgedReads.HasUnsent
+                || proposer.Replies.Count > 0
+            )
                 return true;
             for (var member = 0; member < Configuration.Members.Count; member++)
             {
@@ -529,7 +555,10 @@ internal sealed class SimNode(Simulation simulation, int id) : ISimEndpoint
         else if (!_flushing)
         {
             _flushing = true;
-            simulation.Schedule(simulation.Random.Next(simulation.Options.MaxFlushDelayMs), new SimEvent(EventKind.Flush, id, id, null, Incarnation));
+            simulation.Schedule(
+                simulation.Random.Next(simulation.Options.MaxFlushDelayMs),
+                new SimEvent(EventKind.Flush, id, id, null, Incarnation)
+            );
         }
     }
 }

@@ -257,7 +257,11 @@ internal sealed record SimOptions
             4 => 2,
             _ => int.MaxValue,
         };
-        return this with { Proposer = Proposer with { MaxBatches = maxBatches }, Gateway = Gateway with { MaxBatches = maxBatches } };
+        return this with
+        {
+            Proposer = Proposer with { MaxBatches = maxBatches },
+            Gateway = Gateway with { MaxBatches = maxBatches },
+        };
     }
 
     /// <summary>

@@ -21,7 +21,10 @@ internal sealed class SimReplica
     {
         (_simulation, _node) = (simulation, node);
         var options = simulation.Options;
-        var limits = new ReplicaLimits(options.FrameSize, new AntiEntropyLimits(options.AntiEntropyIntervalMs, 10, options.FrameSize))
+        var limits = new ReplicaLimits(
+            options.FrameSize,
+            new AntiEntropyLimits(options.AntiEntropyIntervalMs, 10, options.FrameSize)
+        )
         {
             KeysPerScan = 100,
             MaxRemoteReadBytes = options.LargeValueThreshold,
@@ -91,7 +94,10 @@ internal sealed class SimReplica
             _node.HasCompleteState ? NodeState.Voting
             : _node.RecoversLostState ? NodeState.Recovering
             : NodeState.Waiting;
-        _replica.SetView(new ReplicaView(state, _node.View, _node.View, _node.FullDiskMembers) { ClusterId = ClusterId }, clockMs);
+        _replica.SetView(
+            new ReplicaView(state, _node.View, _node.View, _node.FullDiskMembers) { ClusterId = ClusterId },
+            clockMs
+        );
         Flush();
     }
 
@@ -135,7 +141,10 @@ internal sealed class SimReplica
     {
         _awaitingSync = afterSync;
         var durationMs = 1 + _simulation.Random.Next(_simulation.Options.MaxSyncTimeMs);
-        _simulation.Schedule(durationMs, new SimEvent(EventKind.Synced, _node.Id, _node.Id, this, _node.Incarnation) { Number = disk.WrittenCount });
+        _simulation.Schedule(
+            durationMs,
+            new SimEvent(EventKind.Synced, _node.Id, _node.Id, this, _node.Incarnation) { Number = disk.WrittenCount }
+        );
     }
 
     // Send the waiting messages before notifying the replica, because the notification can install a new epoch and the messages

@@ -69,7 +69,13 @@ internal sealed record SimResult(Simulation Simulation, FailureKind Failure, str
             return result with { Failure = FailureKind.WatchViolation, Reason = watchError };
         if (!result.IsOk || !healed)
             return result;
-        return simulation.FindLivenessViolation() is { } error ? result with { Failure = FailureKind.LivenessViolation, Reason = error } : result;
+        return simulation.FindLivenessViolation() is { } error
+            ? result with
+            {
+                Failure = FailureKind.LivenessViolation,
+                Reason = error,
+            }
+            : result;
     }
 
     /// <summary>
@@ -82,7 +88,9 @@ internal sealed record SimResult(Simulation Simulation, FailureKind Failure, str
         {
             // The search grows with the number of operations whose outcome is unknown. Retry without the operations that the
             // simulator knows were never sent to a replica.
-            var relevant = operations.Where(a => HasKnownOutcome(a) || a.Ids.Any(id => simulation.Invariants?.HasWritten(id) != false)).ToList();
+            var relevant = operations
+                .Where(a => HasKnownOutcome(a) || a.Ids.Any(id => simulation.Invariants?.HasWritten(id) != false))
+                .ToList();
             verdict = LinearizabilityChecker.Check(SimHistory.ToHistory(simulation, relevant), NoShrinking).Verdict;
         }
         var failure = verdict switch
@@ -99,13 +107,18 @@ internal sealed record SimResult(Simulation Simulation, FailureKind Failure, str
             : null;
         if (failure == FailureKind.None && invariantError is not null)
             failure = FailureKind.StateInvariantViolated;
-        return new SimResult(simulation, failure, error is null || invariantError is null ? error ?? invariantError : $"{error}\n{invariantError}")
+        return new SimResult(
+            simulation,
+            failure,
+            error is null || invariantError is null ? error ?? invariantError : $"{error}\n{invariantError}"
+        )
         {
             Operations = operations,
         };
     }
 
-    private static bool HasKnownOutcome(ClientOperation clientOperation) => clientOperation.HasReturned && clientOperation.Result.Kind != ResultKind.Unknown;
+    private static bool HasKnownOutcome(ClientOperation clientOperation) =>
+        clientOperation.HasReturned && clientOperation.Result.Kind != ResultKind.Unknown;
 
     /// <summary>
     /// Returns a report with the seed, the run configuration and the history. A non-linearizable history is reduced to a minimal
@@ -114,7 +127,9 @@ internal sealed record SimResult(Simulation Simulation, FailureKind Failure, str
     public string Report()
     {
         var text = new StringBuilder();
-        text.AppendLine($"{Failure}, seed {Simulation.Seed}; replay: scripts/sim.sh --seed {Simulation.Seed} (add --log for every event)");
+        text.AppendLine(
+            $"{Failure}, seed {Simulation.Seed}; replay: scripts/sim.sh --seed {Simulation.Seed} (add --log for every event)"
+        );
         if (Simulation.Swarm != Swarm.ForSeed(Simulation.Seed))
             text.AppendLine($"  with --swarm {Simulation.Swarm.Name}");
         text.AppendLine($"  {Simulation.Swarm.Name}: {Simulation.Options}");
@@ -149,7 +164,10 @@ internal sealed partial class Simulation
             return "The simulation ended before all operations were submitted.";
         if (Watcher is { IsDone: false })
             return "The watcher never caught up with the final values of the keys.";
-        if (Options.FaultFreeLatencyLimitMs > 0 && _workload.Operations.FirstOrDefault(a => a.DurationMs > Options.FaultFreeLatencyLimitMs) is { } slow)
+        if (
+            Options.FaultFreeLatencyLimitMs > 0
+            && _workload.Operations.FirstOrDefault(a => a.DurationMs > Options.FaultFreeLatencyLimitMs) is { } slow
+        )
         {
             return $"{slow}: the operation took {slow.DurationMs} ms, which exceeds the latency limit of a fault-free run.";
         }

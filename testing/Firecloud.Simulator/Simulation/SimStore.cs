@@ -89,11 +89,13 @@ internal sealed class SimStore(int shards, int members, Rules rules) : IRecordSt
 
     public IReadOnlyList<Key> GetKeys(int shard, int leaf) => _store.GetKeys(shard, leaf);
 
-    public IReadOnlyList<Key> GetKeys(int shard, int leaf, Key? after, int maxCount) => _store.GetKeys(shard, leaf, after, maxCount);
+    public IReadOnlyList<Key> GetKeys(int shard, int leaf, Key? after, int maxCount) =>
+        _store.GetKeys(shard, leaf, after, maxCount);
 
     public ulong GetLeafHash(int shard, int leaf) => _store.GetLeafHash(shard, leaf);
 
-    public IReadOnlyList<(int Shard, Key Key, EntryVersion Version)> GetTombstones(int maxCount) => _store.GetTombstones(maxCount);
+    public IReadOnlyList<(int Shard, Key Key, EntryVersion Version)> GetTombstones(int maxCount) =>
+        _store.GetTombstones(maxCount);
 
     public IReadOnlyList<Key> GetExpiredKeys(long untilMs, int maxCount) => _store.GetExpiredKeys(untilMs, maxCount);
 

@@ -47,7 +47,12 @@ internal sealed class SimWatcher(Simulation simulation)
     {
         ScheduleStep();
         var isNodeUnhealthy = simulation.IsHealed && _nodeIndex >= 0 && !simulation.Workload.Healthy[_nodeIndex];
-        if (_nodeIndex < 0 || isNodeUnhealthy || !simulation.Nodes[_nodeIndex].IsUp || simulation.Nodes[_nodeIndex].Incarnation != _incarnation)
+        if (
+            _nodeIndex < 0
+            || isNodeUnhealthy
+            || !simulation.Nodes[_nodeIndex].IsUp
+            || simulation.Nodes[_nodeIndex].Incarnation != _incarnation
+        )
             Reconnect();
         if (_nodeIndex < 0 || IsDone)
             return;
@@ -93,8 +98,13 @@ internal sealed class SimWatcher(Simulation simulation)
     // Connects to a random running node and resumes the watch there.
     private void Reconnect()
     {
-        var candidates = simulation.Nodes.Where(n => n.IsUp && n.Slot >= 0 && (!simulation.IsHealed || simulation.Workload.Healthy[n.Id])).ToArray();
-        (_nodeIndex, _requestSentMs) = (candidates.Length == 0 ? -1 : candidates[simulation.Random.Next(candidates.Length)].Id, -1);
+        var candidates = simulation
+            .Nodes.Where(n => n.IsUp && n.Slot >= 0 && (!simulation.IsHealed || simulation.Workload.Healthy[n.Id]))
+            .ToArray();
+        (_nodeIndex, _requestSentMs) = (
+            candidates.Length == 0 ? -1 : candidates[simulation.Random.Next(candidates.Length)].Id,
+            -1
+        );
         (_lastResponseMs, _quietSinceMs, _unverifiedKeys) = (-MaxSilenceMs, -1, null);
         if (_nodeIndex < 0)
             return;

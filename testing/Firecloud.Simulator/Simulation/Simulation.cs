@@ -71,7 +71,9 @@ internal sealed partial class Simulation
                 seed
             );
         Rules = rules ?? Rules.Protocol;
-        Configuration = Configurations.GetOrAdd($"{string.Join(',', Options.Votes)}/{Options.Shards}", _ => CreateConfiguration(Options));
+        Configuration = Configurations.GetOrAdd($"{string.Join(',', Options.Votes)}/{Options.Shards}", _ =>
+            CreateConfiguration(Options)
+        );
         Limits = new CoordinatorLimits(Options.Gateway, Options.Proposer, Options.MaxGateways, Options.FrameSize);
         Group = new SimGroup(this, Configuration);
         Invariants = new StateInvariants(Group.GetConfiguration) { IsLeaseRunning = id => Workload.IsLeaseRunning(id) };
@@ -180,7 +182,10 @@ internal sealed partial class Simulation
     /// The incarnation of the receiver to which the packet is addressed, or <see cref="Packet.AnyIncarnation"/>.
     /// </param>
     public void DeliverAfter(long delayMs, Packet packet, int incarnation) =>
-        Schedule(delayMs, new SimEvent(EventKind.Deliver, packet.From, packet.To, packet.Message, incarnation) { Epoch = packet.Epoch });
+        Schedule(
+            delayMs,
+            new SimEvent(EventKind.Deliver, packet.From, packet.To, packet.Message, incarnation) { Epoch = packet.Epoch }
+        );
 
     public void OnCallCompleted(SimCall call, in OperationResult result)
     {
@@ -284,7 +289,9 @@ internal sealed partial class Simulation
             return true;
         }
         if (++EventCount > MaxEvents)
-            throw new InvalidOperationException($"The simulation did not finish within {MaxEvents} events. The nodes may be in a message loop.");
+            throw new InvalidOperationException(
+                $"The simulation did not finish within {MaxEvents} events. The nodes may be in a message loop."
+            );
         AddToTraceHash((ulong)NowMs << 16 | (ulong)simEvent.Kind << 8 | (uint)(simEvent.From << 4) | (uint)simEvent.To);
         Log?.Add($"{NowMs, 7} {Describe(simEvent)}");
         Dispatch(simEvent, endpoint);
@@ -364,9 +371,16 @@ internal sealed partial class Simulation
         foreach (var node in Nodes)
         {
             var hasNewerEpoch =
-                node.IsUp && node.Configuration.Epoch > endpoint.Configuration.Epoch && Network.IsUpBothWays(endpoint.Id, node.Id);
+                node.IsUp
+                && node.Configuration.Epoch > endpoint.Configuration.Epoch
+                && Network.IsUpBothWays(endpoint.Id, node.Id);
             if (hasNewerEpoch)
-                Network.Send(node.Id, endpoint.Id, new ConfigurationUpdate(node.InstalledConfiguration), node.Configuration.Epoch);
+                Network.Send(
+                    node.Id,
+                    endpoint.Id,
+                    new ConfigurationUpdate(node.InstalledConfiguration),
+                    node.Configuration.Epoch
+                );
         }
     }
 

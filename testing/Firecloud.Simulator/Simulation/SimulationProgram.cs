@@ -87,7 +87,9 @@ internal static class SimulationProgram
         var mutants = selected == Mutant.None ? Mutant.All : [selected];
         foreach (var script in Scripts.ByName.Keys.Where(s => mutants.Any(t => t.Name == Scripts.GetMutantName(s))))
         {
-            var states = Scripts.Run(script, Mutant.GetByName(Scripts.GetMutantName(script)).CreateRules()).Simulation.Invariants!;
+            var states = Scripts
+                .Run(script, Mutant.GetByName(Scripts.GetMutantName(script)).CreateRules())
+                .Simulation.Invariants!;
             Console.WriteLine(
                 $"script {script}: violated invariants: {FormatList(Enum.GetValues<StateInvariant>().Where(i => !states.Holds(i)).ToList())}"
             );
@@ -103,7 +105,9 @@ internal static class SimulationProgram
                 if (result.Simulation.Invariants!.FirstViolated is { } violated && states.Count < 5)
                     states.Add($"{seed + 1} {violated}");
             }
-            Console.WriteLine($"{mutant.Name}: detected by clients: {FormatList(clientDetections)}; detected by invariants: {FormatList(states)}");
+            Console.WriteLine(
+                $"{mutant.Name}: detected by clients: {FormatList(clientDetections)}; detected by invariants: {FormatList(states)}"
+            );
         });
         return 0;
     }

@@ -22,6 +22,7 @@ internal sealed class StateInvariants(Func<uint, Configuration> configurationOf)
     private const ulong MaxSkippedRounds = 100;
 
     private readonly CrashVectorInterner _crashVectors = new(Votes.MaxMembers);
+
     // Indexed by the coordinator's boot ID and then by the quorum call number.
     private readonly Dictionary<ulong, List<ObservedCall?>> _calls = [];
     private readonly ShardHistory?[] _shards = new ShardHistory?[configurationOf(Configuration.FirstEpoch).Shards];
@@ -115,7 +116,10 @@ internal sealed class StateInvariants(Func<uint, Configuration> configurationOf)
                         missing |= 1u << member;
                 }
                 if (votes.IsQuorum(missing))
-                    ReportViolation(StateInvariant.ChosenVersionsAreDurable, $"chosen version {newest.Version} of key {key.Key} is missing on the quorum with member mask {missing:b}");
+                    ReportViolation(
+                        StateInvariant.ChosenVersionsAreDurable,
+                        $"chosen version {newest.Version} of key {key.Key} is missing on the quorum with member mask {missing:b}"
+                    );
             }
         }
     }
@@ -172,12 +176,18 @@ internal sealed class StateInvariants(Func<uint, Configuration> configurationOf)
             _written.Add(last.Id);
             var isExpiry = record.IsTombstone && !record.IsUnchangedSince(last);
             if (isExpiry && IsLeaseRunning(record.RecentRequests.LastOrDefault(w => w.Outcome == Outcome.Applied).Id))
-                ReportViolation(StateInvariant.LeasesLastTheirDuration, $"version {record.Version} expires the lease on key {key.Key} before its duration has elapsed");
+                ReportViolation(
+                    StateInvariant.LeasesLastTheirDuration,
+                    $"version {record.Version} expires the lease on key {key.Key} before its duration has elapsed"
+                );
         }
         if (!shard.Written.TryGetValue(record.Version, out var written))
         {
             if (shard.ReservedVersions.Contains(record.Version))
-                ReportViolation(StateInvariant.ReportedVersionsAreChosen, $"version {record.Version} was returned as a floor before it was written");
+                ReportViolation(
+                    StateInvariant.ReportedVersionsAreChosen,
+                    $"version {record.Version} was returned as a floor before it was written"
+                );
             shard.Written.Add(record.Version, written = new Written(key, record));
         }
         else if (written.Record != record)
@@ -198,10 +208,16 @@ internal sealed class StateInvariants(Func<uint, Configuration> configurationOf)
             || !QuorumOracle.CanFormQuorum(written.GetAcks(epoch), VotesOf(epoch), requireAllMembers: true)
         )
         {
-            ReportViolation(StateInvariant.PurgedTombstonesAreAcceptedByAll, $"tombstone {version} of key {item.Key} is purged before every member has accepted it");
+            ReportViolation(
+                StateInvariant.PurgedTombstonesAreAcceptedByAll,
+                $"tombstone {version} of key {item.Key} is purged before every member has accepted it"
+            );
         }
         var key = shard.GetOrAddKey(item.Key);
-        (key.PurgedVersion, key.PurgedInEpoch) = (EntryVersion.Max(key.PurgedVersion, version), Math.Max(key.PurgedInEpoch, epoch));
+        (key.PurgedVersion, key.PurgedInEpoch) = (
+            EntryVersion.Max(key.PurgedVersion, version),
+            Math.Max(key.PurgedInEpoch, epoch)
+        );
     }
 
     private void OnResponse(ReplicaResponse response)
@@ -232,7 +248,10 @@ internal sealed class StateInvariants(Func<uint, Configuration> configurationOf)
         if (promised.OutputBatch != _outputBatch)
             promised = promised with { OutputBatch = _outputBatch, HighestInEarlierBatches = promised.Highest };
         var isSameCoordinator = promised.Last.Node == call.Ballot.Node;
-        var highestAcknowledged = isSameCoordinator && promised.Last > promised.HighestInEarlierBatches ? promised.Last : promised.HighestInEarlierBatches;
+        var highestAcknowledged =
+            isSameCoordinator && promised.Last > promised.HighestInEarlierBatches
+                ? promised.Last
+                : promised.HighestInEarlierBatches;
         if (call.Ballot < highestAcknowledged)
         {
             ReportViolation(
@@ -321,7 +340,12 @@ internal sealed class StateInvariants(Func<uint, Configuration> configurationOf)
     {
         if (
             chosen.Version <= prepare.Key!.PurgedVersion
-            || !QuorumOracle.CanFormQuorum(prepare.Responses, VotesOf(prepare.Epoch), requireAllMembers: false, versionBound: chosen.Version)
+            || !QuorumOracle.CanFormQuorum(
+                prepare.Responses,
+                VotesOf(prepare.Epoch),
+                requireAllMembers: false,
+                versionBound: chosen.Version
+            )
         )
             return;
         ReportViolation(
@@ -347,7 +371,10 @@ internal sealed class StateInvariants(Func<uint, Configuration> configurationOf)
     {
         var records = Shard(state.Key.Shard(_shards.Length)).Written.Values.Where(w => w.Key.Key == state.Key && w.IsDecided);
         if (!state.Version.IsNone && !records.Any(w => MatchesNotification(w.Record)))
-            ReportViolation(StateInvariant.ReportedVersionsAreChosen, $"a watcher received version {state.Version} of key {state.Key}, which is not chosen");
+            ReportViolation(
+                StateInvariant.ReportedVersionsAreChosen,
+                $"a watcher received version {state.Version} of key {state.Key}, which is not chosen"
+            );
 
         bool MatchesNotification(Record record) =>
             state.Exists
@@ -360,7 +387,10 @@ internal sealed class StateInvariants(Func<uint, Configuration> configurationOf)
         if (version.IsNone || version.Sequence == 0)
             return;
         if (!Shard(shard).Written.TryGetValue(version, out var written) || !written.IsDecided)
-            ReportViolation(StateInvariant.ReportedVersionsAreChosen, $"version {version} in shard {shard} was reported as chosen but is not chosen");
+            ReportViolation(
+                StateInvariant.ReportedVersionsAreChosen,
+                $"version {version} in shard {shard} was reported as chosen but is not chosen"
+            );
     }
 
     private void ReportViolation(StateInvariant invariant, string details)
@@ -408,7 +438,13 @@ internal sealed class StateInvariants(Func<uint, Configuration> configurationOf)
     /// <param name="Highest">The highest ballot that the member has acknowledged.</param>
     /// <param name="HighestInEarlierBatches">The highest ballot that the member acknowledged in earlier output batches.</param>
     /// <param name="Last">The ballot of the most recent acknowledgement.</param>
-    private readonly record struct Promise(long Incarnation, long OutputBatch, Ballot Highest, Ballot HighestInEarlierBatches, Ballot Last);
+    private readonly record struct Promise(
+        long Incarnation,
+        long OutputBatch,
+        Ballot Highest,
+        Ballot HighestInEarlierBatches,
+        Ballot Last
+    );
 
     private sealed class KeyHistory(Key key)
     {
@@ -483,7 +519,14 @@ internal sealed class StateInvariants(Func<uint, Configuration> configurationOf)
             || (Record.Modified == other.Modified && Record.Value.AsSpan().SequenceEqual(other.Value));
     }
 
-    private sealed record ObservedCall(uint Epoch, ReplicaOperation Operation, Ballot Ballot, ShardHistory Shard, KeyHistory? Key, Written? Written)
+    private sealed record ObservedCall(
+        uint Epoch,
+        ReplicaOperation Operation,
+        Ballot Ballot,
+        ShardHistory Shard,
+        KeyHistory? Key,
+        Written? Written
+    )
     {
         public List<MemberResponse> Responses { get; } = [];
     }

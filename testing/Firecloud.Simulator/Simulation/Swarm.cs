@@ -50,7 +50,8 @@ internal sealed record Swarm(string Name, Func<SimOptions, SimRandom, SimOptions
     /// <summary>
     /// Gets the swarm in which each coordinator tracks only one gateway, so that gateways are constantly evicted.
     /// </summary>
-    public static Swarm GatewayEviction { get; } = new("gateway-eviction", (options, r) => StaleOwners.Focus(options, r) with { MaxGateways = 1 });
+    public static Swarm GatewayEviction { get; } =
+        new("gateway-eviction", (options, r) => StaleOwners.Focus(options, r) with { MaxGateways = 1 });
 
     public static Swarm LargeValues { get; } =
         new("large-values", (options, r) => StaleOwners.Focus(options, r) with { LargeValueThreshold = r.Pick(-1, 4) });
@@ -150,7 +151,10 @@ internal sealed record Swarm(string Name, Func<SimOptions, SimRandom, SimOptions
             options with
             {
                 Weights = [4, 4, 2, 2, 1, 2, 1, 1],
-                Faults = Faults.FullDisk | Faults.Heal | (options.Faults & (Faults.CutLinks | Faults.UndetectedLinkFailure | Faults.LoseState)),
+                Faults =
+                    Faults.FullDisk
+                    | Faults.Heal
+                    | (options.Faults & (Faults.CutLinks | Faults.UndetectedLinkFailure | Faults.LoseState)),
                 MeanFaultIntervalMs = r.Pick(20, 60),
                 AntiEntropyIntervalMs = r.Pick(0, 60),
             }
@@ -179,7 +183,10 @@ internal sealed record Swarm(string Name, Func<SimOptions, SimRandom, SimOptions
         new("restore", (options, r) =>
             options with
             {
-                Faults = Faults.Restore | Faults.Heal | (options.Faults & (Faults.UndetectedLinkFailure | Faults.LoseState | Faults.Crash)),
+                Faults =
+                    Faults.Restore
+                    | Faults.Heal
+                    | (options.Faults & (Faults.UndetectedLinkFailure | Faults.LoseState | Faults.Crash)),
                 MeanFaultIntervalMs = r.Pick(50, 150),
             }
         );
@@ -194,7 +201,9 @@ internal sealed record Swarm(string Name, Func<SimOptions, SimRandom, SimOptions
             {
                 Clients = r.Pick(0, 2),
                 Faults =
-                    Faults.Pause | Faults.Heal | (options.Faults & (Faults.Crash | Faults.UndetectedLinkFailure | Faults.WrongReachability)),
+                    Faults.Pause
+                    | Faults.Heal
+                    | (options.Faults & (Faults.Crash | Faults.UndetectedLinkFailure | Faults.WrongReachability)),
                 MeanFaultIntervalMs = r.Pick(50, 200),
             }
         );
@@ -259,35 +268,10 @@ internal sealed record Swarm(string Name, Func<SimOptions, SimRandom, SimOptions
         });
 
     /// <summary>Gets the fault-free swarm, in which every call must complete within a few round trips.</summary>
-    public static Swarm Healthy { get; } =
-        new("healthy", (options, r) =>
-            options with
-            {
-                FaultFreeLatencyLimitMs = 60,
+    public static Swarm Healthy { get; } = new("healthy", (options, r) => options with { FaultFreeLatencyLimitMs = 60,
                 // Without FIFO delivery, a batch could overtake the previous batch, which would then be discarded.
-                Fifo = true,
-                Weights = [3, 3, 1, 3, 1, 1, 1, 1],
-                EndpointAffinity = r.Pick(0, 0.9),
-                Operations = 30,
-                MeanCallIntervalMs = r.Pick(1, 5, 20),
-                MeanTimeoutMs = 0,
-                ResubmitRate = 0,
-                MaxLocalDelayMs = 0,
-                MaxFlushDelayMs = 0,
-                MaxSyncTimeMs = 0,
-                TickIntervalMs = 5,
-                AntiEntropyIntervalMs = r.Pick(0, 60),
-                Faults = 0,
-                MeanFaultIntervalMs = 0,
-                Proposer = options.Proposer with
-                {
-                    MaxBatches = r.Pick(1, 2, int.MaxValue),
-                    RetransmitAfterMs = 100,
-                    ReadQuorumTimeoutMs = 5,
-                },
-                Gateway = options.Gateway with { MaxBatches = r.Pick(1, 2, int.MaxValue), AttemptTimeoutMs = 150 },
-            }
-        );
+                Fifo =
+                    true, Weights = [3, 3, 1, 3, 1, 1, 1, 1], EndpointAffinity = r.Pick(0, 0.9), Operations = 30, MeanCallIntervalMs = r.Pick(1, 5, 20), MeanTimeoutMs = 0, ResubmitRate = 0, MaxLocalDelayMs = 0, MaxFlushDelayMs = 0, MaxSyncTimeMs = 0, TickIntervalMs = 5, AntiEntropyIntervalMs = r.Pick(0, 60), Faults = 0, MeanFaultIntervalMs = 0, Proposer = options.Proposer with { MaxBatches = r.Pick(1, 2, int.MaxValue), RetransmitAfterMs = 100, ReadQuorumTimeoutMs = 5 }, Gateway = options.Gateway with { MaxBatches = r.Pick(1, 2, int.MaxValue), AttemptTimeoutMs = 150 } });
 
     /// <summary>Gets the swarm that replaces, adds and removes members and moves votes while other faults occur.</summary>
     /// <remarks>
@@ -326,7 +310,11 @@ internal sealed record Swarm(string Name, Func<SimOptions, SimRandom, SimOptions
                 AntiEntropyIntervalMs = r.Pick(0, 30),
                 MaxSyncTimeMs = 0,
                 Faults =
-                    Faults.ChangeMembers | Faults.Heal | Faults.Partition | Faults.UndetectedLinkFailure | (options.Faults & Faults.LoseState),
+                    Faults.ChangeMembers
+                    | Faults.Heal
+                    | Faults.Partition
+                    | Faults.UndetectedLinkFailure
+                    | (options.Faults & Faults.LoseState),
                 MeanFaultIntervalMs = r.Pick(60, 150),
             }
         );
@@ -455,7 +443,12 @@ internal sealed record Swarm(string Name, Func<SimOptions, SimRandom, SimOptions
                 MeanDetectionDelayMs = 10,
                 Faults = Faults.IsolateOwner | Faults.Heal,
                 MeanFaultIntervalMs = r.Pick(150, 300),
-                Proposer = options.Proposer with { MaxCachedKeys = r.Pick(0, 0, 1), BlindWriteDelayMs = 0, MaxBatches = int.MaxValue },
+                Proposer = options.Proposer with
+                {
+                    MaxCachedKeys = r.Pick(0, 0, 1),
+                    BlindWriteDelayMs = 0,
+                    MaxBatches = int.MaxValue,
+                },
             }
         );
 

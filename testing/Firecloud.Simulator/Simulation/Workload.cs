@@ -24,6 +24,7 @@ internal sealed class Workload(Simulation simulation)
     private int _scheduledFinalOperations;
     private ulong _sharedRequestCount;
     private ulong _highestRound;
+
     // The floor that the latest restore set at each endpoint.
     private readonly EntryVersion[] _floors = new EntryVersion[Simulation.MaxEndpoints];
     private long _time;
@@ -62,13 +63,24 @@ internal sealed class Workload(Simulation simulation)
 
     public void ScheduleFinalOperation(long delay, int endpoint, int key, bool put, bool mustSucceed = true)
     {
-        ScheduleFinalOperation(delay, endpoint, simulation.Keys[key], put ? Operation.Put(NewValue()) : Operation.Get, mustSucceed, triesLeft: 5);
+        ScheduleFinalOperation(
+            delay,
+            endpoint,
+            simulation.Keys[key],
+            put ? Operation.Put(NewValue()) : Operation.Get,
+            mustSucceed,
+            triesLeft: 5
+        );
     }
 
     private void ScheduleFinalOperation(long delay, int endpoint, Key key, Operation operation, bool mustSucceed, int triesLeft)
     {
         _scheduledFinalOperations++;
-        var clientOperation = new ClientOperation(-1, endpoint, key, operation) { MustSucceed = mustSucceed, TriesLeft = triesLeft };
+        var clientOperation = new ClientOperation(-1, endpoint, key, operation)
+        {
+            MustSucceed = mustSucceed,
+            TriesLeft = triesLeft,
+        };
         simulation.Schedule(delay, new SimEvent(EventKind.FinalOperation, endpoint, endpoint, clientOperation, -1));
     }
 
@@ -151,7 +163,9 @@ internal sealed class Workload(Simulation simulation)
             return;
         (clientOperation.Result, clientOperation.ReturnedAt) = (result, NextTimestamp());
         if (ReturnsWrittenVersion(clientOperation) && result.Version < clientOperation.Floor)
-            throw new InvariantViolationException($"{clientOperation}: the write received version {result.Version}, which is not above its floor {clientOperation.Floor}.");
+            throw new InvariantViolationException(
+                $"{clientOperation}: the write received version {result.Version}, which is not above its floor {clientOperation.Floor}."
+            );
         // Reissue the operation, because both results are legitimate even after the cluster has healed. If attempts time out
         // faster than a sync completes, their deduplication entries can be evicted, which makes the result unknown. Earlier
         // requests can also still fill a small admission limit.
@@ -163,7 +177,14 @@ internal sealed class Workload(Simulation simulation)
             var triesLeft = result.Kind == ResultKind.Unknown ? clientOperation.TriesLeft - 1 : clientOperation.TriesLeft;
             clientOperation.WasReissued = true;
             var reissued = clientOperation.Operation.IsGet ? clientOperation.Operation : Operation.Put(NewValue());
-            ScheduleFinalOperation(1 + _random.Next(400), clientOperation.Endpoint, clientOperation.Key, reissued, mustSucceed: true, triesLeft);
+            ScheduleFinalOperation(
+                1 + _random.Next(400),
+                clientOperation.Endpoint,
+                clientOperation.Key,
+                reissued,
+                mustSucceed: true,
+                triesLeft
+            );
         }
         if (!result.Version.IsNone)
             _versions.Add(result.Version);
@@ -173,7 +194,12 @@ internal sealed class Workload(Simulation simulation)
 
     // Returns true if the operation's result contains the version that the operation wrote.
     private static bool ReturnsWrittenVersion(ClientOperation clientOperation) =>
-        clientOperation is { Operation.Kind: OperationKind.Put, Result: { Kind: ResultKind.Done, Version.IsNone: false }, SharedRequest: null };
+        clientOperation
+            is {
+                Operation.Kind: OperationKind.Put,
+                Result: { Kind: ResultKind.Done, Version.IsNone: false },
+                SharedRequest: null
+            };
 
     private void Call(int endpoint)
     {
@@ -184,7 +210,9 @@ internal sealed class Workload(Simulation simulation)
         var clientOperation = new ClientOperation(_operations.Count, endpoint, key, operation);
         if (resubmits)
         {
-            var floor = _random.OneIn(2) ? EntryVersion.None : simulation.Endpoints[endpoint].Gateway!.GetFloor(key.Shard(options.Shards));
+            var floor = _random.OneIn(2)
+                ? EntryVersion.None
+                : simulation.Endpoints[endpoint].Gateway!.GetFloor(key.Shard(options.Shards));
             clientOperation.SharedRequest = (new RequestId(0xC11E47, ++_sharedRequestCount), floor);
             for (var tries = _random.Next(3); tries > 0; tries--)
             {
@@ -195,7 +223,12 @@ internal sealed class Workload(Simulation simulation)
         Submit(clientOperation, endpoint, NextTimeoutMs(), clientOperation.SharedRequest);
     }
 
-    private void Submit(ClientOperation clientOperation, int endpoint, int timeout, (RequestId Id, EntryVersion Floor)? sharedRequest)
+    private void Submit(
+        ClientOperation clientOperation,
+        int endpoint,
+        int timeout,
+        (RequestId Id, EntryVersion Floor)? sharedRequest
+    )
     {
         if (_operations.Count == clientOperation.Number)
         {
@@ -216,7 +249,10 @@ internal sealed class Workload(Simulation simulation)
     {
         if (_operations.Count >= simulation.Options.Operations)
         {
-            simulation.Schedule(_random.Next(simulation.Options.MeanFaultIntervalMs == 0 ? 100 : 1000), new SimEvent(EventKind.Heal, 0, 0, null, -1));
+            simulation.Schedule(
+                _random.Next(simulation.Options.MeanFaultIntervalMs == 0 ? 100 : 1000),
+                new SimEvent(EventKind.Heal, 0, 0, null, -1)
+            );
             return;
         }
         var delay = _random.Next(2 * simulation.Options.MeanCallIntervalMs);
@@ -226,7 +262,8 @@ internal sealed class Workload(Simulation simulation)
         simulation.Schedule(delay, new SimEvent(EventKind.Call, 0, 0, null, -1));
     }
 
-    private int NextTimeoutMs() => simulation.Options.MeanTimeoutMs == 0 ? int.MaxValue / 2 : 1 + _random.Next(2 * simulation.Options.MeanTimeoutMs);
+    private int NextTimeoutMs() =>
+        simulation.Options.MeanTimeoutMs == 0 ? int.MaxValue / 2 : 1 + _random.Next(2 * simulation.Options.MeanTimeoutMs);
 
     private int? ChooseEndpoint()
     {
@@ -251,7 +288,10 @@ internal sealed class Workload(Simulation simulation)
     {
         // Always write a lease at an isolated node. This produces the most important case, in which the next owner finds a lease
         // that is not known to be chosen.
-        if (simulation.Options.LeaseRate > 0 && (simulation.Network.IsIsolated(endpoint) || _random.Chance(simulation.Options.LeaseRate)))
+        if (
+            simulation.Options.LeaseRate > 0
+            && (simulation.Network.IsIsolated(endpoint) || _random.Chance(simulation.Options.LeaseRate))
+        )
             return ChooseLease();
         if (_random.Chance(simulation.Options.ExpirationRate))
             return ChooseExpiring();
@@ -289,7 +329,12 @@ internal sealed class Workload(Simulation simulation)
         var expiresAt = simulation.WallMs + timeToLiveMs;
         return _random.Next(6) switch
         {
-            5 => Operation.Put(NewValue()) with { ExpiresAt = 1 + timeToLiveMs, ExpiresFromNow = true, IsLease = _random.OneIn(2) },
+            5 => Operation.Put(NewValue()) with
+            {
+                ExpiresAt = 1 + timeToLiveMs,
+                ExpiresFromNow = true,
+                IsLease = _random.OneIn(2),
+            },
             0 or 1 => Operation.Put(NewValue()) with { ExpiresAt = expiresAt },
             2 => Operation.Put(NewValue(), returnsOld: true) with { ExpiresAt = expiresAt },
             3 => Operation.FromUpdate(

@@ -33,7 +33,9 @@ internal static class EquivalentOperations
     /// Returns the effect of an indeterminate operation. A put or delete that returns the old value has the same effect as a
     /// plain one.
     /// </summary>
-    public static (OperationKind Kind, string? Value, string? Expected, HistoryVersion? Version, long Delta) GetEffect(Operation o)
+    public static (OperationKind Kind, string? Value, string? Expected, HistoryVersion? Version, long Delta) GetEffect(
+        Operation o
+    )
     {
         var kind = o.Kind switch
         {

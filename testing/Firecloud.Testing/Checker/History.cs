@@ -119,7 +119,8 @@ public sealed record Response
     /// </summary>
     public static Response Written(HistoryVersion? version = null) => new() { Outcome = Outcome.Done, Version = version };
 
-    public static Response WithPreviousValue(string? previousValue, HistoryVersion? version = null) => Read(previousValue, version);
+    public static Response WithPreviousValue(string? previousValue, HistoryVersion? version = null) =>
+        Read(previousValue, version);
 
     public static Response PreviousValueUnknown(HistoryVersion? version = null) => Written(version);
 
@@ -234,7 +235,13 @@ public sealed record Operation(int Client, string Key, OperationKind Kind)
         new(client, key, OperationKind.Increment) { Delta = delta };
 
     /// <summary>Returns a copy of the operation with the given times and response, for hand-written histories.</summary>
-    public Operation At(long call, long @return, Response response) => this with { Call = call, Return = @return, Response = response };
+    public Operation At(long call, long @return, Response response) =>
+        this with
+        {
+            Call = call,
+            Return = @return,
+            Response = response,
+        };
 
     /// <summary>Gets a value indicating whether the operation computes its new value from the current value.</summary>
     public bool IsComputed => Kind is OperationKind.Increment or OperationKind.Append or OperationKind.SetRange;

@@ -48,7 +48,12 @@ public sealed class HistoryRecorder
     public Token Call(Operation request)
     {
         ArgumentNullException.ThrowIfNull(request);
-        var pending = request with { Call = Interlocked.Increment(ref _time), Return = Operation.Never, Response = Response.Unknown };
+        var pending = request with
+        {
+            Call = Interlocked.Increment(ref _time),
+            Return = Operation.Never,
+            Response = Response.Unknown,
+        };
         var token = new Token(pending);
         _tokens.Enqueue(token);
         return token;

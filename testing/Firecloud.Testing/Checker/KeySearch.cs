@@ -106,7 +106,11 @@ internal sealed class KeySearch
                 return true;
         }
         var firstReturn = _events.Time(cursor);
-        for (; indeterminateIndex < _indeterminate.Count && _indeterminate[indeterminateIndex].Call <= firstReturn; indeterminateIndex++)
+        for (
+            ;
+            indeterminateIndex < _indeterminate.Count && _indeterminate[indeterminateIndex].Call <= firstReturn;
+            indeterminateIndex++
+        )
         {
             if (TryLinearize(_certain.Count + indeterminateIndex, isForced: false))
                 return true;
@@ -131,12 +135,17 @@ internal sealed class KeySearch
         _budget.Spend();
         if (id < _certain.Count)
         {
-            return _ranks.CanPlaceNext(id) && _model.TryStep(_certain[id], _state, out next) && DependsOnPending(_certain[id], next);
+            return _ranks.CanPlaceNext(id)
+                && _model.TryStep(_certain[id], _state, out next)
+                && DependsOnPending(_certain[id], next);
         }
         var indeterminateIndex = id - _certain.Count;
         if (_configurations.IsIndeterminatePlaced(indeterminateIndex))
             return false;
-        if (_previousEquivalent[indeterminateIndex] != None && !_configurations.IsIndeterminatePlaced(_previousEquivalent[indeterminateIndex]))
+        if (
+            _previousEquivalent[indeterminateIndex] != None
+            && !_configurations.IsIndeterminatePlaced(_previousEquivalent[indeterminateIndex])
+        )
             return false;
         _model.TryStep(_indeterminate[indeterminateIndex], _state, out next);
         return next.Value != _state.Value && DependsOnPending(_indeterminate[indeterminateIndex], next);
@@ -221,7 +230,10 @@ internal sealed class KeySearch
 
     private void RememberLongest()
     {
-        LongestOrder = [.. _path.Reverse().Select(f => f.Id < _certain.Count ? _certain[f.Id] : _indeterminate[f.Id - _certain.Count])];
+        LongestOrder =
+        [
+            .. _path.Reverse().Select(f => f.Id < _certain.Count ? _certain[f.Id] : _indeterminate[f.Id - _certain.Count]),
+        ];
         ValueAfterLongest = _state.Value;
     }
 }

@@ -28,7 +28,8 @@ internal readonly record struct RegisterState(string? Value, HistoryVersion MinV
 
     /// <summary>Returns true if every operation that is valid in <paramref name="other"/> is also valid in this state.</summary>
     public bool Allows(RegisterState other) =>
-        Value == other.Value && (MinVersion < other.MinVersion || (MinVersion == other.MinVersion && (!IsStrictlyAbove || other.IsStrictlyAbove)));
+        Value == other.Value
+        && (MinVersion < other.MinVersion || (MinVersion == other.MinVersion && (!IsStrictlyAbove || other.IsStrictlyAbove)));
 }
 
 /// <param name="useVersions">
@@ -118,12 +119,17 @@ internal sealed class RegisterModel(bool useVersions)
                 wrote = current is not null;
                 return valueMatches && (reportedApplied is null || reportedApplied == wrote);
             case OperationKind.Expire:
-                wrote = current is not null && (o.Expected is null || o.Expected == current || IsIncrementOf(o.Expected, current));
+                wrote =
+                    current is not null && (o.Expected is null || o.Expected == current || IsIncrementOf(o.Expected, current));
                 if (wrote)
                     value = null;
                 return true;
             default:
-                throw new ArgumentOutOfRangeException(nameof(o), o.Kind, "The register model does not support this operation kind.");
+                throw new ArgumentOutOfRangeException(
+                    nameof(o),
+                    o.Kind,
+                    "The register model does not support this operation kind."
+                );
         }
     }
 
@@ -221,7 +227,8 @@ internal sealed class RegisterModel(bool useVersions)
             return false;
         // The version differs from the expected version. If the expected version was the lower bound, the version must now be
         // strictly greater.
-        var advanced = state.MinVersion == expected && state.MinVersion != default ? state with { IsStrictlyAbove = true } : state;
+        var advanced =
+            state.MinVersion == expected && state.MinVersion != default ? state with { IsStrictlyAbove = true } : state;
         return TryApplyVersion(o, advanced, state.Value, wrote: false, out next);
     }
 }

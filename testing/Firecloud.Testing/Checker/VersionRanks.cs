@@ -20,7 +20,9 @@ internal sealed class VersionRanks
         var groups = Enumerable
             .Range(0, enabled ? operations.Count : 0)
             .Where(i => operations[i].ReportedVersion is not null)
-            .GroupBy(i => (Version: operations[i].ReportedVersion!.Value, Order: RegisterModel.AlwaysWrites(operations[i]) ? 0 : 1))
+            .GroupBy(i =>
+                (Version: operations[i].ReportedVersion!.Value, Order: RegisterModel.AlwaysWrites(operations[i]) ? 0 : 1)
+            )
             .OrderBy(g => g.Key.Version)
             .ThenBy(g => g.Key.Order)
             .ToList();

@@ -29,12 +29,19 @@ public static class WatchChecker
         IReadOnlyList<Operation> history,
         IReadOnlyList<WatchObservation> observations,
         IReadOnlyDictionary<string, string> finalValues
-    ) => FindUnchosenValues(history, observations).Concat(FindOrderViolations(history, observations)).Concat(FindMissedChanges(observations, finalValues));
+    ) =>
+        FindUnchosenValues(history, observations)
+            .Concat(FindOrderViolations(history, observations))
+            .Concat(FindMissedChanges(observations, finalValues));
 
     /// <inheritdoc cref="Check"/>
-    public static IEnumerable<string> FindMissedChanges(IReadOnlyList<WatchObservation> observations, IReadOnlyDictionary<string, string> finalValues)
+    public static IEnumerable<string> FindMissedChanges(
+        IReadOnlyList<WatchObservation> observations,
+        IReadOnlyDictionary<string, string> finalValues
+    )
     {
-        var known = observations.Reverse()
+        var known = observations
+            .Reverse()
             .TakeWhile(t => t.Key is not null)
             .DistinctBy(t => t.Key)
             .ToDictionary(t => t.Key!, t => t.Value);
@@ -44,16 +51,23 @@ public static class WatchChecker
             select $"missed: the watcher last saw {key} as {observed ?? "absent"}, but it is {finalValues.GetValueOrDefault(key, "absent")}";
     }
 
-    private static IEnumerable<string> FindUnchosenValues(IReadOnlyList<Operation> history, IReadOnlyList<WatchObservation> observations)
+    private static IEnumerable<string> FindUnchosenValues(
+        IReadOnlyList<Operation> history,
+        IReadOnlyList<WatchObservation> observations
+    )
     {
-        var gets = observations.Where(t => t.Value is not null)
+        var gets = observations
+            .Where(t => t.Value is not null)
             .DistinctBy(t => t with { At = 0 })
             .Select(t => Operation.Get(-1, t.Key!).At(0, t.At, Response.Read(t.Value, t.Version)));
         if (LinearizabilityChecker.Check([.. gets, .. history]) is { IsOk: false } check)
             yield return $"not chosen: {check}";
     }
 
-    private static IEnumerable<string> FindOrderViolations(IReadOnlyList<Operation> history, IReadOnlyList<WatchObservation> observations)
+    private static IEnumerable<string> FindOrderViolations(
+        IReadOnlyList<Operation> history,
+        IReadOnlyList<WatchObservation> observations
+    )
     {
         var deletes = history
             .Where(o => o.Kind == OperationKind.Delete && o.Response.Outcome != Outcome.Refused)

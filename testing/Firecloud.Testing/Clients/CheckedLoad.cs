@@ -149,7 +149,9 @@ internal sealed class CheckedLoad
                 var get = _recorder.Call(Operation.Get(number, key));
                 _recorder.Return(
                     get,
-                    ToResponse(await client.GetAsync(key), e => Response.Read(e?.Text, e is null ? null : ToHistoryVersion(e.Version)))
+                    ToResponse(await client.GetAsync(key), e =>
+                        Response.Read(e?.Text, e is null ? null : ToHistoryVersion(e.Version))
+                    )
                 );
                 break;
             case < 6:
@@ -187,7 +189,10 @@ internal sealed class CheckedLoad
             case 10:
                 var known = (await client.GetAsync(key)) is Done<Entry?> { Value: { } read } ? read.Version : default;
                 var casByVersion = _recorder.Call(Operation.CompareAndSetByVersion(number, key, ToHistoryVersion(known), value));
-                _recorder.Return(casByVersion, ToResponse(await client.CompareAndSetAsync(key, known, value), FromCompareAndSetResult));
+                _recorder.Return(
+                    casByVersion,
+                    ToResponse(await client.CompareAndSetAsync(key, known, value), FromCompareAndSetResult)
+                );
                 break;
             default:
                 var counter = string.Create(
@@ -205,7 +210,10 @@ internal sealed class CheckedLoad
         var version = ToHistoryVersion(replaced.Version);
         if (!replaced.IsPreviousValueKnown)
             return Response.PreviousValueUnknown(version);
-        return Response.WithPreviousValue(replaced.PreviousValue is { } old ? System.Text.Encoding.UTF8.GetString(old.Span) : null, version);
+        return Response.WithPreviousValue(
+            replaced.PreviousValue is { } old ? System.Text.Encoding.UTF8.GetString(old.Span) : null,
+            version
+        );
     }
 
     private static Response FromCompareAndSetResult(CompareAndSetResult swap) =>

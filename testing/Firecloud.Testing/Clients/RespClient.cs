@@ -121,7 +121,8 @@ internal sealed class RespClient : IAsyncDisposable
     {
         var items = new RespReply[count];
         for (var i = 0; i < count; i++)
-            items[i] = await ReadAsync(cancellationToken) ?? throw new EndOfStreamException("The connection closed in the middle of a reply.");
+            items[i] = await ReadAsync(cancellationToken)
+                ?? throw new EndOfStreamException("The connection closed in the middle of a reply.");
         return items;
     }
 

@@ -14,7 +14,11 @@ internal sealed class RespTestClient : IAsyncDisposable
 
     private RespTestClient(RespClient client) => _client = client;
 
-    public static async Task<RespTestClient> ConnectAsync(int port, int protocol = 2, Func<Stream, Task<Stream>>? wrapStream = null)
+    public static async Task<RespTestClient> ConnectAsync(
+        int port,
+        int protocol = 2,
+        Func<Stream, Task<Stream>>? wrapStream = null
+    )
     {
         var client = new RespTestClient(await RespClient.ConnectAsync("127.0.0.1", port, wrapStream));
         if (protocol == 3)
@@ -24,7 +28,8 @@ internal sealed class RespTestClient : IAsyncDisposable
 
     public Socket Socket => _client.Socket;
 
-    public Task<string> ExecuteAsync(params string[] arguments) => ExecuteAsync([.. arguments.Select(System.Text.Encoding.UTF8.GetBytes)]);
+    public Task<string> ExecuteAsync(params string[] arguments) =>
+        ExecuteAsync([.. arguments.Select(System.Text.Encoding.UTF8.GetBytes)]);
 
     public async Task<string> ExecuteAsync(byte[][] arguments)
     {

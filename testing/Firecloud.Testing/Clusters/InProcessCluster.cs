@@ -136,7 +136,9 @@ internal sealed partial class InProcessCluster : IAsyncDisposable
     {
         var members = Enumerable.Range(0, Math.Max(Count, slot + 1)).Select(i => GetEndpoint(i == slot ? node : i)).ToArray();
         // A node that takes over an existing data directory keeps the original vote settings.
-        var votes = dataDirectoryOf is null ? $"firecloud.votes = [{string.Join(", ", Enumerable.Repeat(1, members.Length))}]" : "";
+        var votes = dataDirectoryOf is null
+            ? $"firecloud.votes = [{string.Join(", ", Enumerable.Repeat(1, members.Length))}]"
+            : "";
         var directory = _directory is null ? "" : $"firecloud.storage.data-dir = \"{GetDataDirectory(dataDirectoryOf ?? node)}\"";
         return StartNode(
             node,
@@ -217,7 +219,9 @@ internal sealed partial class InProcessCluster : IAsyncDisposable
         var before = await Node(node).StatusAsync(DefaultTimeout);
         var deadline = DateTime.UtcNow + DefaultTimeout;
         // A node refuses a command while it suspects a member that the change needs, which can happen on a busy machine.
-        while (await Node(node).ExecuteMembershipCommandAsync(command, DefaultTimeout) is { Done: false, IsUnknown: false } refusal)
+        while (
+            await Node(node).ExecuteMembershipCommandAsync(command, DefaultTimeout) is { Done: false, IsUnknown: false } refusal
+        )
         {
             Assert.True(DateTime.UtcNow < deadline, refusal.Message);
             await Task.Delay(50);

@@ -46,7 +46,8 @@ internal sealed partial class ProcessCluster : IAsyncDisposable
         _client ?? throw new InvalidOperationException($"The client is not connected. Call {nameof(UntilReadyAsync)} first.");
 
     /// <summary>The members whose process is running.</summary>
-    public IEnumerable<int> RunningNodes => Enumerable.Range(0, Count).Where(i => _nodes.TryGetValue(i, out var node) && node.IsRunning);
+    public IEnumerable<int> RunningNodes =>
+        Enumerable.Range(0, Count).Where(i => _nodes.TryGetValue(i, out var node) && node.IsRunning);
 
     /// <summary>The output of the latest process of every node.</summary>
     public string Logs =>

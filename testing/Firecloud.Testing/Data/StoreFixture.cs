@@ -169,14 +169,20 @@ internal sealed class StoreFixture : IDisposable
         Assert.Equal(expected.GetTombstones(int.MaxValue).ToHashSet(), actual.GetTombstones(int.MaxValue).ToHashSet());
         foreach (var until in new[] { long.MaxValue / 3, long.MaxValue / 2, long.MaxValue })
         {
-            Assert.Equal(Sorted(expected.GetExpiredKeys(until, int.MaxValue)), Sorted(actual.GetExpiredKeys(until, int.MaxValue)));
+            Assert.Equal(
+                Sorted(expected.GetExpiredKeys(until, int.MaxValue)),
+                Sorted(actual.GetExpiredKeys(until, int.MaxValue))
+            );
         }
     }
 
     public static void AssertSame(StoredRecord expected, StoredRecord actual)
     {
         var (e, a) = (expected.Record, actual.Record);
-        Assert.Equal((expected.IsUnaccepted, e.Version, e.Modified, e.ExpiresAt), (actual.IsUnaccepted, a.Version, a.Modified, a.ExpiresAt));
+        Assert.Equal(
+            (expected.IsUnaccepted, e.Version, e.Modified, e.ExpiresAt),
+            (actual.IsUnaccepted, a.Version, a.Modified, a.ExpiresAt)
+        );
         Assert.Equal((e.DedupWatermark, e.KeepsPrevious), (a.DedupWatermark, a.KeepsPrevious));
         Assert.Equal(e.Value, a.Value);
         Assert.Equal(e.Previous, a.Previous);

@@ -123,7 +123,9 @@ internal static class Command
         }
         catch (Win32Exception e)
         {
-            throw new SetupException($"{info.FileName} could not be started: {e.GetBaseException().Message}. Install the program.");
+            throw new SetupException(
+                $"{info.FileName} could not be started: {e.GetBaseException().Message}. Install the program."
+            );
         }
     }
 

@@ -14,6 +14,7 @@ internal sealed class ServerProcess : IAsyncDisposable
 {
     private const int MaxLines = 100_000;
     private const int TailLineCount = 30;
+
     // This is USER_HZ, which has the same value on all supported Linux systems.
     private const double TicksPerSecond = 100;
 

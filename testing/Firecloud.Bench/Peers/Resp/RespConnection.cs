@@ -94,7 +94,9 @@ internal sealed class RespConnection : IConnection
             if (_inFlight.Count == 0)
                 return false;
             if (reply.Type == '-')
-                _inFlight.Peek().FailureReason = Encoding.UTF8.GetString(_receiveBuffer, offset - reply.Length, reply.Length).Trim();
+                _inFlight.Peek().FailureReason = Encoding
+                    .UTF8.GetString(_receiveBuffer, offset - reply.Length, reply.Length)
+                    .Trim();
             ProcessReply(reply);
         }
         if (offset > 0)

@@ -51,7 +51,8 @@ internal sealed class RespLoop : IDisposable
     public void Unregister(RespConnection connection) => _connections.TryRemove(connection.Handle, out _);
 
     /// <summary>Enables or disables the notification that a connection's socket is writable.</summary>
-    public void SetWriteInterest(RespConnection connection, bool enabled) => Set(EpollCtlMod, connection, enabled ? EpollIn | EpollOut : EpollIn);
+    public void SetWriteInterest(RespConnection connection, bool enabled) =>
+        Set(EpollCtlMod, connection, enabled ? EpollIn | EpollOut : EpollIn);
 
     public void Dispose()
     {
