@@ -17,7 +17,7 @@ internal sealed class NodeMetrics : IDisposable
 
     private readonly FirecloudNode _node;
     private readonly TimeProvider _time;
-    private readonly Meter _meter = new(NodeTelemetry.Name);
+    private readonly Meter _meter;
     private readonly Lock _lock = new();
     private NodeStatus? _status;
     private long _readMs = long.MinValue / 2;
@@ -25,6 +25,7 @@ internal sealed class NodeMetrics : IDisposable
     public NodeMetrics(FirecloudNode node, TimeProvider time)
     {
         (_node, _time) = (node, time);
+        _meter = new Meter(new MeterOptions(NodeTelemetry.Name) { Scope = this });
         Gauge("firecloud.serving", "{node}", "1 while requests at this node can be done, else 0.", s => s.Serving ? 1 : 0);
         Gauge("firecloud.votes.reachable", "{vote}", "Votes that this node reaches.", s => s.VotesReachable);
         Gauge("firecloud.votes.needed", "{vote}", "Votes that decide.", s => s.VotesNeeded);

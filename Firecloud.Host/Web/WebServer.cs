@@ -152,7 +152,7 @@ internal sealed class WebServer : IAsyncDisposable
     }
 
     // Whoever wants it pushed too sets OpenTelemetry's own variables of the environment.
-    private static void AddTelemetry(WebApplicationBuilder builder)
+    private void AddTelemetry(WebApplicationBuilder builder)
     {
         var variables = Environment
             .GetEnvironmentVariables()
@@ -165,7 +165,7 @@ internal sealed class WebServer : IAsyncDisposable
             .ConfigureResource(resource => resource.AddService("firecloud"))
             .WithMetrics(metrics =>
             {
-                metrics.AddMeter(NodeTelemetry.Name, "System.Runtime").AddView(WithoutCount).AddPrometheusExporter();
+                metrics.AddMeter(NodeTelemetry.Name, "System.Runtime").AddView(GetView).AddPrometheusExporter();
                 if (isPushed)
                     metrics.AddOtlpExporter();
             });
@@ -178,11 +178,17 @@ internal sealed class WebServer : IAsyncDisposable
         }
     }
 
-    // At Prometheus that ending belongs to histograms.
-    private static MetricStreamConfiguration? WithoutCount(Instrument instrument) =>
-        instrument.Name.EndsWith(".count", StringComparison.Ordinal)
+    private MetricStreamConfiguration? GetView(Instrument instrument)
+    {
+        // OpenTelemetry merges instruments by name. The gauges of another node in this process would overwrite this node's
+        // values, and would remove them when that node stops.
+        if (instrument.Meter.Scope is NodeMetrics owner && owner != _metrics)
+            return MetricStreamConfiguration.Drop;
+        // Prometheus reserves the suffix "_count" for histograms.
+        return instrument.Name.EndsWith(".count", StringComparison.Ordinal)
             ? new MetricStreamConfiguration { Name = instrument.Name[..^".count".Length] }
             : null;
+    }
 
     public async ValueTask DisposeAsync()
     {
