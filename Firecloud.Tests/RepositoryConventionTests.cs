@@ -100,7 +100,7 @@ public partial class RepositoryConventionTests
             where arrow.To.Length > 0 && arrow.From != arrow.To
             select (arrow.From, arrow.To, Where: $"{type.FullName} uses {used.FullName}")
         ).ToList();
-        var rows = File.ReadLines(Path.Combine(Root, "docs/concepts/architecture.md"))
+        var rows = File.ReadLines(Path.Combine(Root, "docs/internals/source-layout.md"))
             .Select(l => DirectoryRow().Match(l))
             .Where(m => m.Success)
             .ToDictionary(
@@ -120,11 +120,11 @@ public partial class RepositoryConventionTests
         {
             Assert.True(
                 order.IndexOf(used) > order.IndexOf(directory),
-                $"docs/concepts/architecture.md must list {used}/ below {directory}/, because {directory}/ depends on it."
+                $"docs/internals/source-layout.md must list {used}/ below {directory}/, because {directory}/ depends on it."
             );
             Assert.True(
                 dependencies.Exists(a => a.From == directory && a.To == used),
-                $"docs/concepts/architecture.md lists a dependency of {directory}/ on {used}/ that does not exist in the code."
+                $"docs/internals/source-layout.md lists a dependency of {directory}/ on {used}/ that does not exist in the code."
             );
         }
         foreach (var (from, to, where) in dependencies)
@@ -132,7 +132,7 @@ public partial class RepositoryConventionTests
             var isAllowed = rows.TryGetValue(from, out var uses) && uses.Contains(to);
             Assert.True(
                 isAllowed,
-                $"{where}, but docs/concepts/architecture.md does not allow {from}/ to depend on {to}/. "
+                $"{where}, but docs/internals/source-layout.md does not allow {from}/ to depend on {to}/. "
                     + "Move the shared code into a lower layer, or inject the dependency from the higher layer."
             );
         }
@@ -265,7 +265,7 @@ public partial class RepositoryConventionTests
     {
         // The datagram section is skipped because it numbers its packet kinds independently of the message kinds.
         var document = File.ReadLines(Path.Combine(Root, "docs/internals/wire-format.md"))
-            .TakeWhile(l => l != "## Below Akka: the datagram")
+            .TakeWhile(l => l != "## Datagram format")
             .ToArray();
         foreach (var kind in Enum.GetValues<MessageKind>())
         {

@@ -6,7 +6,6 @@
 using System.Globalization;
 using System.Net.Sockets;
 using System.Text;
-using Firecloud.Protocol.Model;
 using Firecloud.Testing.Checker;
 using Firecloud.Testing.Clients;
 using Xunit;

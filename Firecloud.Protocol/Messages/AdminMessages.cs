@@ -40,7 +40,7 @@ internal sealed record AdminReply(bool Done, string Message)
 internal sealed record StatusRequest;
 
 /// <summary>The response to a <see cref="StatusRequest"/>.</summary>
-/// <param name="Json">The node's status as UTF-8 JSON, in the format that docs/reference/cli.md describes.</param>
+/// <param name="Json">The node's status as UTF-8 JSON, in the format that docs/reference/status.md describes.</param>
 internal sealed record StatusReply(byte[] Json);
 
 /// <summary>A client's request for the cluster configuration.</summary>

@@ -17,7 +17,7 @@ internal sealed class NodeMetrics : IDisposable
 
     private readonly FirecloudNode _node;
     private readonly TimeProvider _time;
-    private readonly Meter _meter = new(NodeTelemetry.Name);
+    private readonly Meter _meter;
     private readonly Lock _lock = new();
     private NodeStatus? _status;
     private long _statusTimeMs = long.MinValue / 2;
@@ -25,6 +25,7 @@ internal sealed class NodeMetrics : IDisposable
     public NodeMetrics(FirecloudNode node, TimeProvider time)
     {
         (_node, _time) = (node, time);
+        _meter = new Meter(new MeterOptions(NodeTelemetry.Name) { Scope = this });
         AddGauge("firecloud.serving", "{node}", "1 if this node can serve requests, otherwise 0.", s => s.Serving ? 1 : 0);
         AddGauge(
             "firecloud.votes.reachable",

@@ -168,7 +168,7 @@ internal sealed class WebServer : IAsyncDisposable
     }
 
     // Configures the Prometheus exporter. If OTEL_EXPORTER_OTLP_ENDPOINT is set, metrics and traces are also pushed over OTLP.
-    private static void AddTelemetry(WebApplicationBuilder builder)
+    private void AddTelemetry(WebApplicationBuilder builder)
     {
         var variables = Environment
             .GetEnvironmentVariables()
@@ -181,7 +181,7 @@ internal sealed class WebServer : IAsyncDisposable
             .ConfigureResource(resource => resource.AddService("firecloud"))
             .WithMetrics(metrics =>
             {
-                metrics.AddMeter(NodeTelemetry.Name, "System.Runtime").AddView(RemoveCountSuffix).AddPrometheusExporter();
+                metrics.AddMeter(NodeTelemetry.Name, "System.Runtime").AddView(GetView).AddPrometheusExporter();
                 if (isOtlpEnabled)
                     metrics.AddOtlpExporter();
             });
@@ -194,11 +194,17 @@ internal sealed class WebServer : IAsyncDisposable
         }
     }
 
-    // Removes the ".count" suffix from metric names, because Prometheus reserves that suffix for histograms and summaries.
-    private static MetricStreamConfiguration? RemoveCountSuffix(Instrument instrument) =>
-        instrument.Name.EndsWith(".count", StringComparison.Ordinal)
+    private MetricStreamConfiguration? GetView(Instrument instrument)
+    {
+        // OpenTelemetry merges instruments by name. The gauges of another node in this process would overwrite this node's
+        // values, and would remove them when that node stops.
+        if (instrument.Meter.Scope is NodeMetrics owner && owner != _metrics)
+            return MetricStreamConfiguration.Drop;
+        // Prometheus reserves the suffix "_count" for histograms.
+        return instrument.Name.EndsWith(".count", StringComparison.Ordinal)
             ? new MetricStreamConfiguration { Name = instrument.Name[..^".count".Length] }
             : null;
+    }
 
     public async ValueTask DisposeAsync()
     {

@@ -24,7 +24,7 @@ public sealed partial class ReadmeTests
     [Fact]
     public void Reference_documentation_describes_every_setting()
     {
-        var reference = File.ReadAllText(Path.Combine(Command.Root, "docs", "reference", "cli.md"));
+        var reference = File.ReadAllText(Path.Combine(Command.Root, "docs", "reference", "configuration.md"));
         var settings = UnknownKeys.GetPaths(NodeSettings.Reference, "firecloud");
         Assert.All(settings, key => Assert.Contains($"`{key["firecloud.".Length..]}`", reference, StringComparison.Ordinal));
     }
@@ -38,7 +38,7 @@ public sealed partial class ReadmeTests
             .SelectMany(p => Directory.EnumerateFiles(Path.Combine(Command.Root, p), "*.cs", SearchOption.AllDirectories))
             .Select(File.ReadAllText)
             .ToList();
-        foreach (var page in Directory.GetFiles(Path.Combine(Command.Root, "docs"), "*.md"))
+        foreach (var page in Directory.GetFiles(Path.Combine(Command.Root, "docs"), "*.md", SearchOption.AllDirectories))
         {
             foreach (Match name in TestName().Matches(File.ReadAllText(page)))
             {

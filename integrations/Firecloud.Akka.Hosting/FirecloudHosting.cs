@@ -42,7 +42,7 @@ public static class FirecloudHosting
     /// The actor system must have the same name on all nodes.
     /// </summary>
     /// <param name="builder">The builder of the actor system.</param>
-    /// <param name="settings">The node's settings as HOCON, including its secrets. See docs/reference/cli.md.</param>
+    /// <param name="settings">The node's settings as HOCON, including its secrets. See docs/reference/configuration.md.</param>
     /// <exception cref="ConfigurationException">A setting is invalid.</exception>
     public static AkkaConfigurationBuilder WithFirecloudNode(this AkkaConfigurationBuilder builder, string settings)
     {

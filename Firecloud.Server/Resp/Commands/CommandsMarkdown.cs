@@ -25,7 +25,7 @@ internal static class CommandsMarkdown
         # Redis command reference
 
         This page is generated from the server's command table by `Firecloud.Host commands-md`, and a test checks that it is up to date. To enable
-        the Redis protocol and to configure users, TLS and limits, see [reference.md](reference.md#redis-protocol).
+        the Redis protocol and to configure users, TLS and limits, see [Redis protocol](redis-protocol.md).
 
         Every node accepts every command, over both RESP2 and RESP3. A read returns the latest value regardless of which node receives it. All
         commands on a single key are linearizable ([guarantees.md](guarantees.md)), unless the command's "Atomicity" note states otherwise.
@@ -43,7 +43,7 @@ internal static class CommandsMarkdown
         - **Reported version.** Firecloud identifies itself as Redis 8.4, the first version with commands that release a lock safely (DELEX, SET IFEQ).
         - **Expiration.** The clock of the node that owns a key determines when the key expires, and relative times are measured by that clock too.
           The clocks of the client and of the node that receives the command do not affect expiration, but TTL and PTTL compute the remaining time
-          with the receiving node's clock. An expired key never reappears (see expiration in [protocol.md](protocol.md)). Setting or removing an
+          with the receiving node's clock. An expired key never reappears (see expiration in [Replication protocol](../internals/protocol.md)). Setting or removing an
           expiration is a write and gives the key a new version.
         - **Locks.** FIRECLOUD.LOCK returns a *fencing token*, a string of 58 characters. In ordinal (bytewise) order, the token is greater than every
           earlier token for that key, even if the key was deleted or expired in between. A holder that is paused for longer than its lease does not

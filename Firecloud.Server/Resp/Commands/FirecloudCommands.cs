@@ -39,7 +39,7 @@ internal static class FirecloudCommands
         {
             Group = Group,
             Since = RespInfo.Version,
-            Summary = "Returns the status of this node as JSON. The fields are described under Status in docs/reference/cli.md.",
+            Summary = "Returns the status of this node as JSON. The fields are described in docs/reference/status.md.",
             Run = call => StatusAsync(call, WriteJson),
         },
         new("FIRECLOUD.NODES", 1, CommandFlags.None)

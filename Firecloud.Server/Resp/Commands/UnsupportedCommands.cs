@@ -202,7 +202,7 @@ internal static class UnsupportedCommands
         ),
         (
             "Other administration",
-            "See FIRECLOUD.STATUS, FIRECLOUD.NODES, INFO, and docs/reference/cli.md.",
+            "See FIRECLOUD.STATUS, FIRECLOUD.NODES, INFO, and docs/reference/status.md.",
             ["ACL", "CLUSTER", "SENTINEL", "READONLY", "READWRITE", "ASKING", "SHUTDOWN", "DEBUG", "SLOWLOG", "LATENCY", "MODULE"]
         ),
     ];
