@@ -12,7 +12,7 @@ internal static class QuickStart
         // README begins
         await using var store = await FirecloudClient.ConnectAsync(nodes);
 
-        var version = (await store.PutAsync("greeting", "hello")).Result; // Result throws if it was not done
+        var version = (await store.PutAsync("greeting", "hello")).Result; // Result throws if the operation failed.
         var entry = (await store.GetAsync("greeting")).Result;
         Console.WriteLine($"{entry?.Text}, version {version}");
 

@@ -28,7 +28,7 @@ internal static class CommandsMarkdown
         the Redis protocol and to configure users, TLS and limits, see [Redis protocol](redis-protocol.md).
 
         Every node accepts every command, over both RESP2 and RESP3. A read returns the latest value regardless of which node receives it. All
-        commands on a single key are linearizable ([guarantees.md](guarantees.md)), unless the command's "Atomicity" note states otherwise.
+        commands on a single key are linearizable ([Guarantees](../concepts/guarantees.md)), unless the command's "Atomicity" note states otherwise.
 
         ## Before you start
         - **Atomicity is per key.** A multi-key command operates on each key independently. A transaction (MULTI, EXEC, WATCH) is limited to one
