@@ -1,0 +1,2 @@
+- name: Benchmark results
+  href: results.md

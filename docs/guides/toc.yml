@@ -1,0 +1,18 @@
+- name: Distributed caching
+  href: cache.md
+- name: Counters
+  href: counter.md
+- name: Distributed locks
+  href: lock.md
+- name: Leader election
+  href: leader.md
+- name: Shared configuration
+  href: configuration.md
+- name: Watching keys
+  href: watch.md
+- name: ASP.NET Core sessions
+  href: sessions.md
+- name: Data Protection keys
+  href: data-protection.md
+- name: Events of an embedded node
+  href: node-events.md

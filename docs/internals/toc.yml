@@ -1,0 +1,16 @@
+- name: Protocol
+  href: protocol.md
+- name: Transport
+  href: transport.md
+- name: Source layout
+  href: source-layout.md
+- name: Storage format
+  href: storage-format.md
+- name: Wire format
+  href: wire-format.md
+- name: Testing
+  href: testing.md
+- name: Fault injection
+  href: fault-injection.md
+- name: Performance
+  href: performance.md

@@ -1,0 +1,22 @@
+- name: Command line
+  href: cli.md
+- name: Configuration
+  href: configuration.md
+- name: Authorization
+  href: authorization.md
+- name: Redis protocol
+  href: redis-protocol.md
+- name: Redis commands
+  href: redis-commands.md
+- name: HTTP API
+  href: http-api.md
+- name: Status
+  href: status.md
+- name: Metrics
+  href: metrics.md
+- name: Scripts
+  href: scripts.md
+- name: kv739
+  href: kv739.md
+- name: Backup format
+  href: backup-format.md
