@@ -4,6 +4,7 @@ using Firecloud.Bench.Load;
 using Firecloud.Bench.Peers;
 using Firecloud.Bench.Peers.Resp;
 using Firecloud.Bench.Report;
+using Firecloud.Testing.Processes;
 using Xunit;
 
 namespace Firecloud.IntegrationTests.Bench;
@@ -13,6 +14,14 @@ namespace Firecloud.IntegrationTests.Bench;
 /// </summary>
 public sealed class ReportTests
 {
+    [Fact]
+    public void Readme_shows_the_summary_of_the_stored_benchmark_results()
+    {
+        var tsv = File.ReadAllText(Path.Combine(Command.Root, "docs", "benchmarks", "data", $"{ReadmeSummary.Source}.tsv"));
+        var readme = File.ReadAllText(Path.Combine(Command.Root, ReadmeSummary.Page));
+        Assert.Equal(readme, ReportDirectory.ReplaceSection(readme, ReadmeSummary.Section, ReadmeSummary.FromTsv(tsv)));
+    }
+
     [Fact]
     public void RatioTable_divides_Firecloud_by_the_other_store_and_leaves_unmeasured_cells_empty()
     {

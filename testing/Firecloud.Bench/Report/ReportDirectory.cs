@@ -49,15 +49,15 @@ internal sealed class ReportDirectory(string? customDirectory)
     public string GetRelativeLink(string name) =>
         Path.GetRelativePath(Path.GetDirectoryName(Path.GetFullPath(Page))!, Path.Combine(_directory, name)).Replace('\\', '/');
 
-    /// <summary>Replaces a named section of the benchmarks page, if the page and the section exist.</summary>
-    public void UpdatePageSection(string name, string text)
+    /// <summary>Replaces a named section of a Markdown page, if the page and the section exist.</summary>
+    public void UpdatePageSection(string name, string text, string page = Page)
     {
         if (customDirectory is not null)
             return;
-        if (File.Exists(Page) && ReplaceSection(File.ReadAllText(Page), name, text) is { } replaced)
-            File.WriteAllText(Page, replaced);
+        if (File.Exists(page) && ReplaceSection(File.ReadAllText(page), name, text) is { } replaced)
+            File.WriteAllText(page, replaced);
         else
-            Console.WriteLine($"{Page} has no section markers for '{name}', so only the result files were written.");
+            Console.WriteLine($"{page} has no section markers for '{name}', so only the result files were written.");
     }
 
     /// <summary>Returns the page with a named section replaced, or null if the page has no markers for that section.</summary>
