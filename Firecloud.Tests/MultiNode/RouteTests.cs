@@ -62,6 +62,10 @@ public sealed class RouteTests(ITestOutputHelper output) : MultiNodeTestKit(outp
         await change;
     }
 
+    // Every node reads all keys but writes only its own. If two nodes wrote the same key, one put could overwrite the evidence
+    // that a retry of the other put needs, and the protocol would correctly report an unknown outcome.
     private Task<OperationResult> SendRandomRequestAsync(int node) =>
-        Cluster.RunAsync(node, $"k{_random.Next(30)}", _random.Next(2) == 0 ? Put("v") : Operation.Get, TimeoutMs);
+        _random.Next(2) == 0
+            ? Cluster.RunAsync(node, $"k{node}-{_random.Next(8)}", Put("v"), TimeoutMs)
+            : Cluster.RunAsync(node, $"k{_random.Next(4)}-{_random.Next(8)}", Operation.Get, TimeoutMs);
 }

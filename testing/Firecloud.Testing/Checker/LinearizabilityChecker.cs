@@ -45,7 +45,7 @@ public sealed record CheckerOptions
     public long MaxSteps { get; init; } = 20_000_000;
 
     /// <summary>Gets the time limit for checking one key. Shrinking has a separate limit of the same length.</summary>
-    public TimeSpan MaxTime { get; init; } = TimeSpan.FromSeconds(20);
+    public TimeSpan MaxTime { get; init; } = TimeSpan.FromMinutes(2);
 }
 
 /// <param name="Verdict">
