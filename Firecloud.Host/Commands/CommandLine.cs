@@ -94,7 +94,7 @@ internal static class CommandLine
             );
         if (i == args.Length - 1)
             throw new BadInputException(
-                "'--' marks the end of the options, but no argument follows it. To pass '--' as a key or value, specify it twice."
+                "'--' marks the end of the options, but no argument follows it. To pass it as a key or value, specify '--' twice."
             );
         operands.AddRange(args.Skip(i + 1));
         for (var n = 0; n < operands.Count && command.Arguments.Count > 0; n++)

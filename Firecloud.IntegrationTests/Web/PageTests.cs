@@ -75,6 +75,7 @@ public sealed class PageTests : IAsyncLifetime
         await WaitForTextAsync(page, "#events", $"{_cluster.GetEndpoint(1)}");
         // With one member down, losing the master would lose the quorum, so the page must show a warning.
         await WaitForTextAsync(page, "#top[data-severity='warn'] #summary", "Another member failure could stop the cluster.");
+        await CaptureAndCheckAccessibilityAsync(page, "phone-degraded");
         await _cluster.CrashAsync(2);
         await _cluster.CrashAsync(3);
         await WaitForTextAsync(page, "#summary", "quorum");

@@ -31,7 +31,7 @@ public sealed class ClusterChecksTests
     public static TheoryData<string, NodeStatus?> Problems { get; } =
         new()
         {
-            { "The node is not responding.", null },
+            { "The node does not respond to this command", null },
             { "The node belongs to a different cluster (cluster ID c2", Healthy with { Cluster = "c2" } },
             {
                 "The node has limits of 64 bytes per key and 2048 bytes per value, but other nodes have limits of 64 bytes per key and",

@@ -23,8 +23,9 @@ public sealed class FastPathTests
     [InlineData("Firecloud.Transport")]
     [InlineData("Firecloud.Client")]
     [InlineData("Firecloud.Actors")]
-    [InlineData("Firecloud.Extensions")]
-    [InlineData("Firecloud.Akka.Hosting")]
+    [InlineData("integrations/Firecloud.Extensions")]
+    [InlineData("integrations/Firecloud.Akka.Hosting")]
+    [InlineData("Firecloud.Server")]
     public void Packages_accept_only_patch_releases_of_the_tested_Akka_version(string project)
     {
         var tested = Version.Parse(typeof(RemoteSettings).Assembly.GetCustomAttribute<AssemblyFileVersionAttribute>()!.Version);
