@@ -115,7 +115,7 @@ public sealed partial class WebServerTests(WebNodes nodes) : IClassFixture<WebNo
     [Fact]
     public async Task Members_endpoint_returns_the_plan_and_changes_nothing_in_a_dry_run()
     {
-        var command = $$"""{"order":"move-master","new":"{{_cluster.GetEndpoint(1)}}","dryRun":true}""";
+        var command = $$"""{"action":"move-master","new":"{{_cluster.GetEndpoint(1)}}","dryRun":true}""";
         var reply = JsonNode.Parse((await SendAsync(HttpMethod.Post, "/api/v1/members", command)).Text)!;
         Assert.True((bool)reply["done"]!);
         Assert.Contains(
