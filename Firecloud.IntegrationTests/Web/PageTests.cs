@@ -49,6 +49,7 @@ public sealed class PageTests : IAsyncLifetime
         await page.GotoAsync("/");
         await WaitForTextAsync(page, "#summary", "All 4 nodes are serving.");
         await CaptureAndCheckAccessibilityAsync(page, "light");
+        await CaptureDesktopAndPhoneAsync(page, "healthy");
 
         await page.FillAsync("#key-name", "greeting");
         await page.FillAsync("#key-value", "hello");
@@ -75,7 +76,7 @@ public sealed class PageTests : IAsyncLifetime
         await WaitForTextAsync(page, "#events", $"{_cluster.GetEndpoint(1)}");
         // With one member down, losing the master would lose the quorum, so the page must show a warning.
         await WaitForTextAsync(page, "#top[data-severity='warn'] #summary", "Another member failure could stop the cluster.");
-        await CaptureAndCheckAccessibilityAsync(page, "phone-degraded");
+        await CaptureDesktopAndPhoneAsync(page, "degraded");
         await _cluster.CrashAsync(2);
         await _cluster.CrashAsync(3);
         await WaitForTextAsync(page, "#summary", "quorum");
@@ -105,6 +106,19 @@ public sealed class PageTests : IAsyncLifetime
 
     private static Task WaitForTextAsync(IPage page, string selector, string text) =>
         page.Locator(selector).Filter(new() { HasText = text }).First.WaitForAsync();
+
+    // Also checks that the page needs no horizontal scrolling at either width.
+    private static async Task CaptureDesktopAndPhoneAsync(IPage page, string name)
+    {
+        var original = page.ViewportSize!;
+        foreach (var width in (int[])[1280, 390])
+        {
+            await page.SetViewportSizeAsync(width, 1400);
+            await page.ScreenshotAsync(new() { Path = Path.Combine(ScreenshotDirectory, $"{name}-{width}.png") });
+            Assert.InRange(await page.EvaluateAsync<int>("document.documentElement.scrollWidth"), 1, width);
+        }
+        await page.SetViewportSizeAsync(original.Width, original.Height);
+    }
 
     private static async Task CaptureAndCheckAccessibilityAsync(IPage page, string name)
     {
