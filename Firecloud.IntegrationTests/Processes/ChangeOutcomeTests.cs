@@ -156,7 +156,7 @@ public sealed class ChangeOutcomeTests
         var server = await cluster.StartWebServerAsync(0);
         using var http = new HttpClient { BaseAddress = new Uri($"http://{server.Address}") };
         http.DefaultRequestHeaders.Add(WebAccess.CsrfHeader, "1");
-        using var abort = new StringContent("{\"order\":\"abort\"}");
+        using var abort = new StringContent("{\"action\":\"abort\"}");
         using var response = await http.PostAsync("/api/v1/members", abort);
         Assert.Equal(HttpStatusCode.Conflict, response.StatusCode);
         Assert.Contains("\"refused\"", await response.Content.ReadAsStringAsync(), StringComparison.Ordinal);

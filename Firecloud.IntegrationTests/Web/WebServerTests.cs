@@ -97,9 +97,9 @@ public sealed partial class WebServerTests(WebNodes nodes) : IClassFixture<WebNo
 
     [Theory]
     [InlineData("PUT", "/api/v1/keys/k?expiresMs=soon", "v", "Invalid expiresMs value 'soon'")]
-    [InlineData("POST", "/api/v1/members", "{\"order\":\"dance\"}", "Send a JSON object with 'action'")]
+    [InlineData("POST", "/api/v1/members", "{\"action\":\"dance\"}", "Send a JSON object with 'action'")]
     [InlineData("POST", "/api/v1/members", "no json", "Send a JSON object with 'action'")]
-    [InlineData("POST", "/api/v1/members", "{\"order\":\"add\",\"new\":\"h:1\",\"votes\":101}", "'votes' (0 to 100)")]
+    [InlineData("POST", "/api/v1/members", "{\"action\":\"add\",\"new\":\"h:1\",\"votes\":101}", "'votes' (0 to 100)")]
     public async Task Api_returns_400_with_an_error_message_for_an_invalid_request(
         string method,
         string path,

@@ -186,7 +186,7 @@ public sealed class AuthorizationMatrixTests
         using var request = new HttpRequestMessage(new HttpMethod(method), path);
         request.Headers.Add(WebAccess.CsrfHeader, "1");
         if (method is "PUT" or "POST")
-            request.Content = new StringContent("{\"order\":\"abort\"}");
+            request.Content = new StringContent("{\"action\":\"abort\"}");
         if (user is not null)
         {
             var encoded = Convert.ToBase64String(Encoding.UTF8.GetBytes($"{user}:{Password}"));

@@ -21,7 +21,7 @@ public sealed class WebLoginTests
         var server = await cluster.StartWebServerAsync(0);
         using var browser = new HttpClient { BaseAddress = new Uri($"http://{server.Address}") };
         browser.DefaultRequestHeaders.Add(WebAccess.CsrfHeader, "1");
-        using var command = new StringContent("{\"order\":\"abort\"}");
+        using var command = new StringContent("{\"action\":\"abort\"}");
         Assert.Equal(HttpStatusCode.Forbidden, (await browser.PostAsync("/api/v1/members", command)).StatusCode);
         browser.DefaultRequestHeaders.Add("X-Forwarded-For", "192.0.2.1");
         Assert.Equal(HttpStatusCode.Forbidden, (await browser.GetAsync("/api/v1/status")).StatusCode);
