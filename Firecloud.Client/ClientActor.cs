@@ -11,6 +11,9 @@ using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Wire;
 using Firecloud.Transport;
+using Firecloud.Transport.Common;
+using Firecloud.Transport.Management;
+using Firecloud.Transport.Remoting;
 using Firecloud.Transport.Timing;
 
 namespace Firecloud.Client;

@@ -6,6 +6,8 @@ using Akka.Configuration;
 using Akka.Event;
 using Firecloud.Protocol.Model;
 using Firecloud.Transport;
+using Firecloud.Transport.Common;
+using Firecloud.Transport.Settings;
 
 namespace Firecloud.Client;
 

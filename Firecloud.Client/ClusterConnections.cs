@@ -2,7 +2,7 @@ using Akka.Actor;
 using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
-using Firecloud.Transport;
+using Firecloud.Transport.Remoting;
 
 namespace Firecloud.Client;
 

@@ -1,5 +1,5 @@
 using Firecloud.Protocol.Gateways;
-using Firecloud.Transport;
+using Firecloud.Transport.Common;
 
 namespace Firecloud.Client;
 

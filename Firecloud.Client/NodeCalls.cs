@@ -3,7 +3,7 @@ using Firecloud.Protocol.Cluster;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Wire;
-using Firecloud.Transport;
+using Firecloud.Transport.Remoting;
 
 namespace Firecloud.Client;
 

@@ -13,7 +13,11 @@ using Akka.Configuration;
 using Akka.Event;
 using Akka.Remote;
 using Akka.Remote.Transport;
+using Firecloud.Transport.Common;
 using Firecloud.Transport.Datagrams;
+using Firecloud.Transport.Links;
+using Firecloud.Transport.Management;
+using Firecloud.Transport.Settings;
 using Firecloud.Transport.Timing;
 
 namespace Firecloud.Transport;
@@ -28,7 +32,7 @@ namespace Firecloud.Transport;
 public sealed class UdpTransport : Akka.Remote.Transport.Transport
 {
     /// <summary>The scheme identifier of the transport. The resulting Akka addresses start with akka.udp.</summary>
-    public const string Scheme = "udp";
+    public const string Scheme = TransportConstants.Scheme;
 
     private readonly UdpSettings _settings;
     private readonly ILoggingAdapter _log;
@@ -59,8 +63,7 @@ public sealed class UdpTransport : Akka.Remote.Transport.Transport
     }
 
     /// <summary>Returns the default configuration, which defines all settings under akka.remote.firecloud-udp.</summary>
-    public static Config DefaultConfig() =>
-        ConfigurationFactory.FromResource("Firecloud.Transport.udp-transport.conf", typeof(UdpTransport).Assembly);
+    public static Config DefaultConfig() => UdpSettings.LoadDefaults();
 
     /// <summary>
     /// Sends a management command, such as SetTextHandler or GetStatistics, to the transports of an actor system.

@@ -14,6 +14,8 @@ using Firecloud.Protocol.Owner;
 using Firecloud.Protocol.Replicas;
 using Firecloud.Protocol.Wire;
 using Firecloud.Transport;
+using Firecloud.Transport.Common;
+using Firecloud.Transport.Remoting;
 using Firecloud.Transport.Timing;
 
 namespace Firecloud.Actors.Coordinator;

@@ -2,7 +2,7 @@
 // keep the coordinator busy for minutes. The coordinator therefore takes only a limited number of client bytes between two
 // flushes.
 using Akka.Actor;
-using Firecloud.Transport;
+using Firecloud.Transport.Remoting;
 
 namespace Firecloud.Actors.Coordinator;
 

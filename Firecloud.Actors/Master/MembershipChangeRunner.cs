@@ -6,7 +6,7 @@ using Firecloud.Protocol.Cluster;
 using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
-using Firecloud.Transport;
+using Firecloud.Transport.Common;
 using Firecloud.Transport.Logs;
 using Firecloud.Transport.Timing;
 

@@ -1,7 +1,7 @@
 using Akka.Actor;
 using Firecloud.Actors.Shared;
 using Firecloud.Protocol.Wire;
-using Firecloud.Transport;
+using Firecloud.Transport.Remoting;
 
 namespace Firecloud.Actors.Node;
 

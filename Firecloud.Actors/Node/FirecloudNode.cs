@@ -11,6 +11,9 @@ using Firecloud.Protocol.Replicas;
 using Firecloud.Protocol.Wire;
 using Firecloud.Storage;
 using Firecloud.Transport;
+using Firecloud.Transport.Common;
+using Firecloud.Transport.Remoting;
+using Firecloud.Transport.Settings;
 using Firecloud.Transport.Timing;
 
 namespace Firecloud.Actors.Node;

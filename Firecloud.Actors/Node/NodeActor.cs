@@ -15,6 +15,8 @@ using Firecloud.Protocol.Wire;
 using Firecloud.Storage;
 using Firecloud.Transport;
 using Firecloud.Transport.Dispatching;
+using Firecloud.Transport.Management;
+using Firecloud.Transport.Remoting;
 
 namespace Firecloud.Actors.Node;
 

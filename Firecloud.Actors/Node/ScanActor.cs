@@ -4,7 +4,7 @@
 using Akka.Actor;
 using Firecloud.Actors.Shared;
 using Firecloud.Protocol.Messages;
-using Firecloud.Transport;
+using Firecloud.Transport.Remoting;
 using Firecloud.Transport.Timing;
 
 namespace Firecloud.Actors.Node;

@@ -13,8 +13,8 @@ using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Replicas;
 using Firecloud.Protocol.Wire;
 using Firecloud.Storage;
-using Firecloud.Transport;
 using Firecloud.Transport.Dispatching;
+using Firecloud.Transport.Remoting;
 using Firecloud.Transport.Timing;
 
 namespace Firecloud.Actors.Replica;

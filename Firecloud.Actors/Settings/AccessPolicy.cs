@@ -1,5 +1,5 @@
 using System.Text;
-using Firecloud.Transport;
+using Firecloud.Transport.Management;
 
 namespace Firecloud.Actors.Settings;
 

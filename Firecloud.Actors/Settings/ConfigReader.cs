@@ -1,6 +1,7 @@
 using System.Globalization;
 using Akka.Configuration;
-using Firecloud.Transport;
+using Firecloud.Transport.Common;
+using Firecloud.Transport.Settings;
 
 namespace Firecloud.Actors.Settings;
 

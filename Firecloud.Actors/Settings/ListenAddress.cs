@@ -1,7 +1,7 @@
 using System.Net;
 using System.Net.Sockets;
 using Akka.Configuration;
-using Firecloud.Transport;
+using Firecloud.Transport.Common;
 
 namespace Firecloud.Actors.Settings;
 

@@ -6,6 +6,8 @@ using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Owner;
 using Firecloud.Transport;
+using Firecloud.Transport.Common;
+using Firecloud.Transport.Settings;
 
 namespace Firecloud.Actors.Settings;
 

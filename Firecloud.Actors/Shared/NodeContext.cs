@@ -4,7 +4,7 @@ using Akka.Event;
 using Firecloud.Actors.Settings;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Wire;
-using Firecloud.Transport;
+using Firecloud.Transport.Remoting;
 using Firecloud.Transport.Timing;
 
 namespace Firecloud.Actors.Shared;

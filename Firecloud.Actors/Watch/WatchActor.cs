@@ -5,7 +5,7 @@ using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Owner;
 using Firecloud.Protocol.Watch;
-using Firecloud.Transport;
+using Firecloud.Transport.Remoting;
 using Firecloud.Transport.Timing;
 
 namespace Firecloud.Actors.Watch;

@@ -3,7 +3,7 @@ using System.CommandLine.Parsing;
 using Firecloud.Client;
 using Firecloud.Host.Jobs;
 using Firecloud.Protocol.Model;
-using Firecloud.Transport;
+using Firecloud.Transport.Common;
 
 namespace Firecloud.Host.Commands;
 

@@ -5,7 +5,6 @@ using Akka.Configuration.Hocon;
 using Firecloud.Actors.Settings;
 using Firecloud.Client;
 using Firecloud.Host.Settings;
-using Firecloud.Transport;
 
 namespace Firecloud.Host.Commands;
 

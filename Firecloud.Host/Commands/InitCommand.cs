@@ -4,7 +4,8 @@ using Akka.Configuration;
 using Firecloud.Actors.Settings;
 using Firecloud.Client;
 using Firecloud.Protocol.Model;
-using Firecloud.Transport;
+using Firecloud.Transport.Common;
+using Firecloud.Transport.Settings;
 
 namespace Firecloud.Host.Commands;
 

@@ -2,7 +2,7 @@ using System.CommandLine;
 using Akka.Configuration;
 using Firecloud.Client;
 using Firecloud.Host.Settings;
-using Firecloud.Transport;
+using Firecloud.Transport.Settings;
 
 namespace Firecloud.Host.Commands;
 

@@ -6,6 +6,7 @@ using Akka.Configuration;
 using Firecloud.Actors.Settings;
 using Firecloud.Storage;
 using Firecloud.Transport;
+using Firecloud.Transport.Settings;
 using Firecloud.Transport.Sockets;
 
 namespace Firecloud.Host.Doctor;

@@ -7,6 +7,7 @@ using Firecloud.Server.Access;
 using Firecloud.Server.Resp.Connections;
 using Firecloud.Storage;
 using Firecloud.Transport;
+using Firecloud.Transport.Settings;
 using Microsoft.AspNetCore.Server.Kestrel.Transport.Sockets;
 
 namespace Firecloud.Host.Doctor;

@@ -1,6 +1,6 @@
 using Akka.Configuration;
 using Akka.Configuration.Hocon;
-using Firecloud.Transport;
+using Firecloud.Transport.Settings;
 
 namespace Firecloud.Host.Settings;
 

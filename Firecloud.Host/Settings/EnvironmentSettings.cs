@@ -1,7 +1,7 @@
 using System.Text.RegularExpressions;
 using Akka.Configuration;
 using Firecloud.Client;
-using Firecloud.Transport;
+using Firecloud.Transport.Settings;
 
 namespace Firecloud.Host.Settings;
 

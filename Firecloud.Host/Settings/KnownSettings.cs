@@ -3,6 +3,7 @@ using Akka.Configuration;
 using Akka.Remote;
 using Firecloud.Actors.Settings;
 using Firecloud.Transport;
+using Firecloud.Transport.Settings;
 
 namespace Firecloud.Host.Settings;
 

@@ -1,7 +1,7 @@
 using System.Globalization;
 using Akka.Configuration;
 using Firecloud.Protocol.Model;
-using Firecloud.Transport;
+using Firecloud.Transport.Common;
 
 namespace Firecloud.Host.Settings;
 

@@ -11,6 +11,7 @@ using Firecloud.Server.Web;
 using Firecloud.Testing.Clusters;
 using Firecloud.Testing.Processes;
 using Firecloud.Transport;
+using Firecloud.Transport.Remoting;
 using Xunit;
 
 namespace Firecloud.IntegrationTests.Processes;

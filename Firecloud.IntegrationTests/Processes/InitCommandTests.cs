@@ -3,7 +3,7 @@ using Firecloud.Actors.Settings;
 using Firecloud.Host.Settings;
 using Firecloud.Testing.Data;
 using Firecloud.Testing.Processes;
-using Firecloud.Transport;
+using Firecloud.Transport.Settings;
 using Xunit;
 
 namespace Firecloud.IntegrationTests.Processes;

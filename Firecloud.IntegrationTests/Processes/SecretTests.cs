@@ -1,7 +1,7 @@
 using Firecloud.Testing.Clusters;
 using Firecloud.Testing.Data;
 using Firecloud.Testing.Processes;
-using Firecloud.Transport;
+using Firecloud.Transport.Settings;
 using Xunit;
 
 namespace Firecloud.IntegrationTests.Processes;

@@ -4,7 +4,7 @@ using System.Security.Cryptography;
 using System.Security.Cryptography.X509Certificates;
 using Firecloud.Actors.Settings;
 using Firecloud.Server.Resp.Connections;
-using Firecloud.Transport;
+using Firecloud.Transport.Settings;
 using Microsoft.AspNetCore.Server.Kestrel.Https;
 
 namespace Firecloud.Server.Access;

@@ -17,6 +17,7 @@ using Firecloud.Actors.Settings;
 using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Model;
 using Firecloud.Transport;
+using Firecloud.Transport.Management;
 using Firecloud.Transport.Timing;
 
 namespace Firecloud.Server.Kv739;

@@ -9,7 +9,7 @@ using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Replicas;
 using Firecloud.Protocol.Wire;
 using Firecloud.Storage;
-using Firecloud.Transport;
+using Firecloud.Transport.Remoting;
 using Firecloud.Transport.Timing;
 using Microsoft.Extensions.Time.Testing;
 using Xunit.Abstractions;

@@ -2,7 +2,7 @@ using Akka.Actor;
 using Akka.Event;
 using Firecloud.Actors.Node;
 using Firecloud.Actors.Shared;
-using Firecloud.Transport;
+using Firecloud.Transport.Management;
 using Xunit;
 using Xunit.Abstractions;
 

@@ -12,6 +12,8 @@ using Firecloud.Tests.Transport;
 using Firecloud.Tests.Wire;
 using Firecloud.Transport;
 using Firecloud.Transport.Datagrams;
+using Firecloud.Transport.Management;
+using Firecloud.Transport.Remoting;
 using Firecloud.Transport.Sealing;
 using Xunit;
 
@@ -139,7 +141,7 @@ public sealed class ClientAttackTests
         $$"""
             akka.remote.firecloud-udp.secrets = ["{{secret}}"]
             akka.actor.serializers.firecloud = "Firecloud.Transport.FrameSerializer, Firecloud.Transport"
-            akka.actor.serialization-bindings { "Firecloud.Transport.Frame, Firecloud.Transport" = firecloud }
+            akka.actor.serialization-bindings { "Firecloud.Transport.Remoting.Frame, Firecloud.Transport" = firecloud }
             """;
 
     private static IActorRef Resolve(UdpSystem system, int port, string name) =>

@@ -10,6 +10,8 @@ using Firecloud.Protocol.Wire;
 using Firecloud.Testing.Clusters;
 using Firecloud.Tests.Wire;
 using Firecloud.Transport;
+using Firecloud.Transport.Management;
+using Firecloud.Transport.Remoting;
 using Xunit;
 using Xunit.Abstractions;
 

@@ -12,7 +12,7 @@ using Firecloud.Testing.Clients;
 using Firecloud.Testing.Clusters;
 using Firecloud.Testing.Data;
 using Firecloud.Tests.Transport;
-using Firecloud.Transport;
+using Firecloud.Transport.Remoting;
 using Xunit;
 
 namespace Firecloud.Tests.Cluster;
@@ -287,7 +287,7 @@ public sealed class RequestAttackTests
             hocon: $$"""
             akka.remote.firecloud-udp.secrets = ["{{TestSecrets.Clients}}"]
             akka.actor.serializers.firecloud = "Firecloud.Transport.FrameSerializer, Firecloud.Transport"
-            akka.actor.serialization-bindings { "Firecloud.Transport.Frame, Firecloud.Transport" = firecloud }
+            akka.actor.serialization-bindings { "Firecloud.Transport.Remoting.Frame, Firecloud.Transport" = firecloud }
             """,
             name: "attacker"
         );

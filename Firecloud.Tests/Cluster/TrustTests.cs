@@ -11,7 +11,9 @@ using Firecloud.Testing.Data;
 using Firecloud.Tests.Transport;
 using Firecloud.Tests.Wire;
 using Firecloud.Transport;
+using Firecloud.Transport.Management;
 using Firecloud.Transport.Remoting;
+using Firecloud.Transport.Settings;
 using Xunit;
 using Heartbeat = Firecloud.Protocol.Messages.Heartbeat;
 
@@ -285,7 +287,7 @@ public sealed class TrustTests
         + """
 
             akka.actor.serializers.firecloud = "Firecloud.Transport.FrameSerializer, Firecloud.Transport"
-            akka.actor.serialization-bindings { "Firecloud.Transport.Frame, Firecloud.Transport" = firecloud }
+            akka.actor.serialization-bindings { "Firecloud.Transport.Remoting.Frame, Firecloud.Transport" = firecloud }
             """;
 
     private static IActorRef Resolve(UdpSystem system, int port, string name) =>

@@ -8,7 +8,8 @@ using Firecloud.Actors.Settings;
 using Firecloud.Server.Kv739;
 using Firecloud.Testing.Clusters;
 using Firecloud.Testing.Data;
-using Firecloud.Transport;
+using Firecloud.Transport.Links;
+using Firecloud.Transport.Management;
 using Firecloud.Transport.Sockets;
 using Xunit;
 

@@ -6,7 +6,7 @@ using Firecloud.Protocol.Model;
 using Firecloud.Storage;
 using Firecloud.Tests.Cluster;
 using Firecloud.Tests.Wire;
-using Firecloud.Transport;
+using Firecloud.Transport.Remoting;
 using Xunit;
 using Xunit.Abstractions;
 

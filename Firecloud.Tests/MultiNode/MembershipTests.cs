@@ -3,7 +3,8 @@ using Firecloud.Actors.Node;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Wire;
-using Firecloud.Transport;
+using Firecloud.Transport.Management;
+using Firecloud.Transport.Remoting;
 using Xunit;
 using Xunit.Abstractions;
 

@@ -13,6 +13,7 @@ using Firecloud.Protocol.Wire;
 using Firecloud.Testing.Clients;
 using Firecloud.Testing.Clusters;
 using Firecloud.Transport;
+using Firecloud.Transport.Management;
 using Xunit;
 using Xunit.Abstractions;
 

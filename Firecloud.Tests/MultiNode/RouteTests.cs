@@ -1,6 +1,6 @@
 using System.Diagnostics;
 using Firecloud.Protocol.Model;
-using Firecloud.Transport;
+using Firecloud.Transport.Management;
 using Xunit;
 using Xunit.Abstractions;
 

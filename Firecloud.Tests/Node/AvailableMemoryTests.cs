@@ -1,4 +1,4 @@
-using Firecloud.Transport;
+using Firecloud.Transport.Common;
 using Xunit;
 
 namespace Firecloud.Tests.Node;

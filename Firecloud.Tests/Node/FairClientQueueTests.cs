@@ -1,6 +1,6 @@
 using Akka.Actor;
 using Firecloud.Actors.Coordinator;
-using Firecloud.Transport;
+using Firecloud.Transport.Remoting;
 using Xunit;
 
 namespace Firecloud.Tests.Node;

@@ -9,7 +9,7 @@ using Firecloud.Actors.Settings;
 using Firecloud.Host.Logs;
 using Firecloud.Protocol.Model;
 using Firecloud.Testing.Clusters;
-using Firecloud.Transport;
+using Firecloud.Transport.Management;
 using Microsoft.AspNetCore.Connections;
 using Xunit;
 using Xunit.Abstractions;

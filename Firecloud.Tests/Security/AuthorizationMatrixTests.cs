@@ -9,7 +9,7 @@ using Firecloud.Server.Web;
 using Firecloud.Testing.Clients;
 using Firecloud.Testing.Clusters;
 using Firecloud.Testing.Data;
-using Firecloud.Transport;
+using Firecloud.Transport.Settings;
 using Xunit;
 
 namespace Firecloud.Tests.Security;

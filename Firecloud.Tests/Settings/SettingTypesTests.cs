@@ -6,6 +6,7 @@ using Firecloud.Actors.Settings;
 using Firecloud.Host.Settings;
 using Firecloud.Testing.Data;
 using Firecloud.Transport;
+using Firecloud.Transport.Settings;
 using Xunit;
 
 namespace Firecloud.Tests.Settings;

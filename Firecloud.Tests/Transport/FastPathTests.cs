@@ -9,6 +9,7 @@ using Firecloud.Testing.Clusters;
 using Firecloud.Testing.Processes;
 using Firecloud.Transport;
 using Firecloud.Transport.Remoting;
+using Firecloud.Transport.Settings;
 using Xunit;
 
 namespace Firecloud.Tests.Transport;

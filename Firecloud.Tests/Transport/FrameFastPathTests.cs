@@ -2,7 +2,6 @@
 // path.
 using System.Collections.Concurrent;
 using Akka.Actor;
-using Firecloud.Transport;
 using Firecloud.Transport.Remoting;
 using Xunit;
 
@@ -14,7 +13,7 @@ public sealed class FrameFastPathTests
         akka.actor {
           serializers.firecloud = "Firecloud.Transport.FrameSerializer, Firecloud.Transport"
           serialization-bindings {
-            "Firecloud.Transport.Frame, Firecloud.Transport" = firecloud
+            "Firecloud.Transport.Remoting.Frame, Firecloud.Transport" = firecloud
           }
         }
         """;

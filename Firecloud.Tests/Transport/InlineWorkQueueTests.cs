@@ -4,6 +4,7 @@ using Akka.Actor;
 using Akka.Dispatch;
 using Firecloud.Transport;
 using Firecloud.Transport.Dispatching;
+using Firecloud.Transport.Remoting;
 using Xunit;
 
 namespace Firecloud.Tests.Transport;

@@ -8,6 +8,7 @@ using Akka.Configuration;
 using Akka.Remote.Transport;
 using Firecloud.Transport;
 using Firecloud.Transport.Datagrams;
+using Firecloud.Transport.Management;
 using Firecloud.Transport.Sealing;
 using Google.Protobuf;
 using Xunit;

@@ -2,6 +2,7 @@ using System.Collections.Concurrent;
 using Akka.Actor;
 using Akka.Configuration;
 using Firecloud.Transport;
+using Firecloud.Transport.Management;
 using Xunit;
 
 namespace Firecloud.Tests.Transport;

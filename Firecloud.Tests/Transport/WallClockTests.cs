@@ -7,6 +7,8 @@ using System.Net.Sockets;
 using Akka.Actor;
 using Akka.Remote.Transport;
 using Firecloud.Transport;
+using Firecloud.Transport.Management;
+using Firecloud.Transport.Settings;
 using Xunit;
 using Xunit.Abstractions;
 

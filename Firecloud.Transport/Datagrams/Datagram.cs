@@ -9,7 +9,6 @@
 // senders write NoMemberId and 0. Relays modify the hops field, so the header is authenticated with that field set to 0. The key
 // ID identifies the secret, and 0 means that no secret is used (see ISeal).
 using System.Buffers.Binary;
-using Firecloud.Transport.Sealing;
 
 namespace Firecloud.Transport.Datagrams;
 

@@ -14,7 +14,6 @@
 using System.Buffers.Binary;
 using System.Security.Cryptography;
 using System.Text;
-using Firecloud.Transport.Sealing;
 
 namespace Firecloud.Transport.Datagrams;
 

@@ -10,7 +10,7 @@ namespace Firecloud.Transport.Dispatching;
 
 /// <summary>A mailbox type that keeps potentially blocking messages off the receive thread.</summary>
 /// <remarks>Akka instantiates this type by the name configured in akka.conf.</remarks>
-internal sealed class BlockingActorMailbox(Settings settings, Config config)
+internal sealed class BlockingActorMailbox(Akka.Actor.Settings settings, Config config)
     : MailboxType(settings, config),
         IProducesMessageQueue<BlockingActorQueue>
 {

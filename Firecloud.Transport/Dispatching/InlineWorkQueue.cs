@@ -6,7 +6,6 @@
 // actor runs, the pool thread has its own queue for the actors to which the actor sends messages.
 using System.Diagnostics;
 using Akka.Dispatch;
-using Firecloud.Transport.Links;
 
 namespace Firecloud.Transport.Dispatching;
 

@@ -4,6 +4,7 @@
 using System.Net;
 using Akka.Actor;
 using Firecloud.Transport.Routing;
+using Firecloud.Transport.Settings;
 
 namespace Firecloud.Transport.Handshakes;
 

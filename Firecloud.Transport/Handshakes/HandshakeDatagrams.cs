@@ -1,9 +1,9 @@
 // This class is immutable and thread-safe.
 using System.Net;
-using Firecloud.Transport.Congestion;
 using Firecloud.Transport.Datagrams;
 using Firecloud.Transport.Routing;
 using Firecloud.Transport.Sealing;
+using Firecloud.Transport.Settings;
 
 namespace Firecloud.Transport.Handshakes;
 

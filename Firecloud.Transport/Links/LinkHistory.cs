@@ -1,4 +1,5 @@
-using Firecloud.Transport.Handshakes;
+using Firecloud.Transport.Congestion;
+using Firecloud.Transport.Management;
 using Firecloud.Transport.Sessions;
 
 namespace Firecloud.Transport.Links;

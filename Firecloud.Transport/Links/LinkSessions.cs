@@ -1,10 +1,10 @@
 // A link has at most one session at a time. The lock of the owning link protects this class.
 using Akka.Event;
 using Akka.Remote.Transport;
+using Firecloud.Transport.Budgets;
 using Firecloud.Transport.Congestion;
 using Firecloud.Transport.Datagrams;
-using Firecloud.Transport.Handshakes;
-using Firecloud.Transport.Remoting;
+using Firecloud.Transport.Management;
 using Firecloud.Transport.Sessions;
 using Firecloud.Transport.Timing;
 
@@ -149,7 +149,7 @@ internal sealed class LinkSessions : ISessionOwner
     }
 
     /// <summary>Returns the statistics of the peer, excluding its route.</summary>
-    public PeerStatistics Snapshot() => _history.Snapshot(_peer, Current, _budget.ReservedBytes, _handles.Dropped);
+    public PeerStatistics Snapshot() => _history.Snapshot(_peer, Current, _budget.ReservedBytes, _handles.Channel.Dropped);
 
     /// <inheritdoc/>
     public IAssociationSink? OnAccepted(Association association)

@@ -1,6 +1,7 @@
 // This class is thread-safe because both lookup tables are concurrent dictionaries.
 using System.Collections.Concurrent;
 using System.Net;
+using Firecloud.Transport.Budgets;
 using Firecloud.Transport.Sockets;
 using Firecloud.Transport.Timing;
 

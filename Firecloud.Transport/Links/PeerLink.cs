@@ -10,10 +10,10 @@ using System.Net;
 using Akka.Actor;
 using Akka.Event;
 using Akka.Remote.Transport;
-using Firecloud.Transport.Congestion;
+using Firecloud.Transport.Budgets;
 using Firecloud.Transport.Datagrams;
-using Firecloud.Transport.Handshakes;
-using Firecloud.Transport.Remoting;
+using Firecloud.Transport.Dispatching;
+using Firecloud.Transport.Management;
 using Firecloud.Transport.Sealing;
 using Firecloud.Transport.Sockets;
 using Firecloud.Transport.Timing;
@@ -381,7 +381,7 @@ internal sealed class PeerLink
             {
                 var nowUs = MonotonicClock.NowUs;
                 _sessions.CloseIfOverBudget(nowUs);
-                _handles.CloseScheduled(nowUs);
+                _handles.Channel.CloseScheduled(nowUs);
                 var session = _sessions.Current;
                 length = session?.Build(buffer, nowUs) ?? 0;
                 paths = session?.Paths ?? PathSelection.Primary;

@@ -1,7 +1,6 @@
 // The lock of the owning link protects this class.
 using Akka.Actor;
 using Akka.Remote.Transport;
-using Firecloud.Transport.Handshakes;
 using Firecloud.Transport.Remoting;
 using Firecloud.Transport.Sessions;
 

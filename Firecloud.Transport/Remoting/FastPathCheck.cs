@@ -2,6 +2,7 @@
 // release may change it.
 using System.Text;
 using Akka.Actor;
+using Firecloud.Transport.Common;
 
 namespace Firecloud.Transport.Remoting;
 
@@ -11,7 +12,7 @@ namespace Firecloud.Transport.Remoting;
 internal sealed class FastPathCheck(ExtendedActorSystem system, IAkkaCodec codec)
 {
     // 192.0.2.1 is reserved for documentation (RFC 5737), so the recipient is never a local actor.
-    private const string RecipientPath = $"akka.{UdpTransport.Scheme}://self-check@192.0.2.1:1/user/recipient#1";
+    private const string RecipientPath = $"akka.{TransportConstants.Scheme}://self-check@192.0.2.1:1/user/recipient#1";
 
     // Only a success is cached, because a failure may be specific to one system, for example one that is terminating.
     private static volatile bool _hasPassed;
@@ -23,8 +24,8 @@ internal sealed class FastPathCheck(ExtendedActorSystem system, IAkkaCodec codec
     /// <returns>A description of the first mismatch, or null if there is none.</returns>
     public static string? Run(ExtendedActorSystem system)
     {
-        if (system.Serialization.FindSerializerForType(typeof(Frame)) is not FrameSerializer)
-            return $"akka.actor.serialization-bindings does not bind {nameof(Frame)} to {nameof(FrameSerializer)}";
+        if (system.Serialization.FindSerializerForType(typeof(Frame)) is not { Identifier: TransportConstants.FrameSerializerId })
+            return $"akka.actor.serialization-bindings does not bind {nameof(Frame)} to FrameSerializer";
         if (!_hasPassed && new FastPathCheck(system, new AkkaCodec(system)).FindMismatch() is { } mismatch)
             return mismatch;
         _hasPassed = true;
@@ -60,7 +61,7 @@ internal sealed class FastPathCheck(ExtendedActorSystem system, IAkkaCodec codec
         var frame = new Frame(content);
         var encoded = codec.Encode(_recipient, sender, frame);
         if (!frame.IsSerialized)
-            return $"Akka.Remote encodes a frame without calling {nameof(FrameSerializer)}";
+            return "Akka.Remote encodes a frame without calling FrameSerializer";
         var isSame =
             FrameEnvelope.IsForActor(encoded)
             && FrameEnvelope.TryRead(encoded, out var envelope)

@@ -2,6 +2,7 @@
 // RemoteEnvelope in WireFormats.proto), so that either endpoint can use Akka.Remote instead of the fast path.
 using System.Buffers;
 using System.Buffers.Binary;
+using Firecloud.Transport.Common;
 
 namespace Firecloud.Transport.Remoting;
 
@@ -57,7 +58,7 @@ internal readonly ref struct FrameEnvelope
     /// </summary>
     public static ArraySegment<byte> Write(ReadOnlySpan<byte> to, ReadOnlySpan<byte> from, ReadOnlySpan<byte> frame)
     {
-        var serializer = SizeOfVarint(FrameSerializer.SerializerId);
+        var serializer = SizeOfVarint(TransportConstants.FrameSerializerId);
         var content = SizeOfField(frame.Length) + 1 + serializer;
         var (recipient, sender) = (SizeOfField(to.Length), from.IsEmpty ? 0 : SizeOfField(from.Length));
         var envelope = SizeOfField(recipient) + SizeOfField(content) + (from.IsEmpty ? 0 : SizeOfField(sender)) + SequenceBytes;
@@ -71,7 +72,7 @@ internal readonly ref struct FrameEnvelope
         WriteField(ref rest, PathTag, to);
         WriteTagAndVarint(ref rest, MessageTag, content);
         WriteField(ref rest, ContentTag, frame);
-        WriteTagAndVarint(ref rest, SerializerTag, FrameSerializer.SerializerId);
+        WriteTagAndVarint(ref rest, SerializerTag, TransportConstants.FrameSerializerId);
         if (!from.IsEmpty)
         {
             WriteTagAndVarint(ref rest, SenderTag, sender);
@@ -102,7 +103,7 @@ internal readonly ref struct FrameEnvelope
             return false;
         if (!TryReadVarint(ref content, out var tag) || tag != SerializerTag || !TryReadVarint(ref content, out var serializer))
             return false;
-        if (serializer != FrameSerializer.SerializerId || !content.IsEmpty)
+        if (serializer != TransportConstants.FrameSerializerId || !content.IsEmpty)
             return false;
         ReadOnlySpan<byte> from = default;
         if (

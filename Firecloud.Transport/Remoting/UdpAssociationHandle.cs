@@ -10,7 +10,7 @@ namespace Firecloud.Transport.Remoting;
 
 internal sealed class UdpAssociationHandle : AssociationHandle, IAssociationSink
 {
-    private readonly AssociationHandles _owner;
+    private readonly AssociationChannel _owner;
     private readonly Association _association;
     private readonly int _maxMessageBytes;
     private readonly MessageGuard? _guard;
@@ -31,7 +31,7 @@ internal sealed class UdpAssociationHandle : AssociationHandle, IAssociationSink
     public UdpAssociationHandle(
         Address local,
         Address remote,
-        AssociationHandles owner,
+        AssociationChannel owner,
         Association association,
         int maxMessageBytes,
         long nowUs,

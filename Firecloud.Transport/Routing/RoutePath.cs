@@ -3,7 +3,7 @@
 // The transport uses source routing. The sender selects the first relay by sending to it, and encodes the second relay in the
 // hops field of the header. Routing loops are therefore impossible even if the nodes have different routing tables. The hops
 // field has space for only one relay, so a path never has more than two relays.
-using Firecloud.Transport.Congestion;
+using Firecloud.Transport.Datagrams;
 
 namespace Firecloud.Transport.Routing;
 

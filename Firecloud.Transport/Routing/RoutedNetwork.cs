@@ -2,8 +2,8 @@
 //
 // Any thread may send, because the routing table is read without a lock. Only the receive thread processes incoming datagrams.
 using System.Net;
-using Firecloud.Transport.Congestion;
 using Firecloud.Transport.Datagrams;
+using Firecloud.Transport.Management;
 using Firecloud.Transport.Sockets;
 using Firecloud.Transport.Timing;
 

@@ -5,6 +5,7 @@
 // This class provides no replay protection. The handshake protocol handles replays.
 using System.Buffers.Binary;
 using System.Security.Cryptography;
+using Firecloud.Transport.Common;
 using Firecloud.Transport.Datagrams;
 
 namespace Firecloud.Transport.Sealing;

@@ -4,6 +4,7 @@
 // Key generation and key agreement take about 100 microseconds each, so a responder performs them only after it has validated the
 // peer's address.
 using System.Security.Cryptography;
+using Firecloud.Transport.Datagrams;
 using NaCl;
 
 namespace Firecloud.Transport.Sealing;

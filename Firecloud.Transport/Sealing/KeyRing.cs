@@ -8,6 +8,7 @@ using System.Buffers.Text;
 using System.Security.Cryptography;
 using System.Text;
 using Akka.Configuration;
+using Firecloud.Transport.Common;
 
 namespace Firecloud.Transport.Sealing;
 
@@ -173,6 +174,6 @@ internal sealed class KeyRing
             !owner.IsClient ? "secrets"
             : owner.Name == DefaultClientName ? "client-secrets (or the client secrets derived from secrets)"
             : $"client-secrets, client {owner.Name},";
-        return $"{UdpSettings.Section}.{list}[{index}]";
+        return $"{TransportConstants.Section}.{list}[{index}]";
     }
 }

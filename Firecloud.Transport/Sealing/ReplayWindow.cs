@@ -1,4 +1,6 @@
 // Detects replayed packets with a sliding bitmap of recently received packet numbers (as in RFC 4303, section 3.4.3).
+using Firecloud.Transport.Common;
+
 namespace Firecloud.Transport.Sealing;
 
 internal sealed class ReplayWindow

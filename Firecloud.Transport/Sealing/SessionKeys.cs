@@ -7,6 +7,7 @@
 // same secret.
 using System.Buffers.Binary;
 using System.Security.Cryptography;
+using Firecloud.Transport.Datagrams;
 
 namespace Firecloud.Transport.Sealing;
 

@@ -1,7 +1,6 @@
 // The lock of the owning link protects the types in this file.
-using Firecloud.Transport.Congestion;
+using Firecloud.Transport.Budgets;
 using Firecloud.Transport.Datagrams;
-using Firecloud.Transport.Links;
 
 namespace Firecloud.Transport.Sessions;
 

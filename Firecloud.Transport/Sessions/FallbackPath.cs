@@ -1,6 +1,6 @@
 // Selects a fallback path immediately after a link failure, before the router has detected the failure. The lock of the owning
 // link protects this state.
-using Firecloud.Transport.Congestion;
+using Firecloud.Transport.Datagrams;
 
 namespace Firecloud.Transport.Sessions;
 

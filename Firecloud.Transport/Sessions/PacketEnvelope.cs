@@ -1,6 +1,5 @@
 // The lock of the owning link protects this class.
 using Firecloud.Transport.Datagrams;
-using Firecloud.Transport.Sealing;
 
 namespace Firecloud.Transport.Sessions;
 

@@ -1,5 +1,4 @@
 // Loss recovery follows RFC 9002. This class does no I/O, and the lock of the owning link protects it.
-using Firecloud.Transport.Congestion;
 using Firecloud.Transport.Datagrams;
 
 namespace Firecloud.Transport.Sessions;

@@ -1,4 +1,4 @@
-using Firecloud.Transport.Links;
+using Firecloud.Transport.Budgets;
 
 namespace Firecloud.Transport.Sessions;
 

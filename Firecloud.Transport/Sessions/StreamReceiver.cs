@@ -7,8 +7,8 @@
 // arrives, so that a length prefix alone cannot force a large allocation.
 using System.Buffers;
 using System.Runtime.InteropServices;
+using Firecloud.Transport.Budgets;
 using Firecloud.Transport.Datagrams;
-using Firecloud.Transport.Links;
 
 namespace Firecloud.Transport.Sessions;
 
@@ -209,7 +209,7 @@ internal sealed class StreamReceiver(int windowBytes, int maxMessageBytes, Recei
 
 /// <summary>
 /// Allocates the buffers for received messages. Small messages are slices of a shared array that the garbage collector frees.
-/// Medium messages use pooled arrays, which the recipient may return with <see cref="Frame.Release"/>. Each session has one
+/// Medium messages use pooled arrays, which the recipient may return with <c>Frame.Release</c>. Each session has one
 /// instance, which the link lock protects.
 /// </summary>
 internal sealed class ReceiveSlab

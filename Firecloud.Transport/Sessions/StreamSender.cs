@@ -9,8 +9,9 @@
 using System.Buffers;
 using System.Collections.Concurrent;
 using System.Runtime.InteropServices;
+using Firecloud.Transport.Budgets;
+using Firecloud.Transport.Common;
 using Firecloud.Transport.Datagrams;
-using Firecloud.Transport.Links;
 
 namespace Firecloud.Transport.Sessions;
 

@@ -3,7 +3,7 @@ using Akka.Configuration;
 using Akka.Hosting;
 using Firecloud.Actors.Node;
 using Firecloud.Client;
-using Firecloud.Transport;
+using Firecloud.Transport.Settings;
 
 namespace Firecloud.Hosting;
 

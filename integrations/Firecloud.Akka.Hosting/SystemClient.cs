@@ -2,7 +2,7 @@ using Akka.Actor;
 using Akka.Configuration;
 using Firecloud.Client;
 using Firecloud.Protocol.Gateways;
-using Firecloud.Transport;
+using Firecloud.Transport.Settings;
 
 namespace Firecloud.Hosting;
 

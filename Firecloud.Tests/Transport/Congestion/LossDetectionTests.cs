@@ -1,6 +1,7 @@
 // Tests RTT estimation, loss detection and probe timeouts against RFC 9002.
 using Firecloud.Transport.Congestion;
 using Firecloud.Transport.Datagrams;
+using Firecloud.Transport.Sessions;
 using Xunit;
 
 namespace Firecloud.Tests.Transport.Congestion;

@@ -2,8 +2,8 @@
 using Akka.Actor;
 using Akka.Remote;
 using Firecloud.Testing.Clusters;
-using Firecloud.Transport;
 using Firecloud.Transport.Datagrams;
+using Firecloud.Transport.Management;
 using Firecloud.Transport.Routing;
 using Firecloud.Transport.Sealing;
 using Xunit;

@@ -1,7 +1,6 @@
 // Simulates four members over an in-memory network in virtual time. Each member has a router and one session per peer. Every
 // member sends requests to every other member, so that the latency caused by a link failure can be measured exactly.
 using Firecloud.Tests.Transport.Sessions;
-using Firecloud.Transport.Congestion;
 using Firecloud.Transport.Datagrams;
 using Firecloud.Transport.Links;
 using Firecloud.Transport.Routing;

@@ -1,7 +1,6 @@
 // Tests, in virtual time, how a session fails over to the secondary path without help from the router when its primary path
 // fails.
 using Firecloud.Tests.Transport.Sessions;
-using Firecloud.Transport.Congestion;
 using Firecloud.Transport.Datagrams;
 using Firecloud.Transport.Sealing;
 using Firecloud.Transport.Sessions;

@@ -1,9 +1,11 @@
 // Tests per-client secrets, including naming, key ID collisions, revocation and the isolation of clients from each other.
 using Akka.Actor;
 using Firecloud.Testing.Data;
-using Firecloud.Transport;
 using Firecloud.Transport.Datagrams;
+using Firecloud.Transport.Management;
+using Firecloud.Transport.Remoting;
 using Firecloud.Transport.Sealing;
+using Firecloud.Transport.Settings;
 using Xunit;
 using Xunit.Abstractions;
 
@@ -200,7 +202,7 @@ public class ClientSecretTests(ITestOutputHelper output)
 
     private const string FrameSerializerHocon = """
         akka.actor.serializers.firecloud = "Firecloud.Transport.FrameSerializer, Firecloud.Transport"
-        akka.actor.serialization-bindings { "Firecloud.Transport.Frame, Firecloud.Transport" = firecloud }
+        akka.actor.serialization-bindings { "Firecloud.Transport.Remoting.Frame, Firecloud.Transport" = firecloud }
 
         """;
 }

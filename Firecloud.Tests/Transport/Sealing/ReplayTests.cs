@@ -2,8 +2,8 @@
 using System.Collections.Concurrent;
 using Akka.Actor;
 using Firecloud.Testing.Data;
-using Firecloud.Transport;
 using Firecloud.Transport.Datagrams;
+using Firecloud.Transport.Management;
 using Firecloud.Transport.Sealing;
 using Xunit;
 using Xunit.Abstractions;

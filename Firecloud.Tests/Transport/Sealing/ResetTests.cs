@@ -5,8 +5,8 @@ using System.Net;
 using System.Net.Sockets;
 using Akka.Actor;
 using Firecloud.Testing.Data;
-using Firecloud.Transport;
 using Firecloud.Transport.Datagrams;
+using Firecloud.Transport.Management;
 using Xunit;
 using Xunit.Abstractions;
 

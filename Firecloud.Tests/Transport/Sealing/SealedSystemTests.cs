@@ -3,7 +3,9 @@
 using Akka.Configuration;
 using Firecloud.Testing.Data;
 using Firecloud.Transport;
+using Firecloud.Transport.Management;
 using Firecloud.Transport.Sealing;
+using Firecloud.Transport.Settings;
 using Xunit;
 
 namespace Firecloud.Tests.Transport.Sealing;

@@ -6,6 +6,7 @@ using CsCheck;
 using Firecloud.Testing.Data;
 using Firecloud.Transport;
 using Firecloud.Transport.Datagrams;
+using Firecloud.Transport.Management;
 using Firecloud.Transport.Sealing;
 using Xunit;
 using Rfc7748 = Org.BouncyCastle.Math.EC.Rfc7748;

@@ -1,7 +1,7 @@
 // Tests relaying during a secret rotation, when members on real sockets have different sets of secrets.
 using Firecloud.Testing.Clusters;
 using Firecloud.Testing.Data;
-using Firecloud.Transport;
+using Firecloud.Transport.Management;
 using Xunit;
 using Xunit.Abstractions;
 

@@ -2,7 +2,7 @@ using Akka.Actor;
 using Firecloud.Actors.Settings;
 using Firecloud.Client;
 using Firecloud.Testing.Clusters;
-using Firecloud.Transport;
+using Firecloud.Transport.Management;
 
 namespace Firecloud.Bench.Cluster;
 

@@ -9,6 +9,7 @@ using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Transport;
+using Firecloud.Transport.Management;
 using Firecloud.Transport.Timing;
 using Xunit;
 

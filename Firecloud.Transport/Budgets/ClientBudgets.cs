@@ -1,0 +1,190 @@
+// Limits the memory that clients use on a node and the rate of their handshakes.
+//
+// All clients share one byte limit. Below the limit, every allocation succeeds. Above the limit, an allocation fails if the
+// client group exceeds its fair share, which is the limit divided by the number of groups. A group consists of the links of one
+// client secret at one IP address. A client that exhausts the memory therefore affects only itself. The total can reach twice the
+// limit, when one group holds the whole limit and every other group holds its share.
+//
+// The byte counters are lock-free because any thread can write messages.
+using System.Collections.Concurrent;
+using Firecloud.Transport.Sealing;
+
+namespace Firecloud.Transport.Budgets;
+
+/// <summary>Tracks the resource usage of one client at one IP address.</summary>
+/// <param name="owner">The client, as identified by its secret.</param>
+/// <param name="host">The IPv4 address of the client.</param>
+internal sealed class ClientGroup(KeyOwner owner, uint host)
+{
+    /// <summary>
+    /// The maximum number of handshakes per second. Each handshake may cost the receive thread a key agreement.
+    /// </summary>
+    private const int HandshakesPerSecond = 100;
+
+    private long _bytes;
+
+    // The token bucket balance in millionths of a handshake. Only the receive thread uses this field.
+    private long _microTokens;
+    private long _refilledAtUs = long.MinValue;
+
+    public KeyOwner Owner => owner;
+
+    public uint Host => host;
+
+    /// <summary>
+    /// The number of links in this group. The receive thread and the threads that remove links update the field atomically.
+    /// </summary>
+    public int LinkCount;
+
+    public long Bytes => Interlocked.Read(ref _bytes);
+
+    /// <summary>
+    /// Takes one token from the handshake rate limiter, which allows a burst of one second's quota. Returns false if no token is
+    /// available.
+    /// </summary>
+    /// <param name="nowUs">The current time in microseconds.</param>
+    public bool TryAcquireHandshake(long nowUs)
+    {
+        const long Million = 1_000_000;
+        var elapsedUs = _refilledAtUs == long.MinValue ? Million : Math.Clamp(nowUs - _refilledAtUs, 0, Million);
+        _microTokens = Math.Min(HandshakesPerSecond * Million, _microTokens + (elapsedUs * HandshakesPerSecond));
+        _refilledAtUs = nowUs;
+        if (_microTokens < Million)
+            return false;
+        _microTokens -= Million;
+        return true;
+    }
+
+    /// <returns>The number of bytes that the group holds after the addition.</returns>
+    internal long Add(long bytes) => Interlocked.Add(ref _bytes, bytes);
+}
+
+/// <summary>Accounts for the memory that a session uses.</summary>
+internal interface IByteAccount
+{
+    /// <summary>Reserves bytes from the memory budget.</summary>
+    /// <returns>False if the budget is exhausted, in which case nothing is reserved.</returns>
+    bool TryReserve(long bytes);
+
+    void Release(long bytes);
+}
+
+/// <summary>Enforces the memory limit that all clients share.</summary>
+/// <param name="limitBytes">The shared limit in bytes.</param>
+internal sealed class ClientBudgets(long limitBytes)
+{
+    /// <summary>The fixed number of bytes charged per session for its keys, windows and tables.</summary>
+    public const long SessionBytes = 64 * 1024;
+
+    /// <summary>The fixed number of bytes charged per association, mainly for its Akka.Remote actors.</summary>
+    public const long AssociationBytes = 64 * 1024;
+
+    private readonly ConcurrentDictionary<(KeyOwner Owner, uint Host), ClientGroup> _groups = new();
+    private long _bytes;
+
+    /// <summary>Gets the total number of bytes that clients have reserved.</summary>
+    public long Bytes => Interlocked.Read(ref _bytes);
+
+    /// <summary>Returns the group of a client at an IP address, and creates the group if necessary.</summary>
+    public ClientGroup GetOrAddGroup(KeyOwner owner, uint host) =>
+        _groups.GetOrAdd((owner, host), key => new ClientGroup(key.Owner, key.Host));
+
+    /// <summary>Returns true if a group could currently reserve the given number of bytes.</summary>
+    public bool CanReserve(ClientGroup group, long bytes) => Bytes + bytes <= limitBytes || group.Bytes + bytes <= FairShareBytes;
+
+    /// <summary>Reserves bytes for a client group.</summary>
+    /// <returns>
+    /// False if both the shared limit and the group's fair share would be exceeded, in which case nothing is reserved.
+    /// </returns>
+    public bool TryReserve(ClientGroup group, long bytes)
+    {
+        var (totalBytes, groupBytes) = (Interlocked.Add(ref _bytes, bytes), group.Add(bytes));
+        if (totalBytes <= limitBytes || groupBytes <= FairShareBytes)
+            return true;
+        Release(group, bytes);
+        return false;
+    }
+
+    public void Release(ClientGroup group, long bytes)
+    {
+        group.Add(-bytes);
+        Interlocked.Add(ref _bytes, -bytes);
+    }
+
+    /// <summary>Finds the client with the most links, and returns that client's group with the most links.</summary>
+    /// <returns>The group, or null if no client has a link.</returns>
+    public ClientGroup? FindLargestGroup()
+    {
+        var clients = _groups.Values.Where(g => g.LinkCount > 0).GroupBy(g => g.Owner).MaxBy(c => c.Sum(g => g.LinkCount));
+        return clients?.MaxBy(g => g.LinkCount);
+    }
+
+    /// <summary>
+    /// Removes the groups that have no links and no reserved bytes, so that unused addresses neither occupy memory nor reduce the
+    /// fair share.
+    /// </summary>
+    public void RemoveEmptyGroups()
+    {
+        foreach (var (key, group) in _groups)
+        {
+            if (Volatile.Read(ref group.LinkCount) == 0 && group.Bytes == 0)
+                _groups.TryRemove(key, out _);
+        }
+    }
+
+    private long FairShareBytes => limitBytes / Math.Max(1, _groups.Count);
+}
+
+/// <summary>Tracks the bytes reserved by one client session. Closing the account releases all remaining bytes.</summary>
+/// <param name="budgets">The shared budget from which the bytes are reserved.</param>
+/// <param name="group">The client group that is charged.</param>
+internal sealed class ClientAccount(ClientBudgets budgets, ClientGroup group) : IByteAccount
+{
+    private readonly Lock _gate = new(); // Only contended when a late writer races with the end of the session.
+    private long _reservedBytes;
+    private bool _closed;
+
+    public long ReservedBytes => Interlocked.Read(ref _reservedBytes);
+
+    /// <summary>Gets whether a reservation was rejected, in which case the session must be closed.</summary>
+    public bool IsExceeded { get; private set; }
+
+    public bool TryReserve(long bytes)
+    {
+        lock (_gate)
+        {
+            if (_closed)
+                return false;
+            if (!budgets.TryReserve(group, bytes))
+            {
+                IsExceeded = true;
+                return false;
+            }
+            _reservedBytes += bytes;
+            return true;
+        }
+    }
+
+    public void Release(long bytes)
+    {
+        lock (_gate)
+        {
+            if (_closed)
+                return;
+            _reservedBytes -= bytes;
+            budgets.Release(group, bytes);
+        }
+    }
+
+    /// <summary>Releases all reserved bytes and rejects further reservations.</summary>
+    public void Close()
+    {
+        lock (_gate)
+        {
+            if (_closed)
+                return;
+            _closed = true;
+            budgets.Release(group, _reservedBytes);
+        }
+    }
+}

@@ -1,0 +1,53 @@
+// Connects a client's link to the shared client memory budget. This class holds the client group that is charged and the account
+// of the current session.
+namespace Firecloud.Transport.Budgets;
+
+/// <param name="budgets">The shared client budget, or null if no secrets are configured and clients cannot be identified.</param>
+internal sealed class LinkBudget(ClientBudgets? budgets)
+{
+    private ClientGroup? _group;
+    private ClientAccount? _account;
+
+    /// <summary>
+    /// Gets or sets the client group that is charged, or null if the peer is not a client. The receive thread and the thread that
+    /// removes the link set this property.
+    /// </summary>
+    public ClientGroup? Group
+    {
+        get => _group;
+        set
+        {
+            var previous = Interlocked.Exchange(ref _group, value);
+            if (previous is not null)
+                Interlocked.Decrement(ref previous.LinkCount);
+            if (value is not null)
+                Interlocked.Increment(ref value.LinkCount);
+        }
+    }
+
+    /// <summary>Gets the memory account of the current session, or null if the peer is not a client.</summary>
+    public IByteAccount? Account => _account;
+
+    /// <summary>Gets the number of bytes that the session has reserved, or 0 if the peer is not a client.</summary>
+    public long ReservedBytes => Volatile.Read(ref _account)?.ReservedBytes ?? 0;
+
+    /// <summary>Gets whether the session exceeded its memory budget and must be closed.</summary>
+    public bool IsExceeded => Volatile.Read(ref _account) is { IsExceeded: true };
+
+    /// <summary>Opens the memory account for a new session if the peer is a client.</summary>
+    public void Open(bool isClient)
+    {
+        Close();
+        if (!isClient || budgets is null || _group is not { } group)
+            return;
+        _account = new ClientAccount(budgets, group);
+        _account.TryReserve(ClientBudgets.SessionBytes);
+    }
+
+    /// <summary>Closes the account of the ended session and releases its bytes.</summary>
+    public void Close()
+    {
+        _account?.Close();
+        _account = null;
+    }
+}

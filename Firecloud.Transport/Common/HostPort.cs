@@ -1,0 +1,37 @@
+using System.Globalization;
+using System.Text;
+
+namespace Firecloud.Transport.Common;
+
+/// <summary>Parses and validates addresses in the form host:port.</summary>
+internal static class HostPort
+{
+    /// <summary>Parses an address in the form host:port.</summary>
+    /// <param name="text">The address to parse, for example 127.0.0.1:8808.</param>
+    /// <param name="host">The host name or IP address, in lowercase.</param>
+    /// <param name="port">The port, from <paramref name="minPort"/> to 65535.</param>
+    /// <param name="minPort">The lowest valid port: 0 if the operating system may choose the port, and 1 otherwise.</param>
+    /// <returns>An error message, or null if the address is valid.</returns>
+    public static string? ParseOrGetError(string text, out string host, out int port, int minPort = 1)
+    {
+        var colon = text.LastIndexOf(':');
+        (host, port) = (colon > 0 ? text[..colon].ToLowerInvariant() : "", 0);
+        if (colon <= 0)
+            return $"'{text}' is not a valid address. Use the form host:port.";
+        var isValidPort =
+            int.TryParse(text.AsSpan(colon + 1), NumberStyles.None, CultureInfo.InvariantCulture, out port)
+            && port >= minPort
+            && port <= 65535;
+        return isValidPort ? null : $"'{text}' has an invalid port. Specify a port from {minPort} to 65535 after the colon.";
+    }
+
+    /// <summary>Checks that a text is an ASCII host name or an IPv4 address.</summary>
+    public static bool IsHost(string text) =>
+        Ascii.IsValid(text) && Uri.CheckHostName(text) is UriHostNameType.Dns or UriHostNameType.IPv4;
+
+    /// <summary>Checks that a text is a valid address in the form in which members are listed, ignoring case.</summary>
+    public static bool IsCanonical(string text) =>
+        ParseOrGetError(text, out var host, out var port) is null
+        && IsHost(host)
+        && text.Equals($"{host}:{port}", StringComparison.OrdinalIgnoreCase);
+}

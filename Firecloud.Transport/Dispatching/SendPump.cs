@@ -1,0 +1,90 @@
+// Serializes sending to one peer. Any thread can request a send, and one thread at a time builds and sends datagrams until no
+// data is left. Writers only queue a work item, so that a burst of messages is packed into few datagrams.
+
+namespace Firecloud.Transport.Dispatching;
+
+/// <param name="sendBatch">
+/// The function that sends up to the given number of datagrams and returns true if nothing is left to send.
+/// </param>
+/// <param name="onError">The handler for exceptions thrown while sending.</param>
+internal sealed class SendPump(Func<int, bool> sendBatch, Action<Exception> onError) : IThreadPoolWorkItem
+{
+    /// <summary>The maximum number of datagrams that a calling thread sends inline before the thread pool takes over.</summary>
+    private const int MaxInlineDatagrams = 16;
+
+    private const int Idle = 0;
+    private const int Scheduled = 1; // A work item is queued, but an inline request may take over the work.
+    private const int Running = 2;
+    private const int RunningAndRequested = 3; // A thread is sending, and another request has arrived in the meantime.
+
+    private int _state;
+
+    /// <summary>Requests that all pending data be sent. This method is thread-safe.</summary>
+    /// <param name="inline">True to send on the calling thread unless another thread is already sending.</param>
+    public void Request(bool inline)
+    {
+        if (!inline || !InlineWorkQueue.TryDefer(this))
+            RequestNow(inline);
+    }
+
+    /// <summary>
+    /// Requests that all pending data be sent, without deferring the send to the end of the receive loop iteration.
+    /// </summary>
+    public void RequestNow(bool inline)
+    {
+        while (true)
+        {
+            var state = Volatile.Read(ref _state);
+            switch (state)
+            {
+                case RunningAndRequested:
+                case Scheduled when !inline:
+                    return;
+                case Running:
+                    if (Interlocked.CompareExchange(ref _state, RunningAndRequested, Running) == Running)
+                        return;
+                    break;
+                // An inline request takes over a queued work item, so that a busy thread pool cannot delay acknowledgements and
+                // keep-alives.
+                default:
+                    var next = inline ? Running : Scheduled;
+                    if (Interlocked.CompareExchange(ref _state, next, state) != state)
+                        break;
+                    if (inline)
+                        Run(MaxInlineDatagrams);
+                    else
+                        ThreadPool.UnsafeQueueUserWorkItem(this, preferLocal: false);
+                    return;
+            }
+        }
+    }
+
+    /// <summary>Sends the pending data on the thread pool, unless an inline request has already taken over the work.</summary>
+    public void Execute()
+    {
+        if (Interlocked.CompareExchange(ref _state, Running, Scheduled) == Scheduled)
+            Run(int.MaxValue);
+    }
+
+    // The caller must have set the state to Running.
+    private void Run(int limit)
+    {
+        try
+        {
+            do
+            {
+                Volatile.Write(ref _state, Running);
+                if (sendBatch(limit))
+                    continue;
+                Volatile.Write(ref _state, Scheduled);
+                ThreadPool.UnsafeQueueUserWorkItem(this, preferLocal: false);
+                return;
+            } while (Interlocked.CompareExchange(ref _state, Idle, Running) != Running);
+        }
+        catch (Exception e)
+        {
+            Volatile.Write(ref _state, Idle);
+            onError(e);
+        }
+    }
+}

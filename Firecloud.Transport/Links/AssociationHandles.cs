@@ -1,0 +1,67 @@
+// The lock of the owning link protects the state of this class.
+using Akka.Actor;
+using Akka.Event;
+using Firecloud.Transport.Budgets;
+using Firecloud.Transport.Dispatching;
+using Firecloud.Transport.Remoting;
+using Firecloud.Transport.Sessions;
+using Firecloud.Transport.Settings;
+
+namespace Firecloud.Transport.Links;
+
+/// <summary>Creates the Akka association handles of a link, and closes those that Akka never claims.</summary>
+/// <param name="node">The local node, which provides the limits and permissions.</param>
+/// <param name="peer">The remote peer.</param>
+/// <param name="budget">The memory budget that is charged for data queued for a client.</param>
+/// <param name="pump">The send pump that transmits the queued messages.</param>
+internal sealed class AssociationHandles(UdpNode node, KnownPeer peer, LinkBudget budget, SendPump pump)
+{
+    private readonly List<UdpAssociationHandle> _unclaimed = [];
+
+    /// <summary>Gets the channel that all handles of the link share.</summary>
+    public AssociationChannel Channel { get; } =
+        new(budget, pump, error => node.Rejections.CountMessage($"{peer.Name} {MessageGuard.Describe(error, peer.IsClient)}"));
+
+    /// <summary>Creates the handle for a new association.</summary>
+    public UdpAssociationHandle Create(Association association, Address remote, long nowUs)
+    {
+        var maxMessageBytes = node.Settings.MaximumFrameBytes + UdpSettings.FrameSlackBytes;
+        var handle = new UdpAssociationHandle(
+            node.LocalAddress,
+            remote,
+            Channel,
+            association,
+            maxMessageBytes,
+            nowUs,
+            node.FastPath,
+            CreateGuard()
+        );
+        association.Sink = handle;
+        _unclaimed.Add(handle);
+        return handle;
+    }
+
+    /// <summary>Stops tracking a handle that will never be passed to Akka.</summary>
+    public void Untrack(UdpAssociationHandle handle) => _unclaimed.Remove(handle);
+
+    /// <summary>Closes the handles for which Akka has not registered a listener in time.</summary>
+    public void CloseUnclaimed(long nowUs) => _unclaimed.RemoveAll(handle => handle.IsClaimed || CloseIfUnclaimed(handle, nowUs));
+
+    /// <summary>Closes a handle for which Akka never registered a listener.</summary>
+    public static void CloseWithoutListener(UdpAssociationHandle handle) =>
+        handle.Disassociate("Akka did not register a listener for the association", NoLogger.Instance);
+
+    private bool CloseIfUnclaimed(UdpAssociationHandle handle, long nowUs)
+    {
+        if (nowUs - handle.OpenedAtUs < node.Settings.UnclaimedAfterUs)
+            return false;
+        CloseWithoutListener(handle);
+        return true;
+    }
+
+    private MessageGuard? CreateGuard()
+    {
+        var permissions = peer.IsClient ? node.Settings.ClientPermissions : node.Settings.MemberPermissions;
+        return permissions.IsUnrestricted || peer.Address is null ? null : new MessageGuard(permissions, peer.Address);
+    }
+}

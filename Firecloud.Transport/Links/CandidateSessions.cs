@@ -1,0 +1,121 @@
+// Candidate sessions, which a peer has requested but not yet confirmed. The lock of the owning link protects them.
+//
+// Any Hello may be a replay, even with a valid cookie. A Hello therefore only triggers a response with a fresh local nonce. The
+// new session replaces the current session when the first packet arrives that is authenticated with keys derived from both
+// nonces. An attacker who only replays datagrams cannot create such a packet. The same procedure is used without a secret, but
+// gives weaker guarantees.
+using Firecloud.Transport.Datagrams;
+using Firecloud.Transport.Sealing;
+
+namespace Firecloud.Transport.Links;
+
+/// <summary>A candidate session, which is derived from a handshake but is not established yet.</summary>
+/// <param name="Hello">The peer's handshake fields.</param>
+/// <param name="LocalHello">The local handshake fields.</param>
+/// <param name="Token">The session token.</param>
+/// <param name="Seal">Encrypts and authenticates the packets of the session.</param>
+/// <param name="Secret">The secret of the key agreement, or null for none.</param>
+/// <param name="CreatedAtUs">The creation time in microseconds.</param>
+internal sealed record CandidateSession(
+    Hello Hello,
+    Hello LocalHello,
+    ulong Token,
+    ISeal Seal,
+    SecretKey? Secret,
+    long CreatedAtUs
+);
+
+/// <summary>Holds a small number of candidate sessions until the peer confirms one of them.</summary>
+/// <param name="node">The local node, which dispatches the datagrams of the candidates to the link.</param>
+/// <param name="link">The link that owns the candidates.</param>
+internal sealed class CandidateSessions(UdpNode node, PeerLink link)
+{
+    /// <summary>
+    /// The maximum number of candidates. The limit is greater than one so that a stale Hello does not evict the handshake in
+    /// progress.
+    /// </summary>
+    private const int MaxCandidates = 4;
+
+    private readonly List<CandidateSession> _candidates = [];
+
+    public CandidateSession? FindByToken(ulong token)
+    {
+        foreach (var candidate in _candidates)
+        {
+            if (candidate.Token == token)
+                return candidate;
+        }
+        return null;
+    }
+
+    /// <summary>
+    /// Returns the candidate that was created for the peer's Hello with the given nonce, or null if there is none.
+    /// </summary>
+    public CandidateSession? FindByNonce(ulong nonce)
+    {
+        foreach (var candidate in _candidates)
+        {
+            if (candidate.Hello.Nonce == nonce)
+                return candidate;
+        }
+        return null;
+    }
+
+    /// <summary>Derives a candidate session with a peer.</summary>
+    /// <param name="hello">The peer's handshake fields.</param>
+    /// <param name="localHello">The local handshake fields.</param>
+    /// <param name="pair">The local ephemeral key pair, or null if no secret is configured.</param>
+    /// <param name="secret">The secret of the key agreement, or null for none.</param>
+    /// <param name="nowUs">The current time in microseconds.</param>
+    /// <returns>The candidate, or null if the peer's key is invalid.</returns>
+    public CandidateSession? Create(in Hello hello, in Hello localHello, KeyPair? pair, SecretKey? secret, long nowUs)
+    {
+        var token = Hello.DeriveToken(node.BootId, localHello.Nonce, hello.BootId, hello.Nonce);
+        if (secret is null)
+            return new CandidateSession(hello, localHello, token, ChecksumSeal.Instance, secret, nowUs);
+        if (pair?.DeriveSharedSecret(hello.Key) is not { } shared)
+            return null;
+        var seal = new SessionSeal(secret, new KeyAgreement(shared, localHello.Digest, hello.Digest));
+        return new CandidateSession(hello, localHello, token, seal, secret, nowUs);
+    }
+
+    /// <summary>Adds a candidate, and evicts the oldest candidate if the limit is reached.</summary>
+    public void Add(CandidateSession candidate)
+    {
+        if (_candidates.Count == MaxCandidates)
+            Discard(_candidates[0]);
+        _candidates.Add(candidate);
+        node.Links.Register(candidate.Token, link);
+    }
+
+    /// <summary>Releases a candidate to become the session, and discards all other candidates.</summary>
+    public void Promote(CandidateSession candidate)
+    {
+        _candidates.Remove(candidate);
+        DiscardAll();
+    }
+
+    /// <summary>Discards all candidates.</summary>
+    public void DiscardAll()
+    {
+        while (_candidates.Count > 0)
+            Discard(_candidates[^1]);
+    }
+
+    /// <summary>Discards the candidates that the peer has not confirmed within twice the connect timeout.</summary>
+    public void DiscardExpired(long nowUs)
+    {
+        for (var i = _candidates.Count - 1; i >= 0; i--)
+        {
+            if (nowUs - _candidates[i].CreatedAtUs > 2 * node.Settings.ConnectTimeoutUs)
+                Discard(_candidates[i]);
+        }
+    }
+
+    private void Discard(CandidateSession candidate)
+    {
+        _candidates.Remove(candidate);
+        node.Links.Unregister(candidate.Token);
+        (candidate.Seal as IDisposable)?.Dispose();
+    }
+}

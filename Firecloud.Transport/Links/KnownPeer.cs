@@ -1,0 +1,113 @@
+// The lock of the owning link protects this class. Only the agreed member secret may be read without the lock.
+using System.Net;
+using Akka.Actor;
+using Firecloud.Transport.Common;
+using Firecloud.Transport.Datagrams;
+using Firecloud.Transport.Management;
+using Firecloud.Transport.Sealing;
+
+namespace Firecloud.Transport.Links;
+
+/// <summary>
+/// Holds the authenticated identity of a link's peer: the handshake fields of both endpoints and the secret of the session.
+/// </summary>
+/// <param name="node">The local node.</param>
+/// <param name="key">The peer's address, encoded as a peer key.</param>
+/// <param name="remote">The peer's IP endpoint.</param>
+internal sealed class KnownPeer(UdpNode node, ulong key, IPEndPoint remote)
+{
+    private PeerIdentity? _identity;
+    private volatile SecretKey? _agreedSecret;
+
+    public ulong Key => key;
+
+    public IPEndPoint Remote => remote;
+
+    /// <summary>Gets the peer's endpoint as a socket address.</summary>
+    public SocketAddress Target { get; } = remote.Serialize();
+
+    /// <summary>Gets the peer's member ID, or -1 if the peer is not a cluster member.</summary>
+    public int Member => node.Network.FindMember(key);
+
+    /// <summary>
+    /// Gets or sets the secret of the session, or the secret that the next handshake tries first. Null means that no secret is
+    /// used.
+    /// </summary>
+    public SecretKey? Secret { get; set; }
+
+    /// <summary>Gets the handshake fields that this node sent for the current session.</summary>
+    public Hello LocalHello { get; private set; }
+
+    /// <summary>Gets the handshake fields that the peer sent for the current session.</summary>
+    public Hello PeerHello { get; private set; }
+
+    /// <summary>
+    /// Gets the peer's transport address, or null if no session has been established or the peer sent an invalid address.
+    /// </summary>
+    public Address? Address { get; private set; }
+
+    /// <summary>Gets the peer's address with the "akka." scheme prefix, as it appears in actor paths.</summary>
+    public Address? AkkaAddress => Address?.WithProtocol("akka." + TransportConstants.Scheme);
+
+    /// <summary>Gets the member secret of the current session, or null if there is none. This property is thread-safe.</summary>
+    public SecretKey? AgreedSecret => _agreedSecret;
+
+    public bool IsClient => Secret is { IsClientSecret: true };
+
+    /// <summary>Gets whether the peer is a cluster member, in which case a session is always maintained.</summary>
+    public bool IsPersistent => node.Settings.IsMember(Address, remote);
+
+    /// <summary>Gets a human-readable description of the peer for log messages.</summary>
+    public string Name =>
+        (IsClient ? $"client {Secret!.Owner.Name} at " : "")
+        + (Address is { } address ? $"{address.Host}:{address.Port} ({remote})" : remote.ToString());
+
+    /// <summary>
+    /// Gets the secrets to try in an outgoing handshake: the client's secrets if the peer authenticated as a client, and the
+    /// member secrets otherwise.
+    /// </summary>
+    public IReadOnlyList<SecretKey>? HandshakeSecrets =>
+        IsClient && !IsPersistent ? Secret!.Owner.Keys : node.Settings.Ring?.Members;
+
+    /// <summary>
+    /// Returns true if a secret has the same owner as the secret in use. A secret of any other owner does not authenticate this
+    /// peer.
+    /// </summary>
+    public bool HasSameOwner(SecretKey? secret) => secret?.Owner == Secret?.Owner;
+
+    /// <summary>
+    /// Returns true if the address that a peer advertises equals the requested address. Akka compares addresses literally and
+    /// drops messages that use a different spelling.
+    /// </summary>
+    public static bool MatchesAddress(Address? peer, Address requested) =>
+        peer?.WithProtocol(requested.Protocol).Equals(requested) == true;
+
+    /// <summary>Records the handshake fields and the secret of a newly established session.</summary>
+    public void OnSessionEstablished(CandidateSession candidate)
+    {
+        (LocalHello, PeerHello, Secret) = (candidate.LocalHello, candidate.Hello, candidate.Secret);
+        _agreedSecret = IsClient ? null : Secret;
+        Address = ActorPath.TryParseAddress(PeerHello.Address, out var address) ? address : null;
+    }
+
+    /// <summary>Publishes the peer's identity so that actors can look it up.</summary>
+    public void PublishIdentity()
+    {
+        if (Address is null)
+            return;
+        _identity = new PeerIdentity(Address, Member, IsClient ? Secret!.Owner.Name : null)
+        {
+            // A session is established only if the version ranges overlap.
+            Version = LocalHello.Versions.Negotiate(PeerHello.Versions)!.Value,
+        };
+        node.Peers.Add(_identity);
+    }
+
+    /// <summary>Withdraws the peer's identity after the session has ended.</summary>
+    public void OnSessionEnded()
+    {
+        _agreedSecret = null;
+        if (_identity is not null)
+            node.Peers.Remove(_identity);
+    }
+}

@@ -1,0 +1,83 @@
+// This class is thread-safe.
+using Akka.Actor;
+using Akka.Event;
+using Firecloud.Transport.Management;
+using Firecloud.Transport.Routing;
+using Firecloud.Transport.Settings;
+
+namespace Firecloud.Transport.Links;
+
+/// <summary>Publishes peer state changes to the log and to the Akka event stream until the transport stops.</summary>
+/// <param name="system">The actor system whose event stream receives the events.</param>
+/// <param name="log">The log that receives the state changes.</param>
+/// <param name="settings">The transport settings, which list the cluster members.</param>
+internal sealed class PeerEventPublisher(ActorSystem system, ILoggingAdapter log, UdpSettings settings)
+{
+    private long _internalErrors;
+    private long _suspicions;
+    private volatile bool _isStopped;
+
+    /// <summary>Gets whether publishing has stopped because the transport is shutting down.</summary>
+    public bool IsStopped => _isStopped;
+
+    /// <summary>Gets the number of unexpected exceptions caught in the transport.</summary>
+    public long InternalErrors => Interlocked.Read(ref _internalErrors);
+
+    /// <summary>Gets the number of times that a peer was suspected of having failed.</summary>
+    public long Suspicions => Interlocked.Read(ref _suspicions);
+
+    public void Stop() => _isStopped = true;
+
+    public void OnReachable(PeerReachable change)
+    {
+        if (_isStopped)
+            return;
+        PeerDirectory.For(system).SetReachable(change.Peer, true);
+        log.Info("F104 Peer {Peer} is reachable over UDP.", change.Peer);
+        system.EventStream.Publish(change);
+    }
+
+    public void OnUnreachable(PeerUnreachable change)
+    {
+        if (_isStopped)
+            return;
+        PeerDirectory.For(system).SetReachable(change.Peer, false);
+        const string Template =
+            "F106 Peer {Peer} is unreachable over UDP: no round trip completed for {SuppressionIntervalMs:0} ms.";
+        var (peer, silentMs) = (change.Peer, change.SilentFor.TotalMilliseconds);
+        // A client disconnect is not a warning, because it is routine: every CLI command connects as a short-lived client.
+        if (settings.Members.Count > 0 && !settings.Members.Contains($"{peer.Host}:{peer.Port}"))
+            log.Info(Template, peer, silentMs);
+        else
+            log.Warning(Template, peer, silentMs);
+        system.EventStream.Publish(change);
+    }
+
+    public void OnSuspicion(PeerSuspected change)
+    {
+        if (_isStopped)
+            return;
+        if (change.Suspected)
+            Interlocked.Increment(ref _suspicions);
+        system.EventStream.Publish(change);
+    }
+
+    public void OnRouteChanged(RouteChanged change)
+    {
+        if (change.Relays.Count > 0)
+            log.Warning("F105 {RouteChange}", change.ToString());
+        else
+            log.Info("F105 {RouteChange}", change.ToString());
+        system.EventStream.Publish(change);
+    }
+
+    public void OnInternalError(Exception cause, string context)
+    {
+        Interlocked.Increment(ref _internalErrors);
+        log.Error(
+            cause,
+            "F108 Internal error in the UDP transport ({Context}). The affected session is restarted. Please report this bug.",
+            context
+        );
+    }
+}

@@ -1,0 +1,266 @@
+// Composes the parts of a transport and runs its timer thread.
+//
+// DatagramReceiver reads datagrams and dispatches them through LinkTable to a PeerLink, or to the HandshakeListener.
+// RoutedNetwork sends datagrams over the routes that RouteManager maintains. Alarm wakes the timer thread.
+//
+// The receive thread and the timer thread are dedicated threads, so that a busy thread pool cannot make peers appear unreachable.
+using System.Net;
+using Akka.Actor;
+using Akka.Event;
+using Akka.Remote.Transport;
+using Firecloud.Transport.Budgets;
+using Firecloud.Transport.Common;
+using Firecloud.Transport.Datagrams;
+using Firecloud.Transport.Handshakes;
+using Firecloud.Transport.Management;
+using Firecloud.Transport.Remoting;
+using Firecloud.Transport.Routing;
+using Firecloud.Transport.Sealing;
+using Firecloud.Transport.Settings;
+using Firecloud.Transport.Sockets;
+using Firecloud.Transport.Timing;
+
+namespace Firecloud.Transport.Links;
+
+/// <summary>Runs one instance of the transport, including its socket and the links to its peers.</summary>
+internal sealed class UdpNode
+{
+    private const long CleanupIntervalUs = 10_000_000;
+
+    private readonly UdpSocket _socket;
+    private readonly LinkFaults _faults;
+    private readonly KernelBuffers _buffers;
+    private readonly DatagramReceiver _receiver;
+    private long _nextCleanupAtUs;
+    private volatile RouteManager? _routes;
+    private volatile AddressClaimValidator _addressValidator;
+    private volatile bool _isClosing;
+
+    /// <summary>
+    /// Binds the socket and starts receiving. Incoming associations are accepted only after <see cref="Listener"/> is set.
+    /// </summary>
+    /// <exception cref="System.Net.Sockets.SocketException">The address cannot be bound.</exception>
+    public UdpNode(UdpSettings settings, ActorSystem system, IPAddress bindAddress, ILoggingAdapter log)
+    {
+        (Settings, Log) = (settings, log);
+        _socket = new UdpSocket(
+            new IPEndPoint(bindAddress, settings.Port),
+            settings.ReceiveBufferBytes,
+            settings.SendBufferBytes
+        );
+        LocalAddress = new Address(TransportConstants.Scheme, system.Name, settings.Hostname, _socket.Local.Port);
+        Rejections = new RejectionTracker(log, settings.Ring is not null);
+        Clients = settings.Ring is null ? null : new ClientBudgets(settings.ClientBufferBytes);
+        Peers = PeerDirectory.For(system);
+        FastPath = FrameFastPath.For(system);
+        if (settings.FastPath)
+            FastPath.Enable(log);
+        Events = new PeerEventPublisher(system, log, settings);
+        Links = new LinkTable(this);
+        _faults = new LinkFaults(settings.FaultSeed);
+        var sender = new DatagramSender(_socket, _faults, Alarm, settings.DatagramsPerCall);
+        TextDatagrams = new TextDatagrams(settings, sender, Rejections, log);
+        Network = new RoutedNetwork(sender);
+        _addressValidator = new AddressClaimValidator(settings, members: null);
+        SetMembers(settings.Members);
+        Versions = VersionRange.Advertised(system.Settings.Config);
+        Handshakes = new HandshakeDatagrams(settings, Versions, BootId, AkkaAddress.ToString(), Network);
+        if (settings.Ring is not null)
+            ThreadPool.UnsafeQueueUserWorkItem(static _ => KeyPair.WarmUp(), null);
+        _buffers = new KernelBuffers(_socket, log);
+        _receiver = new DatagramReceiver(this, _socket, _faults);
+        _receiver.Start();
+        new Thread(TimerLoop) { IsBackground = true, Name = "firecloud-udp-timer" }.Start();
+        log.Info(
+            "F115 UDP transport is listening on {Address} (receive buffer {ReceiveBufferKiB} KiB, send buffer {SendBufferKiB} KiB, {Security}).",
+            LocalAddress,
+            _buffers.ReceiveBytes / 1024,
+            _buffers.SendBytes / 1024,
+            settings.Ring is null ? "unencrypted" : "encrypted and authenticated"
+        );
+        if (_buffers.ReceiveBytes < settings.ReceiveBufferBytes)
+        {
+            log.Warning("F116 {Warning}", UdpSocket.FormatSmallBufferWarning(_buffers.ReceiveBytes, settings.ReceiveBufferBytes));
+        }
+    }
+
+    public UdpSettings Settings { get; }
+
+    /// <summary>Gets the protocol versions that this process advertises in handshakes.</summary>
+    public VersionRange Versions { get; }
+
+    public ILoggingAdapter Log { get; }
+
+    public Address LocalAddress { get; }
+
+    /// <summary>Gets the local address with the "akka." scheme prefix, as it appears in actor paths.</summary>
+    public Address AkkaAddress => LocalAddress.WithProtocol("akka." + TransportConstants.Scheme);
+
+    /// <summary>Gets the random ID that distinguishes this process from earlier processes at the same address.</summary>
+    public ulong BootId { get; } = RandomId.Next();
+
+    public Alarm Alarm { get; } = new();
+
+    public LinkTable Links { get; }
+
+    public RoutedNetwork Network { get; }
+
+    /// <summary>Gets the route manager, or null if this node is not a cluster member.</summary>
+    public RouteManager? Routes => _routes;
+
+    public HandshakeDatagrams Handshakes { get; }
+
+    public TextDatagrams TextDatagrams { get; }
+
+    public PeerEventPublisher Events { get; }
+
+    /// <summary>
+    /// Gets the memory budget of the clients, or null if no secret is configured and clients cannot be identified.
+    /// </summary>
+    public ClientBudgets? Clients { get; }
+
+    /// <summary>Gets the directory of the peers that have a session.</summary>
+    public PeerDirectory Peers { get; }
+
+    /// <summary>Gets the fast path, which lets frames bypass Akka.Remote.</summary>
+    public FrameFastPath FastPath { get; }
+
+    /// <summary>Gets the validator for the addresses that peers claim in their handshakes.</summary>
+    public AddressClaimValidator AddressValidator => _addressValidator;
+
+    public RejectionTracker Rejections { get; }
+
+    public IAssociationEventListener? Listener { get; set; }
+
+    /// <summary>Gets whether path MTU discovery is possible, which requires IP fragmentation to be disabled.</summary>
+    public bool CanDiscoverPathMtu => _socket.IsFragmentationDisabled;
+
+    /// <summary>Gets whether any received datagrams are unread or are still being processed.</summary>
+    public bool HasPendingDatagrams => _receiver.HasPending;
+
+    public bool IsStopped => _isClosing || Alarm.IsOff;
+
+    /// <summary>Replaces the list of cluster members. Existing sessions are kept, and all routes are recomputed.</summary>
+    /// <param name="names">The lowercase "host:port" names, indexed by member ID. The name of a vacant slot is empty.</param>
+    public void SetMembers(IReadOnlyList<string> names)
+    {
+        Settings.Members = names;
+        var members = MemberTable.TryCreate(names, $"{LocalAddress.Host}:{LocalAddress.Port}");
+        _addressValidator = new AddressClaimValidator(Settings, members);
+        if (members is null)
+        {
+            (Network.Overlay, _routes) = (null, null);
+            return;
+        }
+        // IP addresses resolve synchronously. Host names resolve in the background, and the timer retries failed lookups.
+        _ = members.ResolveAsync(skipMask: 0);
+        var router = new Router(
+            members.Self,
+            members.Count,
+            Settings.Routes,
+            (ulong)TimeProvider.System.GetUtcNow().Ticks,
+            new Random(unchecked((int)BootId)),
+            MonotonicClock.NowUs
+        );
+        Network.Overlay = new Overlay(members, router, Settings.RelayBytesPerSecond);
+        _routes = new RouteManager(this, members, router);
+        Alarm.Set(MonotonicClock.NowUs);
+    }
+
+    public void SetFault(IPEndPoint peer, LinkFault? fault) => _faults.Set(PeerKey.From(peer), fault);
+
+    public void Inject(IPEndPoint peer, ReadOnlySpan<byte> datagram) => _socket.Send(datagram, peer.Serialize());
+
+    /// <summary>Closes the session with a peer and establishes a new session. Does nothing if there is no session.</summary>
+    public void Reconnect(IPEndPoint peer) => Links.FindByKey(PeerKey.From(peer))?.Reconnect();
+
+    /// <summary>Flushes the queued data for a limited time, notifies all peers and closes the socket.</summary>
+    public async Task ShutdownAsync()
+    {
+        _isClosing = true;
+        foreach (var link in Links.All)
+            link.BeginShutdown();
+        var deadlineUs = MonotonicClock.NowUs + Settings.ShutdownFlushUs;
+        while (MonotonicClock.NowUs < deadlineUs && !Alarm.IsOff && Links.All.Any(link => !link.IsFlushed))
+            await Task.Delay(2);
+        foreach (var link in Links.All)
+            link.EndShutdown();
+        Stop();
+    }
+
+    /// <summary>Closes the socket immediately without notifying the peers.</summary>
+    public void Stop()
+    {
+        Events.Stop();
+        Alarm.TurnOff();
+        _socket.Dispose();
+    }
+
+    /// <summary>Returns a snapshot of all transport statistics.</summary>
+    public TransportStatistics Snapshot() =>
+        new(AkkaAddress, [.. Links.All.Select(link => Network.WithRoute(link.Snapshot(), link.Key))])
+        {
+            DatagramsIn = _receiver.Datagrams,
+            DatagramsOut = Network.Sender.Datagrams,
+            BytesIn = _receiver.Bytes,
+            BytesOut = Network.Sender.Bytes,
+            Malformed = Rejections.GetCount(DatagramError.Malformed),
+            WrongChecksum = Rejections.GetCount(DatagramError.Checksum),
+            WrongKey = Rejections.GetCount(DatagramError.WrongKey),
+            Forged = Rejections.GetCount(DatagramError.Forged),
+            Replayed = Rejections.GetCount(DatagramError.Replayed),
+            Unsealed = Rejections.GetCount(DatagramError.Unsealed),
+            MessagesRefused = Rejections.RejectedMessages,
+            WrongVersion = Rejections.VersionMismatches,
+            ClientBytes = Clients?.Bytes ?? 0,
+            UnknownSession = _receiver.UnknownSessions,
+            TextDatagrams = TextDatagrams.Count,
+            TextHandlerErrors = TextDatagrams.HandlerErrors,
+            SendErrors = _socket.SendErrors,
+            SendCalls = _socket.SendCalls,
+            ReceiveCalls = _socket.ReceiveCalls,
+            Relayed = Interlocked.Read(ref Network.Counters.Relayed),
+            RelayRefused = Interlocked.Read(ref Network.Counters.Rejected),
+            RelayRateLimited = Interlocked.Read(ref Network.Counters.RateLimited),
+            ArrivedByRelay = Interlocked.Read(ref Network.Counters.ReceivedViaRelay),
+            SentByRelay = Interlocked.Read(ref Network.Counters.SentViaRelay),
+            RedundantCopies = Interlocked.Read(ref Network.Counters.RedundantCopies),
+            RouteChanges = Routes?.Changes ?? 0,
+            Suspicions = Events.Suspicions,
+            InternalErrors = Events.InternalErrors,
+            KernelDrops = _buffers.Drops,
+            ReceiveBuffer = _buffers.ReceiveBytes,
+            SendBuffer = _buffers.SendBytes,
+        };
+
+    private void TimerLoop()
+    {
+        while (!Alarm.IsOff)
+        {
+            var (nowUs, pauseUs) = Alarm.Wait();
+            if (Alarm.IsOff)
+                return;
+            try
+            {
+                OnTimer(nowUs, pauseUs);
+            }
+            catch (Exception e)
+            {
+                Events.OnInternalError(e, "timer");
+            }
+        }
+    }
+
+    private void OnTimer(long nowUs, long pauseUs)
+    {
+        _faults.Flush(_socket, nowUs);
+        _buffers.WarnIfDropped(nowUs);
+        if (nowUs >= _nextCleanupAtUs)
+        {
+            _nextCleanupAtUs = nowUs + CleanupIntervalUs;
+            Clients?.RemoveEmptyGroups();
+        }
+        var nextUs = Math.Min(_faults.NextDueUs, Routes?.OnTimer(nowUs, pauseUs) ?? long.MaxValue);
+        Alarm.Set(Math.Min(nextUs, Links.OnTimer(nowUs, pauseUs)));
+    }
+}

@@ -1,0 +1,60 @@
+// Maps Akka addresses to authenticated peer identities, because actors only see the address of a sender.
+using System.Collections.Concurrent;
+using System.Runtime.CompilerServices;
+using Akka.Actor;
+
+namespace Firecloud.Transport.Management;
+
+/// <summary>The identity of a connected peer, which was verified with a secret and by address validation.</summary>
+/// <param name="Address">
+/// The peer's Akka address. If foreign-senders is off, every <c>Sender</c> of the peer's messages has this address.
+/// </param>
+/// <param name="Member">The peer's member ID, or -1 if the peer is not a cluster member.</param>
+/// <param name="Client">
+/// The name of the peer's secret in client-secrets, or "clients" for an unnamed secret. The value is null if the peer
+/// authenticated with the member secret or if no secrets are configured.
+/// </param>
+public sealed record PeerIdentity(Address Address, int Member, string? Client)
+{
+    /// <summary>The negotiated protocol version: the highest version that both the peer and this process support.</summary>
+    public byte Version { get; init; }
+
+    /// <summary>Returns a human-readable description of the peer.</summary>
+    public override string ToString() =>
+        Client is not null ? $"client {Client} at {Address}"
+        : Member >= 0 ? $"member {Member} at {Address}"
+        : $"{Address}";
+}
+
+internal sealed class PeerDirectory
+{
+    private static readonly ConditionalWeakTable<ActorSystem, PeerDirectory> Instances = [];
+
+    private readonly ConcurrentDictionary<Address, PeerIdentity> _peers = new();
+    private readonly ConcurrentDictionary<Address, bool> _reachable = new();
+
+    /// <summary>
+    /// Returns the peer directory of an actor system. The directory is empty if the system does not use the UDP transport.
+    /// </summary>
+    public static PeerDirectory For(ActorSystem system) => Instances.GetValue(system, _ => new PeerDirectory());
+
+    public PeerIdentity? Find(Address address) => _peers.GetValueOrDefault(address);
+
+    /// <summary>Returns the state that the last <see cref="PeerReachable"/> or <see cref="PeerUnreachable"/> reported.</summary>
+    public bool IsReachable(Address address) => _reachable.ContainsKey(address);
+
+    public void SetReachable(Address address, bool isReachable)
+    {
+        if (isReachable)
+            _reachable[address] = true;
+        else
+            _reachable.TryRemove(address, out _);
+    }
+
+    public void Add(PeerIdentity peer) => _peers[peer.Address] = peer;
+
+    /// <summary>
+    /// Removes an identity only if it is still the current entry, because another peer may have taken over the address.
+    /// </summary>
+    public void Remove(PeerIdentity peer) => _peers.TryRemove(new KeyValuePair<Address, PeerIdentity>(peer.Address, peer));
+}

@@ -1,0 +1,78 @@
+// CloseScheduled requires the lock of the owning link. Write, CountDropped and CloseLater may be called from any thread while
+// holding any lock.
+using System.Collections.Concurrent;
+using Akka.Remote.Transport;
+using Firecloud.Transport.Budgets;
+using Firecloud.Transport.Dispatching;
+using Firecloud.Transport.Sessions;
+
+namespace Firecloud.Transport.Remoting;
+
+/// <summary>Passes the writes, closes and rejected messages of association handles to the link that owns them.</summary>
+/// <param name="budget">The memory budget that is charged for data queued for a client.</param>
+/// <param name="pump">The send pump that transmits the queued messages.</param>
+/// <param name="onRejected">The callback that counts a rejected message.</param>
+internal sealed class AssociationChannel(LinkBudget budget, SendPump pump, Action<MessageError> onRejected)
+{
+    private readonly ConcurrentQueue<Association> _toClose = new();
+    private long _dropped;
+
+    /// <summary>Gets the number of outgoing messages that were deliberately dropped.</summary>
+    public long Dropped => Interlocked.Read(ref _dropped);
+
+    /// <summary>Queues a message on an association. See <see cref="AssociationHandle.Write"/>.</summary>
+    /// <param name="association">An association of this link.</param>
+    /// <param name="message">The message, which must not be modified afterwards.</param>
+    /// <param name="isFrame">
+    /// True if <see cref="FrameEnvelope.Write"/> created the message. The calling thread then sends the message unless another
+    /// thread is already sending.
+    /// </param>
+    public bool Write(Association association, ReadOnlyMemory<byte> message, bool isFrame)
+    {
+        if (association.Sender.IsClosed)
+            return false;
+        if (!association.Session.Reachable)
+            return CountDropped();
+        var isQueued = association.Sender.TryWrite(message, isPooled: isFrame && message.Length <= FrameEnvelope.MaxPooledBytes);
+        // Akka would buffer a rejected message. If a client has exceeded its memory budget, drop the message instead, because its
+        // session is about to be closed.
+        if (!isQueued && !budget.IsExceeded)
+            return false;
+        pump.Request(inline: isFrame);
+        return isQueued || CountDropped();
+    }
+
+    /// <summary>Counts a message that is deliberately dropped.</summary>
+    /// <returns>Always true, so that the caller treats the message as sent.</returns>
+    public bool CountDropped()
+    {
+        Interlocked.Increment(ref _dropped);
+        return true;
+    }
+
+    /// <summary>Schedules an association to be closed by the send pump.</summary>
+    public void CloseLater(Association association)
+    {
+        _toClose.Enqueue(association);
+        pump.Request(inline: false);
+    }
+
+    /// <summary>Returns true if a received message may be passed to Akka. A rejected message is counted.</summary>
+    /// <param name="guard">The peer's message filter, or null if all messages are allowed.</param>
+    /// <param name="message">The message in the Akka.Remote wire format.</param>
+    public bool IsAllowed(MessageGuard? guard, ReadOnlySpan<byte> message)
+    {
+        var error = guard?.Check(message) ?? MessageError.None;
+        if (error == MessageError.None)
+            return true;
+        onRejected(error);
+        return false;
+    }
+
+    /// <summary>Closes the associations that were passed to <see cref="CloseLater"/>.</summary>
+    public void CloseScheduled(long nowUs)
+    {
+        while (_toClose.TryDequeue(out var association))
+            association.Session.Close(association, nowUs);
+    }
+}

@@ -1,0 +1,50 @@
+using System.Buffers;
+using System.Runtime.InteropServices;
+
+namespace Firecloud.Transport.Remoting;
+
+/// <summary>
+/// An encoded message that is sent through Akka.Remote. The bytes must not be modified after the frame is sent.
+/// </summary>
+/// <param name="Bytes">The encoded message, which is opaque to the transport.</param>
+public sealed record Frame(ReadOnlyMemory<byte> Bytes)
+{
+    private ReadOnlyMemory<byte> _bytes = Bytes;
+    private byte[]? _pooled;
+    private volatile bool _isSerialized;
+
+    /// <summary>Creates a frame for a message received from the network.</summary>
+    /// <param name="bytes">The encoded message.</param>
+    /// <param name="pooled">The pooled array that contains the message, or null if the memory is not pooled.</param>
+    internal Frame(ReadOnlyMemory<byte> bytes, byte[]? pooled)
+        : this(bytes) => _pooled = pooled;
+
+    /// <summary>Gets the encoded message, which is opaque to the transport.</summary>
+    public ReadOnlyMemory<byte> Bytes
+    {
+        get => _bytes;
+        init => _bytes = value;
+    }
+
+    /// <summary>
+    /// Returns the buffer of a received frame to the pool, after which the frame may be empty. The receiver calls this method
+    /// after decoding. Without the call, the buffer is garbage collected.
+    /// </summary>
+    internal void Release()
+    {
+        if (_pooled is not { } array)
+            return;
+        (_pooled, _bytes) = (null, default);
+        ArrayPool<byte>.Shared.Return(array);
+    }
+
+    /// <summary>Gets whether Akka has serialized this frame.</summary>
+    internal bool IsSerialized => _isSerialized;
+
+    internal byte[] Serialize()
+    {
+        _isSerialized = true;
+        var coversEntireArray = MemoryMarshal.TryGetArray(Bytes, out var array) && array.Count == array.Array!.Length;
+        return coversEntireArray ? array.Array! : Bytes.ToArray();
+    }
+}

@@ -1,0 +1,162 @@
+// The fast path for frames. Akka.Remote passes each outgoing message through three mailboxes and each incoming message through
+// two, and each mailbox wakes a thread. The fast path instead writes a frame directly to the association that Akka opened, in
+// Akka's wire format. The receiving thread delivers the frame directly to the target actor.
+//
+// The wire format is identical, so the peer does not need to use the fast path. Akka.Remote still handles messages that are sent
+// before an association exists, that are too large, or that are not frames.
+//
+// The fast path depends on Akka's internal envelope. All frames go through Akka.Remote if the setting fast-path is off or if
+// FastPathCheck finds that the loaded Akka.Remote uses a different envelope.
+using System.Collections.Concurrent;
+using System.Runtime.CompilerServices;
+using System.Text;
+using Akka.Actor;
+using Akka.Event;
+using Akka.Remote;
+using Firecloud.Transport.Common;
+
+namespace Firecloud.Transport.Remoting;
+
+/// <summary>
+/// Sends frames between actors without passing through the mailboxes of Akka.Remote. This class is thread-safe.
+/// </summary>
+public sealed class FrameFastPath
+{
+    /// <summary>The ID of the inline dispatcher, which runs an actor on the thread that received its message.</summary>
+    public const string InlineDispatcherId = "akka.actor.firecloud-inline-dispatcher";
+
+    // With the fast path disabled, this many bytes may wait inside Akka.Remote for one peer before HasRoom returns false.
+    private const int MaxBacklogBytes = 1 << 20;
+
+    private static readonly ConditionalWeakTable<ActorSystem, FrameFastPath> Instances = [];
+
+    private readonly ExtendedActorSystem _system;
+    private readonly ConcurrentDictionary<string, IActorRef> _registeredActors = new();
+    private readonly ConcurrentDictionary<Address, UdpAssociationHandle> _handles = new();
+    private volatile Lazy<bool>? _isEnabled;
+    private int _unregisterCount;
+
+    private FrameFastPath(ExtendedActorSystem system) => _system = system;
+
+    /// <summary>Returns the fast path instance of an actor system.</summary>
+    /// <param name="system">An actor system that has remoting enabled.</param>
+    public static FrameFastPath For(ActorSystem system) =>
+        Instances.GetValue(system, s => new FrameFastPath((ExtendedActorSystem)s));
+
+    /// <summary>Registers an actor to receive frames directly from the transport.</summary>
+    /// <param name="actor">
+    /// The local actor. A peer that is not a cluster member can reach the actor only if Akka.Remote would also allow it.
+    /// </param>
+    public void Register(IActorRef actor)
+    {
+        ArgumentNullException.ThrowIfNull(actor);
+        if (!IsEnabled)
+            return;
+        foreach (var path in GetPaths(actor))
+            _registeredActors[path] = actor;
+    }
+
+    /// <summary>Unregisters an actor from the fast path. Call this method when the actor stops.</summary>
+    /// <param name="actor">The previously registered actor.</param>
+    public void Unregister(IActorRef actor)
+    {
+        ArgumentNullException.ThrowIfNull(actor);
+        foreach (var path in GetPaths(actor))
+            _registeredActors.TryRemove(new KeyValuePair<string, IActorRef>(path, actor));
+        Interlocked.Increment(ref _unregisterCount);
+    }
+
+    /// <summary>Wraps an actor reference so that frames sent to it use the fast path when possible.</summary>
+    /// <param name="actor">The remote actor. A local actor is returned unchanged.</param>
+    public IActorRef Wrap(IActorRef actor)
+    {
+        ArgumentNullException.ThrowIfNull(actor);
+        return actor is FrameRef || actor.Path.Address.HasLocalScope || actor.Path.Address == _system.Provider.DefaultAddress
+            ? actor
+            : new FrameRef(this, actor);
+    }
+
+    /// <summary>
+    /// Returns true if the peer at an address has received most of the data sent to it. Further frames would otherwise
+    /// wait in Akka's unbounded mailboxes.
+    /// </summary>
+    /// <remarks>With the fast path enabled no backlog is allowed, because the fast path resumes only when it is empty.</remarks>
+    internal bool HasCapacity(Address address) => FindHandle(address)?.HasCapacity(IsEnabled ? 0 : MaxBacklogBytes) ?? true;
+
+    /// <summary>Gets whether frames bypass Akka.Remote.</summary>
+    /// <remarks>
+    /// The first read runs the self-check. The check cannot run while the transport starts, because Akka's decoder needs the
+    /// address that the transport returns.
+    /// </remarks>
+    internal bool IsEnabled => _isEnabled is { Value: true };
+
+    /// <summary>Returns the reason why the fast path is unsafe, or null. Tests replace it before the first use.</summary>
+    internal Func<ExtendedActorSystem, string?> SelfCheck { get; set; } = FastPathCheck.Run;
+
+    /// <summary>Enables the fast path, provided that the self-check passes.</summary>
+    /// <param name="log">Receives a warning if the self-check fails.</param>
+    internal void Enable(ILoggingAdapter log) => _isEnabled = new Lazy<bool>(() => PassesSelfCheck(log));
+
+    /// <summary>
+    /// Gets the number of actors unregistered so far. Cached actor lookups are invalid once this number changes.
+    /// </summary>
+    internal int UnregisterCount => Volatile.Read(ref _unregisterCount);
+
+    /// <summary>Returns the UTF-8 path by which remote systems address a local actor.</summary>
+    internal byte[] GetPath(IActorRef local) =>
+        Encoding.UTF8.GetBytes(local.Path.ToSerializationFormatWithAddress(_system.Provider.DefaultAddress));
+
+    /// <summary>Returns the actor that is registered for the fast path under an actor path, or null if there is none.</summary>
+    internal IActorRef? Find(ReadOnlySpan<byte> path) => _registeredActors.GetValueOrDefault(Encoding.UTF8.GetString(path));
+
+    /// <summary>Resolves the sender path of a received frame to an actor reference that uses the fast path.</summary>
+    internal IActorRef ResolveSender(ReadOnlySpan<byte> path) =>
+        Wrap(_system.Provider.ResolveActorRef(Encoding.UTF8.GetString(path)));
+
+    internal IActorRef DeadLetters => _system.DeadLetters;
+
+    /// <summary>
+    /// Makes an association available to the fast path. This method is called once Akka has written an actor message to the
+    /// association, which shows that Akka's handshake is complete.
+    /// </summary>
+    internal void Add(UdpAssociationHandle handle) => _handles[GetAkkaAddress(handle)] = handle;
+
+    /// <summary>Removes a closed association from the fast path.</summary>
+    internal void Remove(UdpAssociationHandle handle) =>
+        _handles.TryRemove(new KeyValuePair<Address, UdpAssociationHandle>(GetAkkaAddress(handle), handle));
+
+    internal UdpAssociationHandle? FindHandle(Address address) => _handles.GetValueOrDefault(address);
+
+    private bool PassesSelfCheck(ILoggingAdapter log)
+    {
+        string? failure;
+        try
+        {
+            failure = SelfCheck(_system);
+        }
+        catch (Exception e)
+        {
+            failure = $"{e.GetType().Name}: {e.Message}";
+        }
+        if (failure is null)
+            return true;
+        log.Warning(
+            "F117 The fast path is disabled because its self-check against Akka.Remote {AkkaVersion} failed ({Reason}). All messages go through "
+                + "Akka.Remote, which is slower. Use the Akka.NET version that this Firecloud release was built with, "
+                + "or set {Section}.fast-path = off.",
+            typeof(RemoteSettings).Assembly.GetName().Version,
+            failure,
+            TransportConstants.Section
+        );
+        return false;
+    }
+
+    private static Address GetAkkaAddress(UdpAssociationHandle handle) =>
+        handle.RemoteAddress.WithProtocol("akka." + TransportConstants.Scheme);
+
+    private IEnumerable<string> GetPaths(IActorRef actor)
+    {
+        var address = _system.Provider.DefaultAddress;
+        return [actor.Path.ToSerializationFormatWithAddress(address), actor.Path.ToStringWithAddress(address)];
+    }
+}

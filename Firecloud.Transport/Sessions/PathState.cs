@@ -1,0 +1,59 @@
+// This class is not thread-safe. The lock of the link that owns the session protects it.
+using Firecloud.Transport.Congestion;
+
+namespace Firecloud.Transport.Sessions;
+
+/// <summary>Holds the measurements of the path to a peer: round-trip time, congestion window, path MTU and loss rate.</summary>
+/// <param name="window">The congestion window of the path.</param>
+/// <param name="mtu">The path MTU discovery state.</param>
+internal sealed class PathState(CongestionWindow window, PathMtu mtu)
+{
+    /// <summary>The loss rate, in percent, from which random loss is worth mitigating.</summary>
+    private const double MinRandomLossPercent = 1;
+
+    private readonly LossRate _losses = new();
+
+    public RttEstimator Rtt { get; } = new();
+
+    public CongestionWindow Window { get; } = window;
+
+    public PathMtu Mtu { get; } = mtu;
+
+    /// <summary>
+    /// Gets whether the path loses packets at random rather than through congestion. The loss is considered random if the RTT
+    /// stays low, because an overflowing buffer increases the RTT.
+    /// </summary>
+    public bool HasRandomLoss =>
+        _losses.Percent is >= MinRandomLossPercent and <= CongestionWindow.LossPercent
+        && Rtt.SmoothedUs <= (2 * Rtt.MinUs) + RttEstimator.GranularityUs;
+
+    /// <summary>Records an acknowledged packet.</summary>
+    /// <param name="packet">The acknowledged packet.</param>
+    /// <param name="bytesInFlight">The number of bytes in flight before the acknowledgement.</param>
+    /// <param name="nowUs">The current time in microseconds.</param>
+    public void OnAcked(SentPacket packet, long bytesInFlight, long nowUs)
+    {
+        Window.OnAcked(packet.Bytes, packet.SentAtUs, bytesInFlight, nowUs);
+        _losses.OnAcked();
+        Mtu.OnAcked(packet.Bytes, packet.IsMtuProbe, nowUs);
+    }
+
+    /// <summary>
+    /// Records a lost packet. A lost path MTU probe is not treated as a congestion signal (RFC 8899, section 3, item 7).
+    /// </summary>
+    public void OnLost(SentPacket packet, long nowUs)
+    {
+        Mtu.OnLost(packet.Bytes, packet.IsMtuProbe, nowUs);
+        if (packet.IsMtuProbe)
+            return;
+        _losses.OnLost();
+        Window.OnLost(packet.SentAtUs);
+    }
+
+    /// <summary>Corrects the loss statistics for packets that were declared lost but were acknowledged later.</summary>
+    public void OnSpuriousLoss(int packets)
+    {
+        Window.OnSpuriousLoss(packets);
+        _losses.OnSpuriousLoss(packets);
+    }
+}

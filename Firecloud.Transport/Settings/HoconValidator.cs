@@ -1,0 +1,138 @@
+using Akka.Configuration;
+using Akka.Configuration.Hocon;
+
+namespace Firecloud.Transport.Settings;
+
+/// <summary>
+/// Detects HOCON syntax errors that Akka's parser ignores silently and that would cause the rest of a file to be misread.
+/// </summary>
+internal static class HoconValidator
+{
+    /// <param name="file">The file name to use in error messages.</param>
+    /// <param name="text">The HOCON text of the file.</param>
+    /// <exception cref="ConfigurationException">
+    /// A brace or bracket is unbalanced, or the text contains an unsupported substitution.
+    /// </exception>
+    public static void Check(string file, string text)
+    {
+        var open = new Stack<(char Closing, int Line)>();
+        var line = 1;
+        char? first = null;
+        for (var index = 0; index < text.Length; index++)
+        {
+            var rest = text.AsSpan(index);
+            if (open.Count == 0 && !char.IsWhiteSpace(text[index]) && text[index] != '#' && !rest.StartsWith("//"))
+            {
+                if (first == '{')
+                    throw SyntaxError(
+                        line,
+                        "the text after the outermost '}' would be ignored. Move the text inside the braces."
+                    );
+                first ??= text[index];
+            }
+            switch (text[index])
+            {
+                case '\n':
+                    line++;
+                    break;
+                case '#':
+                    index += LengthUntil(rest, "\n") - 1;
+                    break;
+                case '/' when rest.StartsWith("//"):
+                    index += LengthUntil(rest, "\n") - 1;
+                    break;
+                case '"':
+                    var length = rest.StartsWith("\"\"\"") ? 3 + LengthUntil(rest[3..], "\"\"\"") + 3 : QuotedStringLength(rest);
+                    line += rest[..Math.Min(length, rest.Length)].Count('\n');
+                    index += length - 1;
+                    break;
+                case '$' when rest.StartsWith("${?"):
+                    throw SyntaxError(
+                        line,
+                        $"{rest[..Math.Min(rest.Length, LengthUntil(rest, "}") + 1)]} is not supported, because optional substitutions and environment "
+                            + "variables are not available. Specify the value, or use ${path} to refer to another setting."
+                    );
+                // Reject these characters when they appear unquoted in a list. Akka's parser does not advance past them there,
+                // and loops until it runs out of memory.
+                case '$' when !rest.StartsWith("${") && open.TryPeek(out var list) && list.Closing == ']':
+                case ':'
+                or '='
+                or '`'
+                or '^'
+                or '?'
+                or '!'
+                or '@'
+                or '*'
+                or '&'
+                or '\\' when open.TryPeek(out var inner) && inner.Closing == ']':
+                    throw SyntaxError(line, $"a list item that contains '{text[index]}' must be written in double quotes.");
+                case '{':
+                    open.Push(('}', line));
+                    break;
+                case '[':
+                    open.Push((']', line));
+                    break;
+                case '}' or ']':
+                    if (!open.TryPop(out var last))
+                        throw SyntaxError(line, $"unexpected '{text[index]}' without a matching opening bracket.");
+                    if (last.Closing != text[index])
+                        throw SyntaxError(
+                            line,
+                            $"found '{text[index]}', but expected '{last.Closing}' to close the bracket on line {last.Line}."
+                        );
+                    break;
+            }
+        }
+        if (open.TryPop(out var missing))
+            throw SyntaxError(
+                missing.Line,
+                $"the bracket opened on this line is never closed. Add the missing '{missing.Closing}'."
+            );
+
+        ConfigurationException SyntaxError(int lineNumber, string message) => new($"{file}, line {lineNumber}: {message}");
+    }
+
+    /// <summary>Rejects a substituted section that is combined with other settings, because Akka drops its content.</summary>
+    /// <param name="file">The name of the source, for the message.</param>
+    /// <param name="parsed">The configuration as parsed, without fallbacks.</param>
+    /// <exception cref="ConfigurationException">The settings of a substituted section would be ignored.</exception>
+    public static void CheckSubstitutions(string file, Config parsed)
+    {
+        var sections = parsed.Substitutions?.Where(s => s.ResolvedValue?.IsObject() == true) ?? [];
+        if (sections.Except(StandaloneSubstitutions(parsed.Root)).FirstOrDefault() is { } dropped)
+        {
+            throw new ConfigurationException(
+                $"{file}: the section ${{{dropped.Path}}} cannot be merged with other settings and would be ignored. "
+                    + "Write its settings in place, or include them from a file."
+            );
+        }
+    }
+
+    private static IEnumerable<HoconSubstitution> StandaloneSubstitutions(HoconValue value)
+    {
+        var elements = value.Values.Where(e => e is not HoconLiteral l || !string.IsNullOrWhiteSpace(l.Value)).ToList();
+        return elements is [HoconSubstitution only]
+            ? [only]
+            : elements
+                .OfType<HoconObject>()
+                .SelectMany(section => section.Items.Values)
+                .Concat(elements.OfType<HoconArray>().SelectMany(list => list))
+                .SelectMany(StandaloneSubstitutions);
+    }
+
+    // Returns the number of characters before the next delimiter, or the length of the text if there is no delimiter.
+    private static int LengthUntil(ReadOnlySpan<char> text, string delimiter) =>
+        text.IndexOf(delimiter) is >= 0 and var found ? found : text.Length;
+
+    private static int QuotedStringLength(ReadOnlySpan<char> text)
+    {
+        for (var i = 1; i < text.Length; i++)
+        {
+            if (text[i] == '\\')
+                i++;
+            else if (text[i] == '"')
+                return i + 1;
+        }
+        return text.Length;
+    }
+}

@@ -1,0 +1,199 @@
+// Error messages in this file must never contain a secret.
+using System.Buffers.Text;
+using System.Security.Cryptography;
+using Akka.Configuration;
+using Akka.Configuration.Hocon;
+using Firecloud.Transport.Sealing;
+
+namespace Firecloud.Transport.Settings;
+
+/// <summary>Generates secrets, and reads and validates the secrets in the configuration.</summary>
+internal static class Secrets
+{
+    private const string FilePrefix = "file:";
+    private const int MaxNameLength = 64;
+
+    /// <summary>The minimum number of random bytes that a secret must encode.</summary>
+    public const int MinBytes = 32;
+
+    /// <summary>Generates a new secret of 32 random bytes, encoded as 43 base64url characters.</summary>
+    public static string Generate() => Base64Url.EncodeToString(RandomNumberGenerator.GetBytes(MinBytes));
+
+    /// <summary>Derives a client secret from a member secret. The derivation is one-way.</summary>
+    /// <param name="memberSecret">
+    /// A member secret in configuration syntax: either the secret itself, or "file:PATH" to use the first secret in a file.
+    /// </param>
+    /// <exception cref="ConfigurationException">The file cannot be read, or the secret is too weak.</exception>
+    public static string DeriveClientSecret(string memberSecret) =>
+        KeyRing.DeriveClientSecret(ResolveEntry("the secret", memberSecret).First());
+
+    /// <summary>
+    /// Checks that a secret encodes at least 32 bytes in hexadecimal, base64 or base64url. Weak secrets are rejected because an
+    /// attacker who captures one datagram can run an offline brute-force attack.
+    /// </summary>
+    /// <param name="secret">The secret to check.</param>
+    /// <returns>A description of the weakness to append to the secret's name, or null if the secret is acceptable.</returns>
+    public static string? FindWeakness(string secret)
+    {
+        ArgumentNullException.ThrowIfNull(secret);
+        Span<byte> bytes = stackalloc byte[2 * MinBytes];
+        var count = Decode(secret, ref bytes);
+        if (count < MinBytes)
+            return $"does not encode {MinBytes} random bytes";
+        var seen = new HashSet<byte>();
+        foreach (var b in bytes[..MinBytes])
+            seen.Add(b);
+        // Among 32 random bytes about 30 values are distinct, and fewer than 12 practically never occur.
+        return seen.Count < 12 ? "is too repetitive to be random" : null;
+    }
+
+    /// <summary>Reads the secrets of a section whose types have been checked. Returns null if there are none.</summary>
+    /// <param name="section">The transport's configuration section.</param>
+    /// <param name="acceptsDerived">True if clients may use the secrets that are derived from the members' secrets.</param>
+    internal static KeyRing? Read(Config section, bool acceptsDerived)
+    {
+        var members = ReadSecretList(section, "secrets");
+        var clients = ReadClientSecrets(section);
+        if (acceptsDerived && clients.Count > 0)
+        {
+            // Reject the combination, so that a secret is never accepted as a side effect of removing an entry from
+            // client-secrets.
+            throw new ConfigurationException(
+                $"{UdpSettings.Section}.derived-client-secret = on cannot be combined with client-secrets. Set it to off. "
+                    + "If clients still use the derived secret, add the output of firecloud client-secret to client-secrets."
+            );
+        }
+        if (acceptsDerived)
+            clients = [.. members.Select(secret => (KeyRing.DefaultClientName, KeyRing.DeriveClientSecret(secret)))];
+        if (members.Count > 0)
+            return new KeyRing(members, clients);
+        return clients.Count == 0
+            ? null
+            : throw new ConfigurationException(
+                $"{UdpSettings.Section}.client-secrets is set, but secrets is empty. Configure a member secret in secrets first."
+            );
+    }
+
+    // Decodes a secret, copies its first bytes to the buffer and returns the total decoded length. Returns 0 if the encoding is
+    // invalid.
+    private static int Decode(string secret, ref Span<byte> bytes)
+    {
+        if (secret.Length > 4_096)
+            return 0;
+        byte[] decoded;
+        if (secret.All(char.IsAsciiHexDigit))
+        {
+            // Try hexadecimal first, because hexadecimal text is also valid base64 and would then appear to contain more bytes.
+            if (secret.Length % 2 != 0)
+                return 0;
+            decoded = Convert.FromHexString(secret);
+        }
+        else
+        {
+            var text = secret.TrimEnd('=').Replace('+', '-').Replace('/', '_');
+            if (text.Any(char.IsWhiteSpace) || !Base64Url.IsValid(text))
+                return 0;
+            decoded = Base64Url.DecodeFromChars(text);
+        }
+        decoded.AsSpan(0, Math.Min(decoded.Length, bytes.Length)).CopyTo(bytes);
+        return decoded.Length;
+    }
+
+    private static List<string> ReadSecretList(Config section, string key)
+    {
+        var entries = SettingTypes.GetStrings(section, key);
+        var secrets = entries.SelectMany((entry, i) => ResolveEntry($"{UdpSettings.Section}.{key}[{i}]", entry)).ToList();
+        return CheckCount(secrets, $"{UdpSettings.Section}.{key}", KeyRing.MaxSecrets);
+    }
+
+    private static List<(string Name, string Secret)> ReadClientSecrets(Config section)
+    {
+        const string Key = "client-secrets";
+        var secrets = new List<(string, string)>();
+        var entries = SettingTypes.GetItems(SettingTypes.Find(section, Key));
+        for (var i = 0; i < entries.Count; i++)
+        {
+            var settingPath = $"{UdpSettings.Section}.{Key}[{i}]";
+            var (name, source) = entries[i].IsObject()
+                ? ReadNamedClient(settingPath, entries[i].GetObject())
+                : (KeyRing.DefaultClientName, entries[i].GetString().Trim('"'));
+            secrets.AddRange(ResolveEntry(settingPath, source).Select(secret => (name, secret)));
+        }
+        foreach (var client in secrets.GroupBy(c => c.Item1))
+        {
+            var clientSuffix = client.Key == KeyRing.DefaultClientName ? "" : $", client {client.Key},";
+            CheckCount([.. client], $"{UdpSettings.Section}.{Key}{clientSuffix}", KeyRing.MaxSecrets);
+        }
+        return CheckCount(secrets, $"{UdpSettings.Section}.{Key}", KeyRing.MaxClientSecrets);
+    }
+
+    private static (string Name, string Source) ReadNamedClient(string settingPath, HoconObject entry)
+    {
+        foreach (var key in entry.Items.Keys)
+        {
+            if (key is "name" or "secret")
+                continue;
+            throw new ConfigurationException(
+                $"{settingPath}.{key} is not a known setting. A client entry supports only name and secret."
+            );
+        }
+        var (name, source) = (ReadString("name"), ReadString("secret"));
+        if (name.Length is 0 or > MaxNameLength || !name.All(c => char.IsAsciiLetterOrDigit(c) || c is '.' or '_' or '-'))
+        {
+            throw new ConfigurationException(
+                $"{settingPath}.name must consist of 1 to {MaxNameLength} letters, digits, dots, dashes or underscores."
+            );
+        }
+        if (name is "members" or KeyRing.DefaultClientName)
+        {
+            throw new ConfigurationException($"{settingPath}.name = {name} is a reserved name. Choose another name.");
+        }
+        return (name, source);
+
+        string ReadString(string key) =>
+            entry.GetKey(key)?.GetString() is { } text
+                ? text.Trim()
+                : throw new ConfigurationException(
+                    $"{settingPath}.{key} is missing or is not a string. Specify a client as {{ name = \"billing\", secret = \"file:PATH\" }}."
+                );
+    }
+
+    private static List<T> CheckCount<T>(List<T> secrets, string name, int maxCount) =>
+        secrets.Count <= maxCount
+            ? secrets
+            : throw new ConfigurationException(
+                $"{name} has {secrets.Count} secrets, but at most {maxCount} are allowed. Remove the secrets that are no longer in use."
+            );
+
+    private static List<string> ResolveEntry(string name, string entry)
+    {
+        if (!entry.StartsWith(FilePrefix, StringComparison.Ordinal))
+            return [Validate(name, entry.Trim())];
+        var path = entry[FilePrefix.Length..];
+        string[] lines;
+        try
+        {
+            if (SecretFile.GetPermissionError(path) is { } permissionError)
+                throw new ConfigurationException($"{name}: {permissionError}");
+            lines = File.ReadAllLines(path);
+        }
+        catch (Exception e) when (e is IOException or UnauthorizedAccessException or ArgumentException or NotSupportedException)
+        {
+            throw new ConfigurationException($"{name}: cannot read the file {path}: {e.Message}", e);
+        }
+        var secrets = lines.Select(line => line.Trim()).Where(line => line.Length > 0).ToList();
+        if (secrets.Count == 0)
+            throw new ConfigurationException(
+                $"{name}: the file {path} is empty. The file must contain one secret per line, newest first."
+            );
+        return [.. secrets.Select((secret, i) => Validate($"{name}, {path} line {i + 1}", secret))];
+    }
+
+    private static string Validate(string name, string secret) =>
+        FindWeakness(secret) is not { } weakness
+            ? secret
+            : throw new ConfigurationException(
+                $"{name} has {secret.Length} characters and {weakness}. Generate a secret with: firecloud new-secret. Then "
+                    + "roll it out as described in docs/operations/runbook.md, Secrets."
+            );
+}
