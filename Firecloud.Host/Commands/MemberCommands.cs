@@ -6,6 +6,7 @@ using Firecloud.Host.Doctor;
 using Firecloud.Protocol.Cluster;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
+using Firecloud.Transport.Common;
 
 namespace Firecloud.Host.Commands;
 
@@ -143,7 +144,7 @@ internal static class MemberCommands
         argument.Validators.Add(result =>
         {
             var text = result.GetValueOrDefault<string>();
-            if (Transport.HostPort.ParseOrGetError(text, out _, out _) is { } error)
+            if (HostPort.ParseOrGetError(text, out _, out _) is { } error)
                 result.AddError($"'{text}': {error}");
         });
         return argument;
