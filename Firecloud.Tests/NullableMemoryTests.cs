@@ -20,7 +20,8 @@ public sealed class NullableMemoryTests
             "firecloud*.dll",
             new EnumerationOptions { MatchCasing = MatchCasing.CaseInsensitive }
         );
-        Assert.Contains(files, file => Path.GetFileName(file) == "Firecloud.Extensions.dll");
+        foreach (var project in ProductProject.All.Where(project => project.HasAssembly))
+            Assert.Contains($"{project.Name}.dll", files.Select(Path.GetFileName));
         var found = files.SelectMany(file => FindConversions(file, type => type.Name != nameof(Examples))).ToList();
         Assert.True(
             found.Count == 0,

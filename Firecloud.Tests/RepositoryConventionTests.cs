@@ -1,7 +1,6 @@
 // Tests the repository conventions that the compiler cannot enforce. Each failure message explains how to fix the violation.
 using System.Reflection;
 using System.Text.RegularExpressions;
-using ArchUnitNET.Loader;
 using Firecloud.Actors.Settings;
 using Firecloud.Protocol.Wire;
 using Firecloud.Storage;
@@ -42,18 +41,26 @@ public partial class RepositoryConventionTests
         ),
         (
             @"Environment\.TickCount|\bDateTime(Offset)?\.(UtcNow|Now|Today)\b",
-            "Firecloud.(?!Transport/Timing/Clocks.cs)(Transport|Actors|Client|Extensions|Akka.Hosting|Host)/",
+            "(Firecloud.(?!Transport/Timing/Clocks.cs)(Transport|Storage|Actors|Client|Server|Host)|integrations)/",
             "the TimeProvider of the node, client or server, so that tests can run on virtual time"
         ),
         (@"using (Akka|System\.Net)", "Firecloud.Storage/", "plain .NET types, because only the replica actor calls the store"),
         // The transport is exempt because it has dedicated threads, which may block.
-        (@"Thread\.Sleep", "Firecloud.(Actors|Client|Host)/", "a timer of the actor, or await Task.Delay"),
+        (
+            @"Thread\.Sleep",
+            "(Firecloud.(Storage|Actors|Client|Server|Host)|integrations)/",
+            "a timer of the actor, or await Task.Delay"
+        ),
         (
             @"Newtonsoft|BinaryFormatter",
-            "Firecloud.(Protocol|Transport|Actors|Client|Host)/",
+            "(Firecloud.(Protocol|Transport|Storage|Actors|Client|Server|Host)|integrations)/",
             "Wire/Codec, or System.Text.Json with a generated context"
         ),
-        (@"\.Result;|\.GetAwaiter\(\)\.GetResult\(\)", "Firecloud.(Protocol|Actors|Client)/", "await, or PipeTo in an actor"),
+        (
+            @"\.Result;|\.GetAwaiter\(\)\.GetResult\(\)",
+            "Firecloud.(Protocol|Storage|Actors|Client)/",
+            "await, or PipeTo in an actor"
+        ),
     ];
 
     // The files that may exceed the line limit, each with the reason for the exception.
@@ -86,83 +93,14 @@ public partial class RepositoryConventionTests
         Assert.True(checkedFiles > 0, $"No source file matches the path pattern {where}.");
     }
 
-    // The compiler enforces the dependencies between assemblies. This test checks those between the namespaces of
-    // Firecloud.Actors.
-    [Fact]
-    public void Namespace_dependencies_match_the_architecture_document()
-    {
-        const string ActorsProject = "Firecloud.Actors";
-        var types = new ArchLoader().LoadAssembly(typeof(NodeSettings).Assembly).Build().Types;
-        var dependencies = (
-            from type in types
-            from used in type.Dependencies.Select(d => d.Target)
-            let arrow = (From: DirectoryOf(type.Namespace?.FullName), To: DirectoryOf(used.Namespace?.FullName))
-            where arrow.To.Length > 0 && arrow.From != arrow.To
-            select (arrow.From, arrow.To, Where: $"{type.FullName} uses {used.FullName}")
-        ).ToList();
-        var rows = File.ReadLines(Path.Combine(Root, "docs/internals/source-layout.md"))
-            .Select(l => DirectoryRow().Match(l))
-            .Where(m => m.Success)
-            .ToDictionary(
-                m => m.Groups[1].Value,
-                m => DirectoryReference().Matches(m.Groups[2].Value).Select(f => f.Groups[1].Value).ToList()
-            );
-        var order = rows.Keys.ToList();
-        Assert.Equal(
-            Directory
-                .GetDirectories(Path.Combine(Root, ActorsProject))
-                .Select(Path.GetFileName)
-                .Where(f => f is not ("bin" or "obj"))
-                .Order(StringComparer.Ordinal),
-            order.Order(StringComparer.Ordinal)
-        );
-        foreach (var (directory, used) in rows.SelectMany(r => r.Value.Select(used => (r.Key, used))))
-        {
-            Assert.True(
-                order.IndexOf(used) > order.IndexOf(directory),
-                $"docs/internals/source-layout.md must list {used}/ below {directory}/, because {directory}/ depends on it."
-            );
-            Assert.True(
-                dependencies.Exists(a => a.From == directory && a.To == used),
-                $"docs/internals/source-layout.md lists a dependency of {directory}/ on {used}/ that does not exist in the code."
-            );
-        }
-        foreach (var (from, to, where) in dependencies)
-        {
-            var isAllowed = rows.TryGetValue(from, out var uses) && uses.Contains(to);
-            Assert.True(
-                isAllowed,
-                $"{where}, but docs/internals/source-layout.md does not allow {from}/ to depend on {to}/. "
-                    + "Move the shared code into a lower layer, or inject the dependency from the higher layer."
-            );
-        }
-
-        static string DirectoryOf(string? name) =>
-            name?.StartsWith($"{ActorsProject}.", StringComparison.Ordinal) == true
-                ? name[(ActorsProject.Length + 1)..].Split('.')[0]
-                : "";
-    }
-
-    // The architecture test infers a type's directory from its namespace, so the two must match.
-    [Fact]
-    public void Namespaces_in_Firecloud_Actors_match_their_directories()
-    {
-        foreach (var (path, lines) in Sources().Where(s => s.Path.StartsWith("Firecloud.Actors/", StringComparison.Ordinal)))
-        {
-            var declared = lines.FirstOrDefault(l => l.StartsWith("namespace ", StringComparison.Ordinal));
-            if (declared is not null)
-                Assert.Equal($"namespace {Path.GetDirectoryName(path)!.Replace('/', '.')};", declared);
-        }
-    }
-
     // The generated ToString of a record prints all properties. A computed property of the record's own type therefore causes a
     // stack overflow, which terminates the process as soon as the record is logged.
     [Fact]
     public void Records_have_no_computed_property_that_makes_ToString_recurse()
     {
-        string[] assemblies = ["Protocol", "Transport", "Actors", "Client", "Host"];
-        var records = assemblies
-            .SelectMany(name => Assembly.Load($"Firecloud.{name}").GetTypes())
+        var records = ProductProject
+            .All.Where(project => project.HasAssembly)
+            .SelectMany(project => project.LoadAssembly().GetTypes())
             .Where(t => t.GetMethod("PrintMembers", BindingFlags.Instance | BindingFlags.NonPublic) is not null)
             .ToList();
         Assert.NotEmpty(records);
@@ -213,7 +151,7 @@ public partial class RepositoryConventionTests
     public void Partial_types_are_declared_in_only_one_file()
     {
         var declared = Sources()
-            .Where(s => Regex.IsMatch(s.Path, @"^(Firecloud\.(?!\w*Tests)|testing/Firecloud\.Bench)"))
+            .Where(s => Regex.IsMatch(s.Path, @"^(Firecloud\.(?!\w*Tests)|integrations/|testing/Firecloud\.Bench)"))
             .SelectMany(s => s.Lines.Select(l => (s.Path, PartialClass().Match(StripComment(l)))).Where(d => d.Item2.Success));
         foreach (var declarations in declared.GroupBy(d => d.Item2.Groups[1].Value).Where(d => d.Count() > 1))
         {
@@ -330,15 +268,9 @@ public partial class RepositoryConventionTests
             .EnumerateFiles(Root, "*.cs", SearchOption.AllDirectories)
             .Select(f => (Path: Path.GetRelativePath(Root, f).Replace('\\', '/'), Full: f))
             .Where(f =>
-                Regex.IsMatch(f.Path, @"^(Firecloud\.|testing/)") && !f.Path.Contains("/obj/") && !f.Path.Contains("/bin/")
+                Regex.IsMatch(f.Path, @"^(Firecloud\.|integrations/|testing/)") && !f.Path.Contains("/obj/") && !f.Path.Contains("/bin/")
             )
             .Select(f => (f.Path, File.ReadAllLines(f.Full)));
-
-    [GeneratedRegex(@"^\| `(\w+)/` \| (.*) \|$")]
-    private static partial Regex DirectoryRow();
-
-    [GeneratedRegex(@"`(\w+)/`")]
-    private static partial Regex DirectoryReference();
 
     [GeneratedRegex("""reader\s*\.(?!InvalidSetting|GetFullName)\w+\(\s*"([a-z0-9.-]+)["]""")]
     private static partial Regex SettingRead();

@@ -11,19 +11,16 @@ public sealed partial class LogEventIdTests
     public void Every_log_message_has_an_event_ID_that_is_documented_in_the_runbook()
     {
         var eventIds = new HashSet<int>();
-        foreach (var project in new[] { "Transport", "Actors", "Host" })
+        foreach (var project in ProductProject.All)
         {
-            var directory = Path.Combine(Command.Root, $"Firecloud.{project}");
-            foreach (var file in Directory.EnumerateFiles(directory, "*.cs", SearchOption.AllDirectories))
+            foreach (var file in project.SourceFiles)
             {
-                if (Path.GetRelativePath(directory, file).StartsWith("obj", StringComparison.Ordinal))
-                    continue;
-                var text = File.ReadAllText(file);
+                var text = project.ReadFile(file);
                 foreach (Match logCall in LogCallPattern().Matches(text))
                     Assert.True(
                         EventIdPattern().IsMatch(logCall.Value)
                             || logCall.Value.Contains("\"F{EventNumber} ", StringComparison.Ordinal),
-                        $"{file}: the log call {logCall.Value} has no event ID."
+                        $"{project.Name}/{file}: the log call {logCall.Value} has no event ID."
                     );
                 eventIds.UnionWith(EventIdPattern().Matches(text).Select(m => int.Parse(m.Groups[1].Value, null)));
             }

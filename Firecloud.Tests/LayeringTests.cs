@@ -1,0 +1,155 @@
+using System.Collections.Concurrent;
+using System.Text.RegularExpressions;
+using ArchUnitNET.Loader;
+using Firecloud.Testing.Processes;
+using Xunit;
+
+namespace Firecloud.Tests;
+
+/// <summary>Compares the dependencies of every product project with the layers in docs/internals/source-layout.md.</summary>
+public sealed partial class LayeringTests
+{
+    private const string Document = "docs/internals/source-layout.md";
+
+    // The name that the document uses for the files directly in a project's directory.
+    private const string RootFolder = ".";
+
+    private static readonly string[] DocumentLines = File.ReadAllLines(Path.Combine(Command.Root, Document));
+
+    // The dependencies are cached because analyzing an assembly is the only slow step.
+    private static readonly ConcurrentDictionary<string, List<FolderDependency>> DependenciesByProject = new();
+
+    // The files whose namespace does not follow their folder.
+    private static readonly Dictionary<string, string> ExceptionalNamespaces = new()
+    {
+        // Top-level statements cannot be in a namespace.
+        ["Firecloud.Host/Program.cs"] = "",
+        // By convention, extension methods of IServiceCollection are in the namespace of that interface.
+        ["Firecloud.Extensions/FirecloudServices.cs"] = "Microsoft.Extensions.DependencyInjection",
+    };
+
+    public static TheoryData<string> Projects => new(ProductProject.All.Select(project => project.Name));
+
+    [Fact]
+    public void Projects_use_only_the_lower_projects_that_the_document_allows()
+    {
+        var rows = ReadTable("## Project dependencies");
+        var order = rows.ConvertAll(row => row.Name);
+        var names = ProductProject.All.Select(project => project.Name).ToList();
+        Assert.Equal(names.Order(StringComparer.Ordinal), order.Order(StringComparer.Ordinal));
+        foreach (var (name, allowed) in rows)
+        {
+            foreach (var used in allowed)
+                Assert.True(order.IndexOf(used) > order.IndexOf(name), $"{Document} must list {used} below {name}.");
+
+            // The assembly's references include the projects that it uses through a transitive project reference.
+            var project = ProductProject.Get(name);
+            var referenced = project.HasAssembly ? project.LoadAssembly().GetReferencedAssemblies() : [];
+            foreach (var used in project.ProjectReferences.Union(names.Where(n => referenced.Any(a => a.Name == n))))
+                Assert.True(allowed.Contains(used), $"{name} uses {used}, which {Document} does not allow.");
+        }
+    }
+
+    // If every dependency points to a folder that is listed later, the folders cannot form a cycle.
+    [Theory, MemberData(nameof(Projects))]
+    public void Folders_depend_only_on_lower_folders(string name)
+    {
+        var folders = ProductProject
+            .Get(name)
+            .SourceFiles.Select(file => file.Split('/') is [var folder, _, ..] ? folder : RootFolder)
+            .ToHashSet();
+        if (folders.Count == 1)
+            return;
+        var order = ReadTable($"### {name}").ConvertAll(row => row.Name);
+        Assert.True(
+            folders.SetEquals(order),
+            $"The section {name} of {Document} must list exactly these folders: {string.Join(", ", folders)}."
+        );
+        var dependencies = GetDependencies(name);
+        Assert.NotEmpty(dependencies);
+        var upward = dependencies.Where(d => order.IndexOf(d.To) < order.IndexOf(d.From)).Select(d => d.Description).ToList();
+        Assert.True(
+            upward.Count == 0,
+            $"These types use a folder that {Document} lists above their own. Move the shared code into a lower folder, "
+                + $"or inject the dependency from the higher folder.\n{string.Join('\n', upward)}"
+        );
+    }
+
+    // The order alone would allow the actors of a node to use each other, so this table lists each allowed dependency.
+    [Fact]
+    public void Folders_of_Firecloud_Actors_have_exactly_the_documented_dependencies()
+    {
+        var dependencies = GetDependencies("Firecloud.Actors");
+        foreach (var (folder, allowed) in ReadTable("### Firecloud.Actors"))
+        {
+            foreach (var used in allowed)
+            {
+                Assert.True(
+                    dependencies.Exists(d => d.From == folder && d.To == used),
+                    $"{Document} lists a dependency of {folder}/ on {used}/ that does not exist in the code."
+                );
+            }
+            foreach (var (_, to, description) in dependencies.Where(d => d.From == folder))
+                Assert.True(allowed.Contains(to), $"{description}, but {Document} does not allow {folder}/ to depend on {to}/.");
+        }
+    }
+
+    // The other tests infer a type's folder from its namespace, so the two must match.
+    [Theory, MemberData(nameof(Projects))]
+    public void Namespaces_follow_folders(string name)
+    {
+        var project = ProductProject.Get(name);
+        foreach (var file in project.SourceFiles)
+        {
+            var expected =
+                ExceptionalNamespaces.GetValueOrDefault($"{name}/{file}")
+                ?? string.Join('.', file.Split('/')[..^1].Prepend(project.RootNamespace));
+            var declared = NamespaceDeclaration().Match(project.ReadFile(file)).Groups[1].Value;
+            Assert.True(declared == expected, $"{name}/{file} must declare the namespace '{expected}', not '{declared}'.");
+        }
+    }
+
+    private static List<FolderDependency> GetDependencies(string name) =>
+        DependenciesByProject.GetOrAdd(name, n => FindDependencies(ProductProject.Get(n)));
+
+    private static List<FolderDependency> FindDependencies(ProductProject project)
+    {
+        var prefix = $"{project.RootNamespace}.";
+        var dependencies =
+            from type in new ArchLoader().LoadAssembly(project.LoadAssembly()).Build().Types
+            let source = FindFolder(type.Namespace?.FullName) ?? RootFolder
+            from used in type.Dependencies.Select(d => d.Target)
+            let target = FindFolder(used.Namespace?.FullName)
+            where target is not null && target != source
+            select new FolderDependency(source, target, $"{type.FullName} uses {used.FullName}");
+        return [.. dependencies.Distinct()];
+
+        // Returns the top-level folder of a namespace, or null if the namespace is outside the project's root namespace.
+        string? FindFolder(string? name) =>
+            name == project.RootNamespace ? RootFolder
+            : name?.StartsWith(prefix, StringComparison.Ordinal) == true ? name[prefix.Length..].Split('.')[0]
+            : null;
+    }
+
+    // Reads the table below a heading. Each row yields the name in its first cell and the names in its second cell.
+    private static List<(string Name, string[] Uses)> ReadTable(string heading) =>
+        [
+            .. DocumentLines
+                .SkipWhile(line => line != heading)
+                .Skip(1)
+                .TakeWhile(line => !line.StartsWith('#'))
+                .Where(line => line.StartsWith("| `", StringComparison.Ordinal))
+                .Select(line => line.Split('|'))
+                .Select(cells => (ReadNames(cells[1]).Single(), ReadNames(cells[2]))),
+        ];
+
+    private static string[] ReadNames(string cell) => [.. QuotedName().Matches(cell).Select(m => m.Groups[1].Value)];
+
+    [GeneratedRegex(@"`([\w.]+)/?`")]
+    private static partial Regex QuotedName();
+
+    [GeneratedRegex(@"^namespace ([\w.]+)", RegexOptions.Multiline)]
+    private static partial Regex NamespaceDeclaration();
+
+    private sealed record FolderDependency(string From, string To, string Description);
+}
