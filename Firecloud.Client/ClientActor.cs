@@ -4,7 +4,6 @@
 // This actor hosts the Gateway and ReachabilityView state machines, which on a node are hosted by the coordinator actors and the
 // MembershipActor.
 using Akka.Actor;
-using Firecloud.Client.Backup;
 using Firecloud.Protocol.Cluster;
 using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Messages;
@@ -263,7 +262,7 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
 
     private bool TryInstallConfiguration(ConfigurationReply reply)
     {
-        if (ClusterView.ParseConfiguration(reply) is not { } configuration)
+        if (ConfigurationParser.Parse(reply) is not { } configuration)
             return false;
         var (previous, previousReachability, voting) = (_configuration, _reachability, _votingMask);
         _configuration = configuration;

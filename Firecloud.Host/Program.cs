@@ -4,6 +4,7 @@ using System.CommandLine;
 using System.CommandLine.Invocation;
 using Firecloud.Host;
 using Firecloud.Host.Commands;
+using Firecloud.Host.Shared;
 
 var root = new RootCommand(
     "Firecloud is a strongly consistent, replicated key-value store. Without a command, this program runs a node."

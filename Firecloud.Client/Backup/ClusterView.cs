@@ -45,30 +45,7 @@ internal sealed record ClusterView(Configuration Configuration, SizeLimits Limit
     }
 
     private static ClusterView? FromReply(ConfigurationReply reply) =>
-        ParseConfiguration(reply) is { } configuration
+        ConfigurationParser.Parse(reply) is { } configuration
             ? new ClusterView(configuration, new SizeLimits(reply.MaxKeyBytes, reply.MaxValueBytes))
             : null;
-
-    /// <summary>Converts a node's configuration response to a <see cref="Configuration"/>.</summary>
-    /// <returns>
-    /// The configuration, or null if the response contains an invalid member address or an invalid configuration.
-    /// </returns>
-    public static Configuration? ParseConfiguration(ConfigurationReply reply)
-    {
-        var members = new List<Member>();
-        foreach (var text in reply.Members)
-        {
-            if (HostPort.ParseOrGetError(text, out var host, out var port) is not null)
-                return null;
-            members.Add(ConfigurationReply.IsVacant(host) ? Member.Vacant : new Member(host, port));
-        }
-        try
-        {
-            return Configuration.Create(members, reply.Votes, reply.Shards, reply.Epoch);
-        }
-        catch (ArgumentException)
-        {
-            return null;
-        }
-    }
 }

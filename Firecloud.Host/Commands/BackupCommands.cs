@@ -2,6 +2,7 @@ using System.CommandLine;
 using System.Globalization;
 using Firecloud.Client;
 using Firecloud.Client.Backup;
+using Firecloud.Host.Shared;
 
 namespace Firecloud.Host.Commands;
 

@@ -2,6 +2,7 @@ using System.CommandLine;
 using System.Diagnostics;
 using Firecloud.Client;
 using Firecloud.Host.Doctor;
+using Firecloud.Host.Shared;
 using Firecloud.Protocol.Cluster;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;

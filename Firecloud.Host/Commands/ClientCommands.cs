@@ -2,6 +2,7 @@ using System.CommandLine;
 using System.CommandLine.Parsing;
 using Firecloud.Client;
 using Firecloud.Host.Jobs;
+using Firecloud.Host.Shared;
 using Firecloud.Protocol.Model;
 using Firecloud.Transport;
 

@@ -1,4 +1,5 @@
 using Firecloud.Host.Jobs;
+using Firecloud.Host.Shared;
 
 namespace Firecloud.Host.Commands;
 

@@ -1,4 +1,5 @@
 using System.CommandLine;
+using Firecloud.Host.Shared;
 
 namespace Firecloud.Host.Commands;
 

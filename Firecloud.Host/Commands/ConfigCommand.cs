@@ -5,6 +5,7 @@ using Akka.Configuration.Hocon;
 using Firecloud.Actors.Settings;
 using Firecloud.Client;
 using Firecloud.Host.Settings;
+using Firecloud.Host.Shared;
 using Firecloud.Transport;
 
 namespace Firecloud.Host.Commands;

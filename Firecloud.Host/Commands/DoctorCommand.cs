@@ -2,6 +2,7 @@ using System.CommandLine;
 using System.Text.Json.Nodes;
 using Akka.Configuration;
 using Firecloud.Host.Doctor;
+using Firecloud.Host.Shared;
 
 namespace Firecloud.Host.Commands;
 

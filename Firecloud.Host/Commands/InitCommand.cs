@@ -3,6 +3,7 @@ using System.Security.Cryptography;
 using Akka.Configuration;
 using Firecloud.Actors.Settings;
 using Firecloud.Client;
+using Firecloud.Host.Shared;
 using Firecloud.Protocol.Model;
 using Firecloud.Transport;
 

@@ -2,6 +2,7 @@ using System.CommandLine;
 using System.Diagnostics;
 using System.Globalization;
 using Firecloud.Client;
+using Firecloud.Host.Shared;
 using Firecloud.Protocol.Model;
 using HdrHistogram;
 

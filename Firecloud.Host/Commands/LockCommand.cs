@@ -2,6 +2,7 @@ using System.CommandLine;
 using System.ComponentModel;
 using Firecloud.Client;
 using Firecloud.Host.Jobs;
+using Firecloud.Host.Shared;
 
 namespace Firecloud.Host.Commands;
 

@@ -5,6 +5,7 @@ using System.Text.Json;
 using System.Text.Json.Nodes;
 using System.Text.Unicode;
 using Firecloud.Client;
+using Firecloud.Host.Shared;
 using Firecloud.Protocol.Model;
 using Firecloud.Transport.Logs;
 

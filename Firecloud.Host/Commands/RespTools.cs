@@ -1,5 +1,6 @@
 using System.CommandLine;
 using Firecloud.Actors.Settings;
+using Firecloud.Host.Shared;
 using Firecloud.Server.Resp.Commands;
 
 namespace Firecloud.Host.Commands;

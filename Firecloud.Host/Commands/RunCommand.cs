@@ -4,8 +4,8 @@ using Firecloud.Actors.Node;
 using Firecloud.Actors.Settings;
 using Firecloud.Host.Logs;
 using Firecloud.Host.Settings;
-using Firecloud.Server.Resp.Connections;
-using Firecloud.Storage;
+using Firecloud.Host.Shared;
+using Firecloud.Host.Startup;
 using Microsoft.Extensions.DependencyInjection;
 using Microsoft.Extensions.Hosting;
 using Microsoft.Extensions.Logging;
@@ -30,10 +30,6 @@ internal static class RunCommand
     /// <exception cref="ConfigurationException">A setting is invalid.</exception>
     public static Config BuildConfig(IReadOnlyList<SettingsLayer> layers) =>
         FirecloudNode.SystemConfig(SettingsLayer.Merge(layers).WithFallback(NodeLog.Config));
-
-    /// <summary>Returns the exception whose message best explains a startup failure to an operator.</summary>
-    public static Exception GetRootCause(Exception e) =>
-        e is StoreRefusedException or RespStartException or ConfigurationException ? e : e.GetBaseException();
 
     private static Config? TryBuildConfig(IReadOnlyList<SettingsLayer> layers)
     {
@@ -73,7 +69,7 @@ internal static class RunCommand
         }
         catch (Exception e)
         {
-            Printer.PrintError($"Node {settings.Self} failed to start: {GetRootCause(e).Message}");
+            Printer.PrintError($"Node {settings.Self} failed to start: {StartupErrors.GetRootCause(e).Message}");
             return ExitCodes.CannotStart;
         }
     }

@@ -2,6 +2,7 @@ using System.CommandLine;
 using Akka.Configuration;
 using Firecloud.Client;
 using Firecloud.Host.Settings;
+using Firecloud.Host.Shared;
 using Firecloud.Transport;
 
 namespace Firecloud.Host.Commands;

@@ -2,6 +2,7 @@ using System.CommandLine;
 using System.Text.Json.Nodes;
 using Firecloud.Client;
 using Firecloud.Host.Doctor;
+using Firecloud.Host.Shared;
 using Spectre.Console;
 
 namespace Firecloud.Host.Commands;

@@ -2,7 +2,7 @@ using System.Net.Sockets;
 using Akka.Configuration;
 using Firecloud.Actors.Node;
 using Firecloud.Actors.Settings;
-using Firecloud.Host.Commands;
+using Firecloud.Host.Startup;
 using Firecloud.Server.Access;
 using Firecloud.Server.Resp.Connections;
 using Firecloud.Storage;
@@ -36,7 +36,7 @@ internal static class StartupChecks
             AkkaOverUdp.CreateSystem("firecloud", IsolatedConfig.WithFallback(config)).Terminate()
         );
         if (settings.Http is not null || settings.Resp.Listen is not null)
-            await CheckAsync("", () => Task.FromResult(RespTls.Load(settings.Resp)));
+            await CheckAsync("", () => Task.FromResult(ServerTls.Load(settings.Resp)));
         if (settings.Http is { } http)
             await CheckAsync($"Cannot listen on TCP address {http} (firecloud.http.listen): ", () => ListenAsync(http));
         if (settings.Resp.Listen is { } resp)
@@ -63,7 +63,7 @@ internal static class StartupChecks
             }
             catch (Exception e)
             {
-                findings.Add(new Finding($"{settings.Address}", prefix + RunCommand.GetRootCause(e).Message, Remedy));
+                findings.Add(new Finding($"{settings.Address}", prefix + StartupErrors.GetRootCause(e).Message, Remedy));
             }
         }
     }
@@ -84,7 +84,7 @@ internal static class StartupChecks
         }
         catch (Exception e)
         {
-            return [new Finding($"{settings.Address}", RunCommand.GetRootCause(e).Message, Remedy)];
+            return [new Finding($"{settings.Address}", StartupErrors.GetRootCause(e).Message, Remedy)];
         }
     }
 }

@@ -11,12 +11,12 @@ internal sealed class RevocationMonitor : IAsyncDisposable
     private static readonly TimeSpan Interval = TimeSpan.FromSeconds(1);
 
     private readonly ConcurrentDictionary<ConnectionContext, Entry> _connections = new();
-    private readonly RespTls? _tls;
+    private readonly ServerTls? _tls;
     private readonly Timer? _timer;
     private readonly Lock _checking = new();
 
     /// <param name="tls">The TLS settings of the listener. Without revocation lists, the monitor does nothing.</param>
-    public RevocationMonitor(RespTls? tls)
+    public RevocationMonitor(ServerTls? tls)
     {
         if (tls is not { ChecksRevocation: true })
             return;

@@ -2,8 +2,8 @@
 // cannot displace authenticated clients. A connection occupies an unauthenticated slot from the moment that it is accepted,
 // including during the TLS handshake.
 using System.Net;
+using Akka.Configuration;
 using Firecloud.Actors.Settings;
-using Firecloud.Server.Resp.Connections;
 using Microsoft.AspNetCore.Connections;
 
 namespace Firecloud.Server.Shared;
@@ -30,6 +30,12 @@ internal sealed class ConnectionSlot(ConnectionContext context, IPAddress addres
 /// <param name="Closing">The allowance for connections that were aborted but have not finished closing.</param>
 internal readonly record struct ConnectionQuota(int Clients, int Unauthenticated, int Closing)
 {
+    /// <summary>
+    /// The maximum number of concurrent HTTP connections. The limit is low, because the HTTP server is intended for operators and
+    /// monitoring rather than for applications.
+    /// </summary>
+    public const int MaxHttpConnections = 256;
+
     private const int MinFreeDescriptors = 16;
 
     // The file descriptors reserved for other uses, such as logs, sockets and backups.
@@ -42,13 +48,13 @@ internal readonly record struct ConnectionQuota(int Clients, int Unauthenticated
     /// <param name="settings">The settings of the Redis protocol server.</param>
     /// <param name="limit">The maximum number of files that this process can open.</param>
     /// <param name="descriptorsInUse">The number of file descriptors that are already in use or reserved for the store.</param>
-    /// <exception cref="RespStartException">Too few file descriptors remain to serve clients.</exception>
+    /// <exception cref="ConfigurationException">Too few file descriptors remain to serve clients.</exception>
     public static ConnectionQuota Compute(RespSettings settings, long limit, int descriptorsInUse)
     {
         var free = limit - descriptorsInUse - ReservedDescriptors;
         if (free < MinFreeDescriptors)
         {
-            throw new RespStartException(
+            throw new ConfigurationException(
                 $"The open-file limit of this process is {limit} and the node reserves {descriptorsInUse + ReservedDescriptors}, which leaves too few for "
                     + $"Redis protocol clients. Raise the limit to at least {descriptorsInUse + ReservedDescriptors + MinFreeDescriptors} (ulimit -n, or LimitNOFILE in systemd)."
             );

@@ -1,5 +1,4 @@
 using Akka.Event;
-using Firecloud.Server.Resp.Wire;
 using Firecloud.Transport.Timing;
 
 namespace Firecloud.Server.Shared;
@@ -27,6 +26,6 @@ internal sealed class RateLimitedWarning(ILoggingAdapter log, int id, TimeProvid
         var (now, due) = (time.MonotonicMs(), Interlocked.Read(ref _dueMs));
         if (due > now || Interlocked.CompareExchange(ref _dueMs, now + MinIntervalMs, due) != due)
             return;
-        log.Warning("F{EventNumber} {Warning} (occurrences so far: {Count})", id, RespErrors.Sanitize(message), count);
+        log.Warning("F{EventNumber} {Warning} (occurrences so far: {Count})", id, LogText.Sanitize(message), count);
     }
 }

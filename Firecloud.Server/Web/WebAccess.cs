@@ -20,7 +20,7 @@ namespace Firecloud.Server.Web;
 /// <param name="users">The users that may log in.</param>
 /// <param name="audit">The audit log for failed logins and for requests that change state.</param>
 /// <param name="requiresClientCertificate">True if clients must present a TLS certificate.</param>
-internal sealed class WebAccess(NodeSettings settings, RespUsers users, RespAudit audit, bool requiresClientCertificate)
+internal sealed class WebAccess(NodeSettings settings, UserRegistry users, AuditLog audit, bool requiresClientCertificate)
 {
     /// <summary>
     /// The name of the header that every state-changing request must carry, as protection against cross-site request forgery.
@@ -166,7 +166,7 @@ internal sealed class WebAccess(NodeSettings settings, RespUsers users, RespAudi
     private Principal? GetCertificateUser(HttpContext context) =>
         settings.Resp.SubjectIsUser
         && context.Connection.ClientCertificate is { } certificate
-        && RespTls.GetCommonName(certificate) is { } name
+        && ServerTls.GetCommonName(certificate) is { } name
             ? users.Find(name)?.WithoutAdmin()
             : null;
 

@@ -6,12 +6,12 @@ using System.Diagnostics.Metrics;
 using System.Net;
 using System.Net.Sockets;
 using Akka.Actor;
+using Akka.Configuration;
 using Akka.Event;
 using Firecloud.Actors.Node;
 using Firecloud.Actors.Shared;
 using Firecloud.Client;
 using Firecloud.Server.Access;
-using Firecloud.Server.Resp.Connections;
 using Firecloud.Server.Shared;
 using Firecloud.Transport.Timing;
 using Microsoft.AspNetCore.Builder;
@@ -34,11 +34,7 @@ namespace Firecloud.Server.Web;
 /// <summary>The HTTP server of a node.</summary>
 internal sealed class WebServer : IAsyncDisposable
 {
-    /// <summary>
-    /// The maximum number of concurrent connections. The limit is low, because the server is intended for operators and
-    /// monitoring rather than for applications.
-    /// </summary>
-    public const int MaxConnections = 256;
+    public const int MaxConnections = ConnectionQuota.MaxHttpConnections;
 
     private const int MaxConnectionsPerAddress = MaxConnections / 4;
     private static readonly MinDataRate MinTransferRate = new(bytesPerSecond: 10_000, gracePeriod: TimeSpan.FromSeconds(5));
@@ -51,7 +47,7 @@ internal sealed class WebServer : IAsyncDisposable
     private readonly RevocationMonitor _revocations;
     private readonly ConcurrentDictionary<IPAddress, int> _connectionsByAddress = [];
 
-    private WebServer(ActorSystem system, FirecloudNode node, RespUsers users, IPEndPoint address, RespTls? tls)
+    private WebServer(ActorSystem system, FirecloudNode node, UserRegistry users, IPEndPoint address, ServerTls? tls)
     {
         // The client does not need to be disposed, because it stops with the actor system.
         var client = FirecloudClient.For(system);
@@ -87,7 +83,7 @@ internal sealed class WebServer : IAsyncDisposable
                 });
             });
         _app = builder.Build();
-        var audit = new RespAudit(node.Settings.Resp.Audit, Logging.GetLogger(system, "http"), system.Time());
+        var audit = new AuditLog(node.Settings.Resp.Audit, Logging.GetLogger(system, "http"), system.Time());
         var access = new WebAccess(node.Settings, users, audit, tls?.RequiresClientCertificate == true);
         _app.Use(next => context => access.InvokeAsync(context, next));
         _app.UseRouting();
@@ -114,7 +110,7 @@ internal sealed class WebServer : IAsyncDisposable
     public IPEndPoint Address { get; private set; } = new(IPAddress.None, 0);
 
     /// <summary>Starts the server on the address in firecloud.http.listen.</summary>
-    /// <exception cref="RespStartException">
+    /// <exception cref="ConfigurationException">
     /// The server cannot listen on the address, or the TLS certificates cannot be loaded.
     /// </exception>
     /// <param name="system">The actor system of the node.</param>
@@ -122,11 +118,11 @@ internal sealed class WebServer : IAsyncDisposable
     /// <param name="users">
     /// The user registry that is shared with the other listeners, or null to create one from the settings.
     /// </param>
-    public static async Task<WebServer> StartAsync(ActorSystem system, FirecloudNode node, RespUsers? users = null)
+    public static async Task<WebServer> StartAsync(ActorSystem system, FirecloudNode node, UserRegistry? users = null)
     {
         var listen = node.Settings.Http!;
-        users ??= new RespUsers(node.Settings.Resp.Users, system.Time());
-        var server = new WebServer(system, node, users, await listen.ResolveAsync(), RespTls.Load(node.Settings.Resp));
+        users ??= new UserRegistry(node.Settings.Resp.Users, system.Time());
+        var server = new WebServer(system, node, users, await listen.ResolveAsync(), ServerTls.Load(node.Settings.Resp));
         try
         {
             await server._app.StartAsync();
@@ -139,7 +135,7 @@ internal sealed class WebServer : IAsyncDisposable
         catch (Exception e) when (e is IOException or SocketException)
         {
             await server.DisposeAsync();
-            throw new RespStartException($"Cannot listen on TCP address {listen} (firecloud.http.listen): {e.Message}", e);
+            throw new ConfigurationException($"Cannot listen on TCP address {listen} (firecloud.http.listen): {e.Message}", e);
         }
     }
 

@@ -3,6 +3,7 @@ using System.Collections.Concurrent;
 using System.IO.Pipelines;
 using System.Net;
 using System.Text;
+using Akka.Configuration;
 using Firecloud.Actors.Settings;
 using Firecloud.Server.Access;
 using Firecloud.Server.Resp.Connections;
@@ -121,16 +122,16 @@ public sealed class RespLoginTests
     public async Task Failed_logins_cause_exponential_backoff_only_for_their_source_address()
     {
         var time = new FakeTimeProvider();
-        var users = new RespUsers(
+        var users = new UserRegistry(
             [new RespUserSettings("default", PasswordHash.Create("open sesame"u8.ToArray(), 1000), true, true, [])],
             time
         );
         Assert.NotNull((await LogInAsync("open sesame", IPAddress.Parse("192.0.2.2"))).User);
         // Repeating the same wrong password does not count as an additional guess.
         for (var i = 0; i < 100; i++)
-            Assert.Equal(RespErrors.WrongPassword, (await LogInAsync("old password", AttackerAddress)).Error);
+            Assert.Equal(LoginErrors.WrongPassword, (await LogInAsync("old password", AttackerAddress)).Error);
         for (var i = 1; i < LoginSource.FailuresBeforeThrottling + 1; i++)
-            Assert.Equal(RespErrors.WrongPassword, (await LogInAsync($"guess {i}", AttackerAddress)).Error);
+            Assert.Equal(LoginErrors.WrongPassword, (await LogInAsync($"guess {i}", AttackerAddress)).Error);
         Assert.Equal(
             $"BUSY Too many failed logins from {AttackerAddress}. Retry in 200 ms.",
             (await LogInAsync("another guess", AttackerAddress)).Error
@@ -142,7 +143,7 @@ public sealed class RespLoginTests
         for (var backoffMs = 200; backoffMs < 5000; backoffMs *= 2)
         {
             time.Advance(TimeSpan.FromMilliseconds(backoffMs));
-            Assert.Equal(RespErrors.WrongPassword, (await LogInAsync($"guess after {backoffMs}", AttackerAddress)).Error);
+            Assert.Equal(LoginErrors.WrongPassword, (await LogInAsync($"guess after {backoffMs}", AttackerAddress)).Error);
             Assert.Contains(
                 $" {Math.Min(5000, 2 * backoffMs)} ms",
                 (await LogInAsync("too soon", AttackerAddress)).Error,
@@ -160,7 +161,7 @@ public sealed class RespLoginTests
     [Fact]
     public async Task Login_succeeds_during_backoff_for_a_user_that_previously_logged_in_from_the_same_address()
     {
-        var users = new RespUsers(
+        var users = new UserRegistry(
             [new RespUserSettings("default", PasswordHash.Create("open sesame"u8.ToArray(), 1000), true, true, [])],
             new FakeTimeProvider()
         );
@@ -272,7 +273,7 @@ public sealed class RespLoginTests
         var reduced = ConnectionQuota.Compute(settings, 1024, 500);
         Assert.InRange(reduced.Clients, 100, 460);
         Assert.True(reduced.Clients + reduced.Unauthenticated + reduced.Closing + 500 < 1024);
-        var error = Assert.Throws<RespStartException>(() => ConnectionQuota.Compute(settings, 256, 250));
+        var error = Assert.Throws<ConfigurationException>(() => ConnectionQuota.Compute(settings, 256, 250));
         Assert.Contains("ulimit -n", error.Message, StringComparison.Ordinal);
     }
 

@@ -66,7 +66,7 @@ public sealed class RespResourceLimitTests
         // Simulate a client certificate whose subject name contains a line break.
         var warning = new RateLimitedWarning(log, 306, TimeProvider.System);
         warning.Log($"CN=\"x\n[INFO] Audit: default ran FLUSHALL\" is refused {new string('x', 100_000)}");
-        var audit = new RespAudit(Firecloud.Actors.Settings.AuditKind.Admin, log, TimeProvider.System);
+        var audit = new AuditLog(Firecloud.Actors.Settings.AuditKind.Admin, log, TimeProvider.System);
         audit.LogLogin(
             new RespSession(TimeProvider.System)
             {

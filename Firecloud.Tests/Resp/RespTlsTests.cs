@@ -184,7 +184,7 @@ public sealed class RespTlsTests : IDisposable
     [InlineData("server.key", "certificate")]
     [InlineData("ca.pem", "client-ca")]
     [InlineData("revoked.pem", "client-crl")]
-    public async Task RespTls_rejects_an_empty_or_missing_file(string name, string setting)
+    public async Task ServerTls_rejects_an_empty_or_missing_file(string name, string setting)
     {
         await WriteRevocationListAsync(_authority, DateTimeOffset.UtcNow.AddDays(1));
         var tls = await CreateTlsConfigAsync($"client-crl = \"{RevocationListFile}\"");
@@ -193,19 +193,19 @@ public sealed class RespTlsTests : IDisposable
         foreach (var breakFile in new Action<string>[] { file => File.WriteAllText(file, ""), File.Delete })
         {
             breakFile(Path.Combine(_directory, name));
-            var error = Assert.Throws<RespStartException>(() => RespTls.Load(settings));
+            var error = Assert.Throws<ConfigurationException>(() => ServerTls.Load(settings));
             Assert.Contains($"firecloud.resp.tls.{setting} = ", error.Message, StringComparison.Ordinal);
         }
     }
 
     [Fact]
-    public async Task RespTls_rejects_a_private_key_file_that_other_users_can_read()
+    public async Task ServerTls_rejects_a_private_key_file_that_other_users_can_read()
     {
         var text = $"firecloud {{\nmembers = [\"a:1\"], votes = [1], node = 0\nresp {{\n{await CreateTlsConfigAsync()}\n}}\n}}";
         var settings = NodeSettings.From(ConfigurationFactory.ParseString(text)).Resp;
-        Assert.NotNull(RespTls.Load(settings));
+        Assert.NotNull(ServerTls.Load(settings));
         FileModes.Set(KeyFile, FileModes.OwnerOnlyFile | UnixFileMode.OtherRead);
-        var e = Assert.Throws<RespStartException>(() => RespTls.Load(settings));
+        var e = Assert.Throws<ConfigurationException>(() => ServerTls.Load(settings));
         Assert.Contains(
             $"firecloud.resp.tls.key: other users can read or modify the file {KeyFile}. Restrict access with: chmod 600 {KeyFile}",
             e.Message,

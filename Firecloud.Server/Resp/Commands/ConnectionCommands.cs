@@ -156,9 +156,9 @@ internal static class ConnectionCommands
         {
             // As in Redis, the default user accepts any password if no users are configured. Such a login grants only the rights
             // of an anonymous client.
-            return session.Anonymous is null ? new LoginResult(null, $"{RespErrors.WrongPassword} {AccessPolicy.Remedy}", false)
+            return session.Anonymous is null ? new LoginResult(null, $"{LoginErrors.WrongPassword} {AccessPolicy.Remedy}", false)
                 : name == session.Anonymous.Name ? new LoginResult(session.Anonymous, null, false)
-                : new LoginResult(null, RespErrors.WrongPassword, false);
+                : new LoginResult(null, LoginErrors.WrongPassword, false);
         }
         LoginResult login;
         try

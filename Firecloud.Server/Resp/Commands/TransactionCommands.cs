@@ -295,7 +295,7 @@ internal static class TransactionCommands
         {
             writer.FirstError = null;
             response(writer);
-            call.Server.Audit.Log(call, writer.FirstError);
+            CommandAudit.Log(call, writer.FirstError);
         }
         writer.FirstError = null;
     }

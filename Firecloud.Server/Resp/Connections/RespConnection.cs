@@ -149,7 +149,7 @@ internal sealed class RespConnection
             // Commands that were in flight when the connection closed may have been applied, so they are audited with an unknown
             // outcome.
             foreach (var (call, _) in _responses)
-                Server.Audit.Log(call, RespErrors.ConnectionClosedInFlight);
+                CommandAudit.Log(call, RespErrors.ConnectionClosedInFlight);
             // Release everything explicitly, because the node keeps a reference to the batch while any of its operations is in
             // flight.
             Notifications.MarkDisconnected();
@@ -343,7 +343,7 @@ internal sealed class RespConnection
             Session.RepliesToSkip--;
         _writer.FirstError = null;
         response(_writer);
-        Server.Audit.Log(call, _writer.FirstError);
+        CommandAudit.Log(call, _writer.FirstError);
     }
 
     private async ValueTask<bool> FlushAsync()

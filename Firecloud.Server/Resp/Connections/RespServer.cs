@@ -6,6 +6,7 @@ using System.Net;
 using System.Net.Sockets;
 using System.Text;
 using Akka.Actor;
+using Akka.Configuration;
 using Akka.Event;
 using Firecloud.Actors.Node;
 using Firecloud.Actors.Settings;
@@ -13,7 +14,6 @@ using Firecloud.Client;
 using Firecloud.Server.Access;
 using Firecloud.Server.Resp.Push;
 using Firecloud.Server.Shared;
-using Firecloud.Server.Web;
 using Firecloud.Storage;
 using Firecloud.Transport.Timing;
 using Microsoft.AspNetCore.Builder;
@@ -50,9 +50,9 @@ internal sealed class RespServer : IAsyncDisposable
     private RespServer(
         ActorSystem system,
         FirecloudNode node,
-        RespUsers users,
+        UserRegistry users,
         IPEndPoint address,
-        RespTls? tls,
+        ServerTls? tls,
         TimeProvider time
     )
     {
@@ -82,7 +82,7 @@ internal sealed class RespServer : IAsyncDisposable
         Users = users;
         var client = new Lazy<FirecloudClient>(() => FirecloudClient.For(system));
         Watches = new KeyWatches(() => client.Value, Time, new RateLimitedWarning(Log, 315, Time).Log);
-        Audit = new RespAudit(settings.Audit, Log, Time);
+        Audit = new AuditLog(settings.Audit, Log, Time);
         _certificateWarning = new RateLimitedWarning(Log, 310, Time);
         _revocations = new RevocationMonitor(tls);
         AcceptsRemoteClients = !settings.IsProtected || Users.HasUsers || tls?.RequiresClientCertificate == true;
@@ -105,12 +105,12 @@ internal sealed class RespServer : IAsyncDisposable
     /// <summary>Gets the memory limit that all clients share.</summary>
     public RespMemory Memory { get; }
 
-    public RespUsers Users { get; }
+    public UserRegistry Users { get; }
 
     /// <summary>Gets the key watches that supply clients with change notifications.</summary>
     public KeyWatches Watches { get; }
 
-    public RespAudit Audit { get; }
+    public AuditLog Audit { get; }
 
     public RespCounters Counters { get; } = new();
 
@@ -138,34 +138,34 @@ internal sealed class RespServer : IAsyncDisposable
     public int ClientCount => _clients.Count;
 
     /// <summary>Computes how many connections the open-file limit of this process allows.</summary>
-    /// <exception cref="RespStartException">The limit is too low for any client.</exception>
+    /// <exception cref="ConfigurationException">The limit is too low for any client.</exception>
     public static ConnectionQuota ComputeConnectionLimits(RespSettings settings) =>
         ConnectionQuota.Compute(
             settings,
             OpenFiles.GetLimit(),
-            OpenFiles.CountOpen() + OpenFiles.StoreLimit + WebServer.MaxConnections
+            OpenFiles.CountOpen() + OpenFiles.StoreLimit + ConnectionQuota.MaxHttpConnections
         );
 
     /// <summary>Starts listening on the address in the node's settings.</summary>
     /// <param name="system">The actor system, which provides the log.</param>
     /// <param name="node">The node, whose settings must contain a listen address.</param>
-    /// <exception cref="RespStartException">The address or the certificates cannot be used.</exception>
+    /// <exception cref="ConfigurationException">The address or the certificates cannot be used.</exception>
     /// <param name="users">The users shared with the node's other listeners, or null to load them from the settings.</param>
     /// <param name="time">The clock of the server, or null to use the clock of the actor system.</param>
     public static async Task<RespServer> StartAsync(
         ActorSystem system,
         FirecloudNode node,
-        RespUsers? users = null,
+        UserRegistry? users = null,
         TimeProvider? time = null
     )
     {
         time ??= system.Time();
         var settings = node.Settings.Resp;
-        var tls = RespTls.Load(settings);
+        var tls = ServerTls.Load(settings);
         var server = new RespServer(
             system,
             node,
-            users ?? new RespUsers(settings.Users, time),
+            users ?? new UserRegistry(settings.Users, time),
             await settings.Listen!.ResolveAsync(),
             tls,
             time
@@ -182,7 +182,7 @@ internal sealed class RespServer : IAsyncDisposable
         catch (Exception e) when (e is IOException or SocketException)
         {
             await server.DisposeAsync();
-            throw new RespStartException($"Cannot listen on TCP {settings.Listen} (firecloud.resp.listen): {e.Message}", e);
+            throw new ConfigurationException($"Cannot listen on TCP {settings.Listen} (firecloud.resp.listen): {e.Message}", e);
         }
     }
 
@@ -326,7 +326,7 @@ internal sealed class RespServer : IAsyncDisposable
     {
         if (!Settings.SubjectIsUser || context.Features.Get<ITlsConnectionFeature>()?.ClientCertificate is not { } certificate)
             return null;
-        return RespTls.GetCommonName(certificate) is { } name ? Users.Find(name)?.WithoutAdmin() : null;
+        return ServerTls.GetCommonName(certificate) is { } name ? Users.Find(name)?.WithoutAdmin() : null;
     }
 
     private void CloseTimedOutConnections()
@@ -354,7 +354,7 @@ internal sealed class RespServer : IAsyncDisposable
         slot.Context.Abort(new ConnectionAbortedException(reason));
     }
 
-    private WebApplication CreateHost(IPEndPoint address, RespTls? tls, ConnectionQuota limits)
+    private WebApplication CreateHost(IPEndPoint address, ServerTls? tls, ConnectionQuota limits)
     {
         var builder = WebApplication.CreateEmptyBuilder(new WebApplicationOptions());
         builder.Services.AddSingleton<IHostLifetime, NoOpHostLifetime>();
@@ -392,6 +392,3 @@ internal sealed class RespServer : IAsyncDisposable
         return builder.Build();
     }
 }
-
-/// <summary>Thrown when the Redis protocol server cannot start. The message states the cause and the remedy.</summary>
-internal sealed class RespStartException(string message, Exception? cause = null) : Exception(message, cause);

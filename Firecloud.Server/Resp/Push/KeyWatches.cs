@@ -2,6 +2,7 @@ using Firecloud.Client;
 using Firecloud.Protocol.Owner;
 using Firecloud.Protocol.Watch;
 using Firecloud.Server.Resp.Wire;
+using Firecloud.Server.Shared;
 using Firecloud.Transport.Timing;
 
 namespace Firecloud.Server.Resp.Push;
@@ -85,7 +86,7 @@ internal sealed class KeyWatches(Func<FirecloudClient> client, TimeProvider time
             established = [.. prefixes.Select(p => _byPrefix[p].Established)];
         }
         return (await Task.WhenAll(established)).FirstOrDefault(e => e is not null) is { } error
-            ? $"NOQUORUM This node cannot watch these keys now; retry later or use another node. {RespErrors.Sanitize(error)}"
+            ? $"NOQUORUM This node cannot watch these keys now; retry later or use another node. {LogText.Sanitize(error)}"
             : null;
     }
 

@@ -1,4 +1,3 @@
-using System.Net;
 using System.Text;
 using Firecloud.Actors.Settings;
 using Firecloud.Protocol.Model;
@@ -16,10 +15,8 @@ internal static class RespErrors
     public const string NotAnInteger = "ERR value is not an integer or out of range";
     public const string Overflow = "ERR increment or decrement would overflow";
     public const string NotLoggedIn = "NOAUTH Authentication required. " + AccessPolicy.Remedy;
-    public const string WrongPassword = "WRONGPASS invalid username-password pair or user is disabled.";
 
     public const string TooManyClients = "ERR max number of clients reached";
-    public const string TooManyLogins = "BUSY Too many login attempts are waiting to be verified. Retry later.";
     public const string UnauthenticatedInputTooLarge =
         "ERR Protocol error: the client sent more than 16384 bytes before authenticating. Wait for the response to AUTH before sending more data.";
 
@@ -122,27 +119,10 @@ internal static class RespErrors
         return text.ToString();
     }
 
-    /// <summary>Returns the error for a login from an address that is throttled after too many failed attempts.</summary>
-    public static string LoginThrottled(IPAddress from, long delayMs) =>
-        $"BUSY Too many failed logins from {from}. Retry in {delayMs} ms.";
-
     public static string WrongArity(string command) => $"ERR wrong number of arguments for '{command}' command";
 
     public static string UnknownSubcommand(string command, byte[] name) =>
         $"ERR unknown subcommand '{Excerpt(name)}'. Try {command} HELP.";
-
-    /// <summary>
-    /// Sanitizes untrusted text for the log. Control characters are replaced so that the text cannot forge a log line, and long
-    /// text is truncated.
-    /// </summary>
-    /// <param name="text">The text to sanitize.</param>
-    /// <param name="maxLength">The maximum number of characters to keep.</param>
-    public static string Sanitize(string text, int maxLength = 2048)
-    {
-        if (text.Length > maxLength)
-            text = $"{text.AsSpan(0, maxLength)}…";
-        return text.Any(char.IsControl) ? string.Concat(text.Select(c => char.IsControl(c) ? ' ' : c)) : text;
-    }
 
     /// <summary>Decodes client-supplied bytes as UTF-8 for use in an error message, and truncates long input.</summary>
     public static string Excerpt(byte[] text, int maxLength = MaxExcerptLength) =>

@@ -1,4 +1,4 @@
-namespace Firecloud.Host.Commands;
+namespace Firecloud.Host.Startup;
 
 /// <summary>
 /// Checks at startup that enough memory is available. Without this check, a node with too little memory would start and then be

@@ -8,7 +8,6 @@ using System.Net;
 using System.Security.Cryptography;
 using System.Text;
 using Firecloud.Actors.Settings;
-using Firecloud.Server.Resp.Wire;
 using Firecloud.Server.Shared;
 using Firecloud.Transport.Timing;
 
@@ -24,7 +23,7 @@ namespace Firecloud.Server.Access;
 internal readonly record struct LoginResult(Principal? User, string? Error, bool WasVerified);
 
 /// <summary>Authenticates the users that are configured in the settings. This class is thread-safe.</summary>
-internal sealed class RespUsers
+internal sealed class UserRegistry
 {
     private const int MaxCachedFailures = 1024;
     private const int MaxSources = 4096;
@@ -41,7 +40,7 @@ internal sealed class RespUsers
 
     /// <param name="users">The configured users.</param>
     /// <param name="time">The clock that measures the delays after failed logins.</param>
-    public RespUsers(IReadOnlyList<RespUserSettings> users, TimeProvider time)
+    public UserRegistry(IReadOnlyList<RespUserSettings> users, TimeProvider time)
     {
         _users = users.ToDictionary(u => u.Name, u => (u.Password, Principal.From(u)), StringComparer.Ordinal);
         _time = time;
@@ -97,7 +96,7 @@ internal sealed class RespUsers
                     return InvalidCredentials(wasVerified: false);
             }
             if (delayMs > 0)
-                return new LoginResult(null, RespErrors.LoginThrottled(source.Address, delayMs), WasVerified: false);
+                return new LoginResult(null, LoginErrors.Throttled(source.Address, delayMs), WasVerified: false);
             check = _checks.TryEnqueueAsync(
                 credentialDigest,
                 source,
@@ -106,7 +105,7 @@ internal sealed class RespUsers
             );
         }
         if ((check is null ? null : await check) is not { } isValid)
-            return new LoginResult(null, RespErrors.TooManyLogins, WasVerified: false);
+            return new LoginResult(null, LoginErrors.TooManyLogins, WasVerified: false);
         lock (_lock)
         {
             if (isValid)
@@ -125,7 +124,7 @@ internal sealed class RespUsers
         }
     }
 
-    private static LoginResult InvalidCredentials(bool wasVerified) => new(null, RespErrors.WrongPassword, wasVerified);
+    private static LoginResult InvalidCredentials(bool wasVerified) => new(null, LoginErrors.WrongPassword, wasVerified);
 
     private LoginSource GetOrAddSource(IPAddress address)
     {

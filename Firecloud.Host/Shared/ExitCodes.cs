@@ -1,4 +1,4 @@
-namespace Firecloud.Host;
+namespace Firecloud.Host.Shared;
 
 /// <summary>The exit codes of the process, which are documented in docs/reference/cli.md.</summary>
 internal static class ExitCodes

@@ -2,7 +2,7 @@ using System.Net;
 using System.Net.Sockets;
 using Microsoft.Extensions.Logging;
 
-namespace Firecloud.Host.Commands;
+namespace Firecloud.Host.Startup;
 
 /// <summary>
 /// Waits for host name resolution at startup, because a machine that is booting may start its services before its own name

@@ -2,15 +2,15 @@ using System.Collections.Concurrent;
 using System.Net.Security;
 using System.Security.Cryptography;
 using System.Security.Cryptography.X509Certificates;
+using Akka.Configuration;
 using Firecloud.Actors.Settings;
-using Firecloud.Server.Resp.Connections;
 using Firecloud.Transport;
 using Microsoft.AspNetCore.Server.Kestrel.Https;
 
 namespace Firecloud.Server.Access;
 
 /// <summary>Holds the server's TLS certificate and validates client certificates.</summary>
-internal sealed class RespTls
+internal sealed class ServerTls
 {
     // The OID id-kp-clientAuth, defined in RFC 5280, section 4.2.1.12.
     private const string ClientAuthOid = "1.3.6.1.5.5.7.3.2";
@@ -24,7 +24,7 @@ internal sealed class RespTls
     // RevocationMonitor needs them later to revalidate established connections.
     private readonly ConcurrentDictionary<string, X509Certificate2> _intermediates = new();
 
-    private RespTls(X509Certificate2 certificate, X509Certificate2Collection? clientCa, RevocationLists? revocationLists) =>
+    private ServerTls(X509Certificate2 certificate, X509Certificate2Collection? clientCa, RevocationLists? revocationLists) =>
         (_certificate, _clientCa, _revocationLists) = (certificate, clientCa, revocationLists);
 
     /// <summary>True if clients must present a certificate.</summary>
@@ -34,8 +34,8 @@ internal sealed class RespTls
     public bool ChecksRevocation => _revocationLists is not null;
 
     /// <summary>Loads the certificate files that the settings specify. Returns null if TLS is not configured.</summary>
-    /// <exception cref="RespStartException">A configured file is missing, unreadable or invalid.</exception>
-    public static RespTls? Load(RespSettings settings)
+    /// <exception cref="ConfigurationException">A configured file is missing, unreadable or invalid.</exception>
+    public static ServerTls? Load(RespSettings settings)
     {
         if (settings.Certificate.Length == 0)
             return null;
@@ -44,10 +44,10 @@ internal sealed class RespTls
         );
         if (Read("key", settings.CertificateKey, () => SecretFile.GetPermissionError(settings.CertificateKey)) is { } exposed)
         {
-            throw new RespStartException($"firecloud.resp.tls.key: {exposed}");
+            throw new ConfigurationException($"firecloud.resp.tls.key: {exposed}");
         }
         if (settings.ClientCa.Length == 0)
-            return new RespTls(certificate, null, null);
+            return new ServerTls(certificate, null, null);
         var roots = Read("client-ca", settings.ClientCa, () =>
         {
             var certificates = new X509Certificate2Collection();
@@ -57,7 +57,7 @@ internal sealed class RespTls
         var revocationLists = settings.ClientCrl.Length > 0 ? new RevocationLists(settings.ClientCrl) : null;
         if (revocationLists is not null)
             Read("client-crl", settings.ClientCrl, revocationLists.Read);
-        return new RespTls(certificate, roots, revocationLists);
+        return new ServerTls(certificate, roots, revocationLists);
     }
 
     /// <summary>
@@ -149,7 +149,7 @@ internal sealed class RespTls
         }
         catch (Exception e) when (IsUnusableFile(e))
         {
-            throw new RespStartException(
+            throw new ConfigurationException(
                 $"Cannot load firecloud.resp.tls.{key} = {file}: {e.Message} Specify a valid PEM file.",
                 e
             );

@@ -3,7 +3,7 @@ using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Model;
 using Firecloud.Server.Kv739;
 
-namespace Firecloud.Host.Commands;
+namespace Firecloud.Host.Startup;
 
 /// <summary>
 /// Warms up a node by sending it one request of each kind before the node reports that it is serving. The first requests take up

@@ -4,7 +4,7 @@ using Akka.Actor;
 using Microsoft.Extensions.Hosting;
 using Microsoft.Extensions.Hosting.Systemd;
 
-namespace Firecloud.Host.Commands;
+namespace Firecloud.Host.Startup;
 
 /// <summary>
 /// Sends the readiness notification (Type=notify) and periodic watchdog notifications (WatchdogSec) to systemd. If the node's

@@ -11,7 +11,7 @@ using Firecloud.Transport.Timing;
 using Microsoft.Extensions.Hosting;
 using Microsoft.Extensions.Logging;
 
-namespace Firecloud.Host.Commands;
+namespace Firecloud.Host.Startup;
 
 /// <summary>A hosted service that starts the node and its listeners in order, and stops them in reverse order.</summary>
 internal sealed class NodeService(Config config, NodeSettings settings, IHostApplicationLifetime host, ILoggerFactory loggers)
@@ -34,7 +34,7 @@ internal sealed class NodeService(Config config, NodeSettings settings, IHostApp
         _system = AkkaOverUdp.CreateSystem("firecloud", config);
         Node = FirecloudNode.Start(_system);
         _ = _system.WhenTerminated.ContinueWith(_ => host.StopApplication(), TaskScheduler.Default);
-        var (web, resp) = await StartListenersAsync(_system, Node, new RespUsers(settings.Resp.Users, _system.Time()));
+        var (web, resp) = await StartListenersAsync(_system, Node, new UserRegistry(settings.Resp.Users, _system.Time()));
         if (_system.WhenTerminated.IsCompleted)
             return;
         LogStartup(resp, web);
@@ -61,7 +61,7 @@ internal sealed class NodeService(Config config, NodeSettings settings, IHostApp
     private async Task<(WebServer? Web, RespServer? Resp)> StartListenersAsync(
         ActorSystem system,
         FirecloudNode node,
-        RespUsers users
+        UserRegistry users
     )
     {
         var web = settings.Http is not null ? TrackListener(await WebServer.StartAsync(system, node, users)) : null;

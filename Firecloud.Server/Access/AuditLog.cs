@@ -1,8 +1,6 @@
 using System.Text;
 using Akka.Event;
 using Firecloud.Actors.Settings;
-using Firecloud.Server.Resp.Commands;
-using Firecloud.Server.Resp.Wire;
 using Firecloud.Server.Shared;
 using Firecloud.Transport.Logs;
 
@@ -12,45 +10,32 @@ namespace Firecloud.Server.Access;
 /// <param name="kind">Selects the commands to log.</param>
 /// <param name="log">The node's log.</param>
 /// <param name="time">The clock that limits the rate of warnings.</param>
-internal sealed class RespAudit(AuditKind kind, ILoggingAdapter log, TimeProvider time)
+internal sealed class AuditLog(AuditKind kind, ILoggingAdapter log, TimeProvider time)
 {
     private const int MaxKeys = 8;
     private const int MaxNameLength = 128;
 
     private readonly RateLimitedWarning _loginWarning = new(log, 311, time);
 
-    /// <summary>
-    /// Writes an audit entry for a command that has completed, or whose connection closed before the response was sent.
-    /// </summary>
-    /// <param name="call">The command to audit.</param>
+    /// <summary>Gets the kinds of commands that are logged.</summary>
+    public AuditKind Kind => kind;
+
+    /// <summary>Writes an audit entry for a Redis command. The caller selects the commands by <see cref="Kind"/>.</summary>
+    /// <param name="user">The user who sent the command, or null if the client has not logged in.</param>
+    /// <param name="clientAddress">The address of the client.</param>
+    /// <param name="command">The name of the command.</param>
+    /// <param name="arguments">The keys of the command, or the arguments of an admin subcommand.</param>
     /// <param name="error">The first error in the command's response, or null if the command succeeded.</param>
-    public void Log(CommandCall call, string? error)
+    public void LogCommand(Principal? user, object? clientAddress, string command, IReadOnlyList<byte[]> arguments, string? error)
     {
-        // If EXEC ended without individual results for its queued commands, audit each of them with the outcome of EXEC. If EXEC
-        // returned no error in that case, it returned null because the watched key changed, so the commands are audited as
-        // aborted.
-        if (call.Session.Executing is { } commands)
-        {
-            call.Session.Executing = null;
-            foreach (var command in commands)
-                Log(command, error ?? "EXECABORT");
-        }
-        if (kind == AuditKind.Off)
-            return;
-        if (!call.IsAdmin && !(kind == AuditKind.Writes && call.Spec.Flags.HasFlag(CommandFlags.Write)))
-            return;
-        var hasAdminSubcommands = call.Spec.AdminSubcommands.Count > 0;
-        var auditedArguments = hasAdminSubcommands
-            ? [.. call.Arguments.Skip(1)]
-            : call.Spec.Keys.GetKeys(call.Arguments).ToList();
-        var argumentText = string.Concat(auditedArguments.Take(MaxKeys).Select(k => " " + FormatArgument(k)));
-        var omittedText = auditedArguments.Count > MaxKeys ? $" and {auditedArguments.Count - MaxKeys} more" : "";
+        var argumentText = string.Concat(arguments.Take(MaxKeys).Select(k => " " + FormatArgument(k)));
+        var omittedText = arguments.Count > MaxKeys ? $" and {arguments.Count - MaxKeys} more" : "";
         log.Info(
             "F301 Audit: {User} at {ClientAddress} {Outcome} {Command}{Arguments}{OmittedArguments}",
-            call.Session.User?.Name ?? "(nobody)",
-            call.Session.RemoteEndPoint,
+            user?.Name ?? "(nobody)",
+            clientAddress,
             DescribeOutcome(error),
-            call.Spec.Name,
+            command,
             argumentText,
             omittedText
         );
@@ -75,7 +60,7 @@ internal sealed class RespAudit(AuditKind kind, ILoggingAdapter log, TimeProvide
             user.Name,
             clientAddress,
             outcome,
-            RespErrors.Sanitize(methodAndPath, MaxNameLength)
+            LogText.Sanitize(methodAndPath, MaxNameLength)
         );
     }
 

@@ -1,0 +1,35 @@
+using Firecloud.Actors.Settings;
+
+namespace Firecloud.Server.Resp.Commands;
+
+/// <summary>Selects the Redis commands and the arguments that are written to the audit log.</summary>
+internal static class CommandAudit
+{
+    /// <summary>
+    /// Writes an audit entry for a command that has completed, or whose connection closed before the response was sent.
+    /// </summary>
+    /// <param name="call">The command to audit.</param>
+    /// <param name="error">The first error in the command's response, or null if the command succeeded.</param>
+    public static void Log(CommandCall call, string? error)
+    {
+        // If EXEC ended without individual results for its queued commands, audit each of them with the outcome of EXEC. If EXEC
+        // returned no error in that case, it returned null because the watched key changed, so the commands are audited as
+        // aborted.
+        if (call.Session.Executing is { } commands)
+        {
+            call.Session.Executing = null;
+            foreach (var command in commands)
+                Log(command, error ?? "EXECABORT");
+        }
+        var audit = call.Server.Audit;
+        if (audit.Kind == AuditKind.Off)
+            return;
+        if (!call.IsAdmin && !(audit.Kind == AuditKind.Writes && call.Spec.Flags.HasFlag(CommandFlags.Write)))
+            return;
+        var hasAdminSubcommands = call.Spec.AdminSubcommands.Count > 0;
+        var auditedArguments = hasAdminSubcommands
+            ? [.. call.Arguments.Skip(1)]
+            : call.Spec.Keys.GetKeys(call.Arguments).ToList();
+        audit.LogCommand(call.Session.User, call.Session.RemoteEndPoint, call.Spec.Name, auditedArguments, error);
+    }
+}
