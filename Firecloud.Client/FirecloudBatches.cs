@@ -27,7 +27,7 @@ public static class FirecloudBatches
     ) =>
         RunAsync(
             client,
-            keys.Select(k => (k, FirecloudClient.GetOperation)),
+            keys.Select(k => (k, ClientOperations.Get)),
             ResultConverter.CreateEntry,
             timeout,
             cancellationToken
@@ -55,7 +55,7 @@ public static class FirecloudBatches
     ) =>
         RunAsync(
             client,
-            entries.Select(e => (e.Key, FirecloudClient.CreatePut(e.Value, expires))),
+            entries.Select(e => (e.Key, ClientOperations.CreatePut(e.Value, expires))),
             r => r.Version,
             timeout,
             cancellationToken

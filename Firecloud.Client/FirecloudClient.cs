@@ -1,4 +1,3 @@
-using System.Collections.Concurrent;
 using Akka.Actor;
 using Akka.Configuration;
 using Firecloud.Protocol.Cluster;
@@ -19,26 +18,16 @@ namespace Firecloud.Client;
 /// </remarks>
 public sealed class FirecloudClient : IAsyncDisposable, IDisposable
 {
-    internal static readonly Operation GetOperation = Operation.Get with { ReturnsExpiry = true };
-    private static readonly Operation RenewOperation = Operation.FromUpdate(
-        new Update
-        {
-            Change = UpdateChange.Keep,
-            Expiry = ExpiryRule.Renew,
-            ReturnsNew = true,
-        }
-    ) with
-    {
-        ReturnsExpiry = true,
-    };
-
     private readonly IClusterConnection _connection;
     private readonly FirecloudClientOptions _options;
-    private readonly ConcurrentDictionary<PendingRequest, bool> _inFlightCalls = [];
-    private volatile bool _closed;
+    private readonly CallDispatcher _calls;
 
-    private FirecloudClient(IClusterConnection connection, FirecloudClientOptions options) =>
-        (_connection, _options, Nodes) = (connection, options, new NodeCalls(connection, options));
+    private FirecloudClient(IClusterConnection connection, FirecloudClientOptions options)
+    {
+        (_connection, _options) = (connection, options);
+        _calls = new CallDispatcher(connection, options);
+        Nodes = new NodeCalls(connection, options);
+    }
 
     /// <summary>
     /// Gets the configuration that an application's actor system must include to communicate with Firecloud nodes directly.
@@ -49,7 +38,7 @@ public sealed class FirecloudClient : IAsyncDisposable, IDisposable
     /// Gets a value indicating whether the client is usable, which is false after the client was disposed or its actor system
     /// terminated.
     /// </summary>
-    internal bool IsOpen => !_closed;
+    internal bool IsOpen => _calls.IsOpen;
 
     /// <summary>Gets the helper that sends status requests and admin commands to individual nodes.</summary>
     internal NodeCalls Nodes { get; }
@@ -183,7 +172,7 @@ public sealed class FirecloudClient : IAsyncDisposable, IDisposable
         StoreKey key,
         TimeSpan? timeout = null,
         CancellationToken cancellationToken = default
-    ) => CallAsync(key, GetOperation, ResultConverter.ToEntry, timeout, cancellationToken);
+    ) => _calls.CallAsync(key, ClientOperations.Get, ResultConverter.ToEntry, timeout, cancellationToken);
 
     /// <summary>
     /// Reads a key and resets its sliding expiration (see <see cref="Expiry.Sliding"/>). A key without a sliding expiration
@@ -199,7 +188,7 @@ public sealed class FirecloudClient : IAsyncDisposable, IDisposable
         CancellationToken cancellationToken = default
     )
     {
-        var result = await RunAsync(key, RenewOperation, timeout, cancellationToken).ConfigureAwait(false);
+        var result = await RunAsync(key, ClientOperations.Renew, timeout, cancellationToken).ConfigureAwait(false);
         // The renewal normally returns the value. Fall back to a separate read if the renewal's result no longer includes the
         // value because later writes replaced it, or if the renewal was refused because the disks are full.
         if (result is not ({ Kind: ResultKind.Done, ValueKnown: false } or { Reason: RefusalReason.DiskFull }))
@@ -229,7 +218,7 @@ public sealed class FirecloudClient : IAsyncDisposable, IDisposable
         Expiry expires = default,
         TimeSpan? timeout = null,
         CancellationToken cancellationToken = default
-    ) => CallAsync(key, CreatePut(value, expires), ResultConverter.ToVersion, timeout, cancellationToken);
+    ) => _calls.CallAsync(key, ClientOperations.CreatePut(value, expires), ResultConverter.ToVersion, timeout, cancellationToken);
 
     /// <summary>
     /// Sets the value of a key and returns the previous value. This operation needs an additional round trip between the nodes if
@@ -245,8 +234,8 @@ public sealed class FirecloudClient : IAsyncDisposable, IDisposable
         CancellationToken cancellationToken = default
     )
     {
-        var put = CreatePut(value, expires) with { ReturnsOld = true };
-        return CallAsync(key, put, ResultConverter.ToReplaceResult, timeout, cancellationToken);
+        var put = ClientOperations.CreatePut(value, expires) with { ReturnsOld = true };
+        return _calls.CallAsync(key, put, ResultConverter.ToReplaceResult, timeout, cancellationToken);
     }
 
     /// <summary>Deletes a key. Deleting a key that does not exist succeeds.</summary>
@@ -256,7 +245,7 @@ public sealed class FirecloudClient : IAsyncDisposable, IDisposable
         StoreKey key,
         TimeSpan? timeout = null,
         CancellationToken cancellationToken = default
-    ) => CallAsync(key, Operation.Delete(), ResultConverter.ToDone, timeout, cancellationToken);
+    ) => _calls.CallAsync(key, Operation.Delete(), ResultConverter.ToDone, timeout, cancellationToken);
 
     /// <summary>Deletes a key and returns its previous value.</summary>
     /// <returns>A result that contains the previous value, which is null if the key did not exist.</returns>
@@ -265,7 +254,7 @@ public sealed class FirecloudClient : IAsyncDisposable, IDisposable
         StoreKey key,
         TimeSpan? timeout = null,
         CancellationToken cancellationToken = default
-    ) => CallAsync(key, Operation.Delete(true), ResultConverter.ToReplaceResult, timeout, cancellationToken);
+    ) => _calls.CallAsync(key, Operation.Delete(true), ResultConverter.ToReplaceResult, timeout, cancellationToken);
 
     /// <summary>Atomically sets or deletes a key if its current value equals the expected value.</summary>
     /// <param name="key">The key, from 1 byte up to the cluster's key size limit. Strings are encoded as UTF-8.</param>
@@ -289,9 +278,9 @@ public sealed class FirecloudClient : IAsyncDisposable, IDisposable
     {
         var operation =
             value is null || expires == Expiry.Never ? Operation.CompareAndSet(expected?.Bytes, value?.Bytes)
-            : expected is null ? CreateConditionalSet(UpdateCondition.Absent, value.Value, expires)
-            : CreateConditionalSet(UpdateCondition.ValueEquals, value.Value, expires) with { Expected = expected.Value.Bytes };
-        return CallAsync(key, operation, ResultConverter.ToCompareAndSetResult, timeout, cancellationToken);
+            : expected is null ? ClientOperations.CreateConditionalSet(UpdateCondition.Absent, value.Value, expires)
+            : ClientOperations.CreateConditionalSet(UpdateCondition.ValueEquals, value.Value, expires) with { Expected = expected.Value.Bytes };
+        return _calls.CallAsync(key, operation, ResultConverter.ToCompareAndSetResult, timeout, cancellationToken);
     }
 
     /// <summary>Atomically sets or deletes a key if its current version equals the expected version.</summary>
@@ -320,11 +309,11 @@ public sealed class FirecloudClient : IAsyncDisposable, IDisposable
         var operation =
             value is null || expires == Expiry.Never
                 ? Operation.CompareAndSet(expected, value?.Bytes)
-                : CreateConditionalSet(UpdateCondition.VersionEquals, value.Value, expires) with
+                : ClientOperations.CreateConditionalSet(UpdateCondition.VersionEquals, value.Value, expires) with
                 {
                     ExpectedVersion = expected,
                 };
-        return CallAsync(key, operation, ResultConverter.ToCompareAndSetResult, timeout, cancellationToken);
+        return _calls.CallAsync(key, operation, ResultConverter.ToCompareAndSetResult, timeout, cancellationToken);
     }
 
     /// <summary>
@@ -410,7 +399,7 @@ public sealed class FirecloudClient : IAsyncDisposable, IDisposable
     )
     {
         var touch = expires.ApplyTo(Operation.FromUpdate(new Update { Change = UpdateChange.Keep, Expiry = expires.Rule }));
-        return CallAsync(key, touch, ResultConverter.ToApplied, timeout, cancellationToken);
+        return _calls.CallAsync(key, touch, ResultConverter.ToApplied, timeout, cancellationToken);
     }
 
     /// <summary>
@@ -433,7 +422,7 @@ public sealed class FirecloudClient : IAsyncDisposable, IDisposable
         long delta = 1,
         TimeSpan? timeout = null,
         CancellationToken cancellationToken = default
-    ) => CallAsync(key, Operation.Increment(delta), ResultConverter.ToSum, timeout, cancellationToken);
+    ) => _calls.CallAsync(key, Operation.Increment(delta), ResultConverter.ToSum, timeout, cancellationToken);
 
     /// <summary>Requests the status of one node, which includes that node's view of the other members.</summary>
     /// <param name="node">The address of the node, as host:port.</param>
@@ -451,7 +440,7 @@ public sealed class FirecloudClient : IAsyncDisposable, IDisposable
     /// <summary>Closes the client. Pending operations complete as Refused, or as Unknown if a write was already sent.</summary>
     public async ValueTask DisposeAsync()
     {
-        _closed = true;
+        _calls.Close();
         try
         {
             await _connection.DisposeAsync().ConfigureAwait(false);
@@ -459,7 +448,7 @@ public sealed class FirecloudClient : IAsyncDisposable, IDisposable
         finally
         {
             if (_connection is not LocalConnection)
-                AbortPendingCalls();
+                _calls.AbortAll();
         }
     }
 
@@ -475,128 +464,22 @@ public sealed class FirecloudClient : IAsyncDisposable, IDisposable
         Operation operation,
         TimeSpan? timeout,
         CancellationToken cancellationToken
-    ) => CallAsync(key, operation, ResultConverter.Identity, timeout, cancellationToken).AsTask();
+    ) => _calls.CallAsync(key, operation, ResultConverter.Identity, timeout, cancellationToken).AsTask();
 
     /// <summary>
     /// Submits several independent operations as one batch, and returns their results in the order of the input.
     /// </summary>
-    internal async Task<OperationResult[]> RunAsync(
+    internal Task<OperationResult[]> RunAsync(
         IReadOnlyList<(StoreKey Key, Operation Operation)> operations,
         TimeSpan? timeout,
         CancellationToken cancellationToken
-    )
-    {
-        var timeoutMs = GetTimeoutMs(timeout);
-        var calls = operations
-            .Select(o =>
-                o.Key.Bytes is { Length: > 0 } ? RegisterCall(o.Key, o.Operation, ResultConverter.Identity, timeoutMs) : null
-            )
-            .ToArray();
-        PendingRequest[] sent = [.. calls.OfType<PendingRequest>()];
-        if (GetEarlyRefusal(cancellationToken) is { } refusal)
-            Array.ForEach(sent, call => call.Complete(refusal));
-        else
-            _connection.Submit(sent);
-        await using var registration = cancellationToken
-            .Register(() => Array.ForEach(sent, _connection.Cancel))
-            .ConfigureAwait(false);
-        var results = new OperationResult[calls.Length];
-        for (var i = 0; i < calls.Length; i++)
-            results[i] = calls[i] is { } call ? await call.Task.ConfigureAwait(false) : EmptyKeyResult;
-        return results;
-    }
-
-    // All single-key operations use this method. The method is deliberately not async, so that no state machine is allocated for
-    // a call without a cancellation token.
-    private ValueTask<T> CallAsync<T>(
-        StoreKey key,
-        Operation operation,
-        Func<OperationResult, T> convert,
-        TimeSpan? timeout,
-        CancellationToken cancellationToken
-    )
-    {
-        var timeoutMs = GetTimeoutMs(timeout);
-        if (key.Bytes is not { Length: > 0 })
-            return new ValueTask<T>(convert(EmptyKeyResult));
-        var call = RegisterCall(key, operation, convert, timeoutMs);
-        var (isInstrumented, activity) = ClientTelemetry.IsEnabled ? (true, ClientTelemetry.StartActivity(call)) : (false, null);
-        if (GetEarlyRefusal(cancellationToken) is { } refusal)
-            call.Complete(refusal);
-        else
-            _connection.Submit(call);
-        var resultTask = cancellationToken.CanBeCanceled ? WaitWithCancellationAsync(call, cancellationToken) : call.Task;
-        return new ValueTask<T>(isInstrumented ? ClientTelemetry.RecordAsync(call, resultTask, activity) : resultTask);
-    }
-
-    private async Task<T> WaitWithCancellationAsync<T>(ClientCall<T> call, CancellationToken cancellationToken)
-    {
-        await using var registration = cancellationToken.Register(() => _connection.Cancel(call)).ConfigureAwait(false);
-        return await call.Task.ConfigureAwait(false);
-    }
-
-    // Registers the call before the caller checks _closed, so that either the calling thread or DisposeAsync completes the call.
-    private ClientCall<T> RegisterCall<T>(StoreKey key, Operation operation, Func<OperationResult, T> convert, int timeoutMs)
-    {
-        var call = new ClientCall<T>(new Key(key.Bytes), operation, timeoutMs, convert, _inFlightCalls);
-        _inFlightCalls.TryAdd(call, true);
-        return call;
-    }
-
-    private OperationResult? GetEarlyRefusal(CancellationToken cancellationToken) =>
-        _closed ? ClientClosedResult
-        : cancellationToken.IsCancellationRequested
-            ? OperationResult.Refused(RefusalReason.Cancelled, "The operation was cancelled. Nothing was written.")
-        : null;
-
-    private static OperationResult ClientClosedResult { get; } =
-        OperationResult.Refused(RefusalReason.NotReady, "The client or its ActorSystem was closed. Nothing was written.");
-
-    private static OperationResult EmptyKeyResult { get; } =
-        OperationResult.Refused(RefusalReason.BadRequest, "The key is empty. A key must have at least one byte.");
-
-    private int GetTimeoutMs(TimeSpan? timeout) =>
-        (int)
-            (
-                timeout is null
-                    ? _options.OperationTimeout
-                    : FirecloudClientOptions.ValidateTimeout(timeout.Value, nameof(timeout))
-            ).TotalMilliseconds;
-
-    internal static Operation CreatePut(StoreValue value, Expiry expires) =>
-        expires.KeepsExisting
-            ? CreateConditionalSet(UpdateCondition.None, value, expires)
-            : expires.ApplyTo(Operation.Put(value.Bytes ?? []));
-
-    private static Operation CreateConditionalSet(UpdateCondition condition, StoreValue value, Expiry expires) =>
-        expires.ApplyTo(
-            Operation.FromUpdate(
-                new Update
-                {
-                    If = condition,
-                    Change = UpdateChange.Set,
-                    Expiry = expires.Rule,
-                },
-                value.Bytes ?? []
-            ) with
-            {
-                ReturnsExpiry = true,
-            }
-        );
+    ) => _calls.CallBatchAsync(operations, timeout, cancellationToken);
 
     // Closes the client after the application's actor system has terminated.
     private async Task OnSystemTerminatedAsync()
     {
-        AbortPendingCalls();
+        _calls.AbortAll();
         if (_connection is DeferredConnection)
             await _connection.DisposeAsync().ConfigureAwait(false);
-    }
-
-    // Completes all pending calls as refused. ClientCall converts the result to Unknown for writes that were already sent.
-    private void AbortPendingCalls()
-    {
-        _closed = true;
-        foreach (var call in _inFlightCalls.Keys)
-            call.Complete(ClientClosedResult);
     }
 }

@@ -37,7 +37,7 @@ public static class FirecloudJson
         CancellationToken cancellationToken = default
     )
     {
-        var result = await client.RunAsync(key, FirecloudClient.GetOperation, timeout, cancellationToken).ConfigureAwait(false);
+        var result = await client.RunAsync(key, ClientOperations.Get, timeout, cancellationToken).ConfigureAwait(false);
         return ResultConverter.ToResult(result, found =>
             found.Value is null ? null : new JsonEntry<T>(JsonSerializer.Deserialize(found.Value, type)!, found.Version)
         );

@@ -264,7 +264,7 @@ public static class FirecloudWatches
             var done = new List<(Key Key, OperationResult Result)>();
             while (true)
             {
-                (StoreKey, Operation)[] gets = [.. remaining.Select(k => ((StoreKey)k.Bytes, FirecloudClient.GetOperation))];
+                (StoreKey, Operation)[] gets = [.. remaining.Select(k => ((StoreKey)k.Bytes, ClientOperations.Get))];
                 var results = await client.RunAsync(gets, null, stop).ConfigureAwait(false);
                 stop.ThrowIfCancellationRequested();
                 if (!client.IsOpen)

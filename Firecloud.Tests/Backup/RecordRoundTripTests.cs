@@ -56,7 +56,7 @@ public sealed class RecordRoundTripTests : IDisposable
         Values.Select(value => Operation.Put(value)),
         Gen.Select(Values, Gen.Long[WrittenAtMs + 1, long.MaxValue], (value, at) => Operation.Put(value) with { ExpiresAt = at }),
         Gen.Select(Values, Durations, (value, ms) =>
-            FirecloudClient.CreatePut(value, Expiry.Sliding(TimeSpan.FromMilliseconds(ms)))
+            ClientOperations.CreatePut(value, Expiry.Sliding(TimeSpan.FromMilliseconds(ms)))
         ),
         Gen.Select(Values, Durations, (name, ms) => LockOperations.Acquire(name) with { ExpiresAt = ms, ExpiresFromNow = true })
     );
