@@ -1,13 +1,11 @@
+using System.Net;
 using Akka.Actor;
 using Akka.Configuration;
 using Firecloud.Actors.Node;
 using Firecloud.Actors.Settings;
-using Firecloud.Server.Access;
-using Firecloud.Server.Kv739;
+using Firecloud.Server;
 using Firecloud.Server.Resp.Connections;
-using Firecloud.Server.Web;
 using Firecloud.Transport;
-using Firecloud.Transport.Timing;
 using Microsoft.Extensions.Hosting;
 using Microsoft.Extensions.Logging;
 
@@ -18,11 +16,9 @@ internal sealed class NodeService(Config config, NodeSettings settings, IHostApp
     : IHostedService,
         IAsyncDisposable
 {
-    // The listeners are closed in reverse order, so that client connections close before the HTTP server flushes telemetry to a
-    // possibly slow collector.
-    private readonly Stack<IAsyncDisposable> _listeners = [];
     private readonly ILogger _log = loggers.CreateLogger("node");
     private ActorSystem? _system;
+    private FirecloudServers? _servers;
 
     /// <summary>Gets the running node, or null if the node has not started yet.</summary>
     public FirecloudNode? Node { get; private set; }
@@ -34,10 +30,10 @@ internal sealed class NodeService(Config config, NodeSettings settings, IHostApp
         _system = AkkaOverUdp.CreateSystem("firecloud", config);
         Node = FirecloudNode.Start(_system);
         _ = _system.WhenTerminated.ContinueWith(_ => host.StopApplication(), TaskScheduler.Default);
-        var (web, resp) = await StartListenersAsync(_system, Node, new UserRegistry(settings.Resp.Users, _system.Time()));
+        _servers = await FirecloudServers.StartAsync(_system, Node);
         if (_system.WhenTerminated.IsCompleted)
             return;
-        LogStartup(resp, web);
+        LogStartup(_servers.Resp, _servers.HttpEndPoint);
         _ = WarmUp.RunAsync(Node);
     }
 
@@ -52,33 +48,13 @@ internal sealed class NodeService(Config config, NodeSettings settings, IHostApp
     /// <summary>Stops all components that were started, even if the startup failed or was canceled.</summary>
     public async ValueTask DisposeAsync()
     {
-        while (_listeners.TryPop(out var listener))
-            await listener.DisposeAsync();
+        if (_servers is not null)
+            await _servers.DisposeAsync();
         if (_system is not null)
             await _system.Terminate();
     }
 
-    private async Task<(WebServer? Web, RespServer? Resp)> StartListenersAsync(
-        ActorSystem system,
-        FirecloudNode node,
-        UserRegistry users
-    )
-    {
-        var web = settings.Http is not null ? TrackListener(await WebServer.StartAsync(system, node, users)) : null;
-        var resp = settings.Resp.Listen is not null ? TrackListener(await RespServer.StartAsync(system, node, users)) : null;
-        if (settings.Access.TextClient is not null)
-            TrackListener(await Kv739Server.StartAsync(system, node));
-        return (web, resp);
-    }
-
-    private T TrackListener<T>(T listener)
-        where T : IAsyncDisposable
-    {
-        _listeners.Push(listener);
-        return listener;
-    }
-
-    private void LogStartup(RespServer? resp, WebServer? web)
+    private void LogStartup(RespServer? resp, IPEndPoint? http)
     {
         _log.LogInformation(
             321,
@@ -93,18 +69,18 @@ internal sealed class NodeService(Config config, NodeSettings settings, IHostApp
             var restriction = resp.AcceptsRemoteClients ? "" : " (local clients only)";
             _log.LogInformation(322, "Listening for Redis clients on {Address}{Restriction}.", resp.Address, restriction);
         }
-        if (web is not null)
+        if (http is not null)
         {
             var scheme = settings.Resp.Certificate.Length > 0 ? "https" : "http";
             _log.LogInformation(
                 323,
                 "Serving the web UI, metrics and health probes at {Scheme}://{Address}.",
                 scheme,
-                web.Address
+                http
             );
         }
         var isUnusable = settings.Resp.Users.Count == 0 && settings.Access.Anonymous.Level == AccessLevel.None;
-        if (isUnusable && (resp is not null || web is not null))
+        if (isUnusable && (resp is not null || http is not null))
         {
             _log.LogWarning(
                 331,

@@ -4,6 +4,7 @@ using Akka.Actor;
 using Akka.Actor.Dsl;
 using Firecloud.Actors.Node;
 using Firecloud.Client;
+using Firecloud.Server;
 using Firecloud.Tests.Extensions;
 using Microsoft.AspNetCore.Builder;
 using Microsoft.AspNetCore.DataProtection;
@@ -64,6 +65,16 @@ internal static class HowTo
         FirecloudNode.Start(system).Subscribe(listener);
         // node-events.md ends
         return listener;
+    }
+
+    public static async Task ServeAsync(ActorSystem system, Action<string> log)
+    {
+        // embedded-servers.md begins
+        var node = FirecloudNode.Start(system);
+        await using var servers = await FirecloudServers.StartAsync(system, node);
+        log($"Redis protocol at {servers.RespEndPoint}, HTTP at {servers.HttpEndPoint}");
+        await system.WhenTerminated;
+        // embedded-servers.md ends
     }
 
     public static async Task LockAsync(FirecloudClient client, Func<string, CancellationToken, Task> write)

@@ -4,6 +4,7 @@ using System.Net;
 using System.Threading.Channels;
 using Firecloud.Client;
 using Firecloud.Extensions;
+using Firecloud.Testing.Clusters;
 using Firecloud.Testing.Processes;
 using Firecloud.Tests.Client;
 using Microsoft.AspNetCore.Builder;
@@ -63,6 +64,21 @@ public sealed class HowToTests(ClientFixture fixture) : IClassFixture<ClientFixt
         using var timeout = new CancellationTokenSource(TimeSpan.FromSeconds(60));
         Assert.True(await lines.Reader.ReadAllAsync(timeout.Token).ContainsAsync("serving"));
         system.Stop(listener);
+    }
+
+    [Fact]
+    public async Task Embedded_servers_sample_serves_until_the_actor_system_terminates()
+    {
+        await using var cluster = await InProcessCluster.StartAsync(
+            [1],
+            "firecloud { resp.listen = \"127.0.0.1:0\", http.listen = \"127.0.0.1:0\" }"
+        );
+        var line = new TaskCompletionSource<string>(TaskCreationOptions.RunContinuationsAsynchronously);
+        var serving = HowTo.ServeAsync(cluster.System(0), line.SetResult);
+        Assert.Matches(@"at 127\.0\.0\.1:\d+, HTTP at 127\.0\.0\.1:\d+$", await line.Task.WaitAsync(TimeSpan.FromSeconds(60)));
+        Assert.False(serving.IsCompleted);
+        await cluster.CrashAsync(0);
+        await serving.WaitAsync(TimeSpan.FromSeconds(60));
     }
 
     [Fact]
