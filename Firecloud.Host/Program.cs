@@ -6,27 +6,7 @@ using Firecloud.Host;
 using Firecloud.Host.Commands;
 using Firecloud.Host.Shared;
 
-var root = new RootCommand(
-    "Firecloud is a strongly consistent, replicated key-value store. Without a command, this program runs a node."
-);
-RunCommand.AddTo(root);
-foreach (
-    var command in (Command[])
-        [
-            .. ClientCommands.CreateAll(),
-            .. AdminCommands.CreateAll(),
-            InitCommand.Create(),
-            ConfigCommand.Create(),
-            CompletionCommand.Create(),
-            SecretOptions.CreateClientSecretCommand(),
-            SecretOptions.CreateNewSecretCommand(),
-            .. RespTools.CreateAll(),
-        ]
-)
-{
-    root.Subcommands.Add(command);
-}
-
+var root = CommandTree.Create();
 ParseResult parsed;
 try
 {
@@ -42,13 +22,13 @@ catch (BadInputException e)
 // Disable System.CommandLine's exception handler, because it returns exit code 1, which this program reserves for a negative
 // result. Disable its signal handler too, because that handler would end the process 2 s after a signal.
 var invocation = new InvocationConfiguration { EnableDefaultExceptionHandler = false, ProcessTerminationTimeout = null };
-var isNode = parsed.CommandResult.Command == root;
+var isNode = parsed.CommandResult.Command.Name == ServeCommand.Name;
 
 // Restrict the umask for every command except lock. The lock command creates no files, and the program that it runs must inherit
 // the caller's umask.
 if (parsed.CommandResult.Command.Name != LockCommand.Name)
     PrivateFiles.RestrictUmask();
-if (!isNode)
+if (!isNode && parsed.CommandResult.Command != root)
     StandardOutput.RedirectConsole();
 try
 {

@@ -7,6 +7,7 @@
 # a container on the same network and connect to node-0:8808.
 x-node: &node
   image: ${FIRECLOUD_IMAGE:-firecloud:latest}
+  command: [serve]
   restart: on-failure
   read_only: true
   tmpfs: [/tmp]

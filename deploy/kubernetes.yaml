@@ -74,6 +74,7 @@ spec:
       containers:
         - name: node
           image: firecloud:latest
+          args: [serve]
           workingDir: /home/app
           ports:
             - { name: nodes, containerPort: 8808, protocol: UDP }

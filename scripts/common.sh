@@ -139,7 +139,7 @@ pid_of() {
     else
         command="$(ps -o command= -p "$pid" 2> /dev/null || true)"
     fi
-    [[ "$command" != *"Firecloud.Host.dll --config $(config_file "$1")"* ]] || print_line "$pid"
+    [[ "$command" != *"Firecloud.Host.dll serve --config $(config_file "$1")"* ]] || print_line "$pid"
 }
 
 # Runs one client command against the configured servers.

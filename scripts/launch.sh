@@ -50,7 +50,7 @@ start() {
     fi
     write_config "$1"
     rotate_logs "$(log_file "$1")"
-    nohup dotnet "$dll" --config "$(config_file "$1")" < /dev/null > "$(log_file "$1")" 2>&1 9>&- &
+    nohup dotnet "$dll" serve --config "$(config_file "$1")" < /dev/null > "$(log_file "$1")" 2>&1 9>&- &
     print_line $! > "$(pid_file "$1")"
     disown
     started+=("$1")

@@ -7,6 +7,7 @@ namespace Firecloud.Host.Commands;
 /// <remarks>
 /// System.CommandLine gives a meaning to many ordinary strings: /h, @file, [name], -hello (bundled options), --json:x, and true
 /// or false after a flag. This class separates options from operands by the rules of getopt, and passes all operands after "--".
+/// If the arguments name no command, they are the arguments of <c>serve</c>.
 /// </remarks>
 internal static class CommandLine
 {
@@ -50,6 +51,7 @@ internal static class CommandLine
     private static string[] Normalize(RootCommand root, string[] args)
     {
         Command command = root;
+        var serve = root.Subcommands.Single(c => c.Name == ServeCommand.Name);
         var help = root.Options.OfType<HelpOption>().Single();
         List<string> path = [];
         List<string> options = [];
@@ -77,7 +79,8 @@ internal static class CommandLine
             }
             else
             {
-                options.AddRange(ReadOption(command, args, ref i));
+                var known = command == root ? root.Options.Concat(serve.Options) : command.Options;
+                options.AddRange(ReadOption(known, args, ref i));
             }
         }
         if (helpName is not null)
@@ -88,6 +91,9 @@ internal static class CommandLine
                     $"'{helpName}' prints help and cannot be combined with other arguments. {EndOfOptionsHint}"
                 );
         }
+        // Without a command, the program runs a node, unless an option of the root command such as --version is present.
+        if (command == root && !root.Options.Any(o => options.Contains(o.Name)))
+            (command, path) = (serve, [serve.Name]);
         if (command.Name == LockCommand.Name && (i == args.Length || operands.Count > 1))
             throw new BadInputException(
                 "The command to run must follow --: firecloud lock NAME [OPTIONS] -- COMMAND [ARGUMENTS]."
@@ -104,10 +110,10 @@ internal static class CommandLine
 
     // Reads an option of the form "--flag", "--name value" or "--name=value". On return, the index points to the last argument
     // that was consumed.
-    private static string[] ReadOption(Command command, string[] args, ref int index)
+    private static string[] ReadOption(IEnumerable<Option> known, string[] args, ref int index)
     {
         var parts = args[index].Split('=', 2);
-        var option = command.Options.FirstOrDefault(o => HasName(o, parts[0]))
+        var option = known.FirstOrDefault(o => HasName(o, parts[0]))
             ?? throw new BadInputException($"Unknown option '{args[index]}'. {EndOfOptionsHint}");
         if (option.ValueType == typeof(bool) || option.Arity.MaximumNumberOfValues == 0)
             return parts.Length == 1

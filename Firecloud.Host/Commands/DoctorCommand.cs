@@ -49,7 +49,7 @@ internal static class DoctorCommand
         Config config;
         try
         {
-            config = RunCommand.BuildConfig(NodeOptions.Read(parseResult, file, []));
+            config = ServeCommand.BuildConfig(NodeOptions.Read(parseResult, file, []));
         }
         catch (Exception e) when (e is ConfigurationException or IOException or UnauthorizedAccessException)
         {

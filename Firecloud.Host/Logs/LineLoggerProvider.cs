@@ -21,7 +21,7 @@ internal sealed class LineLoggerProvider(ConsoleFormatter formatter, LogWriter w
     {
         logging
             .SetMinimumLevel(LogLevel.Trace) // Allow all levels here, because akka.loglevel does the filtering.
-            // RunCommand already prints startup failures, so suppress the host's duplicate.
+            // ServeCommand already prints startup failures, so suppress the host's duplicate.
             .AddFilter("Microsoft.Extensions.Hosting", LogLevel.None)
             .AddSimpleConsole(o => (o.SingleLine, o.ColorBehavior) = (true, LoggerColorBehavior.Disabled))
             .AddSystemdConsole()

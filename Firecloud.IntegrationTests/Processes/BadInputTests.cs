@@ -62,6 +62,7 @@ public sealed class BadInputTests
     [Theory]
     [InlineData("", "Specify the node configuration", "--help")]
     [InlineData("--config nowhere.conf", "nowhere.conf does not exist", "Specify the path of a HOCON file")]
+    [InlineData("serve --config nowhere.conf", "nowhere.conf does not exist", "Specify the path of a HOCON file")]
     [InlineData("2 a:1 b:2", "INDEX 2 is out of range", "less than the number of addresses (2)")]
     [InlineData("0 a:1 b", "'b' is not a valid address", "Use the form host:port")]
     [InlineData("frobnicate key", "'frobnicate' is not a known command or a zero-based node index", "--help")]

@@ -55,6 +55,8 @@ public sealed class CommandLineTests
     [InlineData("must follow --", "lock", "key", "make", "--wait", "5")]
     [InlineData("must follow --", "lock", "key", "git", "log", "--", "file")]
     [InlineData("Unknown option '--value'", "scan", "--value")]
+    [InlineData("Options must follow the command", "--config", "node.conf", "serve")]
+    [InlineData("Options must follow the command", "--secret-file", "secret", "get", "key")]
     [InlineData("requires a value", "get", "key", "--node")]
     [InlineData("NAME must not be empty", "lock", "", "--", "true")]
     [InlineData("FILE must not be empty", "export", "")]
@@ -67,9 +69,42 @@ public sealed class CommandLineTests
     [Theory]
     [InlineData("--help")]
     [InlineData("put", "-h")]
+    [InlineData("serve", "--help")]
     [InlineData("member", "add", "--help")]
     public void Parse_selects_help_when_it_is_the_only_argument_of_a_command(params string[] arguments) =>
         Assert.IsType<HelpAction>(Parse(arguments).Action);
+
+    [Theory]
+    [InlineData("")]
+    [InlineData("--config node.conf --memory")]
+    [InlineData("0 a:1 b:2 --data directory")]
+    public void Parse_selects_serve_when_no_command_is_named(string text)
+    {
+        var arguments = text.Split(' ', StringSplitOptions.RemoveEmptyEntries);
+        var (bare, named) = (Parse(arguments), Parse(["serve", .. arguments]));
+        Assert.Equal(("serve", "serve"), (bare.CommandResult.Command.Name, named.CommandResult.Command.Name));
+        Assert.Equal(named.Tokens.Select(t => t.Value), bare.Tokens.Select(t => t.Value));
+        Assert.Equal(arguments.Contains("--config") ? "node.conf" : null, bare.GetValue<string?>("--config"));
+    }
+
+    [Fact]
+    public void Version_option_prints_the_version_instead_of_running_a_node()
+    {
+        using var output = new StringWriter();
+        Assert.Equal(0, Parse("--version").Invoke(new InvocationConfiguration { Output = output }));
+        Assert.Matches(@"^\d+\.\d+", output.ToString());
+    }
+
+    [Fact]
+    public void Help_lists_the_common_commands_first()
+    {
+        using var output = new StringWriter();
+        Parse("--help").Invoke(new InvocationConfiguration { Output = output });
+        var lines = output.ToString().Split('\n').SkipWhile(line => !line.StartsWith("Commands:", StringComparison.Ordinal));
+        var names = lines.Where(line => line is [' ', ' ', not ' ', ..]).Select(line => line.Trim().Split(' ')[0]);
+        Assert.Equal(["serve", "get", "put", "delete", "status"], names.Take(5));
+        Assert.DoesNotContain("--data", output.ToString(), StringComparison.Ordinal);
+    }
 
     [Fact]
     public async Task Parse_supports_shell_completion()
@@ -82,12 +117,5 @@ public sealed class CommandLineTests
     private static string GetParseError(params string[] arguments) =>
         Assert.Throws<BadInputException>(() => Parse(arguments)).Message;
 
-    private static ParseResult Parse(params string[] arguments)
-    {
-        var root = new RootCommand();
-        RunCommand.AddTo(root);
-        foreach (var command in ClientCommands.CreateAll())
-            root.Subcommands.Add(command);
-        return CommandLine.Parse(root, arguments);
-    }
+    private static ParseResult Parse(params string[] arguments) => CommandLine.Parse(CommandTree.Create(), arguments);
 }

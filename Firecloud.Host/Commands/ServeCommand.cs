@@ -12,18 +12,22 @@ using Microsoft.Extensions.Logging;
 
 namespace Firecloud.Host.Commands;
 
-/// <summary>Defines the root command, which runs a node until the process receives a termination signal.</summary>
-internal static class RunCommand
+/// <summary>Defines the <c>serve</c> command, which runs a node until the process receives a termination signal.</summary>
+internal static class ServeCommand
 {
-    public static void AddTo(RootCommand root)
+    public const string Name = "serve";
+
+    public static Command Create()
     {
-        NodeOptions.AddTo(root);
-        root.SetAction(
+        var command = new Command(Name, "Run a node. This is the default command.");
+        NodeOptions.AddTo(command);
+        command.SetAction(
             (parseResult, cancellationToken) =>
                 NodeOptions.TryRead(parseResult, out var layers) && TryBuildConfig(layers) is { } config
                     ? RunAsync(config, NodeSettings.From(config))
                     : Task.FromResult(ExitCodes.BadInput)
         );
+        return command;
     }
 
     /// <summary>Builds and validates the configuration that a node starts with.</summary>
