@@ -279,7 +279,10 @@ public sealed class FirecloudClient : IAsyncDisposable, IDisposable
         var operation =
             value is null || expires == Expiry.Never ? Operation.CompareAndSet(expected?.Bytes, value?.Bytes)
             : expected is null ? ClientOperations.CreateConditionalSet(UpdateCondition.Absent, value.Value, expires)
-            : ClientOperations.CreateConditionalSet(UpdateCondition.ValueEquals, value.Value, expires) with { Expected = expected.Value.Bytes };
+            : ClientOperations.CreateConditionalSet(UpdateCondition.ValueEquals, value.Value, expires) with
+            {
+                Expected = expected.Value.Bytes,
+            };
         return _calls.CallAsync(key, operation, ResultConverter.ToCompareAndSetResult, timeout, cancellationToken);
     }
 
