@@ -11,7 +11,7 @@ public sealed partial class LogEventIdTests
     public void Every_log_message_has_an_event_ID_that_is_documented_in_the_runbook()
     {
         var eventIds = new HashSet<int>();
-        foreach (var project in new[] { "Transport", "Actors", "Host" })
+        foreach (var project in new[] { "Transport", "Storage", "Actors", "Server", "Host" })
         {
             var directory = Path.Combine(Command.Root, $"Firecloud.{project}");
             foreach (var file in Directory.EnumerateFiles(directory, "*.cs", SearchOption.AllDirectories))
