@@ -300,7 +300,7 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
             };
         }
         _traces.StartOwnerActivities(batch);
-        _coordinator.OnRequests(batch, sender, new Requester(address, address.Host, isTrusted));
+        _coordinator.OnRequests(batch, new ReplyTarget(sender), new Requester(address, address.Host, isTrusted));
     }
 
     // Only size limits apply to requests from members, because members write reserved keys on behalf of their clients.
@@ -360,7 +360,7 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
         var frame = _node.Encode(announcements);
         foreach (var peer in _node.Others)
             peer.Coordinator.Tell(frame, ActorRefs.NoSender);
-        foreach (var gateway in _coordinator.GetRecentGateways().Cast<IActorRef>())
+        foreach (var gateway in _coordinator.GetRecentGateways().Select(target => target.GetAddress<IActorRef>()))
         {
             if (!_node.IsMember(gateway.Path.Address))
                 gateway.Tell(frame, Self);
@@ -378,7 +378,7 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
         }
         _replies.SendQueued();
         foreach (var (gateway, batch) in output.ToGateway)
-            _replies.Send((IActorRef)gateway, batch);
+            _replies.Send(gateway.GetAddress<IActorRef>(), batch);
     }
 
     private void Send(uint members, ReplicaRequest request)

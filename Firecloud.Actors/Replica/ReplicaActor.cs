@@ -169,7 +169,7 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
                 Sender.Tell(ForceRecovery());
                 break;
             case ScanRequest request:
-                _replica.OnScanRequest(request, Sender);
+                _replica.OnScanRequest(request, new ReplyTarget(Sender));
                 break;
             default:
                 Unhandled(message);
@@ -417,7 +417,7 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
                         false,
                         $"{_node.GetMemberAddress(_node.Self)} cannot serve the scan because it is not voting. {_notVotingReason}"
                     );
-                return ((IActorRef)scan.Requester, response);
+                return (scan.ReplyTo.GetAddress<IActorRef>(), response);
             default:
                 return (_parent, notification);
         }

@@ -85,7 +85,12 @@ internal sealed class WatchActor(NodeContext node) : UntypedActor, IWithTimers
             // A remote request without a sender is rejected, because it would be mistaken for a request from a local client.
             _node.Counters.CountBadFrame();
         else if (message is WatchRequest request)
-            _hub.OnRequest(request, Sender, now, new Requester(Sender.Path.Address, Sender.Path.Address.Host, IsTrusted: false));
+            _hub.OnRequest(
+                request,
+                new ReplyTarget(Sender),
+                now,
+                new Requester(Sender.Path.Address, Sender.Path.Address.Host, IsTrusted: false)
+            );
         else
             _hub.OnChangesResponse((ChangesResponse)message, now);
     }
@@ -94,12 +99,12 @@ internal sealed class WatchActor(NodeContext node) : UntypedActor, IWithTimers
     {
         _hub.Flush(now);
         var (lastResponse, frame) = (default(object), default(Frame));
-        foreach (var (requester, response) in _hub.Responses)
+        foreach (var (replyTo, response) in _hub.Responses)
         {
             // Encode a response only once if consecutive watchers receive the same instance.
             if (!ReferenceEquals(response, lastResponse))
                 (lastResponse, frame) = (response, _node.Encode(response));
-            ((IActorRef)requester).Tell(frame!, Self);
+            replyTo.GetAddress<IActorRef>().Tell(frame!, Self);
         }
         _hub.Responses.Clear();
         if (_hub.IsIdle)

@@ -22,9 +22,9 @@ internal sealed class CoordinatorOutput
     public List<(int Member, RequestBatch Batch)> ToCoordinator { get; } = [];
 
     /// <summary>
-    /// Gets the reply batches for remote gateways, each with the opaque reply address that was passed in with the requests.
+    /// Gets the reply batches for remote gateways, each with the reply target that was passed in with the requests.
     /// </summary>
-    public List<(object Gateway, ReplyBatch Batch)> ToGateway { get; } = [];
+    public List<(ReplyTarget Gateway, ReplyBatch Batch)> ToGateway { get; } = [];
 }
 
 /// <summary>The capacity limits and intervals of a coordinator.</summary>
@@ -54,8 +54,6 @@ internal sealed class Coordinator
     /// applies instead if it is longer.
     /// </summary>
     private const int RecentGatewayWindowMs = 1000;
-
-    private static readonly object LocalGatewayOrigin = new();
 
     private readonly CoordinatorLimits _limits;
     private readonly int _self;
@@ -141,9 +139,9 @@ internal sealed class Coordinator
 
     /// <summary>Handles a batch of requests from the gateway of another node or of a client.</summary>
     /// <param name="batch">The received batch.</param>
-    /// <param name="replyTo">The opaque address to which replies are sent.</param>
+    /// <param name="replyTo">The destination of the replies.</param>
     /// <param name="from">The authenticated identity of the sender.</param>
-    public void OnRequests(RequestBatch batch, object replyTo, Requester from = default)
+    public void OnRequests(RequestBatch batch, ReplyTarget replyTo, Requester from = default)
     {
         var peer = _gateways.GetOrAdd(batch.Gateway, from, replyTo, _context.LastSequence);
         if (!_rules.IsInOrder(peer, batch.Serial))
@@ -265,10 +263,10 @@ internal sealed class Coordinator
     }
 
     /// <summary>
-    /// Returns the reply addresses of the recently active gateways, which receive announcements so that their floors stay
+    /// Returns the reply targets of the recently active gateways, which receive announcements so that their floors stay
     /// current.
     /// </summary>
-    public IEnumerable<object> GetRecentGateways() =>
+    public IEnumerable<ReplyTarget> GetRecentGateways() =>
         _gateways
             .GetRecent(_context.NowMs - Math.Max(RecentGatewayWindowMs, _limits.AnnounceIntervalMs), MaxAnnouncementRecipients)
             .Select(g => g.ReplyTo);
@@ -338,10 +336,10 @@ internal sealed class Coordinator
         while (requests.Count > 0 || replies.Count > 0)
         {
             foreach (var request in Drain(requests))
-                Proposer.Submit(request, LocalGatewayOrigin);
+                Proposer.Submit(request, LocalOrigin.Instance);
             foreach (var (origin, reply) in Drain(replies))
             {
-                if (ReferenceEquals(origin, LocalGatewayOrigin))
+                if (origin is LocalOrigin)
                     Gateway.OnReply(_self, reply);
                 else if (origin is ForwardableRequest forwardable)
                     ReplyOrForward(forwardable, reply);

@@ -6,7 +6,7 @@ namespace Firecloud.Protocol.Owner;
 /// <summary>A request that may need forwarding, because its gateway may be unable to reach the shard owner.</summary>
 /// <param name="Gateway">The gateway that receives the reply.</param>
 /// <param name="Request">The request to forward.</param>
-internal sealed record ForwardableRequest(GatewayPeer Gateway, Request Request);
+internal sealed record ForwardableRequest(GatewayPeer Gateway, Request Request) : IRequestOrigin;
 
 /// <summary>
 /// Tracks the requests that this node has forwarded to shard owners, so that replies can be relayed to the original gateways.

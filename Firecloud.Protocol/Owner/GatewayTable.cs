@@ -18,11 +18,11 @@ internal readonly record struct Requester(object? Address, string? Host, bool Is
 /// <summary>The state that a coordinator keeps for a remote gateway, which belongs to another node or to a client.</summary>
 /// <param name="id">The random ID of the gateway.</param>
 /// <param name="from">The authenticated peer that runs the gateway.</param>
-/// <param name="replyTo">The opaque address to which the hosting actor sends replies.</param>
+/// <param name="replyTo">The destination of the replies to the gateway.</param>
 /// <param name="trackedSinceSequence">
 /// The coordinator's version sequence number when this entry was created, or 0 if no gateway had been evicted by then.
 /// </param>
-internal sealed class GatewayPeer(ulong id, Requester from, object replyTo, ulong trackedSinceSequence)
+internal sealed class GatewayPeer(ulong id, Requester from, ReplyTarget replyTo, ulong trackedSinceSequence) : IRequestOrigin
 {
     public ulong Id { get; } = id;
 
@@ -34,8 +34,8 @@ internal sealed class GatewayPeer(ulong id, Requester from, object replyTo, ulon
     /// </summary>
     public ulong TrackedSinceSequence { get; } = trackedSinceSequence;
 
-    /// <summary>Gets or sets the reply address from the gateway's latest batch.</summary>
-    public object ReplyTo { get; set; } = replyTo;
+    /// <summary>Gets or sets the reply target from the gateway's latest batch.</summary>
+    public ReplyTarget ReplyTo { get; set; } = replyTo;
 
     /// <summary>
     /// Gets or sets the sequence number of the last processed batch. Batches with the same or a lower number are discarded to
@@ -93,9 +93,9 @@ internal sealed class GatewayTable(int limit)
     /// <summary>Finds or adds the entry of a gateway and marks it as most recently used.</summary>
     /// <param name="id">The ID of the gateway.</param>
     /// <param name="from">The authenticated peer that runs the gateway.</param>
-    /// <param name="replyTo">The opaque address to which replies are sent.</param>
+    /// <param name="replyTo">The destination of the replies to the gateway.</param>
     /// <param name="sequence">The highest sequence number that this coordinator has assigned to a version.</param>
-    public GatewayPeer GetOrAdd(ulong id, Requester from, object replyTo, ulong sequence)
+    public GatewayPeer GetOrAdd(ulong id, Requester from, ReplyTarget replyTo, ulong sequence)
     {
         if (_byId.TryGetValue(new GatewayKey(from.Address, id), out var node))
         {

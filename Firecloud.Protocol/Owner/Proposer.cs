@@ -78,7 +78,7 @@ internal sealed class Proposer
     }
 
     /// <summary>Starts executing a request from a gateway, or rejects it if the node is overloaded or has no quorum.</summary>
-    public void Submit(Request request, object origin)
+    public void Submit(Request request, IRequestOrigin origin)
     {
         var shard = request.Key.Shard(Configuration.Shards);
         if (GetRejectionReason(request) is { } status)
@@ -94,7 +94,7 @@ internal sealed class Proposer
     }
 
     /// <summary>Rejects a request with the status <see cref="ReplyStatus.NotReady"/>.</summary>
-    public void Refuse(Request request, object origin) =>
+    public void Refuse(Request request, IRequestOrigin origin) =>
         Outbox.Reply(origin, NotExecuted(request, request.Key.Shard(Configuration.Shards), ReplyStatus.NotReady));
 
     /// <summary>Gives up the ownership of every shard. The next request for a shard then requires a higher ballot.</summary>

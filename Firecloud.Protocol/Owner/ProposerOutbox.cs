@@ -17,9 +17,9 @@ internal sealed class ProposerOutbox(int members, int maxBatches)
 
     public List<ReplicaItem>[] ToMember { get; } = [.. Enumerable.Range(0, members).Select(_ => new List<ReplicaItem>())];
 
-    public List<(object Origin, Reply Reply)> Replies { get; } = [];
+    public List<(IRequestOrigin Origin, Reply Reply)> Replies { get; } = [];
 
-    public void Reply(object origin, Reply reply) => Replies.Add((origin, reply));
+    public void Reply(IRequestOrigin origin, Reply reply) => Replies.Add((origin, reply));
 
     /// <summary>Schedules an announcement of the shard's ballot and latest chosen version.</summary>
     public void Announce(ShardOwner owner) => _toAnnounce.Add(owner);

@@ -7,12 +7,12 @@ namespace Firecloud.Protocol.Owner;
 
 /// <summary>A client request that a coordinator is executing.</summary>
 /// <param name="Request">The request from the gateway.</param>
-/// <param name="Origin">The opaque destination of the reply.</param>
+/// <param name="Origin">The source of the request, which receives the reply.</param>
 /// <param name="IsFirstAttempt">
 /// True for a first attempt that executes under the ballot that it specified. Only such an attempt may be a blind write, and its
 /// failed condition does not need to be stored.
 /// </param>
-internal readonly record struct PendingOperation(Request Request, object Origin, bool IsFirstAttempt);
+internal readonly record struct PendingOperation(Request Request, IRequestOrigin Origin, bool IsFirstAttempt);
 
 /// <summary>One operation that a coordinator sends to the replicas and that completes when a quorum has responded.</summary>
 internal abstract class QuorumCall(ulong id, int shard, ShardOwner? owner, long startedMs)

@@ -60,7 +60,7 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
     /// Executes a request if it satisfies the first-attempt and retry ballot rules. Otherwise, rejects the request, redirects it,
     /// or replies with the current ballot.
     /// </summary>
-    public void Submit(Request request, object origin)
+    public void Submit(Request request, IRequestOrigin origin)
     {
         var minBallot = context.Rules.GetMinBallot(_reorderedAttempts.Track(request, Ballot));
         if (minBallot.Epoch > context.Configuration.Epoch)

@@ -208,11 +208,11 @@ internal sealed class Replica
 
     /// <summary>Handles a request for one page of a scan. The result is delivered as a <see cref="ScanPageResult"/> message.</summary>
     /// <param name="request">The scan request, which specifies the start position.</param>
-    /// <param name="requester">An opaque reference to the requester, which is returned with the result.</param>
-    public void OnScanRequest(ScanRequest request, object requester)
+    /// <param name="replyTo">The destination of the page, which is returned with the result.</param>
+    public void OnScanRequest(ScanRequest request, ReplyTarget replyTo)
     {
         var page = CanVote ? ScanServer.ReadPage(_store, _configuration, _self, request, _limits.FrameSize) : null;
-        _afterSync.Add(ReplicaReceiver.Host, _self, new ScanPageResult(requester, page));
+        _afterSync.Add(ReplicaReceiver.Host, _self, new ScanPageResult(replyTo, page));
     }
 
     /// <summary>

@@ -178,6 +178,6 @@ internal sealed record RecoveryCompleted(long Records, long Incarnation);
 internal sealed record ReplicaConfigurationInstalled(ConfigurationRecord Record);
 
 /// <summary>Delivers one page of a scan to the hosting actor.</summary>
-/// <param name="Requester">The opaque requester reference that the hosting actor passed with the request.</param>
+/// <param name="ReplyTo">The reply target that the hosting actor passed with the request.</param>
 /// <param name="Page">The page, or null if this replica does not vote.</param>
-internal sealed record ScanPageResult(object Requester, ScanResponse? Page);
+internal sealed record ScanPageResult(ReplyTarget ReplyTo, ScanResponse? Page);

@@ -162,6 +162,6 @@ internal sealed record PendingWatchStart(Watcher Watcher, WatchToken? Token, lon
 }
 
 /// <summary>The sender of a pending watch request.</summary>
-/// <param name="ReplyTo">The destination of the response, which only the hosting actor interprets.</param>
+/// <param name="ReplyTo">The destination of the response.</param>
 /// <param name="From">The client whose quota the request counts against.</param>
-internal readonly record struct Watcher(object ReplyTo, Requester From);
+internal readonly record struct Watcher(ReplyTarget ReplyTo, Requester From);

@@ -33,7 +33,7 @@ internal sealed class WatchChannels(WatchLimits limits)
     public IReadOnlyList<WatchChannel> All => _all;
 
     /// <summary>Gets the responses to send to watchers. See <see cref="WatchHub.Responses"/>.</summary>
-    public List<(object ReplyTo, object Response)> Responses { get; } = [];
+    public List<(ReplyTarget ReplyTo, object Response)> Responses { get; } = [];
 
     private long BytesPerChannel => limits.MaxBufferedBytes / _all.Count;
 

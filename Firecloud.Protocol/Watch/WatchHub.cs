@@ -97,7 +97,7 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
     /// Gets the responses to send to watchers. Each is a <see cref="WatchResponse"/> or a rejection. Watchers at the same position
     /// share one response object.
     /// </summary>
-    public List<(object ReplyTo, object Response)> Responses => _channels.Responses;
+    public List<(ReplyTarget ReplyTo, object Response)> Responses => _channels.Responses;
 
     /// <summary>Gets a value indicating whether the node has no watchers.</summary>
     public bool IsIdle => _startedMs < 0;
@@ -145,7 +145,7 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
     }
 
     /// <summary>Handles a request that starts or continues a watch.</summary>
-    public void OnRequest(WatchRequest request, object replyTo, long nowMs, Requester from = default)
+    public void OnRequest(WatchRequest request, ReplyTarget replyTo, long nowMs, Requester from = default)
     {
         var watcher = new Watcher(replyTo, from);
         if (!_channels.TryAdmit(request, watcher, nowMs))

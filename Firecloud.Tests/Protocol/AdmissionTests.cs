@@ -194,7 +194,7 @@ public class AdmissionTests
         SendRequests(node, Member, 2, Make.Request(1, Make.Put("a"), ballot));
         for (var i = 0ul; i < 1000; i++)
         {
-            node.OnRequests(new RequestBatch(1000 + i, 1, [Make.Request(i, Operation.Get, ballot)]), "flood", Client);
+            node.OnRequests(new RequestBatch(1000 + i, 1, [Make.Request(i, Operation.Get, ballot)]), new ReplyTarget("flood"), Client);
         }
         // This batch is ignored because the coordinator still remembers the gateway's last sequence number.
         SendRequests(node, Member, 2, Make.Request(2, Make.Put("late"), ballot));
@@ -249,8 +249,8 @@ public class AdmissionTests
     public void GatewayTable_records_an_eviction_that_occurs_before_the_first_version_is_assigned()
     {
         var table = new GatewayTable(1);
-        Assert.Equal(0ul, table.GetOrAdd(1, Client, "there", 0).TrackedSinceSequence);
-        Assert.NotEqual(0ul, table.GetOrAdd(2, Client, "there", 0).TrackedSinceSequence);
+        Assert.Equal(0ul, table.GetOrAdd(1, Client, new ReplyTarget("there"), 0).TrackedSinceSequence);
+        Assert.NotEqual(0ul, table.GetOrAdd(2, Client, new ReplyTarget("there"), 0).TrackedSinceSequence);
     }
 
     // For any client input, every member must be able to encode and decode the messages that the shard owner sends as a result.
@@ -270,7 +270,7 @@ public class AdmissionTests
                 {
                     var frame = RandomMessages.Codec.Encode(new RandomMessages(random).Next(MessageKind.Requests));
                     var batch = (RequestBatch)RandomMessages.Codec.Decode(frame);
-                    node.OnRequests(batch, "there", random.Next(2) == 0 ? Client : Member);
+                    node.OnRequests(batch, new ReplyTarget("there"), random.Next(2) == 0 ? Client : Member);
                     var output = node.Flush();
                     object[] sent =
                     [
@@ -304,14 +304,14 @@ public class AdmissionTests
     {
         node.OnRequests(
             new RequestBatch(NodeGatewayId + 1, ++_serial, [Make.Request(999, Operation.Get, mode: RequestMode.MustOwn)]),
-            "asker",
+            new ReplyTarget("asker"),
             Member
         );
         return Assert.Single(RunUntilIdle(node)).Ballot;
     }
 
     private static void SendRequests(Coordinator node, Requester from, ulong serial, params Request[] requests) =>
-        node.OnRequests(new RequestBatch(NodeGatewayId, serial, requests), "there", from);
+        node.OnRequests(new RequestBatch(NodeGatewayId, serial, requests), new ReplyTarget("there"), from);
 
     // Delivers messages until none is in flight, and returns the replies sent to gateways.
     private List<Reply> RunUntilIdle(Coordinator node, CoordinatorOutput? output = null)

@@ -65,10 +65,10 @@ public sealed class BatchWindowTests
     public void Proposer_sends_reads_immediately_when_idle_and_otherwise_after_a_quorum_has_responded()
     {
         var proposer = new Proposer(new Replicas().Configuration, 0, 100, OwnerHarness.Limits with { MaxBatches = 1 });
-        proposer.Submit(Make.Request(1, Operation.Get, mode: RequestMode.Any), this);
+        proposer.Submit(Make.Request(1, Operation.Get, mode: RequestMode.Any), LocalOrigin.Instance);
         var first = Assert.Single(TakeReadItems(proposer));
-        proposer.Submit(Make.Request(2, Operation.Get, mode: RequestMode.Any), this);
-        proposer.Submit(Make.Request(3, Operation.Get, mode: RequestMode.Any), this);
+        proposer.Submit(Make.Request(2, Operation.Get, mode: RequestMode.Any), LocalOrigin.Instance);
+        proposer.Submit(Make.Request(3, Operation.Get, mode: RequestMode.Any), LocalOrigin.Instance);
         Assert.Empty(TakeReadItems(proposer));
         proposer.OnResponse(CreateResponse(2, first)); // The responses now total one vote.
         Assert.Empty(TakeReadItems(proposer));
@@ -80,10 +80,10 @@ public sealed class BatchWindowTests
     public void Abandoned_call_stops_blocking_the_batch_window_after_any_replica_responds()
     {
         var proposer = new Proposer(new Replicas().Configuration, 0, 100, OwnerHarness.Limits with { MaxBatches = 1 });
-        proposer.Submit(Make.Request(1, Operation.Increment(1), attempt: 2), this);
+        proposer.Submit(Make.Request(1, Operation.Increment(1), attempt: 2), LocalOrigin.Instance);
         var first = Assert.Single(TakeReadItems(proposer));
         proposer.ObserveBallot(0, Make.Ballot(9, node: 1));
-        proposer.Submit(Make.Request(2, Operation.Get, mode: RequestMode.Any), this);
+        proposer.Submit(Make.Request(2, Operation.Get, mode: RequestMode.Any), LocalOrigin.Instance);
         Assert.Empty(TakeReadItems(proposer));
         proposer.OnResponse(CreateResponse(1, first));
         Assert.Single(TakeReadItems(proposer));
@@ -120,13 +120,13 @@ public sealed class BatchWindowTests
     {
         var owner = new OwnerHarness(limits: OwnerHarness.Limits with { MaxBatches = 1 }).BecomeOwner();
         var proposer = owner.Proposer;
-        proposer.Submit(Make.Request(1, Make.Put("a"), owner.Ballot), this);
+        proposer.Submit(Make.Request(1, Make.Put("a"), owner.Ballot), LocalOrigin.Instance);
         Assert.Single(proposer.Outbox.TakeToAll(0));
-        proposer.Submit(Make.Request(2, Operation.Get), this);
+        proposer.Submit(Make.Request(2, Operation.Get), LocalOrigin.Instance);
         proposer.Flush();
         Assert.Equal(ReplicaOperation.Confirm, Assert.Single(TakeReadItems(proposer)).Operation);
-        proposer.Submit(Make.Request(3, Make.Put("b"), owner.Ballot), this);
-        proposer.Submit(Make.Request(4, Operation.Get), this);
+        proposer.Submit(Make.Request(3, Make.Put("b"), owner.Ballot), LocalOrigin.Instance);
+        proposer.Submit(Make.Request(4, Operation.Get), LocalOrigin.Instance);
         proposer.Flush();
         Assert.Empty(proposer.Outbox.TakeToAll(0));
         Assert.Empty(TakeReadItems(proposer));

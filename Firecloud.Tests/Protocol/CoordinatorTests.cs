@@ -22,9 +22,9 @@ public class CoordinatorTests
     public void Coordinator_replies_to_a_remote_gateway_in_one_batch()
     {
         var node = CreateNode(0);
-        node.OnRequests(Batch(1, Make.Request(1, Make.Put("a")), Make.Request(2, Make.Put("b"))), "there");
+        node.OnRequests(Batch(1, Make.Request(1, Make.Put("a")), Make.Request(2, Make.Put("b"))), new ReplyTarget("there"));
         var (gateway, batch) = Assert.Single(node.Flush().ToGateway);
-        Assert.Equal(("there", 0), ((string)gateway, batch.From));
+        Assert.Equal(("there", 0), (gateway.GetAddress<string>(), batch.From));
         Assert.Equal([1ul, 2], batch.Replies.Select(r => r.Id.Number));
         Assert.All(batch.Replies, r => Assert.Equal(ReplyStatus.BallotMismatch, r.Status));
     }
@@ -34,17 +34,17 @@ public class CoordinatorTests
     public void Coordinator_ignores_duplicate_and_reordered_batches_from_a_gateway()
     {
         var node = CreateNode(0);
-        node.OnRequests(Batch(5, Make.Request(1, Make.Put("a"))), "there");
+        node.OnRequests(Batch(5, Make.Request(1, Make.Put("a"))), new ReplyTarget("there"));
         foreach (var serial in new ulong[] { 5, 4, 1 })
         {
-            node.OnRequests(Batch(serial, Make.Request(2, Make.Put("b"))), "there");
+            node.OnRequests(Batch(serial, Make.Request(2, Make.Put("b"))), new ReplyTarget("there"));
         }
         Assert.Equal([1ul], Assert.Single(node.Flush().ToGateway).Batch.Replies.Select(r => r.Id.Number));
-        node.OnRequests(Batch(6, Make.Request(3, Make.Put("c"))), "there");
+        node.OnRequests(Batch(6, Make.Request(3, Make.Put("c"))), new ReplyTarget("there"));
         Assert.Equal([3ul], Assert.Single(node.Flush().ToGateway).Batch.Replies.Select(r => r.Id.Number));
         // Sequence numbers are tracked separately for each gateway.
-        node.OnRequests(new RequestBatch(999, 1, [Make.Request(4, Make.Put("d"))]), "elsewhere");
-        Assert.Equal("elsewhere", Assert.Single(node.Flush().ToGateway).Gateway);
+        node.OnRequests(new RequestBatch(999, 1, [Make.Request(4, Make.Put("d"))]), new ReplyTarget("elsewhere"));
+        Assert.Equal(new ReplyTarget("elsewhere"), Assert.Single(node.Flush().ToGateway).Gateway);
     }
 
     // A restarted node has already promised its earlier ballots, so its replica would reject writes with a lower ballot.
@@ -53,7 +53,7 @@ public class CoordinatorTests
     {
         var node = CreateNode(0);
         node.OnPromises([.. Enumerable.Repeat(Make.Ballot(7), Make.Configuration().Shards)]);
-        node.OnRequests(Batch(1, Make.Request(1, Make.Put("a"))), "there");
+        node.OnRequests(Batch(1, Make.Request(1, Make.Put("a"))), new ReplyTarget("there"));
         Assert.Equal(8u, Assert.Single(node.Flush().ToGateway).Batch.Replies[0].Ballot.Round);
     }
 
@@ -62,12 +62,12 @@ public class CoordinatorTests
     {
         var node = CreateNode(0);
         node.OnTick(10_000);
-        node.OnRequests(new RequestBatch(1, 1, [Make.Request(1, Make.Put("a"))]), "early");
+        node.OnRequests(new RequestBatch(1, 1, [Make.Request(1, Make.Put("a"))]), new ReplyTarget("early"));
         node.OnTick(10_900);
-        node.OnRequests(new RequestBatch(2, 1, [Make.Request(2, Make.Put("a"))]), "late");
-        Assert.Equal(["late", "early"], node.GetRecentGateways());
+        node.OnRequests(new RequestBatch(2, 1, [Make.Request(2, Make.Put("a"))]), new ReplyTarget("late"));
+        Assert.Equal([new ReplyTarget("late"), new ReplyTarget("early")], node.GetRecentGateways());
         node.OnTick(11_100);
-        Assert.Equal(["late"], node.GetRecentGateways());
+        Assert.Equal([new ReplyTarget("late")], node.GetRecentGateways());
     }
 
     [Fact]
@@ -75,7 +75,7 @@ public class CoordinatorTests
     {
         var node = CreateNode(0);
         node.IsReady = false;
-        node.OnRequests(Batch(1, Make.Request(1, Make.Put("a"))), "there");
+        node.OnRequests(Batch(1, Make.Request(1, Make.Put("a"))), new ReplyTarget("there"));
         Assert.Equal(ReplyStatus.NotReady, Assert.Single(node.Flush().ToGateway).Batch.Replies[0].Status);
     }
 
@@ -86,7 +86,7 @@ public class CoordinatorTests
         node.OnAnnouncements(new AnnouncementBatch(0, [new Announcement(0, Make.Ballot(5, 0), Make.Version(5, 1))]));
         node.OnRequests(
             Batch(1, Make.Request(1, Make.Put("a"), mode: RequestMode.Forward | RequestMode.RequireHigherBallot)),
-            "there"
+            new ReplyTarget("there")
         );
         var output = node.Flush();
         Assert.Empty(output.ToGateway);
@@ -111,7 +111,7 @@ public class CoordinatorTests
             )
         );
         var (gateway, replies) = Assert.Single(node.Flush().ToGateway);
-        Assert.Equal(("there", ReplyStatus.BallotMismatch), ((string)gateway, replies.Replies[0].Status));
+        Assert.Equal(("there", ReplyStatus.BallotMismatch), (gateway.GetAddress<string>(), replies.Replies[0].Status));
         // A duplicate reply is ignored because the forwarded request is no longer pending.
         node.OnReplies(
             new ReplyBatch(
@@ -136,7 +136,7 @@ public class CoordinatorTests
         node.OnAnnouncements(new AnnouncementBatch(0, [new Announcement(0, Make.Ballot(5, 0), Make.Version(5, 1))]));
         node.OnRequests(
             Batch(1, Make.Request(1, Make.Put("a"), mode: RequestMode.Forward | RequestMode.RequireHigherBallot)),
-            "there"
+            new ReplyTarget("there")
         );
         Assert.Single(node.Flush().ToCoordinator);
         node.SetReachable(0b0111);
@@ -146,7 +146,7 @@ public class CoordinatorTests
         var (gateway, replies) = Assert.Single(node.Flush().ToGateway);
         Assert.Equal(
             ("there", 1ul, 1, ReplyStatus.Deposed),
-            ((string)gateway, replies.Replies[0].Id.Number, replies.Replies[0].Attempt, replies.Replies[0].Status)
+            (gateway.GetAddress<string>(), replies.Replies[0].Id.Number, replies.Replies[0].Attempt, replies.Replies[0].Status)
         );
         // A late reply is ignored, and the gateway is not notified twice.
         node.OnReplies(
@@ -171,7 +171,7 @@ public class CoordinatorTests
     {
         var node = CreateNode(2);
         node.OnAnnouncements(new AnnouncementBatch(0, [new Announcement(0, Make.Ballot(5, 0), Make.Version(5, 1))]));
-        node.OnRequests(Batch(1, Make.Request(1, Make.Put("a"))), "there");
+        node.OnRequests(Batch(1, Make.Request(1, Make.Put("a"))), new ReplyTarget("there"));
         var output = node.Flush();
         Assert.Empty(output.ToCoordinator);
         Assert.Equal(ReplyStatus.Redirect, Assert.Single(output.ToGateway).Batch.Replies[0].Status);
@@ -183,7 +183,7 @@ public class CoordinatorTests
         var node = CreateNode(2);
         node.OnAnnouncements(new AnnouncementBatch(0, [new Announcement(0, Make.Ballot(5, 0), Make.Version(5, 1))]));
         node.SetReachable(0b1110);
-        node.OnRequests(Batch(1, Make.Request(1, Make.Put("a"), mode: RequestMode.Forward)), "there");
+        node.OnRequests(Batch(1, Make.Request(1, Make.Put("a"), mode: RequestMode.Forward)), new ReplyTarget("there"));
         Assert.Equal(ReplyStatus.BallotMismatch, Assert.Single(node.Flush().ToGateway).Batch.Replies[0].Status);
     }
 
@@ -194,12 +194,12 @@ public class CoordinatorTests
         node.OnAnnouncements(new AnnouncementBatch(0, [new Announcement(0, Make.Ballot(5, 0), Make.Version(5, 1))]));
         node.OnRequests(
             Batch(1, Make.Request(1, Make.Put("a"), mode: RequestMode.Forward | RequestMode.RequireHigherBallot)),
-            "there"
+            new ReplyTarget("there")
         );
         Assert.Single(node.Flush().ToCoordinator);
         node.SetReachable(0b1111, suspected: 0b0001);
         Assert.Equal(ReplyStatus.Deposed, Assert.Single(node.Flush().ToGateway).Batch.Replies[0].Status);
-        node.OnRequests(Batch(2, Make.Request(2, Make.Put("a"), mode: RequestMode.Forward)), "there");
+        node.OnRequests(Batch(2, Make.Request(2, Make.Put("a"), mode: RequestMode.Forward)), new ReplyTarget("there"));
         Assert.Equal(ReplyStatus.BallotMismatch, Assert.Single(node.Flush().ToGateway).Batch.Replies[0].Status);
     }
 
@@ -235,7 +235,7 @@ public class CoordinatorTests
     public void RecentGateways_keeps_a_gateway_for_one_announcement_interval()
     {
         var node = CreateNode(0, Limits with { AnnounceIntervalMs = 5000 });
-        node.OnRequests(new RequestBatch(1, 1, [Make.Request(1, Make.Put("a"))]), "there");
+        node.OnRequests(new RequestBatch(1, 1, [Make.Request(1, Make.Put("a"))]), new ReplyTarget("there"));
         node.OnTick(104_900);
         Assert.Single(node.GetRecentGateways());
         node.OnTick(105_100);
@@ -393,9 +393,9 @@ public class CoordinatorTests
                 }
             }
             foreach (var (to, batch) in output.ToCoordinator)
-                Send(from, to, () => _nodes[to].OnRequests(batch, from, new Requester(null, null, IsTrusted: true)));
+                Send(from, to, () => _nodes[to].OnRequests(batch, new ReplyTarget(from), new Requester(null, null, IsTrusted: true)));
             foreach (var (gateway, batch) in output.ToGateway)
-                Send(from, (int)gateway, () => _nodes[(int)gateway].OnReplies(batch));
+                Send(from, gateway.GetAddress<int>(), () => _nodes[gateway.GetAddress<int>()].OnReplies(batch));
         }
 
         private void SendToReplica(int from, int to, ReplicaRequest request) => Send(from, to, () =>

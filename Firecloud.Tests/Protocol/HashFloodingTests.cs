@@ -38,7 +38,7 @@ public sealed class HashFloodingTests
         );
         var (table, address) = (new GatewayTable(10_000), new CountingAddress());
         for (var i = 0; i < 4000; i++)
-            table.GetOrAdd(CollidingId(i), new Requester(address, "host", false), address, 0);
+            table.GetOrAdd(CollidingId(i), new Requester(address, "host", false), new ReplyTarget(address), 0);
         Assert.Equal(4000, table.Count);
         Assert.InRange(address.ComparisonCount, 0, 100);
 

@@ -21,7 +21,7 @@ public class HedgedReadsTests
     {
         _replicas.StoreAccepted(Make.BlindWriteRecord(Make.Version(1, 1), "v"), 0, 1, 2, 3);
         var node = CreateProposer(self: 2);
-        node.Submit(Make.Request(1, Operation.Get), this);
+        node.Submit(Make.Request(1, Operation.Get), LocalOrigin.Instance);
         var (members, items) = TakeReads(node);
         Assert.Equal(0b0101u, members);
         DeliverResponse(node, 0, items);
@@ -37,7 +37,7 @@ public class HedgedReadsTests
         var targets = new List<uint>();
         for (var i = 1ul; i <= 6; i++)
         {
-            node.Submit(Make.Request(i, Operation.Get), this);
+            node.Submit(Make.Request(i, Operation.Get), LocalOrigin.Instance);
             targets.Add(TakeReads(node).Members);
         }
         Assert.All(targets, m => Assert.Equal((1u, 2), (m & 1, System.Numerics.BitOperations.PopCount(m))));
@@ -50,7 +50,7 @@ public class HedgedReadsTests
         _replicas.StoreAccepted(Make.BlindWriteRecord(Make.Version(1, 1), "old"), 2);
         _replicas.StoreAccepted(Make.BlindWriteRecord(Make.Version(1, 2), "new"), 0, 1, 3);
         var node = CreateProposer(self: 2);
-        node.Submit(Make.Request(1, Operation.Get), this);
+        node.Submit(Make.Request(1, Operation.Get), LocalOrigin.Instance);
         var (_, items) = TakeReads(node);
         DeliverResponse(node, 0, items);
         DeliverResponse(node, 2, items);
@@ -64,7 +64,7 @@ public class HedgedReadsTests
     public void Read_is_hedged_when_a_response_is_late()
     {
         var node = CreateProposer(self: 2);
-        node.Submit(Make.Request(1, Operation.Get), this);
+        node.Submit(Make.Request(1, Operation.Get), LocalOrigin.Instance);
         var (_, items) = TakeReads(node);
         DeliverResponse(node, 2, items);
         node.OnTick(1001);
@@ -78,11 +78,11 @@ public class HedgedReadsTests
     public void Read_is_hedged_immediately_when_a_queried_member_becomes_suspected()
     {
         var node = CreateProposer(self: 2);
-        node.Submit(Make.Request(1, Operation.Get), this);
+        node.Submit(Make.Request(1, Operation.Get), LocalOrigin.Instance);
         TakeReads(node);
         node.SetReachable(AllMembers, suspected: 1);
         Assert.Equal([0, 1, 0, 1], node.Outbox.ToMember.Select(m => m.Count));
-        node.Submit(Make.Request(2, Operation.Get), this);
+        node.Submit(Make.Request(2, Operation.Get), LocalOrigin.Instance);
         Assert.Equal(0b1110u, TakeReads(node).Members);
     }
 
@@ -90,11 +90,11 @@ public class HedgedReadsTests
     public void Completed_or_abandoned_read_is_not_hedged()
     {
         var node = CreateProposer(self: 2);
-        node.Submit(Make.Request(1, Operation.Get), this);
+        node.Submit(Make.Request(1, Operation.Get), LocalOrigin.Instance);
         var (_, items) = TakeReads(node);
         DeliverResponse(node, 0, items);
         DeliverResponse(node, 2, items);
-        node.Submit(Make.Request(2, Operation.Get, mode: RequestMode.MustOwn), this);
+        node.Submit(Make.Request(2, Operation.Get, mode: RequestMode.MustOwn), LocalOrigin.Instance);
         TakeReads(node);
         node.ObserveBallot(0, Make.Ballot(99));
         node.OnTick(5000);

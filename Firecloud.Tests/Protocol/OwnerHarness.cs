@@ -81,7 +81,7 @@ internal sealed class OwnerHarness
     {
         if (!above.IsNone)
             Proposer.ObserveBallot(0, above);
-        Proposer.Submit(Make.Request(999_999, Make.Put(""), mode: RequestMode.MustOwn), this);
+        Proposer.Submit(Make.Request(999_999, Make.Put(""), mode: RequestMode.MustOwn), LocalOrigin.Instance);
         Flush();
         Assert.Equal(ReplyStatus.BallotMismatch, Replies[^1].Status);
         Ballot = Replies[^1].Ballot;
@@ -102,7 +102,7 @@ internal sealed class OwnerHarness
     public IReadOnlyList<ReplicaItem> Submit(params Request[] requests)
     {
         foreach (var request in requests)
-            Proposer.Submit(request, this);
+            Proposer.Submit(request, LocalOrigin.Instance);
         return Flush();
     }
 

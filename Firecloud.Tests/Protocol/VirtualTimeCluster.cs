@@ -77,7 +77,7 @@ internal sealed class VirtualTimeCluster
     /// <summary>Sends a handcrafted request batch from an untrusted client. The replies are discarded.</summary>
     public void SendUntrustedBatch(int nodeIndex, RequestBatch batch)
     {
-        Nodes[nodeIndex].OnRequests(batch, Nodes.Length, new Requester("attacker", "elsewhere", IsTrusted: false));
+        Nodes[nodeIndex].OnRequests(batch, new ReplyTarget(Nodes.Length), new Requester("attacker", "elsewhere", IsTrusted: false));
         Flush(nodeIndex);
     }
 
@@ -124,9 +124,9 @@ internal sealed class VirtualTimeCluster
             }
         }
         foreach (var (to, batch) in output.ToCoordinator)
-            Send(from, to, () => Nodes[to].OnRequests(batch, from, Member));
-        foreach (var (gateway, batch) in output.ToGateway.Where(g => (int)g.Gateway < Nodes.Length))
-            Send(from, (int)gateway, () => Nodes[(int)gateway].OnReplies(batch));
+            Send(from, to, () => Nodes[to].OnRequests(batch, new ReplyTarget(from), Member));
+        foreach (var (gateway, batch) in output.ToGateway.Where(g => g.Gateway.GetAddress<int>() < Nodes.Length))
+            Send(from, gateway.GetAddress<int>(), () => Nodes[gateway.GetAddress<int>()].OnReplies(batch));
     }
 
     private void SendToReplica(int from, int to, ReplicaRequest request) => Send(from, to, () =>

@@ -65,7 +65,7 @@ internal sealed class WatchHubHarness
 
     public object? SendAndTakeRawResponse(WatchRequest request, Requester from = default)
     {
-        _hub.OnRequest(request, this, NowMs, from);
+        _hub.OnRequest(request, new ReplyTarget(this), NowMs, from);
         var response = _hub.Responses.LastOrDefault().Response;
         _hub.Responses.Clear();
         return response;
@@ -73,7 +73,7 @@ internal sealed class WatchHubHarness
 
     public WatchResponse? Send(WatchRequest request)
     {
-        _hub.OnRequest(request, this, NowMs);
+        _hub.OnRequest(request, new ReplyTarget(this), NowMs);
         return TakeResponse();
     }
 

@@ -100,7 +100,7 @@ internal sealed class OwnerThreadBench
     {
         _ownerTime.Start();
         _owner.Wake(Environment.TickCount64);
-        _owner.OnRequests((RequestBatch)_codec.Decode(requests), this, new Requester(null, null, IsTrusted: true));
+        _owner.OnRequests((RequestBatch)_codec.Decode(requests), new ReplyTarget(this), new Requester(null, null, IsTrusted: true));
         while (_owner.Flush() is var output && output.ToReplicas.Count + output.ToGateway.Count > 0)
         {
             foreach (var (members, request) in output.ToReplicas)

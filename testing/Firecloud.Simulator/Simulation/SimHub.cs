@@ -38,7 +38,7 @@ internal sealed class SimHub(Simulation simulation, SimNode node, Replica replic
     /// <summary>Handles a watch request from a simulated watcher.</summary>
     public void HandleWatchRequest(WatchRequest request, (SimWatcher, int) watcher)
     {
-        _hub.OnRequest(request, watcher, NowMs);
+        _hub.OnRequest(request, new ReplyTarget(watcher), NowMs);
         Flush();
     }
 
@@ -65,9 +65,9 @@ internal sealed class SimHub(Simulation simulation, SimNode node, Replica replic
         foreach (var key in _hub.KeysToRead.ToArray())
             node.Submit(new GetRequest(this, key));
         _hub.KeysToRead.Clear();
-        foreach (var (requester, response) in _hub.Responses.ToArray())
+        foreach (var (replyTo, response) in _hub.Responses.ToArray())
         {
-            var (watcher, request) = ((SimWatcher, int))requester;
+            var (watcher, request) = replyTo.GetAddress<(SimWatcher, int)>();
             watcher.OnResponse(request, response);
         }
         _hub.Responses.Clear();

@@ -279,7 +279,7 @@ internal sealed class SimNode(Simulation simulation, int id) : ISimEndpoint
                 Coordinator!.Proposer.OnResponse(response);
                 break;
             case RequestBatch batch:
-                Coordinator!.OnRequests(batch, Addresses[from], RequesterOf(from));
+                Coordinator!.OnRequests(batch, new ReplyTarget(Addresses[from]), RequesterOf(from));
                 break;
             case ReplyBatch batch:
                 Coordinator!.OnReplies(batch);
@@ -421,7 +421,7 @@ internal sealed class SimNode(Simulation simulation, int id) : ISimEndpoint
                     if (other != Slot)
                         SendTo(other, update, Coordinator.Epoch);
                 }
-                foreach (var gateway in Coordinator.GetRecentGateways().Cast<int>().Where(g => g >= simulation.NodeCount))
+                foreach (var gateway in Coordinator.GetRecentGateways().Select(g => g.GetAddress<int>()).Where(g => g >= simulation.NodeCount))
                 {
                     simulation.Network.Send(id, gateway, update, Coordinator.Epoch);
                 }
@@ -448,7 +448,7 @@ internal sealed class SimNode(Simulation simulation, int id) : ISimEndpoint
         foreach (var (member, batch) in output.ToCoordinator)
             SendTo(member, batch, Coordinator.Epoch);
         foreach (var (gateway, batch) in output.ToGateway)
-            simulation.Network.Send(id, (int)gateway, batch, Coordinator.Epoch);
+            simulation.Network.Send(id, gateway.GetAddress<int>(), batch, Coordinator.Epoch);
     }
 
     /// <summary>

@@ -82,7 +82,7 @@ internal sealed class SimReplica
     /// <summary>Handles a request for one page of a scan of the replica's records.</summary>
     public void OnScan(ScanRequest request, int from)
     {
-        _replica.OnScanRequest(request, from);
+        _replica.OnScanRequest(request, new ReplyTarget(from));
         Flush();
     }
 
@@ -175,7 +175,7 @@ internal sealed class SimReplica
                 break;
             case ScanPageResult scan:
                 if (scan.Page is not null)
-                    _simulation.Network.Send(_node.Id, (int)scan.Requester, scan.Page, _replica.Epoch);
+                    _simulation.Network.Send(_node.Id, scan.ReplyTo.GetAddress<int>(), scan.Page, _replica.Epoch);
                 break;
             default:
                 if (outgoing.To == ReplicaReceiver.Host || outgoing.Member == _node.Slot)

@@ -1,0 +1,15 @@
+namespace Firecloud.Protocol.Owner;
+
+/// <summary>
+/// The source of a request, which determines how the coordinator routes the proposer's reply. An origin is a
+/// <see cref="LocalOrigin"/>, a <see cref="GatewayPeer"/> or a <see cref="ForwardableRequest"/>.
+/// </summary>
+internal interface IRequestOrigin;
+
+/// <summary>The origin of the requests that come from the coordinator's own gateway.</summary>
+internal sealed class LocalOrigin : IRequestOrigin
+{
+    public static readonly LocalOrigin Instance = new();
+
+    private LocalOrigin() { }
+}
