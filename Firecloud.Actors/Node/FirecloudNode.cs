@@ -18,7 +18,10 @@ namespace Firecloud.Actors.Node;
 /// <summary>Represents a Firecloud node that runs inside an <see cref="ActorSystem"/>.</summary>
 public sealed class FirecloudNode : IExtension, ILocalGateway
 {
-    private readonly IActorRef _actor;
+    private static readonly TimeSpan StartTimeout = TimeSpan.FromMinutes(1);
+
+    private readonly IActorRef _supervisor;
+    private readonly IActorRef _coordinator;
     private volatile NodeContext _context;
 
     private FirecloudNode(ExtendedActorSystem system, NodeSettings settings)
@@ -34,10 +37,16 @@ public sealed class FirecloudNode : IExtension, ILocalGateway
         _context = new NodeContext(settings, store.Configuration, boot, log, system.Time());
         var (context, reopenStore) = (_context, (Func<IOpenStore>)(() => OpenStore(settings, boot)));
         var onContextChanged = (Action<NodeContext>)(next => _context = next);
-        _actor = system.ActorOf(
-            Props.Create(() => new NodeActor(context, store, reopenStore, onContextChanged)),
+        var coordinatorCreated = new TaskCompletionSource<IActorRef>(TaskCreationOptions.RunContinuationsAsynchronously);
+        _supervisor = system.ActorOf(
+            Props.Create(() => new NodeActor(context, store, reopenStore, onContextChanged, coordinatorCreated)),
             ActorNames.Node
         );
+        // Wait for the coordinator, so that every request enters the same mailbox in the order of submission. The reference and
+        // the mailbox remain valid if the actor restarts.
+        _coordinator = coordinatorCreated.Task.Wait(StartTimeout)
+            ? coordinatorCreated.Task.Result
+            : throw new InvalidOperationException("The node's supervisor did not finish starting within one minute.");
         LocalGateways.Add(system, this);
     }
 
@@ -125,18 +134,18 @@ public sealed class FirecloudNode : IExtension, ILocalGateway
     /// Submits a request to this node's gateway without blocking. The result is delivered by completing the request object.
     /// </summary>
     /// <param name="request">The request to execute.</param>
-    public void Submit(PendingRequest request) => _actor.Tell(request, ActorRefs.NoSender);
+    public void Submit(PendingRequest request) => _coordinator.Tell(request, ActorRefs.NoSender);
 
     /// <summary>Submits several requests to this node's gateway in a single actor message.</summary>
     /// <param name="requests">The requests to execute. The caller must not modify the list afterwards.</param>
-    public void Submit(IReadOnlyList<PendingRequest> requests) => _actor.Tell(requests, ActorRefs.NoSender);
+    public void Submit(IReadOnlyList<PendingRequest> requests) => _coordinator.Tell(requests, ActorRefs.NoSender);
 
     /// <summary>Cancels a pending request.</summary>
     /// <param name="request">A request that was submitted to this node.</param>
-    public void Cancel(PendingRequest request) => _actor.Tell(new CancelRequest(request), ActorRefs.NoSender);
+    public void Cancel(PendingRequest request) => _coordinator.Tell(new CancelRequest(request), ActorRefs.NoSender);
 
     /// <inheritdoc/>
-    public void RaiseFloors(EntryVersion floor) => _actor.Tell(new RaiseFloors(floor), ActorRefs.NoSender);
+    public void RaiseFloors(EntryVersion floor) => _coordinator.Tell(new RaiseFloors(floor), ActorRefs.NoSender);
 
     /// <summary>
     /// Returns the floor of a key's shard, which is the highest version that this node's gateway knows to be chosen.
@@ -145,7 +154,7 @@ public sealed class FirecloudNode : IExtension, ILocalGateway
     public Task<EntryVersion> FloorAsync(Key key)
     {
         var query = new Coordinator.FloorQuery(key.Shard(Configuration.Shards));
-        _actor.Tell(query, ActorRefs.NoSender);
+        _coordinator.Tell(query, ActorRefs.NoSender);
         return query.Completion.Task;
     }
 
@@ -155,12 +164,12 @@ public sealed class FirecloudNode : IExtension, ILocalGateway
     public void Subscribe(IActorRef subscriber)
     {
         ArgumentNullException.ThrowIfNull(subscriber);
-        _actor.Tell(new NodeEventsActor.Subscribe(subscriber), ActorRefs.NoSender);
+        _supervisor.Tell(new NodeEventsActor.Subscribe(subscriber), ActorRefs.NoSender);
     }
 
     /// <summary>Returns the current status of this node.</summary>
     /// <param name="timeout">The maximum time to wait for the status.</param>
-    public Task<NodeStatus> StatusAsync(TimeSpan timeout) => _actor.Ask<NodeStatus>(new StatusRequest(), timeout);
+    public Task<NodeStatus> StatusAsync(TimeSpan timeout) => _supervisor.Ask<NodeStatus>(new StatusRequest(), timeout);
 
     /// <summary>
     /// Forces a stalled recovery to continue without a quorum of complete stores. Data that exists only on the missing members is
@@ -169,11 +178,11 @@ public sealed class FirecloudNode : IExtension, ILocalGateway
     /// <param name="timeout">The maximum time to wait for the result.</param>
     /// <returns>A human-readable description of the result.</returns>
     public async Task<string> ForceRecoveryAsync(TimeSpan timeout) =>
-        (await _actor.Ask<AdminReply>(new AdminRequest(AdminCommand.ForceRecovery), timeout)).Message;
+        (await _supervisor.Ask<AdminReply>(new AdminRequest(AdminCommand.ForceRecovery), timeout)).Message;
 
     /// <summary>Executes a membership command and returns the reply.</summary>
     internal Task<AdminReply> ExecuteMembershipCommandAsync(MemberRequest request, TimeSpan timeout) =>
-        _actor.Ask<AdminReply>(request, timeout);
+        _supervisor.Ask<AdminReply>(request, timeout);
 
     /// <summary>Requests a page of keys from the replica of a member, which may be the local member.</summary>
     /// <param name="member">The index of the member to query.</param>

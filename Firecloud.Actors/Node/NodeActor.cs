@@ -19,11 +19,13 @@ using Firecloud.Transport.Dispatching;
 namespace Firecloud.Actors.Node;
 
 /// <summary>
-/// Creates and supervises the actors of a node and routes local messages to them. The actor's path is <c>/user/firecloud</c>.
+/// Creates and supervises the actors of a node and routes control messages to them. The actor's path is <c>/user/firecloud</c>.
+/// Requests from in-process clients bypass this actor and go directly to the coordinator.
 /// </summary>
 internal sealed class NodeActor : UntypedActor
 {
     private readonly Action<NodeContext> _onContextChanged;
+    private readonly TaskCompletionSource<IActorRef> _coordinatorCreated;
     private readonly Func<IOpenStore> _openStore;
     private readonly StoreOpened _initialStore;
     private NodeContext _node;
@@ -40,9 +42,16 @@ internal sealed class NodeActor : UntypedActor
     /// </param>
     /// <param name="reopenStore">A function that opens a new store after a corrupt store has been abandoned.</param>
     /// <param name="onContextChanged">A callback that receives the new node context whenever a cluster configuration is installed.</param>
-    public NodeActor(NodeContext node, IOpenStore store, Func<IOpenStore> reopenStore, Action<NodeContext> onContextChanged)
+    /// <param name="coordinatorCreated">The source that this actor completes with the coordinator's reference.</param>
+    public NodeActor(
+        NodeContext node,
+        IOpenStore store,
+        Func<IOpenStore> reopenStore,
+        Action<NodeContext> onContextChanged,
+        TaskCompletionSource<IActorRef> coordinatorCreated
+    )
     {
-        (_node, _onContextChanged) = (node, onContextChanged);
+        (_node, _onContextChanged, _coordinatorCreated) = (node, onContextChanged, coordinatorCreated);
         IOpenStore? initialStore = store;
         _openStore = () => Interlocked.Exchange(ref initialStore, null) ?? reopenStore();
         _initialStore = StoreOpened.From(store);
@@ -85,6 +94,7 @@ internal sealed class NodeActor : UntypedActor
         _scans = Context.ActorOf(Props.Create(() => new ScanActor(_node, replica)), ActorNames.Scans);
         var scans = _scans;
         _node.SetPeerResolver(configuration => [.. configuration.Members.Select(CreatePeer)]);
+        _coordinatorCreated.TrySetResult(coordinator);
         _membership = Context.ActorOf(Props.Create(() => new MembershipActor(_node, _initialStore)), "links");
         if (_node.Configuration.Epoch > Configuration.FirstEpoch)
             UpdateTransportMembers(); // The transport's settings list only the initial members.
@@ -116,7 +126,6 @@ internal sealed class NodeActor : UntypedActor
             fastPath.Wrap(ResolveRemote(member, name));
     }
 
-    // Requests from in-process clients are also routed through this actor, so that the clients need only one actor reference.
     protected override void OnReceive(object message)
     {
         switch (message)
@@ -159,7 +168,7 @@ internal sealed class NodeActor : UntypedActor
                 _master.Forward(message);
                 break;
             default:
-                _node.Peers[_node.Self].Coordinator.Forward(message);
+                Unhandled(message);
                 break;
         }
     }

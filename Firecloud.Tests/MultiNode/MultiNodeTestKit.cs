@@ -194,7 +194,7 @@ public abstract class MultiNodeTestKit(ITestOutputHelper output, string commonSe
     protected async Task<OperationResult> SendAsync(int node, string key, Operation operation, int timeoutMs = RequestTimeoutMs)
     {
         var probe = Probe(node);
-        NodeActor(node).Tell(new ProbeRequest(probe, new Key(key), operation, timeoutMs), probe);
+        NodeActor(node, "coordinator").Tell(new ProbeRequest(probe, new Key(key), operation, timeoutMs), probe);
         return await probe.FishForMessageAsync<OperationResult>(_ => true, 2 * Timeout, $"the result for {key} at node {node}");
     }
 
