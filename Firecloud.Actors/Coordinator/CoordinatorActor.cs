@@ -217,7 +217,9 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
         }
         else
         {
-            _traces.Submit(pending, _coordinator);
+            var activity = _traces.OnSubmitting(pending);
+            _coordinator.Submit(pending);
+            _traces.OnSubmitted(pending, activity);
         }
     }
 

@@ -21,14 +21,20 @@ internal sealed class RequestTraces
     private readonly Dictionary<(ulong Round, int Member), Activity> _replicaCalls = [];
     private PendingRequest? _submitted;
 
-    /// <summary>Submits a request from a local client to the gateway and starts the gateway activity for the request.</summary>
-    public void Submit(PendingRequest pending, Firecloud.Protocol.Owner.Coordinator coordinator)
+    /// <summary>Starts the gateway activity of a local request that is about to be submitted to the gateway.</summary>
+    /// <returns>The activity to pass to <see cref="OnSubmitted"/>, or null if the request is not traced.</returns>
+    public Activity? OnSubmitting(PendingRequest pending)
     {
         var activity = Start("gateway", pending.Operation.Kind, pending.TraceParent);
         if (activity is not null)
             pending.TraceParent = activity.Id;
         _submitted = pending;
-        coordinator.Submit(pending);
+        return activity;
+    }
+
+    /// <summary>Tracks the activity of a submitted request, or ends the activity if the request is not in flight.</summary>
+    public void OnSubmitted(PendingRequest pending, Activity? activity)
+    {
         // A request is not in flight if it completed synchronously, or if it was refused for lack of capacity before it received
         // an ID.
         var isInFlight = _submitted is not null && pending.Id != default;
