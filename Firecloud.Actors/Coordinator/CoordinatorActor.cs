@@ -194,7 +194,7 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
     {
         _node.Counters.RequestsSubmitted++;
         pending.ReceivedTimestamp = Stopwatch.GetTimestamp();
-        if (ValidateSize(pending.Key, pending.Operation) is { } sizeError)
+        if (Validate(pending.Key, pending.Operation, allowReservedKeys: true) is { } sizeError)
         {
             pending.Complete(OperationResult.Refused(RefusalReason.BadRequest, sizeError));
         }
@@ -291,13 +291,13 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
             return;
         }
         var isTrusted = isMember || UdpTransport.FindPeer(Context.System, address) is { Client: null };
-        if (batch.Requests.Any(r => ValidateRequest(r, isMember) is not null))
+        if (batch.Requests.Any(r => Validate(r.Key, r.Operation, isMember) is not null))
         {
             batch = batch with
             {
                 Requests =
                 [
-                    .. batch.Requests.Select(r => r with { ValidationError = r.ValidationError ?? ValidateRequest(r, isMember) }),
+                    .. batch.Requests.Select(r => r with { ValidationError = r.ValidationError ?? Validate(r.Key, r.Operation, isMember) }),
                 ],
             };
         }
@@ -305,16 +305,12 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
         _coordinator.OnRequests(batch, new ReplyTarget(sender), new Requester(address, address.Host, isTrusted));
     }
 
-    // Only size limits apply to requests from members, because members write reserved keys on behalf of their clients.
-    private string? ValidateRequest(Request request, bool isMember) =>
-        isMember
-            ? ValidateSize(request.Key, request.Operation)
-            : _node.Settings.Limits.Validate(request.Key, request.Operation.Value?.Length ?? 0);
-
-    // The key that stores the membership record is exempt from the size limits. Otherwise, small limits would reject writes of
-    // that record, which would block every membership change and every restore.
-    private string? ValidateSize(Key key, Operation operation) =>
-        key == ConfigurationRecord.Key ? null : _node.Settings.Limits.Validate(key.Length, operation.Value?.Length ?? 0);
+    // Members and local callers may use reserved keys. For these senders, the key that stores the membership record is exempt
+    // from the size limits, because small limits would otherwise block every membership change and every restore.
+    private string? Validate(Key key, Operation operation, bool allowReservedKeys) =>
+        allowReservedKeys && key == ConfigurationRecord.Key
+            ? null
+            : _node.Settings.Limits.Validate(key.Span, operation.Value?.Length ?? 0, allowReservedKeys);
 
     private bool HasQuorum =>
         _membershipView is { State: not NodeState.Waiting } view && _node.Configuration.Votes.IsQuorum(view.Usable);

@@ -227,7 +227,7 @@ public static class FirecloudLines
             if (IsBlank(text.Span))
                 continue;
             var record = Read(text, lines.LineNumber);
-            if (GetValidationError(record, cluster) is { } error)
+            if (cluster.Limits.Validate(record.Key, record.Value.Length) is { } error)
                 throw new ImportLineException(lines.LineNumber, error);
             yield return record;
         }
@@ -258,11 +258,6 @@ public static class FirecloudLines
                 lineNumber,
                 "\"version\" is not a version such as 1.4.0.9f3c.17. Correct or remove the field."
             );
-
-    private static string? GetValidationError(BackupRecord record, ClusterView cluster) =>
-        record.Key.Length == 0
-            ? "The key is empty. A key must have at least one byte."
-            : cluster.Limits.Validate(new Key(record.Key), record.Value.Length);
 
     private static bool IsBlank(ReadOnlySpan<byte> line) => line.Trim(" \t\r"u8).IsEmpty;
 

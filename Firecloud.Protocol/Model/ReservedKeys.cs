@@ -9,7 +9,10 @@ internal static class ReservedKeys
 
     /// <summary>Returns true if the key is reserved, which means that clients cannot access it.</summary>
     /// <param name="key">The key to test.</param>
-    public static bool Contains(Key key) => key.Span.StartsWith(Prefix);
+    public static bool Contains(Key key) => Contains(key.Span);
+
+    /// <inheritdoc cref="Contains(Key)"/>
+    public static bool Contains(ReadOnlySpan<byte> key) => key.StartsWith(Prefix);
 
     /// <summary>Creates a key with the reserved prefix.</summary>
     /// <param name="name">The name that follows the prefix.</param>

@@ -86,7 +86,7 @@ internal sealed class Kv739Server : IAsyncDisposable
             var required = request.IsPut ? AccessLevel.Write : AccessLevel.Read;
             var error =
                 AccessPolicy.Authorize(_node.Settings.Access.TextClient, required, request.Key) == AccessDecision.Allowed
-                    ? _node.Settings.Limits.Validate(new Key(request.Key), request.Value.Length)
+                    ? _node.Settings.Limits.Validate(request.Key, request.Value.Length)
                     : "The request is not authorized.";
             var result =
                 error is not null ? OperationResult.Refused(RefusalReason.BadRequest, error)

@@ -1,4 +1,5 @@
 // Verifies that a node rejects invalid settings with an error that states the key, the value, the limit and the remedy.
+using System.Text;
 using Akka.Configuration;
 using Firecloud.Actors.Node;
 using Firecloud.Actors.Settings;
@@ -219,18 +220,18 @@ public class NodeSettingsTests
     public void SizeLimits_reports_a_violation_with_the_name_of_the_setting(string key, string? expectedError)
     {
         var limits = new SizeLimits(10, 20);
-        var violation = limits.Validate(key.Length, 0);
+        var violation = limits.Validate(Encoding.UTF8.GetBytes(key), 0, allowReservedKeys: true);
         if (expectedError is null)
             Assert.Null(violation);
         else
             Assert.Contains(expectedError, violation, StringComparison.Ordinal);
-        Assert.Null(limits.Validate(1, 20));
+        Assert.Null(limits.Validate("k"u8, 20));
         Assert.Contains(
             "21 bytes, but the limit is 20 (firecloud.limits.value)",
-            limits.Validate(1, 21),
+            limits.Validate("k"u8, 21),
             StringComparison.Ordinal
         );
-        Assert.Contains("reserved for internal use", limits.Validate(ReservedKeys.Create("x"), 0), StringComparison.Ordinal);
+        Assert.Contains("reserved for internal use", limits.Validate(ReservedKeys.Create("x").Span, 0), StringComparison.Ordinal);
     }
 
     private static NodeSettings Read(string setting) => NodeSettings.From(Parse(setting));

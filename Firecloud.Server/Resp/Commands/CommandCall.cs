@@ -58,8 +58,7 @@ internal sealed record CommandCall(RespConnection Connection, CommandSpec Spec, 
     {
         var settings = Server.Node.Settings;
         var name = key.Length == 0 ? PlaceholderKey : new Key(key);
-        var violation =
-            key.Length == 0 ? settings.Limits.Validate(0, 0) : settings.Limits.Validate(name, operation.Value?.Length ?? 0);
+        var violation = settings.Limits.Validate(key, operation.Value?.Length ?? 0);
         var request = new RespRequest(Connection.Batch, Spec, name, operation, settings.RequestTimeoutMs);
         if (violation is not null)
             request.Refuse(violation);

@@ -231,7 +231,7 @@ internal static class KeyCommands
         var limits = call.Server.Node.Settings.Limits;
         foreach (var key in call.Arguments[1..3])
         {
-            if ((key.Length == 0 ? limits.Validate(0, 0) : limits.Validate(new Key(key), 0)) is { } violation)
+            if (limits.Validate(key, 0) is { } violation)
                 return Fail($"ERR COPY: {violation}");
         }
         var source = await call.RunAsync(new Key(call[1]), Operation.Get with { ReturnsExpiry = true });

@@ -78,7 +78,7 @@ internal static class ScriptCommands
         if (keyCount != 1 || call.Count < 4 + argumentCount)
             return Fail($"ERR This script requires 1 key and {argumentCount} argument(s).");
         var limits = call.Server.Node.Settings.Limits;
-        if ((call[3].Length == 0 ? limits.Validate(0, 0) : limits.Validate(new Key(call[3]), call[4].Length)) is { } violation)
+        if (limits.Validate(call[3], call[4].Length) is { } violation)
             return Fail($"ERR {call.Spec.Name}: {violation}");
         var (key, holder) = (new Key(call[3]), call[4]);
         if (script == KnownScript.DeleteIfEqual)

@@ -307,16 +307,16 @@ internal static class StringCommands
             return Fail(RespErrors.WrongArity("mset"));
         var puts = Enumerable
             .Range(0, call.Count / 2)
-            .Select(i => (Key: call[1 + (2 * i)], RespondWithValue: call[2 + (2 * i)]))
+            .Select(i => (Key: call[1 + (2 * i)], Value: call[2 + (2 * i)]))
             .ToArray();
         // Validate all sizes first, so that an oversized key or value fails the command before any key is written.
         var limits = call.Server.Node.Settings.Limits;
         foreach (var (key, value) in puts)
         {
-            if ((key.Length == 0 ? limits.Validate(0, 0) : limits.Validate(new Key(key), value.Length)) is { } argumentError)
+            if (limits.Validate(key, value.Length) is { } argumentError)
                 return Fail($"ERR MSET: {argumentError}");
         }
-        var requests = puts.Select(p => call.Submit(p.Key, Operation.Put(p.RespondWithValue))).ToArray();
+        var requests = puts.Select(p => call.Submit(p.Key, Operation.Put(p.Value))).ToArray();
         return writer =>
         {
             if (GetMultiKeyWriteError("MSET", requests) is { } error)
