@@ -160,6 +160,36 @@ public sealed class FrameFastPathTests
         Assert.InRange(read, 256 * 60, 256 * 75);
     }
 
+    [Theory]
+    [InlineData(FrameSerializer.SerializerId, false)]
+    [InlineData(FrameSerializer.SerializerId, true)]
+    [InlineData(1, false)]
+    public void MessageGuard_gives_the_same_result_for_a_decoded_envelope_as_for_its_bytes(int serializer, bool allowsForeign)
+    {
+        var permissions = new MessagePermissions(["/user/x"], [serializer], []) { AllowsForeignSenders = allowsForeign };
+        var guard = new MessageGuard(permissions, new Address("akka.udp", "s", "h", 2));
+        var withSender = FrameEnvelope.Write("akka.udp://s@h:1/user/x"u8, "akka.udp://s@h:2/user/y"u8, [1]).ToArray();
+        var withoutSender = FrameEnvelope.Write("akka.udp://s@h:1/user/x"u8, [], [1]).ToArray();
+        // Insert a sender field with an empty path before the 9-byte sequence number, and adjust the two enclosing lengths.
+        byte[] withEmptySender = [.. withoutSender[..^9], 4 << 3 | 2, 2, 1 << 3 | 2, 0, .. withoutSender[^9..]];
+        withEmptySender[1] += 4;
+        withEmptySender[3] += 4;
+        foreach (var message in (byte[][])[withSender, withoutSender, withEmptySender])
+        {
+            Assert.True(FrameEnvelope.TryRead(message, out _));
+            for (var offset = 0; offset < message.Length; offset++)
+            {
+                var changed = (byte[])message.Clone();
+                for (var value = 0; value < 256; value++)
+                {
+                    changed[offset] = (byte)value;
+                    if (FrameEnvelope.TryRead(changed, out var envelope))
+                        Assert.Equal(guard.Check(changed), guard.Check(envelope));
+                }
+            }
+        }
+    }
+
     internal static IActorRef GetRecorder(UdpSystem system) =>
         ((ExtendedActorSystem)system.System).Provider.ResolveActorRef($"{system.Address}/user/recorder");
 

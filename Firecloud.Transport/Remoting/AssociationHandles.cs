@@ -61,17 +61,10 @@ internal sealed class AssociationHandles(UdpNode node, KnownPeer peer, LinkBudge
         pump.Request(inline: false);
     }
 
-    /// <summary>Returns true if a received message may be passed to Akka. A rejected message is counted.</summary>
-    /// <param name="guard">The peer's message filter, or null if all messages are allowed.</param>
-    /// <param name="message">The message in the Akka.Remote wire format.</param>
-    public bool IsAllowed(MessageGuard? guard, ReadOnlySpan<byte> message)
-    {
-        var error = guard?.Check(message) ?? MessageError.None;
-        if (error == MessageError.None)
-            return true;
+    /// <summary>Counts a received message that the peer was not allowed to send.</summary>
+    /// <param name="error">The reason why the message was dropped.</param>
+    public void CountRejected(MessageError error) =>
         node.Rejections.CountMessage($"{peer.Name} {MessageGuard.Describe(error, peer.IsClient)}");
-        return false;
-    }
 
     /// <summary>Closes the associations that were passed to <see cref="CloseLater"/>.</summary>
     public void CloseScheduled(long nowUs)

@@ -16,17 +16,14 @@ internal sealed class FrameDelivery(FrameFastPath fastPath)
     private int _next;
     private int _unregisterCount;
 
-    /// <summary>
-    /// Delivers a message to its recipient if the message is a frame for an actor that is registered for the fast path.
-    /// </summary>
+    /// <summary>Delivers a frame to its recipient if the recipient is registered for the fast path.</summary>
     /// <param name="message">
     /// An authorized message in the Akka.Remote wire format. The delivered frame references this memory.
     /// </param>
+    /// <param name="envelope">The envelope that was decoded from <paramref name="message"/>.</param>
     /// <returns>False if the message must be passed to Akka.Remote instead.</returns>
-    public bool TryDeliver(ReadOnlyMemory<byte> message)
+    public bool TryDeliver(ReadOnlyMemory<byte> message, in FrameEnvelope envelope)
     {
-        if (!FrameEnvelope.TryRead(message.Span, out var envelope))
-            return false;
         if (_unregisterCount != fastPath.UnregisterCount)
         {
             _unregisterCount = fastPath.UnregisterCount;

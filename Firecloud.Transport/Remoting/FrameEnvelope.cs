@@ -28,15 +28,19 @@ internal readonly ref struct FrameEnvelope
     private const byte ContentTag = 1 << 3 | 2;
     private const byte SerializerTag = 2 << 3;
 
-    private FrameEnvelope(ReadOnlySpan<byte> to, ReadOnlySpan<byte> from, ReadOnlySpan<byte> frame)
+    private FrameEnvelope(ReadOnlySpan<byte> to, bool hasSender, ReadOnlySpan<byte> from, ReadOnlySpan<byte> frame)
     {
         To = to;
+        HasSender = hasSender;
         From = from;
         Frame = frame;
     }
 
     /// <summary>Gets the full path of the recipient actor, including its address.</summary>
     public ReadOnlySpan<byte> To { get; }
+
+    /// <summary>Gets whether the envelope has a sender field. The path in that field can still be empty.</summary>
+    public bool HasSender { get; }
 
     /// <summary>Gets the path of the sender, or an empty span if there is no sender.</summary>
     public ReadOnlySpan<byte> From { get; }
@@ -105,16 +109,14 @@ internal readonly ref struct FrameEnvelope
         if (serializer != FrameSerializer.SerializerId || !content.IsEmpty)
             return false;
         ReadOnlySpan<byte> from = default;
-        if (
-            TryReadField(ref envelope, SenderTag, out var sender)
-            && (!TryReadField(ref sender, PathTag, out from) || !sender.IsEmpty)
-        )
+        var hasSender = TryReadField(ref envelope, SenderTag, out var sender);
+        if (hasSender && (!TryReadField(ref sender, PathTag, out from) || !sender.IsEmpty))
             return false;
         if (envelope.Length != SequenceBytes || envelope[0] != SequenceTag)
             return false;
         if (BinaryPrimitives.ReadUInt64LittleEndian(envelope[1..]) != ulong.MaxValue)
             return false;
-        result = new FrameEnvelope(to, from, frame);
+        result = new FrameEnvelope(to, hasSender, from, frame);
         return true;
     }
 

@@ -147,6 +147,18 @@ internal sealed class MessageGuard(MessagePermissions permissions, Address peer)
         return AllowIf(fields.AtEnd);
     }
 
+    /// <summary>
+    /// Checks a message that has already been decoded as a frame envelope. The result equals that of checking the encoded
+    /// message, because <see cref="FrameEnvelope.TryRead"/> accepts no manifest, system message or additional field.
+    /// </summary>
+    /// <param name="envelope">The decoded message.</param>
+    public MessageError Check(in FrameEnvelope envelope)
+    {
+        if (!permissions.AllowsPath(envelope.To) || !permissions.AllowsContent(FrameSerializer.SerializerId, manifest: []))
+            return MessageError.NotAllowed;
+        return envelope.HasSender ? CheckSenderPath(envelope.From) : MessageError.None;
+    }
+
     private static MessageError AllowIf(bool isValid) => isValid ? MessageError.None : MessageError.NotAllowed;
 
     private static MessageError AllowSystemMessageIf(bool isAllowed) =>
@@ -254,12 +266,11 @@ internal sealed class MessageGuard(MessagePermissions permissions, Address peer)
         return AllowIf(fields.AtEnd && (seen & 0b110) == 0b110);
     }
 
-    private MessageError CheckSender(ReadOnlySpan<byte> sender)
-    {
-        if (!TryReadActorPath(sender, out var path))
-            return MessageError.NotAllowed;
-        return permissions.AllowsForeignSenders || path.StartsWith(_root) ? MessageError.None : MessageError.ForeignSender;
-    }
+    private MessageError CheckSender(ReadOnlySpan<byte> sender) =>
+        TryReadActorPath(sender, out var path) ? CheckSenderPath(path) : MessageError.NotAllowed;
+
+    private MessageError CheckSenderPath(ReadOnlySpan<byte> path) =>
+        permissions.AllowsForeignSenders || path.StartsWith(_root) ? MessageError.None : MessageError.ForeignSender;
 
     private static bool TryReadActorPath(ReadOnlySpan<byte> reference, out ReadOnlySpan<byte> path)
     {

@@ -117,7 +117,14 @@ internal sealed class UdpAssociationHandle : AssociationHandle, IAssociationSink
 
     public void Deliver(ReadOnlyMemory<byte> message)
     {
-        if (!_owner.IsAllowed(_guard, message.Span) || _frames.TryDeliver(message))
+        var isFrame = FrameEnvelope.TryRead(message.Span, out var envelope);
+        var error = isFrame ? _guard?.Check(envelope) : _guard?.Check(message.Span);
+        if (error is { } violation and not MessageError.None)
+        {
+            _owner.CountRejected(violation);
+            return;
+        }
+        if (isFrame && _frames.TryDeliver(message, envelope))
             return;
         var payload = new InboundPayload(UnsafeByteOperations.UnsafeWrap(message));
         lock (_gate)
