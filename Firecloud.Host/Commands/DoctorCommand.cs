@@ -2,6 +2,7 @@ using System.CommandLine;
 using System.Text.Json.Nodes;
 using Akka.Configuration;
 using Firecloud.Host.Doctor;
+using Firecloud.Host.Shared;
 
 namespace Firecloud.Host.Commands;
 
@@ -48,7 +49,7 @@ internal static class DoctorCommand
         Config config;
         try
         {
-            config = RunCommand.BuildConfig(NodeOptions.Read(parseResult, file, []));
+            config = ServeCommand.BuildConfig(NodeOptions.Read(parseResult, file, []));
         }
         catch (Exception e) when (e is ConfigurationException or IOException or UnauthorizedAccessException)
         {

@@ -4,36 +4,36 @@ using Firecloud.Actors.Node;
 using Firecloud.Actors.Settings;
 using Firecloud.Host.Logs;
 using Firecloud.Host.Settings;
-using Firecloud.Server.Resp.Connections;
-using Firecloud.Storage;
+using Firecloud.Host.Shared;
+using Firecloud.Host.Startup;
 using Microsoft.Extensions.DependencyInjection;
 using Microsoft.Extensions.Hosting;
 using Microsoft.Extensions.Logging;
 
 namespace Firecloud.Host.Commands;
 
-/// <summary>Defines the root command, which runs a node until the process receives a termination signal.</summary>
-internal static class RunCommand
+/// <summary>Defines the <c>serve</c> command, which runs a node until the process receives a termination signal.</summary>
+internal static class ServeCommand
 {
-    public static void AddTo(RootCommand root)
+    public const string Name = "serve";
+
+    public static Command Create()
     {
-        NodeOptions.AddTo(root);
-        root.SetAction(
+        var command = new Command(Name, "Run a node. This is the default command.");
+        NodeOptions.AddTo(command);
+        command.SetAction(
             (parseResult, cancellationToken) =>
                 NodeOptions.TryRead(parseResult, out var layers) && TryBuildConfig(layers) is { } config
                     ? RunAsync(config, NodeSettings.From(config))
                     : Task.FromResult(ExitCodes.BadInput)
         );
+        return command;
     }
 
     /// <summary>Builds and validates the configuration that a node starts with.</summary>
     /// <exception cref="ConfigurationException">A setting is invalid.</exception>
     public static Config BuildConfig(IReadOnlyList<SettingsLayer> layers) =>
         FirecloudNode.SystemConfig(SettingsLayer.Merge(layers).WithFallback(NodeLog.Config));
-
-    /// <summary>Returns the exception whose message best explains a startup failure to an operator.</summary>
-    public static Exception GetRootCause(Exception e) =>
-        e is StoreRefusedException or RespStartException or ConfigurationException ? e : e.GetBaseException();
 
     private static Config? TryBuildConfig(IReadOnlyList<SettingsLayer> layers)
     {
@@ -73,7 +73,7 @@ internal static class RunCommand
         }
         catch (Exception e)
         {
-            Printer.PrintError($"Node {settings.Self} failed to start: {GetRootCause(e).Message}");
+            Printer.PrintError($"Node {settings.Self} failed to start: {StartupErrors.GetRootCause(e).Message}");
             return ExitCodes.CannotStart;
         }
     }
