@@ -1,3 +1,4 @@
+using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Wire;
 using RocksDbSharp;
 

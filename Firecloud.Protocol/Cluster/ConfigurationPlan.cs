@@ -6,6 +6,7 @@
 // intersect. A step whose quorums would not intersect those of earlier unsettled configurations must wait until all keys are
 // re-replicated.
 using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Safety;
 
 namespace Firecloud.Protocol.Cluster;
 
@@ -109,7 +110,7 @@ internal static class ConfigurationPlan
             var next = record.Next(current.Members, votes);
             if (!next.Configuration.Votes.IsQuorum(activeMembers))
                 continue;
-            if (!rules.CanTransitionTo(record, next.Configuration.Votes))
+            if (!rules.Reconfiguration.CanTransitionTo(record, next.Configuration.Votes))
             {
                 requiresReReplication = true;
                 continue;

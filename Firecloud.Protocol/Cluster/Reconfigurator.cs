@@ -10,6 +10,7 @@
 using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Safety;
 using Firecloud.Protocol.Wire;
 
 namespace Firecloud.Protocol.Cluster;

@@ -12,6 +12,7 @@
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Owner;
+using Firecloud.Protocol.Safety;
 
 namespace Firecloud.Protocol.Cluster;
 
@@ -62,7 +63,7 @@ internal sealed class Scan(Configuration configuration, Rules? rules = null, Sca
     /// <summary>
     /// Gets a value indicating whether the participating members form a quorum. The scan cannot advance without one.
     /// </summary>
-    public bool HasQuorum => _rules.IsQuorum(configuration.Votes, Members);
+    public bool HasQuorum => _rules.Quorums.IsQuorum(configuration.Votes, Members);
 
     /// <summary>Adds a member to the scan, starting at the current position.</summary>
     public void AddMember(int member)
@@ -91,7 +92,7 @@ internal sealed class Scan(Configuration configuration, Rules? rules = null, Sca
     /// <returns>False if the page is invalid, because it belongs to another epoch or its keys are out of order.</returns>
     public bool AddPage(ScanResponse page)
     {
-        if (!_rules.IsSameEpoch(page.Epoch, configuration.Epoch) || !IsInOrder(page))
+        if (!_rules.Reconfiguration.IsSameEpoch(page.Epoch, configuration.Epoch) || !IsInOrder(page))
             return false;
         if (_cursors[page.From] is not { } cursor || cursor.NextPosition != page.After)
             return true; // A late or duplicate page is ignored.
@@ -169,7 +170,7 @@ internal sealed class Scan(Configuration configuration, Rules? rules = null, Sca
                 tally.Add(i, cursor.CurrentPage.CrashVector);
         }
         _counted = tally.GetCountedMembers(configuration.Votes, _rules);
-        _currentPagesChanged = !_rules.IsQuorum(configuration.Votes, _counted);
+        _currentPagesChanged = !_rules.Quorums.IsQuorum(configuration.Votes, _counted);
         for (var i = 0; i < _cursors.Length && _currentPagesChanged; i++)
         {
             if (_cursors[i] is not null && (_counted >> i & 1) == 0)
@@ -183,7 +184,7 @@ internal sealed class Scan(Configuration configuration, Rules? rules = null, Sca
         var newest = default(ScanEntry);
         var acceptedBy = 0u;
         byte[]? value = null;
-        var consideredMembers = _rules.GetUsableResponders(_counted, Members);
+        var consideredMembers = _rules.Quorums.GetUsableResponders(_counted, Members);
         for (var i = 0; i < _cursors.Length; i++)
         {
             if ((consideredMembers >> i & 1) == 0 || _cursors[i]?.GetEntry(key) is not { } entry)
@@ -194,11 +195,11 @@ internal sealed class Scan(Configuration configuration, Rules? rules = null, Sca
                 continue;
             value ??= entry.Value;
             var countsAsAccepted =
-                (_counted >> i & 1) != 0 && _rules.CountsAsAccepted(new StoredRecord(Record.None, entry.IsUnaccepted));
+                (_counted >> i & 1) != 0 && _rules.Quorums.CountsAsAccepted(new StoredRecord(Record.None, entry.IsUnaccepted));
             if (countsAsAccepted)
                 acceptedBy |= 1u << i;
         }
-        var decided = _rules.ScanProvesChosen(configuration.Votes, acceptedBy);
+        var decided = _rules.Quorums.ScanProvesChosen(configuration.Votes, acceptedBy);
         if (decided && newest.IsTombstone)
             return null;
         return new ScannedKey(key, newest.Modified, newest.ExpiresAt, value, decided) { LeaseMs = newest.LeaseMs };

@@ -9,6 +9,7 @@
 // may have been applied.
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Safety;
 
 namespace Firecloud.Protocol.Gateways;
 
@@ -293,7 +294,7 @@ internal sealed class Gateway
     /// </summary>
     /// <param name="members">The reachable members, as a bit mask in which bit i represents member i.</param>
     /// <param name="suspected">
-    /// The bit mask of the reachable members that have recently stopped responding. See <see cref="Owner.Coordinator.SetReachable"/>.
+    /// The bit mask of the reachable members that have recently stopped responding.
     /// </param>
     public void SetReachable(uint members, uint suspected = 0)
     {
@@ -349,9 +350,9 @@ internal sealed class Gateway
         // Ignore a failed condition that is not stored in the record if the request was retried, because another attempt may
         // still succeed (the failed condition rule).
         var isConditionFailed = reply.Outcome != Outcome.Applied;
-        if (isConditionFailed && !pending.Operation.IsGet && !_rules.IsFailedConditionFinal(reply, pending.Attempt))
+        if (isConditionFailed && !pending.Operation.IsGet && !_rules.AtMostOnce.IsFailedConditionFinal(reply, pending.Attempt))
             return;
-        Finish(pending, OperationResult.FromReply(reply));
+        Finish(pending, reply.ToResult());
     }
 
     private void UpdateBallotAndFloor(int from, Reply reply)

@@ -193,6 +193,20 @@ internal sealed record Reply
 
     /// <summary>Gets the human-readable error message. Set only if the status is <see cref="ReplyStatus.Invalid"/>.</summary>
     public string Reason { get; init; } = "";
+
+    /// <summary>Converts the reply to a completed operation into the operation's result.</summary>
+    public OperationResult ToResult() =>
+        new(ResultKind.Done)
+        {
+            Outcome = Outcome,
+            Value = Value,
+            ValueKnown = ValueKnown,
+            Version = VisibleVersion,
+            Chosen = Chosen,
+            Number = Number,
+            ExpiresAt = ExpiresAt,
+            LeaseMs = LeaseMs,
+        };
 }
 
 /// <summary>Informs gateways of a shard owner's ballot and of the latest chosen version in the shard.</summary>

@@ -1,12 +1,7 @@
 // Local messages for the actors that host the protocol state machines. These messages are never sent over the network.
-using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Model;
 
 namespace Firecloud.Protocol.Messages;
-
-/// <summary>Instructs the actor that hosts a gateway to cancel a request.</summary>
-/// <param name="Pending">The request to cancel.</param>
-internal sealed record CancelRequest(PendingRequest Pending);
 
 /// <summary>
 /// Instructs the actor that hosts a gateway to raise all floors, so that later requests receive higher versions.

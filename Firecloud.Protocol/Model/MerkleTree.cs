@@ -1,6 +1,5 @@
 using System.Buffers.Binary;
 using System.IO.Hashing;
-using Firecloud.Protocol.Replicas;
 
 namespace Firecloud.Protocol.Model;
 
@@ -30,17 +29,6 @@ internal sealed class MerkleTree
     /// <param name="leaf">The leaf index, from 0 to <see cref="LeafCount"/> - 1.</param>
     /// <param name="hash">The persisted hash of the leaf.</param>
     internal void Restore(int leaf, ulong hash) => _leaves[leaf] = hash;
-
-    /// <summary>Computes the root hash of a shard from its leaf hashes.</summary>
-    /// <param name="store">The replica's record store.</param>
-    /// <param name="shard">The shard index.</param>
-    public static ulong ComputeShardHash(IRecordStore store, int shard)
-    {
-        var hash = 0UL;
-        for (var leaf = 0; leaf < LeafCount; leaf++)
-            hash = unchecked(hash * 0x9E3779B97F4A7C15 + store.GetLeafHash(shard, leaf));
-        return hash;
-    }
 
     /// <summary>Computes the digest that a record contributes to the hash of its leaf. The digest is never 0.</summary>
     /// <param name="key">The record's key.</param>

@@ -1,5 +1,3 @@
-using Firecloud.Protocol.Messages;
-
 namespace Firecloud.Protocol.Model;
 
 /// <summary>Specifies whether an operation was executed, was refused or has an unknown outcome.</summary>
@@ -98,20 +96,6 @@ public readonly record struct OperationResult(ResultKind Kind)
 
     /// <summary>Gets the number of required votes if the request was refused for lack of a quorum.</summary>
     public int VotesNeeded { get; init; }
-
-    /// <summary>Creates a result from a coordinator's reply to a completed operation.</summary>
-    internal static OperationResult FromReply(Reply reply) =>
-        new(ResultKind.Done)
-        {
-            Outcome = reply.Outcome,
-            Value = reply.Value,
-            ValueKnown = reply.ValueKnown,
-            Version = reply.VisibleVersion,
-            Chosen = reply.Chosen,
-            Number = reply.Number,
-            ExpiresAt = reply.ExpiresAt,
-            LeaseMs = reply.LeaseMs,
-        };
 
     /// <summary>Creates a result for a request that was not applied.</summary>
     public static OperationResult Refused(RefusalReason reason, string message) =>

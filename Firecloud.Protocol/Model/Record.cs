@@ -1,5 +1,3 @@
-using Firecloud.Protocol.Wire;
-
 namespace Firecloud.Protocol.Model;
 
 /// <summary>

@@ -56,9 +56,9 @@ internal sealed class Admission(Proposer proposer)
             return false;
         }
         var owner = GetOwner(request);
-        var minBallot = _context.Rules.GetMinBallot(request);
+        var minBallot = _context.Rules.AtMostOnce.GetMinBallot(request);
         if (
-            !_context.Rules.IsWithinJumpLimit(minBallot, owner.HighestSeen, gateway.From.IsTrusted)
+            !_context.Rules.AtMostOnce.IsWithinJumpLimit(minBallot, owner.HighestSeen, gateway.From.IsTrusted)
             && _context.Reachability.HasQuorum
         )
         {
@@ -78,7 +78,7 @@ internal sealed class Admission(Proposer proposer)
             && owner.IsOwner
             && request.FirstAttemptBallot == owner.Ballot
             && request.Floor.Ballot <= owner.Ballot;
-        if (!isFirstWrite || _context.Rules.WasSentSince(request, gateway.TrackedSinceSequence))
+        if (!isFirstWrite || _context.Rules.AtMostOnce.WasSentSince(request, gateway.TrackedSinceSequence))
             return true;
         // Return a new, unused version as the floor. The gateway immediately resends the attempt with that floor, which proves
         // that the attempt is recent.

@@ -7,6 +7,7 @@
 using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Safety;
 
 namespace Firecloud.Protocol.Owner;
 
@@ -146,7 +147,7 @@ internal sealed class Coordinator
     public void OnRequests(RequestBatch batch, object replyTo, Requester from = default)
     {
         var peer = _gateways.GetOrAdd(batch.Gateway, from, replyTo, _context.LastSequence);
-        if (!_rules.IsInOrder(peer, batch.Serial))
+        if (!_rules.AtMostOnce.IsInOrder(peer, batch.Serial))
             return;
         peer.LastSerial = batch.Serial;
         peer.LastUsedMs = _context.NowMs;

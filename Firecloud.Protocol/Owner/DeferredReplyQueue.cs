@@ -18,7 +18,7 @@ internal sealed class DeferredReplyQueue(ProposerContext context, ShardOwner own
     /// <param name="confirmed">True if a call that was sent after the request arrived has already confirmed the ballot.</param>
     public void Add(KeyState state, PendingOperation pendingOperation, Reply reply, bool confirmed)
     {
-        confirmed |= !context.Rules.NeedsConfirm;
+        confirmed |= !context.Rules.Reads.NeedsConfirm;
         var deferred = new DeferredReply(pendingOperation, state, state.Latest!, reply) { IsConfirmed = confirmed };
         state.DeferredReplies.Add(deferred);
         if (confirmed)
@@ -37,7 +37,7 @@ internal sealed class DeferredReplyQueue(ProposerContext context, ShardOwner own
     public ConfirmCall? SealConfirm()
     {
         var call = _unsentConfirm;
-        if (context.Rules.SealsConfirms)
+        if (context.Rules.Reads.SealsConfirms)
             _unsentConfirm = null;
         return call;
     }
@@ -58,7 +58,7 @@ internal sealed class DeferredReplyQueue(ProposerContext context, ShardOwner own
         for (var i = 0; i < state.DeferredReplies.Count; i++)
         {
             var deferred = state.DeferredReplies[i];
-            var ready = deferred.IsConfirmed && context.Rules.IsChosen(deferred.Record, state);
+            var ready = deferred.IsConfirmed && context.Rules.Reads.IsChosen(deferred.Record, state.ChosenUpTo);
             if (ready)
                 context.Outbox.Reply(deferred.PendingOperation.Origin, deferred.Reply);
             else

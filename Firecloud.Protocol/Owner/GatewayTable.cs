@@ -1,5 +1,6 @@
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Safety;
 
 namespace Firecloud.Protocol.Owner;
 
@@ -22,7 +23,7 @@ internal readonly record struct Requester(object? Address, string? Host, bool Is
 /// <param name="trackedSinceSequence">
 /// The coordinator's version sequence number when this entry was created, or 0 if no gateway had been evicted by then.
 /// </param>
-internal sealed class GatewayPeer(ulong id, Requester from, object replyTo, ulong trackedSinceSequence)
+internal sealed class GatewayPeer(ulong id, Requester from, object replyTo, ulong trackedSinceSequence) : IBatchSender
 {
     public ulong Id { get; } = id;
 

@@ -72,12 +72,13 @@ internal sealed class KeyState(Key key, KeyCache cache)
     /// Gets a value indicating whether the key can be evicted from the cache. No call or reply may be pending, and no tombstone
     /// may be awaiting its purge, because only an owner that knows the latest record can purge it.
     /// </summary>
-    public bool IsIdle =>
-        PendingPrepare is null
-        && InFlight.Count == 0
-        && _waiting is not { Count: > 0 }
-        && DeferredReplies.Count == 0
-        && LastAccept is not { Record.IsTombstone: true };
+    public bool IsIdle => !HasWaitingRequests && !HasUnfinishedWrites;
+
+    /// <summary>Gets a value indicating whether a Prepare call, a request or a reply is pending for the key.</summary>
+    public bool HasWaitingRequests => PendingPrepare is not null || _waiting is { Count: > 0 } || DeferredReplies.Count > 0;
+
+    /// <summary>Gets a value indicating whether a write is in flight or a tombstone is awaiting its purge.</summary>
+    public bool HasUnfinishedWrites => InFlight.Count > 0 || LastAccept is { Record.IsTombstone: true };
 
     /// <summary>Removes and returns the requests that were waiting for the Prepare call.</summary>
     public List<PendingOperation> TakeWaiting()

@@ -52,7 +52,7 @@ internal sealed class OwnerReplies(ProposerContext context, ShardOwner owner)
     public Reply ForDuplicate(Request request, Record record, DedupEntry entry)
     {
         // An expiration can also have changed the record, although it adds no deduplication entry.
-        var isLatest = record.RecentRequests[^1].Id == entry.Id && context.Rules.IsUnchangedSince(record, entry);
+        var isLatest = record.RecentRequests[^1].Id == entry.Id && context.Rules.Expiration.IsUnchangedSince(record, entry);
         var isConditionFailed = entry.Outcome != Outcome.Applied;
         var returnsCurrentValue = isConditionFailed || ReturnsNew(request);
         return CreateDoneReply(

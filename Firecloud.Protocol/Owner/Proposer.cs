@@ -9,6 +9,7 @@
 // code.
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Safety;
 
 namespace Firecloud.Protocol.Owner;
 
@@ -129,9 +130,9 @@ internal sealed class Proposer
     /// <summary>Handles a replica's response to a batch of operations.</summary>
     public void OnResponse(ReplicaResponse response)
     {
-        if (response.Boot != Context.Boot || !Rules.IsSameEpoch(response.Epoch, Configuration.Epoch))
+        if (response.Boot != Context.Boot || !Rules.Reconfiguration.IsSameEpoch(response.Epoch, Configuration.Epoch))
             return;
-        var from = Rules.GetSender(response);
+        var from = Rules.Quorums.GetSender(response);
         var crashVector = _crashVectors.Intern(from, response.CrashVector);
         RecordLatency(from, response);
         foreach (var item in response.Items)
@@ -291,14 +292,14 @@ internal sealed class Proposer
     private void OnRead(RecordCall call)
     {
         var stored = call.GetNewest(Configuration.Votes, Rules);
-        var (newest, isKnown) = (stored.Record, Rules.IncludesValue(stored));
+        var (newest, isKnown) = (stored.Record, Rules.Reads.IncludesValue(stored));
         var owner = GetOwner(call.Shard);
-        if (owner.IsOwner && Rules.HasLostOwnership(newest.Version, owner.Ballot))
+        if (owner.IsOwner && Rules.Ballots.HasLostOwnership(newest.Version, owner.Ballot))
             owner.ObserveBallot(newest.Version.Ballot);
-        if (isKnown && Rules.ReadProvesChosen(call, Configuration.Votes, newest.Version))
+        if (isKnown && (!Rules.Reads.ReadNeedsAgreement || call.IsAcceptedByQuorum(Configuration.Votes, newest.Version, Rules)))
         {
             // Redirect the get if the value may have expired, because only the shard owner decides expirations.
-            if (Rules.GetQuorumReadResult(newest, Context.WallMs) is not { } result)
+            if (Rules.Expiration.GetQuorumReadResult(newest, Context.WallMs) is not { } result)
             {
                 RedirectToOwner(call);
                 return;

@@ -2,6 +2,7 @@
 // received so far.
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Safety;
 
 namespace Firecloud.Protocol.Owner;
 
@@ -145,7 +146,7 @@ internal sealed class RecordCall(ulong id, int shard, ShardOwner? owner, Ballot 
     public StoredRecord GetNewest(Votes votes, Rules rules)
     {
         var newest = StoredRecord.None;
-        var usableMembers = rules.GetUsableResponders(Tally.GetCountedMembers(votes, rules), Tally.Responded);
+        var usableMembers = rules.Quorums.GetUsableResponders(Tally.GetCountedMembers(votes, rules), Tally.Responded);
         for (var i = 0; i < _responses.Length; i++)
         {
             if ((usableMembers >> i & 1) == 0)
@@ -161,7 +162,7 @@ internal sealed class RecordCall(ulong id, int shard, ShardOwner? owner, Ballot 
     public EntryVersion PurgeWatermark(Votes votes, Rules rules)
     {
         var watermark = EntryVersion.None;
-        var usableMembers = rules.GetUsableResponders(Tally.GetCountedMembers(votes, rules), Tally.Responded);
+        var usableMembers = rules.Quorums.GetUsableResponders(Tally.GetCountedMembers(votes, rules), Tally.Responded);
         for (var i = 0; i < _responses.Length; i++)
         {
             if ((usableMembers >> i & 1) != 0)
@@ -209,7 +210,7 @@ internal sealed class RecordCall(ulong id, int shard, ShardOwner? owner, Ballot 
         {
             var responded = (Tally.Responded >> i & 1) != 0;
             var stored = _responses[i].Stored;
-            if (responded && rules.CountsAsAccepted(stored) && stored.Record.Version == version)
+            if (responded && rules.Quorums.CountsAsAccepted(stored) && stored.Record.Version == version)
                 acceptors |= 1u << i;
         }
         return Tally.IsQuorum(votes, acceptors, rules);

@@ -45,7 +45,7 @@ internal sealed class ShardBallot(ProposerContext context)
             context.Configuration.Epoch,
             nextRound,
             context.Self,
-            context.Rules.GetBallotBootId(context.Boot)
+            context.Rules.Ballots.GetBallotBootId(context.Boot)
         );
         (IsOwner, HighestSeen) = (true, _localBallot);
         return true;

@@ -1,4 +1,5 @@
 using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Safety;
 
 namespace Firecloud.Protocol.Owner;
 
@@ -40,7 +41,7 @@ internal sealed class ShardKeys(KeyCache cache, Rules rules)
     {
         if (!Contains(state))
             return true;
-        if (!rules.CanEvict(state))
+        if (!rules.KeyCache.CanEvict(state.HasWaitingRequests, state.HasUnfinishedWrites))
             return false;
         Remove(state);
         return true;

@@ -62,7 +62,7 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
     /// </summary>
     public void Submit(Request request, object origin)
     {
-        var minBallot = context.Rules.GetMinBallot(_reorderedAttempts.Track(request, Ballot));
+        var minBallot = context.Rules.AtMostOnce.GetMinBallot(_reorderedAttempts.Track(request, Ballot));
         if (minBallot.Epoch > context.Configuration.Epoch)
         {
             context.Outbox.Reply(origin, Replies.NotExecuted(request, ReplyStatus.NotReady));
@@ -76,7 +76,7 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
         }
         BecomeOwner();
         var isReordered = _reorderedAttempts.Contains(request.Id);
-        var isFirstAttempt = context.Rules.IsFirstAttempt(request, Ballot, isReordered);
+        var isFirstAttempt = context.Rules.AtMostOnce.IsFirstAttempt(request, Ballot, isReordered);
         if (request.Attempt == 1 && !isFirstAttempt && !isReordered && !request.Operation.IsGet)
         {
             context.Outbox.Reply(origin, Replies.NotExecuted(request, ReplyStatus.BallotMismatch));
@@ -128,14 +128,14 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
             return;
         state.PendingPrepare = null;
         var newest = call.GetNewest(context.Configuration.Votes, context.Rules).Record;
-        if (context.Rules.HasLostOwnership(newest.Version, Ballot))
+        if (context.Rules.Ballots.HasLostOwnership(newest.Version, Ballot))
         {
             // A later owner wrote this record, so the waiting requests must restart under a higher ballot or on another node.
             ObserveBallot(newest.Version.Ballot);
             StepDown();
             return;
         }
-        if (!context.Rules.IsPrepareObsolete(state))
+        if (!context.Rules.KeyCache.IsPrepareObsolete(state.Latest))
             ApplyPrepareResult(state, call, newest);
         if (state.NeedsRewrite)
             RefreshCached(state);
@@ -181,7 +181,7 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
         if (call.IsDone)
             context.Calls.Remove(call);
         var isNewest = _keys.Contains(call.State) && call.State.Latest!.Version == call.Record.Version;
-        if (isNewest || !context.Rules.RewritesOnlyNewest)
+        if (isNewest || !context.Rules.Purging.RewritesOnlyNewest)
             Rewrite(call.State, call.Record);
     }
 
@@ -271,7 +271,10 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
         // order.
         if (state.Latest is not null && state.PendingPrepare is null)
             ExecuteCached(state, pendingOperation);
-        else if (_ballot.AllowsBlindWrites && context.Rules.CanWriteBlindly(state, pendingOperation))
+        else if (
+            _ballot.AllowsBlindWrites
+            && context.Rules.KeyCache.CanWriteBlindly(pendingOperation.Request, pendingOperation.IsFirstAttempt, state.PendingPrepare is not null)
+        )
             AcceptBlind(state, pendingOperation);
         else
             WaitForPrepare(state, pendingOperation);
@@ -302,9 +305,9 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
     private void ApplyPrepareResult(KeyState state, RecordCall call, Record newest)
     {
         var (votes, rules) = (context.Configuration.Votes, context.Rules);
-        state.Latest = newest.Exists ? newest : rules.CreateAbsentRecord(call.PurgeWatermark(votes, rules));
-        var isDecided = rules.PrepareProvesChosen(call, votes, newest.Version);
-        if (!isDecided && newest.LeaseMs > 0 && newest.Version.Ballot != Ballot && rules.TracksAdoptedLeases)
+        state.Latest = newest.Exists ? newest : rules.Purging.CreateAbsentRecord(call.PurgeWatermark(votes, rules));
+        var isDecided = !rules.Reads.PrepareNeedsAgreement || call.IsAcceptedByQuorum(votes, newest.Version, rules);
+        if (!isDecided && newest.LeaseMs > 0 && newest.Version.Ballot != Ballot && rules.Expiration.TracksAdoptedLeases)
             _adoptedMs = context.NowMs;
         state.KnownSinceMs = GetLeaseStartMs(newest, isDecided);
         if (isDecided)
@@ -362,7 +365,7 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
             DeferredReplies.Add(state, pendingOperation, Replies.ForDuplicate(request, latest, entry), confirmed);
             return;
         }
-        if (!pendingOperation.IsFirstAttempt && context.Rules.MayHaveBeenEvicted(latest, request))
+        if (!pendingOperation.IsFirstAttempt && context.Rules.AtMostOnce.MayHaveBeenEvicted(latest, request))
         {
             // The outcome is unknown, because an earlier attempt may have been applied and then evicted from the deduplication
             // list.
@@ -371,10 +374,10 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
         }
         // A write to an expired key also commits the expiration. A failed condition that is not stored needs a separate tombstone
         // instead.
-        var effective = context.Rules.IsExpired(latest, GetExpiryClockMs(state)) ? context.Rules.AsExpired(latest) : latest;
+        var effective = context.Rules.Expiration.IsExpired(latest, GetExpiryClockMs(state)) ? context.Rules.Expiration.AsExpired(latest) : latest;
         var decision = Decide(request.Operation, effective);
         // The failed condition of a retry is stored, so that it supersedes any partial write from an earlier attempt.
-        if (!decision.Writes && !context.Rules.RecordsFailedCondition(pendingOperation.IsFirstAttempt))
+        if (!decision.Writes && !context.Rules.AtMostOnce.RecordsFailedCondition(pendingOperation.IsFirstAttempt))
         {
             DeferredReplies.Add(
                 state,
@@ -394,9 +397,9 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
     private Record ExpireIfDue(KeyState state)
     {
         var latest = state.Latest!;
-        if (!context.Rules.IsExpired(latest, GetExpiryClockMs(state)))
+        if (!context.Rules.Expiration.IsExpired(latest, GetExpiryClockMs(state)))
             return latest;
-        if (!context.Rules.WritesExpiry)
+        if (!context.Rules.Expiration.WritesExpiry)
             return latest.AsExpired;
         Accept(state, latest.CreateExpiryTombstone(NextVersion()), null, default);
         return state.Latest!;
@@ -407,7 +410,7 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
     {
         state.NeedsExpiryCheck = false;
         var (rules, latest) = (context.Rules, state.Latest!);
-        if (rules.ConfirmsReportedExpiry(latest, GetExpiryClockMs(state)))
+        if (rules.Expiration.ConfirmsReportedExpiry(latest, GetExpiryClockMs(state)))
             Accept(state, latest.CreateExpiryTombstone(NextVersion()), null, default);
         else if (latest.LeaseMs > 0 && latest.EffectiveExpiresAt <= context.WallMs)
         {
@@ -422,14 +425,14 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
         operation.Decide(effective, context.Limits.MaxValueBytes, context.WallMs);
 
     private long GetExpiryClockMs(KeyState state) =>
-        context.Rules.GetExpiryClockMs(state.Latest!, context.WallMs, context.NowMs - state.KnownSinceMs);
+        context.Rules.Expiration.GetExpiryClockMs(state.Latest!, context.WallMs, context.NowMs - state.KnownSinceMs);
 
     private void AcceptBlind(KeyState state, PendingOperation pendingOperation)
     {
         var decision = Decide(pendingOperation.Request.Operation, Record.None);
         Accept(
             state,
-            context.Rules.CreateBlindWriteRecord(NextVersion(), pendingOperation.Request.Id, decision),
+            context.Rules.AtMostOnce.CreateBlindWriteRecord(NextVersion(), pendingOperation.Request.Id, decision),
             pendingOperation,
             decision
         );

@@ -27,7 +27,7 @@ internal sealed class TombstonePurger(ProposerContext context)
     public void OnResponse(AcceptCall call)
     {
         var votes = context.Configuration.Votes;
-        if (call.AwaitsPurge || !context.Rules.CanPurge(votes, call.Tally.GetCountedMembers(votes, context.Rules)))
+        if (call.AwaitsPurge || !context.Rules.Purging.CanPurge(votes, call.Tally.GetCountedMembers(votes, context.Rules)))
             return;
         call.AwaitsPurge = true;
         _pending.Enqueue((call, context.NowMs + _delayMs));

@@ -7,6 +7,7 @@
 // A replica that has lost its state must not receive any request until it has recovered.
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Safety;
 
 namespace Firecloud.Protocol.Replicas;
 
@@ -60,11 +61,18 @@ internal sealed class Acceptor(IRecordStore store, int self, uint epoch)
     private bool CanRespondImmediately(ReplicaItem item) =>
         item.Operation switch
         {
-            ReplicaOperation.Read => Rules.IsRecordSynced(store, item),
-            ReplicaOperation.Confirm => Rules.IsPromiseSynced(store, item),
-            ReplicaOperation.Prepare => Rules.IsPromiseSynced(store, item) && Rules.IsRecordSynced(store, item),
+            ReplicaOperation.Read => IsRecordSynced(item),
+            ReplicaOperation.Confirm => IsPromiseSynced(item),
+            ReplicaOperation.Prepare => IsPromiseSynced(item) && IsRecordSynced(item),
             _ => false,
         };
+
+    private bool IsRecordSynced(in ReplicaItem item) =>
+        !Rules.Durability.WaitsForRecordSync || store.IsSynced(item.Shard, item.Key);
+
+    private bool IsPromiseSynced(in ReplicaItem item) =>
+        !Rules.Durability.WaitsForPromiseSync
+        || (item.Ballot == store.GetPromised(item.Shard) && store.IsPromiseSynced(item.Shard));
 
     /// <summary>Executes a batch of replica operations.</summary>
     /// <param name="request">The batch of replica operations.</param>
@@ -72,7 +80,7 @@ internal sealed class Acceptor(IRecordStore store, int self, uint epoch)
     public ReplicaResponse? Handle(ReplicaRequest request)
     {
         // Requests from another epoch are ignored, because a quorum must never combine responses from different epochs.
-        if (!Rules.IsSameEpoch(request.Epoch, epoch))
+        if (!Rules.Reconfiguration.IsSameEpoch(request.Epoch, epoch))
             return null;
         var items = new List<ReplicaResponseItem>(request.Items.Count);
         foreach (var item in request.Items)
@@ -94,7 +102,7 @@ internal sealed class Acceptor(IRecordStore store, int self, uint epoch)
         var promised = store.GetPromised(item.Shard);
         if (item.Ballot < promised)
             return CreateRejection(item, promised);
-        if (item.Ballot > promised && Rules.MakesPromise(item.Operation))
+        if (item.Ballot > promised && Rules.Ballots.MakesPromise(item.Operation))
             store.SetPromised(item.Shard, item.Ballot);
         return item.Operation switch
         {
@@ -109,9 +117,9 @@ internal sealed class Acceptor(IRecordStore store, int self, uint epoch)
         var record = item.Record;
         Invariant.That(record is { Exists: true } && record.Version.Ballot == item.Ballot);
         var local = store.GetMetadata(item.Shard, item.Key);
-        if (Rules.IsTooOld(local, record.Version, store.GetPurgeWatermark(item.Shard)))
+        if (Rules.Purging.IsTooOld(local.Version, record.Version, store.GetPurgeWatermark(item.Shard)))
             return new ReplicaResponseItem(ReplicaStatus.TooOld, item.CallId);
-        if (Rules.IsBelowStoredBallot(item.Ballot, local))
+        if (Rules.Ballots.IsBelowStoredBallot(item.Ballot, local.Version))
             return CreateRejection(item, local.Version.Ballot);
         // An Accept for a version that is stored as unaccepted (copied by recovery or repair) marks that version as accepted.
         var shouldStore = local.Version < record.Version || (local.Version == record.Version && local.IsUnaccepted);

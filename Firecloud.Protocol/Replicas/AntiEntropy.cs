@@ -10,6 +10,7 @@
 // is at or below the purge watermark.
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Safety;
 
 namespace Firecloud.Protocol.Replicas;
 
@@ -119,7 +120,7 @@ internal sealed class AntiEntropy(
         var differing = new List<int>();
         for (var shard = 0; shard < configuration.Shards && shard < request.Hashes.Count; shard++)
         {
-            if (MerkleTree.ComputeShardHash(store, shard) != request.Hashes[shard])
+            if (ComputeShardHash(store, shard) != request.Hashes[shard])
                 differing.Add(shard);
         }
         // Each response starts at a different shard, so that a shard that cannot be repaired does not block the others.
@@ -248,7 +249,7 @@ internal sealed class AntiEntropy(
         var local = store.GetMetadata(shard, key);
         if (record.Version <= local.Version || !CanStoreUnaccepted(local, record.Version, key))
             return false;
-        if (_rules.PromisesOnCopy)
+        if (_rules.Ballots.PromisesOnCopy)
             store.RaisePromised(shard, record.Version.Ballot);
         store.Replace(shard, key, local, new StoredRecord(record, IsUnaccepted: true));
         CopiedRecords++;
@@ -256,8 +257,19 @@ internal sealed class AntiEntropy(
         return true;
     }
 
+    /// <summary>Computes the root hash of a shard from its leaf hashes.</summary>
+    /// <param name="store">The replica's record store.</param>
+    /// <param name="shard">The shard index.</param>
+    public static ulong ComputeShardHash(IRecordStore store, int shard)
+    {
+        var hash = 0UL;
+        for (var leaf = 0; leaf < MerkleTree.LeafCount; leaf++)
+            hash = unchecked(hash * 0x9E3779B97F4A7C15 + store.GetLeafHash(shard, leaf));
+        return hash;
+    }
+
     private bool CanStoreUnaccepted(in RecordMetadata local, EntryVersion version, Key key) =>
-        !_rules.IsTooOldToCopy(local, version, store.GetPurgeWatermark(key.Shard(configuration.Shards)));
+        !_rules.Purging.IsTooOldToCopy(local.Version, version, store.GetPurgeWatermark(key.Shard(configuration.Shards)));
 
     private void StartComparison(int member)
     {
@@ -268,7 +280,7 @@ internal sealed class AntiEntropy(
         _nonce++;
         var hashes = new ulong[configuration.Shards];
         for (var shard = 0; shard < hashes.Length; shard++)
-            hashes[shard] = MerkleTree.ComputeShardHash(store, shard);
+            hashes[shard] = ComputeShardHash(store, shard);
         Outbox.Add((member, new TreeRequest(self, _nonce, hashes)));
     }
 

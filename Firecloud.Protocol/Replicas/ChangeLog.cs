@@ -7,6 +7,7 @@
 // An entry does not imply that the write is chosen. Like every replica response, an entry is sent only after it has been synced.
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Safety;
 
 namespace Firecloud.Protocol.Replicas;
 
@@ -119,7 +120,7 @@ internal sealed class ChangeLog(Random random, int self, ChangeLogLimits limits,
 
     private ChangesResponse CreateResponse(ChangesRequest request, uint epoch)
     {
-        var lookBack = Math.Min(limits.LookBack, rules.LookBackEntries);
+        var lookBack = Math.Min(limits.LookBack, rules.Watches.GetLookBackEntries(LookBack));
         var after = IsPositionRetained(request) ? request.After : Math.Max(_changes.First, _changes.Next - lookBack);
         var changes = new List<Change>();
         for (var (position, bytes) = (after, 0); position < _changes.Next && bytes < limits.MaxPageBytes; position++)

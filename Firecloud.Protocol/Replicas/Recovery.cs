@@ -17,7 +17,7 @@
 // limits the unsynced data to one round of requests.
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
-using Firecloud.Protocol.Owner;
+using Firecloud.Protocol.Safety;
 
 namespace Firecloud.Protocol.Replicas;
 
@@ -254,7 +254,7 @@ internal sealed class Recovery
 
     private void RegisterNewIncarnation()
     {
-        Incarnation = _rules.NextIncarnation(_knownCrashVector[_self], _configuration.Epoch);
+        Incarnation = _rules.Recovery.NextIncarnation(_knownCrashVector[_self], _configuration.Epoch);
         SendRequests(_ => true);
     }
 
@@ -290,7 +290,7 @@ internal sealed class Recovery
         return true;
     }
 
-    private bool IsOutdated(int member, long incarnation) => _rules.IsOutdated(_knownCrashVector[member], incarnation);
+    private bool IsOutdated(int member, long incarnation) => _rules.Quorums.IsOutdated(_knownCrashVector[member], incarnation);
 
     private void SendRequests(Func<int, bool> shouldSend)
     {
@@ -368,12 +368,12 @@ internal sealed class Recovery
         var selected =
             all
             & OtherMembersWhere(i => _lastResponseMs[i] >= _lastRetryMs[i] || _nowMs - _lastResponseMs[i] < UnresponsiveAfterMs);
-        if (!_rules.IsQuorum(_configuration.Votes, selected))
+        if (!_rules.Quorums.IsQuorum(_configuration.Votes, selected))
             return all;
         for (var i = 0; i < _sourceIncarnations.Length; i++)
         {
             var without = selected & ~(1u << (shard + i) % _sourceIncarnations.Length);
-            if (_rules.IsQuorum(_configuration.Votes, without))
+            if (_rules.Quorums.IsQuorum(_configuration.Votes, without))
                 selected = without;
         }
         return selected;
@@ -390,7 +390,7 @@ internal sealed class Recovery
     }
 
     private bool AreSourcesSufficient(uint members) =>
-        _rules.IsQuorum(_configuration.Votes, members) || (IsForced && (RespondingMembers & ~members) == 0);
+        _rules.Quorums.IsQuorum(_configuration.Votes, members) || (IsForced && (RespondingMembers & ~members) == 0);
 
     private void Finish()
     {

@@ -8,9 +8,9 @@
 // included in the next one.
 //
 // Flush holds responses back until the sync completes. Only operations that depend solely on synced state bypass the sync.
-using Firecloud.Protocol.Cluster;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Safety;
 
 namespace Firecloud.Protocol.Replicas;
 
@@ -85,7 +85,7 @@ internal sealed class Replica
     public bool CanVote =>
         _view.State == NodeState.Voting
         && _store.Identity.IsComplete
-        && _rules.IsStoreOf(_store.Identity, SlotOccupant)
+        && _rules.Reconfiguration.IsStoreOf(_store.Identity.JoinedInEpoch, SlotOccupant)
         && IsMember;
 
     /// <summary>
@@ -308,7 +308,7 @@ internal sealed class Replica
         (_syncingConfiguration, _pendingConfiguration) = (_pendingConfiguration, null);
         if (_changeLog.HasDueResponses && CanVote)
             _changeLog.SendDueResponses(_afterSync, Epoch);
-        _afterSync.MoveTo(_rules.SyncsBeforeResponding ? _output.AfterSync : _output.Immediate);
+        _afterSync.MoveTo(_rules.Durability.SyncsBeforeResponding ? _output.AfterSync : _output.Immediate);
         return _output;
     }
 

@@ -1,6 +1,5 @@
 // The inputs and outputs of the Replica class. Only Replica.Flush fills an output. The hosting actor sends the messages, encodes
 // those that leave the node, and syncs the store.
-using Firecloud.Protocol.Cluster;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 

@@ -6,6 +6,7 @@
 // A record is stored as unaccepted unless a quorum of the senders has accepted that version.
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Safety;
 
 namespace Firecloud.Protocol.Replicas;
 
@@ -100,7 +101,7 @@ internal sealed class ShardMerge(int shard, Configuration configuration, IRecord
             transfer.Leaf = chunk.Records[^1].Key.Leaf;
         // The sender must read its purge watermark after these records, so that the watermark covers any record purged in
         // between.
-        store.RaisePurgeWatermark(Shard, rules.GetPurgeWatermark(chunk));
+        store.RaisePurgeWatermark(Shard, rules.Recovery.GetPurgeWatermark(chunk));
     }
 
     /// <summary>Writes the tree leaves that enough members have sent to the store.</summary>
@@ -121,7 +122,7 @@ internal sealed class ShardMerge(int shard, Configuration configuration, IRecord
                         key,
                         candidate.Stored with
                         {
-                            IsUnaccepted = !rules.IsQuorum(configuration.Votes, candidate.AcceptedBy),
+                            IsUnaccepted = !rules.Quorums.IsQuorum(configuration.Votes, candidate.AcceptedBy),
                         }
                     );
                 }
@@ -143,7 +144,7 @@ internal sealed class ShardMerge(int shard, Configuration configuration, IRecord
             BufferedBytes += SizeOf(entry.Key, entry.Stored) - (isKnown ? SizeOf(entry.Key, known.Stored) : 0);
             known = new Candidate(entry.Stored, 0);
         }
-        if (rules.CountsAsAccepted(entry.Stored))
+        if (rules.Quorums.CountsAsAccepted(entry.Stored))
             known = known with { AcceptedBy = known.AcceptedBy | 1u << from };
         leaf[entry.Key] = known;
     }
@@ -156,7 +157,7 @@ internal sealed class ShardMerge(int shard, Configuration configuration, IRecord
         var (local, version) = (_hasEarlyWrites[key.Leaf] ? store.GetMetadata(Shard, key) : default, stored.Record.Version);
         if (local.Version > version || (local.Version == version && (stored.IsUnaccepted || !local.IsUnaccepted)))
             return;
-        if (rules.PromisesOnCopy)
+        if (rules.Ballots.PromisesOnCopy)
             store.RaisePromised(Shard, version.Ballot);
         store.Replace(Shard, key, local, stored);
         RecordsWritten++;

@@ -6,6 +6,7 @@
 // their streams.
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Safety;
 
 namespace Firecloud.Protocol.Replicas;
 
@@ -42,7 +43,7 @@ internal sealed class StateTransferServer(
         Invariant.That(registration.From < _keyLists.Length); // The sender must be a member of the current epoch.
         _keyLists[registration.From].Clear(); // Any existing key lists belong to an abandoned recovery.
         var crashVector = store.CrashVector.WithIncarnation(registration.From, registration.Incarnation);
-        if ((rules ?? Rules.Protocol).RegistersIncarnations)
+        if ((rules ?? Rules.Protocol).Recovery.RegistersIncarnations)
             store.CrashVector = crashVector;
         var promised = new Ballot[configuration.Shards];
         for (var shard = 0; shard < promised.Length; shard++)

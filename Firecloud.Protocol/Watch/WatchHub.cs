@@ -14,6 +14,8 @@
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Owner;
+using Firecloud.Protocol.Replicas;
+using Firecloud.Protocol.Safety;
 
 namespace Firecloud.Protocol.Watch;
 
@@ -176,7 +178,7 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
         var knownEntries = feed.Next - response.After;
         if (feed.LogId != response.LogId || knownEntries < 0)
         {
-            feed.CountsTowardsQuorum = _rules.CountsAfterMissingEntries(
+            feed.CountsTowardsQuorum = _rules.Watches.CountsAfterMissingEntries(
                 !HasWatchers || CoversWatch(response, nowMs),
                 Votes,
                 WatchQuorumMembers
@@ -222,8 +224,8 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
             // distinguish these cases, so it stops polling the key after PollAbsentMs. No change is lost: if the write is chosen
             // later, another member logs it, and that entry makes the hub read the key again.
             var isAbandoned = result.Chosen.IsNone && pending.ReadStartedMs - pending.LastEntryMs >= PollAbsentMs;
-            var isSettled = isAbandoned || _rules.IsSettled(result.Chosen, pending.NewestVersion);
-            Publish(key, _rules.GetReportedState(result, pending.NewestVersion), isAbandoned);
+            var isSettled = isAbandoned || _rules.Watches.IsSettled(result.Chosen, pending.NewestVersion);
+            Publish(key, _rules.Watches.GetReportedState(result, pending.NewestVersion), isAbandoned);
             if (isSettled)
             {
                 pending.IsSettled = true;
@@ -285,7 +287,7 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
         var responding = MembersWhere(f => nowMs - f.LastResponseMs < UnresponsiveAfterMs);
         // Watchers must restart if the responding members without missing entries are no longer a quorum. A restarted member
         // counts only for watchers that started after it, and an unresponsive member does not count at all.
-        if (Votes.IsQuorum(responding) && !_rules.CanContinueWithoutGap(Votes, WatchQuorumMembers & responding))
+        if (Votes.IsQuorum(responding) && !CanContinueWithoutGap(WatchQuorumMembers & responding))
             RestartWatchers(nowMs);
         var isUnavailable =
             (nowMs - _startedMs >= UnresponsiveAfterMs && !Votes.IsQuorum(responding))
@@ -323,7 +325,7 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
     {
         foreach (var feed in _feeds)
         {
-            foreach (var (position, change) in feed.EntriesFrom(feed.Next - _rules.LookBackEntries))
+            foreach (var (position, change) in feed.EntriesFrom(feed.Next - _rules.Watches.GetLookBackEntries(ChangeLog.LookBack)))
             {
                 if (channel.Covers(change.Key) && change.Version > _published.GetValueOrDefault(change.Key).Abandoned)
                     ProcessLogEntry(feed, position, change);
@@ -346,7 +348,7 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
             return;
         if (
             _published.TryGetValue(change.Key, out var published)
-            && _rules.ReportedUpTo(published.Chosen, published.Abandoned) >= change.Version
+            && _rules.Watches.ReportedUpTo(published.Chosen, published.Abandoned) >= change.Version
         )
             return;
         if (!_pending.TryGetValue(change.Key, out var pending))
@@ -389,10 +391,13 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
         _channels.Publish(state);
     }
 
+    private bool CanContinueWithoutGap(uint tailedMembers) =>
+        _rules.Watches.CanContinueWithoutGap(_rules.Quorums, Votes, tailedMembers);
+
     // Restarts all watchers if the members without missing log entries no longer form a quorum.
     private void CheckWatchQuorum(long nowMs)
     {
-        if (HasWatchers && !_rules.CanContinueWithoutGap(Votes, WatchQuorumMembers))
+        if (HasWatchers && !CanContinueWithoutGap(WatchQuorumMembers))
             RestartWatchers(nowMs);
     }
 
@@ -444,7 +449,7 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
         foreach (var start in channel.PendingStarts.ToArray())
         {
             var responded = MembersWhere(f => f.CaughtUpNonce >= start.Nonce && nowMs - f.LastResponseMs < UnresponsiveAfterMs);
-            if (!_rules.CanContinueWithoutGap(Votes, responded & WatchQuorumMembers))
+            if (!CanContinueWithoutGap(responded & WatchQuorumMembers))
                 continue;
             // The hub waits briefly for all reachable members, because a token that covers more members survives more failures.
             var waitedMs = nowMs - start.ReceivedMs;
@@ -477,7 +482,7 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
         foreach (var position in start.Token!.Positions.Where(p => (responded >> p.Member & 1) != 0))
         {
             var feed = _feeds[position.Member];
-            if (!_rules.IsSameLog(position.LogId, feed.LogId) || !feed.RetainsFrom(position.Next))
+            if (!_rules.Watches.IsSameLog(position.LogId, feed.LogId) || !feed.RetainsFrom(position.Next))
                 continue;
             covered |= 1u << position.Member;
             foreach (var (_, change) in feed.EntriesFrom(position.Next))
@@ -501,7 +506,7 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
         for (var i = 0; i < _configuration.Members.Count; i++)
         {
             if (_feeds[i] is { CountsTowardsQuorum: true } feed)
-                positions.Add(new LogPosition(i, feed.LogId, _rules.GetTokenPosition(feed)));
+                positions.Add(new LogPosition(i, feed.LogId, _rules.Watches.GetTokenPosition(feed.FirstUnsettledPosition, feed.Next)));
         }
         return new WatchToken(positions);
     }

@@ -4,6 +4,7 @@
 // so a state that the node publishes later may be older than the state that the watcher has already read.
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Safety;
 
 namespace Firecloud.Protocol.Watch;
 
@@ -26,7 +27,7 @@ internal sealed class WatchReader(WatchRequest initialRequest, Rules? rules = nu
     /// again.
     /// </summary>
     public bool RequiresFullRead(WatchResponse response) =>
-        response is { IsNewChannel: true, Missed: null } && (rules ?? Rules.Protocol).ListsAfterStart(_listedMs is not null);
+        response is { IsNewChannel: true, Missed: null } && (rules ?? Rules.Protocol).Watches.ListsAfterStart(_listedMs is not null);
 
     /// <summary>Processes a watch response from the node.</summary>
     /// <param name="response">The watch response.</param>

@@ -129,7 +129,8 @@ internal sealed class Codec(int memberCount, int shardCount, uint epoch = Config
     }
 
     /// <summary>
-    /// Returns true if messages of this kind are valid only in the sender's epoch. See <see cref="Rules.CanCrossEpochs"/>.
+    /// Returns true if messages of this kind are valid only in the sender's epoch.
+    /// See <c>ReconfigurationRules.CanCrossEpochs</c>.
     /// Announcements are excluded, because they carry their own epochs.
     /// </summary>
     private static bool IsEpochScoped(MessageKind kind) =>

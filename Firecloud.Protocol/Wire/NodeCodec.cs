@@ -1,4 +1,5 @@
 using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
 
 namespace Firecloud.Protocol.Wire;
 

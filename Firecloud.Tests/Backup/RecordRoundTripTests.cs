@@ -132,7 +132,7 @@ public sealed class RecordRoundTripTests : IDisposable
             var reply = coordinator.Run(2, Operation.Get with { ReturnsExpiry = true });
             return BackupRecord.From(
                 Make.Key,
-                OperationResult.FromReply(RoundTripThroughCodec(new ReplyBatch(0, [reply])).Replies[0])
+                RoundTripThroughCodec(new ReplyBatch(0, [reply])).Replies[0].ToResult()
             );
         }
         var scan = new Scan(replicas.Configuration);

@@ -118,7 +118,7 @@ public sealed class HashFloodingTests
             }
         }
         Assert.InRange(maxResponseBytes, 1, 3 << 19);
-        Assert.Equal(MerkleTree.ComputeShardHash(full, 0), MerkleTree.ComputeShardHash(empty, 0));
+        Assert.Equal(AntiEntropy.ComputeShardHash(full, 0), AntiEntropy.ComputeShardHash(empty, 0));
     }
 
     [Theory, InlineData("memory"), InlineData("rocks")]

@@ -1,7 +1,7 @@
-using Firecloud.Protocol;
 using Firecloud.Protocol.Cluster;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Safety;
 using Xunit;
 
 namespace Firecloud.Tests.Protocol;
@@ -162,13 +162,13 @@ public class MemberChangeTests
     public void New_incarnation_exceeds_all_incarnations_of_earlier_epochs()
     {
         var rules = Rules.Protocol;
-        var first = rules.NextIncarnation(0, 1);
+        var first = rules.Recovery.NextIncarnation(0, 1);
         Assert.Equal(1, first);
         for (var count = 0; count < 1000; count++)
-            first = rules.NextIncarnation(first, 1);
-        Assert.True(rules.NextIncarnation(0, 2) > first);
-        Assert.True(rules.NextIncarnation(first, 1) > first);
-        Assert.True(rules.NextIncarnation(CrashVector.MaxIncarnation - 1, uint.MaxValue) <= CrashVector.MaxIncarnation);
+            first = rules.Recovery.NextIncarnation(first, 1);
+        Assert.True(rules.Recovery.NextIncarnation(0, 2) > first);
+        Assert.True(rules.Recovery.NextIncarnation(first, 1) > first);
+        Assert.True(rules.Recovery.NextIncarnation(CrashVector.MaxIncarnation - 1, uint.MaxValue) <= CrashVector.MaxIncarnation);
     }
 
     private static uint GetJoiningMembers(Configuration configuration)

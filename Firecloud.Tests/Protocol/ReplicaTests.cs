@@ -2,11 +2,11 @@
 // disk is full.
 //
 // The tests use the simulator's store, so writes stay unsynced until the test completes the sync.
-using Firecloud.Protocol;
 using Firecloud.Protocol.Cluster;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Replicas;
+using Firecloud.Protocol.Safety;
 using Firecloud.Simulator.Simulation;
 using Firecloud.Testing.Data;
 using Xunit;

@@ -1,11 +1,11 @@
 // Tests paged scans of all keys. A scan resolves a key only if a quorum has accepted its latest version, and the caller must read
 // every other key with a get.
 using CsCheck;
-using Firecloud.Protocol;
 using Firecloud.Protocol.Cluster;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Replicas;
+using Firecloud.Protocol.Safety;
 using Firecloud.Testing.Data;
 using Xunit;
 using Record = Firecloud.Protocol.Model.Record;
@@ -73,7 +73,7 @@ public class ScanTests
 
         // The key is undecided, so the caller reads it with a get, which finds the key absent.
         Assert.False(Run(Rules.Protocol).IsDecided);
-        var mutantResult = Run(new ScanWithoutQuorumAgreement());
+        var mutantResult = Run(new Rules { Quorums = new ScanWithoutQuorumAgreement() });
         Assert.Equal((true, "v"), (mutantResult.IsDecided, Make.Text(mutantResult.Value)));
     }
 
@@ -206,7 +206,7 @@ public class ScanTests
     {
         for (var seed = 0; seed < 400; seed++)
             Assert.True(IsScanResultValid(seed, Rules.Protocol), $"seed {seed}");
-        Assert.Contains(Enumerable.Range(0, 400), seed => !IsScanResultValid(seed, new ScanWithoutQuorumAgreement()));
+        Assert.Contains(Enumerable.Range(0, 400), seed => !IsScanResultValid(seed, new Rules { Quorums = new ScanWithoutQuorumAgreement() }));
     }
 
     // Chooses a value or tombstone for each of six keys, and then interleaves writes, deliveries and scan pages in a seeded
@@ -271,7 +271,7 @@ public class ScanTests
     }
 
     // A mutant that treats every scanned key as decided, even without a quorum. Mutant: ReadWithoutQuorumAgreement.
-    private sealed class ScanWithoutQuorumAgreement : Rules
+    private sealed class ScanWithoutQuorumAgreement : QuorumRules
     {
         public override bool ScanProvesChosen(Votes votes, uint acceptors) => true;
     }

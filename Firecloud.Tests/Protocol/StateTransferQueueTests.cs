@@ -1,9 +1,9 @@
 // Tests that state transfers to recovering members are throttled, so that most of a node's capacity remains available to clients.
-using Firecloud.Protocol;
 using Firecloud.Protocol.Cluster;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Replicas;
+using Firecloud.Protocol.Safety;
 using Firecloud.Simulator.Simulation;
 using Firecloud.Testing.Data;
 using Xunit;

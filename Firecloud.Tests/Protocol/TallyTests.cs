@@ -2,6 +2,7 @@
 // member.
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Owner;
+using Firecloud.Protocol.Safety;
 using Firecloud.Testing.Data;
 using Xunit;
 

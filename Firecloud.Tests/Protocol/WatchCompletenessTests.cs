@@ -1,8 +1,8 @@
-using Firecloud.Protocol;
 using Firecloud.Protocol.Cluster;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Replicas;
+using Firecloud.Protocol.Safety;
 using Firecloud.Storage;
 using Firecloud.Testing.Data;
 using Xunit;

@@ -1,7 +1,7 @@
-using Firecloud.Protocol;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Owner;
+using Firecloud.Protocol.Safety;
 using Firecloud.Protocol.Watch;
 using Firecloud.Testing.Data;
 using Xunit;

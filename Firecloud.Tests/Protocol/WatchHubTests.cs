@@ -1,10 +1,10 @@
 // Tests the resource limits of the watch hub, and the watch rules that random simulations rarely exercise. Some tests also run a
 // mutant to show that the rule is necessary.
-using Firecloud.Protocol;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Owner;
 using Firecloud.Protocol.Replicas;
+using Firecloud.Protocol.Safety;
 using Firecloud.Protocol.Watch;
 using Firecloud.Simulator.Simulation;
 using Xunit;
@@ -19,7 +19,7 @@ public sealed class WatchHubTests
     public void WatchHub_reports_a_gap_if_the_members_with_complete_logs_are_not_a_quorum()
     {
         Assert.True(ReportsGap(Rules.Protocol));
-        Assert.False(ReportsGap(new MutantRules.SuppressGapEvent()));
+        Assert.False(ReportsGap(new Rules { Watches = new MutantRules.SuppressGapEvent() }));
 
         static bool ReportsGap(Rules rules)
         {
@@ -112,7 +112,7 @@ public sealed class WatchHubTests
     public void ChangeLog_returns_recently_accepted_writes_to_a_new_watch()
     {
         Assert.Single(PollChanges(Rules.Protocol).Changes);
-        Assert.Empty(PollChanges(new MutantRules.WatchWithoutLookBack()).Changes);
+        Assert.Empty(PollChanges(new Rules { Watches = new MutantRules.WatchWithoutLookBack() }).Changes);
 
         static ChangesResponse PollChanges(Rules rules)
         {

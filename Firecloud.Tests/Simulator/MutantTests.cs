@@ -1,6 +1,6 @@
 // Tests that the simulator detects every mutant, which is a protocol variant with one rule disabled. Mutants that fail rarely
 // have scripted schedules, and the others are detected by random schedules. docs/internals/testing.md lists all mutants.
-using Firecloud.Protocol;
+using Firecloud.Protocol.Safety;
 using Firecloud.Simulator.Simulation;
 using Xunit;
 using Xunit.Abstractions;
@@ -76,7 +76,7 @@ public sealed class MutantTests(ITestOutputHelper output)
     {
         foreach (
             var redundantCheck in (Rules[])
-                [new MutantRules.OnlyOwnerChecksRecordBallot(), new MutantRules.OnlyReplicaChecksRecordBallot()]
+                [new Rules { Ballots = new MutantRules.OnlyOwnerChecksRecordBallot() }, new Rules { Ballots = new MutantRules.OnlyReplicaChecksRecordBallot() }]
         )
         {
             var result = Scripts.Run(script, redundantCheck);

@@ -1,8 +1,8 @@
 // Tests that each of the simulator's state invariants detects a violation. Without these invariants, a bug would become visible
 // to clients much later or never.
-using Firecloud.Protocol;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Safety;
 using Firecloud.Simulator.Simulation;
 using Xunit;
 using Record = Firecloud.Protocol.Model.Record;

@@ -1,7 +1,7 @@
 // Verifies that the RocksDB store matches a reference model after any sequence of writes, syncs, restarts and crashes. The model
 // is SimStore, an in-memory journal.
-using Firecloud.Protocol;
 using Firecloud.Protocol.Replicas;
+using Firecloud.Protocol.Safety;
 using Firecloud.Simulator.Simulation;
 using Firecloud.Storage;
 using Firecloud.Testing.Data;

@@ -1,5 +1,5 @@
-using Firecloud.Protocol;
 using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Safety;
 
 namespace Firecloud.Simulator.Simulation;
 
@@ -48,7 +48,7 @@ internal static class InstantRecovery
         var acceptedBy = others.Where(n =>
             n.Store.Get(shard, key) is { IsUnaccepted: false } s && s.Record.Version == newest.Version
         );
-        if (rules.PromisesOnCopy)
+        if (rules.Ballots.PromisesOnCopy)
             node.Store.RaisePromised(shard, newest.Version.Ballot);
         var isUnaccepted = !node.Configuration.Votes.IsQuorum(acceptedBy.Aggregate(0u, (mask, n) => mask | 1u << n.Id));
         node.Store.Replace(shard, key, node.Store.GetMetadata(shard, key), new StoredRecord(newest, isUnaccepted));

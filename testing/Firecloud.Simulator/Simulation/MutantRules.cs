@@ -1,55 +1,52 @@
 // The mutants of the protocol. Each class disables one safety rule, so that tests can verify that the simulator detects the
 // resulting violation. Mutant.All registers the mutants by name.
 using System.Numerics;
-using Firecloud.Protocol;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
-using Firecloud.Protocol.Owner;
-using Firecloud.Protocol.Replicas;
-using Firecloud.Protocol.Watch;
+using Firecloud.Protocol.Safety;
 
 namespace Firecloud.Simulator.Simulation;
 
 internal static class MutantRules
 {
-    internal sealed class SettleLogEntryAfterAnyRead : Rules
+    internal sealed class SettleLogEntryAfterAnyRead : WatchRules
     {
         public override bool IsSettled(EntryVersion chosen, EntryVersion accepted) => true;
     }
 
-    internal sealed class SuppressGapEvent : Rules
+    internal sealed class SuppressGapEvent : WatchRules
     {
-        public override bool CanContinueWithoutGap(Votes votes, uint tailedMembers) => true;
+        public override bool CanContinueWithoutGap(QuorumRules quorums, Votes votes, uint tailedMembers) => true;
     }
 
-    internal sealed class ResumeInDifferentChangeLog : Rules
+    internal sealed class ResumeInDifferentChangeLog : WatchRules
     {
         public override bool IsSameLog(ulong remote, ulong local) => true;
     }
 
-    internal sealed class ResumeTokenSkipsUnsettledEntries : Rules
+    internal sealed class ResumeTokenSkipsUnsettledEntries : WatchRules
     {
-        public override long GetTokenPosition(ChangeFeed feed) => feed.Next;
+        public override long GetTokenPosition(long firstUnsettled, long next) => next;
     }
 
-    internal sealed class WatchWithoutLookBack : Rules
+    internal sealed class WatchWithoutLookBack : WatchRules
     {
-        public override int LookBackEntries => 0;
+        public override int GetLookBackEntries(int retainedEntries) => 0;
     }
 
-    internal sealed class TwoVotesFormQuorum : Rules
+    internal sealed class TwoVotesFormQuorum : QuorumRules
     {
         public override bool IsQuorum(Votes votes, uint members) => votes.CountVotes(members) >= 2;
     }
 
-    internal sealed class HalfOfMembersFormQuorum : Rules
+    internal sealed class HalfOfMembersFormQuorum : QuorumRules
     {
         public override bool IsQuorum(Votes votes, uint members) => 2 * BitOperations.PopCount(members) >= votes.Members;
     }
 
     // Simulates a coordinator that identifies a response by the link it arrived on, so that a duplicate over a different link
     // counts as a second vote.
-    internal sealed class CountDuplicateResponses : Rules
+    internal sealed class CountDuplicateResponses : QuorumRules
     {
         private readonly HashSet<ReplicaResponse> _seen = new(ReferenceEqualityComparer.Instance);
 
@@ -59,169 +56,168 @@ internal static class MutantRules
             : 0;
     }
 
-    internal sealed class CountStaleIncarnationVotes : Rules
+    internal sealed class CountStaleIncarnationVotes : QuorumRules
     {
         public override bool IsOutdated(long knownIncarnation, long responseIncarnation) => false;
     }
 
-    internal sealed class CountUnacceptedRecords : Rules
+    internal sealed class CountUnacceptedRecords : QuorumRules
     {
         public override bool CountsAsAccepted(in StoredRecord stored) => true;
     }
 
-    internal sealed class UseStaleIncarnationRecords : Rules
+    internal sealed class UseStaleIncarnationRecords : QuorumRules
     {
         public override uint GetUsableResponders(uint counted, uint responded) => responded;
     }
 
-    internal sealed class UnacceptedRecordAbovePromise : Rules
+    internal sealed class UnacceptedRecordAbovePromise : BallotRules
     {
         public override bool PromisesOnCopy => false;
 
         public override bool HasLostOwnership(EntryVersion newest, Ballot currentBallot) => false;
 
-        public override bool IsBelowStoredBallot(Ballot ballot, in RecordMetadata stored) => false;
+        public override bool IsBelowStoredBallot(Ballot ballot, EntryVersion stored) => false;
     }
 
     /// <summary>
     /// Allows an unaccepted record above the promised ballot, and keeps only the redundant check in which the owner steps down
     /// when it sees a higher version.
     /// </summary>
-    internal sealed class OnlyOwnerChecksRecordBallot : Rules
+    internal sealed class OnlyOwnerChecksRecordBallot : BallotRules
     {
         public override bool PromisesOnCopy => false;
 
-        public override bool IsBelowStoredBallot(Ballot ballot, in RecordMetadata stored) => false;
+        public override bool IsBelowStoredBallot(Ballot ballot, EntryVersion stored) => false;
     }
 
     /// <summary>
     /// Allows an unaccepted record above the promised ballot, and keeps only the redundant check in which the replica rejects an
     /// Accept below its record's ballot.
     /// </summary>
-    internal sealed class OnlyReplicaChecksRecordBallot : Rules
+    internal sealed class OnlyReplicaChecksRecordBallot : BallotRules
     {
         public override bool PromisesOnCopy => false;
 
         public override bool HasLostOwnership(EntryVersion newest, Ballot currentBallot) => false;
     }
 
-    internal sealed class PrepareWithoutPromise : Rules
+    internal sealed class PrepareWithoutPromise : BallotRules
     {
         public override bool MakesPromise(ReplicaOperation operation) =>
             operation is ReplicaOperation.Accept or ReplicaOperation.Confirm;
     }
 
-    internal sealed class RespondBeforeSync : Rules
+    internal sealed class RespondBeforeSync : DurabilityRules
     {
         public override bool SyncsBeforeResponding => false;
     }
 
-    internal sealed class ReadUnsyncedRecord : Rules
+    internal sealed class ReadUnsyncedRecord : DurabilityRules
     {
-        public override bool IsRecordSynced(IRecordStore store, in ReplicaItem item) => true;
+        public override bool WaitsForRecordSync => false;
     }
 
-    internal sealed class ConfirmUnsyncedPromise : Rules
+    internal sealed class ConfirmUnsyncedPromise : DurabilityRules
     {
-        public override bool IsPromiseSynced(IRecordStore store, in ReplicaItem item) => true;
+        public override bool WaitsForPromiseSync => false;
     }
 
-    internal sealed class KeepBallotAcrossEpochs : Rules
+    internal sealed class KeepBallotAcrossEpochs : ReconfigurationRules
     {
         public override bool IsSameEpoch(uint remote, uint local) => true;
     }
 
-    internal sealed class BallotWithoutBootId : Rules
+    internal sealed class BallotWithoutBootId : BallotRules
     {
         public override ulong GetBallotBootId(ulong boot) => 1;
     }
 
-    internal sealed class GetWithoutConfirm : Rules
+    internal sealed class GetWithoutConfirm : ReadRules
     {
         public override bool NeedsConfirm => false;
     }
 
-    internal sealed class GetJoinsEarlierConfirm : Rules
+    internal sealed class GetJoinsEarlierConfirm : ReadRules
     {
         public override bool SealsConfirms => false;
     }
 
-    internal sealed class GetReturnsUnchosenWrite : Rules
+    internal sealed class GetReturnsUnchosenWrite : ReadRules
     {
-        public override bool IsChosen(Record record, KeyState state) => true;
+        public override bool IsChosen(Record record, EntryVersion chosenUpTo) => true;
     }
 
-    internal sealed class PrepareWithoutWriteBack : Rules
+    internal sealed class PrepareWithoutWriteBack : ReadRules
     {
-        public override bool PrepareProvesChosen(RecordCall call, Votes votes, EntryVersion newest) => true;
+        public override bool PrepareNeedsAgreement => false;
     }
 
-    internal sealed class ReadWithoutQuorumAgreement : Rules
+    internal sealed class ReadWithoutQuorumAgreement : ReadRules
     {
-        public override bool ReadProvesChosen(RecordCall call, Votes votes, EntryVersion newest) => true;
+        public override bool ReadNeedsAgreement => false;
     }
 
-    internal sealed class TreatWithheldValueAsAbsent : Rules
+    internal sealed class TreatWithheldValueAsAbsent : ReadRules
     {
         public override bool IncludesValue(in StoredRecord newest) => true;
     }
 
-    internal sealed class EvictKeyWithWriteInFlight : Rules
+    internal sealed class EvictKeyWithWriteInFlight : KeyCacheRules
     {
-        public override bool CanEvict(KeyState state) =>
-            state.PendingPrepare is null && state.Waiting.Count == 0 && state.DeferredReplies.Count == 0;
+        public override bool CanEvict(bool hasWaitingRequests, bool hasUnfinishedWrites) => !hasWaitingRequests;
     }
 
-    internal sealed class BlindWriteOvertakesPrepare : Rules
+    internal sealed class BlindWriteOvertakesPrepare : KeyCacheRules
     {
-        public override bool CanWriteBlindly(KeyState state, in PendingOperation pendingOperation) =>
-            pendingOperation.IsFirstAttempt && pendingOperation.Request.Operation.IsBlind;
+        public override bool CanWriteBlindly(Request request, bool isFirstAttempt, bool isPreparing) =>
+            isFirstAttempt && request.Operation.IsBlind;
 
-        public override bool IsPrepareObsolete(KeyState state) => false;
+        public override bool IsPrepareObsolete(Record? cached) => false;
     }
 
-    internal sealed class ExecuteReorderedRequests : Rules
+    internal sealed class ExecuteReorderedRequests : AtMostOnceRules
     {
-        private readonly HashSet<(GatewayPeer, ulong)> _seen = [];
+        private readonly HashSet<(IBatchSender, ulong)> _seen = [];
 
         // This mutant accepts reordered batches but still rejects duplicates, because executing duplicates is a different bug
         // that would be detected first.
-        public override bool IsInOrder(GatewayPeer gateway, ulong serial) => _seen.Add((gateway, serial));
+        public override bool IsInOrder(IBatchSender gateway, ulong serial) => _seen.Add((gateway, serial));
     }
 
-    internal sealed class ExecuteDuplicateRequests : Rules
+    internal sealed class ExecuteDuplicateRequests : AtMostOnceRules
     {
-        public override bool IsInOrder(GatewayPeer gateway, ulong serial) => serial >= gateway.LastSerial;
+        public override bool IsInOrder(IBatchSender gateway, ulong serial) => serial >= gateway.LastSerial;
     }
 
-    internal sealed class IgnoreGatewayEviction : Rules
+    internal sealed class IgnoreGatewayEviction : AtMostOnceRules
     {
         public override bool WasSentSince(Request request, ulong trackedSinceSequence) => true;
     }
 
-    internal sealed class FirstAttemptUnderAnyBallot : Rules
+    internal sealed class FirstAttemptUnderAnyBallot : AtMostOnceRules
     {
         public override bool IsFirstAttempt(Request request, Ballot currentBallot, bool isReordered) =>
             request.Attempt == 1 && !isReordered;
     }
 
-    internal sealed class RetryBelowFirstAttemptBallot : Rules
+    internal sealed class RetryBelowFirstAttemptBallot : AtMostOnceRules
     {
         public override Ballot GetMinBallot(Request request) => request.Floor.Ballot;
     }
 
-    internal sealed class IgnoreOvertakenFirstAttempt : Rules
+    internal sealed class IgnoreOvertakenFirstAttempt : AtMostOnceRules
     {
         public override bool IsFirstAttempt(Request request, Ballot currentBallot, bool isReordered) =>
             base.IsFirstAttempt(request, currentBallot, isReordered: false);
     }
 
-    internal sealed class ExecuteBelowFloor : Rules
+    internal sealed class ExecuteBelowFloor : AtMostOnceRules
     {
         public override Ballot GetMinBallot(Request request) => base.GetMinBallot(request with { Floor = EntryVersion.None });
     }
 
-    internal sealed class BlindWriteOmitsDedupWatermark : Rules
+    internal sealed class BlindWriteOmitsDedupWatermark : AtMostOnceRules
     {
         public override Record CreateBlindWriteRecord(EntryVersion version, RequestId request, in Decision decision)
         {
@@ -237,114 +233,114 @@ internal static class MutantRules
         }
     }
 
-    internal sealed class RetryIgnoresDedupWatermark : Rules
+    internal sealed class RetryIgnoresDedupWatermark : AtMostOnceRules
     {
         public override bool MayHaveBeenEvicted(Record latest, Request request) => false;
     }
 
-    internal sealed class TrustUnrecordedFailedCondition : Rules
+    internal sealed class TrustUnrecordedFailedCondition : AtMostOnceRules
     {
         public override bool IsFailedConditionFinal(Reply reply, int attempts) => true;
     }
 
     // The gateway trusts the failed condition of its latest attempt, as it would if the failure had been recorded.
-    internal sealed class RetryDoesNotRecordFailedCondition : Rules
+    internal sealed class RetryDoesNotRecordFailedCondition : AtMostOnceRules
     {
         public override bool RecordsFailedCondition(bool isFirstAttempt) => false;
 
         public override bool IsFailedConditionFinal(Reply reply, int attempts) => reply.Attempt == attempts;
     }
 
-    internal sealed class SkipIncarnationRegistration : Rules
+    internal sealed class SkipIncarnationRegistration : RecoveryRules
     {
         public override bool RegistersIncarnations => false;
     }
 
-    internal sealed class RecoverStalePurgeWatermark : Rules
+    internal sealed class RecoverStalePurgeWatermark : RecoveryRules
     {
         public override EntryVersion GetPurgeWatermark(StateChunk chunk) => EntryVersion.None;
     }
 
-    internal sealed class PurgeTombstoneAfterQuorum : Rules
+    internal sealed class PurgeTombstoneAfterQuorum : PurgingRules
     {
         public override bool CanPurge(Votes votes, uint accepted) => votes.IsQuorum(accepted);
     }
 
-    internal sealed class IgnorePurgeWatermark : Rules
+    internal sealed class IgnorePurgeWatermark : PurgingRules
     {
-        public override bool IsTooOld(in RecordMetadata stored, EntryVersion version, EntryVersion purgeWatermark) => false;
+        public override bool IsTooOld(EntryVersion stored, EntryVersion version, EntryVersion purgeWatermark) => false;
 
-        public override bool IsTooOldToCopy(in RecordMetadata stored, EntryVersion version, EntryVersion purgeWatermark) => false;
+        public override bool IsTooOldToCopy(EntryVersion stored, EntryVersion version, EntryVersion purgeWatermark) => false;
     }
 
-    internal sealed class RepairIgnoresPurgeWatermark : Rules
+    internal sealed class RepairIgnoresPurgeWatermark : PurgingRules
     {
-        public override bool IsTooOldToCopy(in RecordMetadata stored, EntryVersion version, EntryVersion purgeWatermark) => false;
+        public override bool IsTooOldToCopy(EntryVersion stored, EntryVersion version, EntryVersion purgeWatermark) => false;
     }
 
-    internal sealed class AbsentKeyOmitsDedupWatermark : Rules
+    internal sealed class AbsentKeyOmitsDedupWatermark : PurgingRules
     {
         public override Record CreateAbsentRecord(EntryVersion purgeWatermark) => Record.None;
     }
 
-    internal sealed class RewriteRejectedRecord : Rules
+    internal sealed class RewriteRejectedRecord : PurgingRules
     {
         public override bool RewritesOnlyNewest => false;
     }
 
-    internal sealed class ExpireWithoutTombstone : Rules
+    internal sealed class ExpireWithoutTombstone : ExpirationRules
     {
         public override bool WritesExpiry => false;
     }
 
-    internal sealed class ExpireByReaderClock : Rules
+    internal sealed class ExpireByReaderClock : ExpirationRules
     {
         public override Record? GetQuorumReadResult(Record newest, long wallMs) =>
             IsExpired(newest, wallMs) ? newest.AsExpired : newest;
     }
 
-    internal sealed class ReadReturnsExpiredValue : Rules
+    internal sealed class ReadReturnsExpiredValue : ExpirationRules
     {
         public override Record? GetQuorumReadResult(Record newest, long wallMs) => newest;
     }
 
-    internal sealed class ExpireTooEarly : Rules
+    internal sealed class ExpireTooEarly : ExpirationRules
     {
         public override bool IsExpired(Record record, long wallMs) =>
             record.EffectiveExpiresAt != 0 && record.EffectiveExpiresAt - 200 <= wallMs;
     }
 
-    internal sealed class ExpireLeaseByWallClock : Rules
+    internal sealed class ExpireLeaseByWallClock : ExpirationRules
     {
         public override long GetExpiryClockMs(Record record, long wallMs, long knownForMs) => wallMs;
     }
 
-    internal sealed class NeverExpireValues : Rules
+    internal sealed class NeverExpireValues : ExpirationRules
     {
         public override bool IsExpired(Record record, long wallMs) => false;
     }
 
-    internal sealed class WriteUsesExpiredValue : Rules
+    internal sealed class WriteUsesExpiredValue : ExpirationRules
     {
         public override Record AsExpired(Record record) => record;
     }
 
-    internal sealed class RetryReturnsStateAfterExpiration : Rules
+    internal sealed class RetryReturnsStateAfterExpiration : ExpirationRules
     {
         public override bool IsUnchangedSince(Record record, in DedupEntry entry) => true;
     }
 
-    internal sealed class TrustReplicaExpirationReport : Rules
+    internal sealed class TrustReplicaExpirationReport : ExpirationRules
     {
         public override bool ConfirmsReportedExpiry(Record record, long wallMs) => record.EffectiveExpiresAt != 0;
     }
 
-    internal sealed class RejoinWithOldStore : Rules
+    internal sealed class RejoinWithOldStore : ReconfigurationRules
     {
-        public override bool IsStoreOf(StoreIdentity store, Member member) => true;
+        public override bool IsStoreOf(uint storeJoinedInEpoch, Member member) => true;
     }
 
-    internal sealed class StateTransferAcrossEpochs : Rules
+    internal sealed class StateTransferAcrossEpochs : ReconfigurationRules
     {
         public override bool CanCrossEpochs(object message) =>
             base.CanCrossEpochs(message)
@@ -357,35 +353,35 @@ internal static class MutantRules
                     or RegisterIncarnationAck;
     }
 
-    internal sealed class ReconfigureWithoutQuorumOverlap : Rules
+    internal sealed class ReconfigureWithoutQuorumOverlap : ReconfigurationRules
     {
         public override bool CanTransitionTo(ConfigurationRecord record, Votes votes) => true;
     }
 
-    internal sealed class WatchReportsUnchosenWrite : Rules
+    internal sealed class WatchReportsUnchosenWrite : WatchRules
     {
         public override OperationResult GetReportedState(in OperationResult read, EntryVersion accepted) =>
             read.Chosen < accepted ? read with { Version = accepted } : read;
     }
 
-    internal sealed class ReuseListingFromBeforeWatch : Rules
+    internal sealed class ReuseListingFromBeforeWatch : WatchRules
     {
         public override bool ListsAfterStart(bool hasListed) => !hasListed;
     }
 
-    internal sealed class CountMemberWithMissingEntries : Rules
+    internal sealed class CountMemberWithMissingEntries : WatchRules
     {
         public override bool CountsAfterMissingEntries(bool isHarmless, Votes votes, uint counting) =>
-            isHarmless || IsQuorum(votes, counting);
+            isHarmless || votes.IsQuorum(counting);
     }
 
-    internal sealed class IgnoreLateFirstWrite : Rules
+    internal sealed class IgnoreLateFirstWrite : WatchRules
     {
         public override EntryVersion ReportedUpTo(EntryVersion chosen, EntryVersion abandoned) =>
             EntryVersion.Max(chosen, abandoned);
     }
 
-    internal sealed class CountAdoptedLeaseFromTakeover : Rules
+    internal sealed class CountAdoptedLeaseFromTakeover : ExpirationRules
     {
         public override bool TracksAdoptedLeases => false;
     }

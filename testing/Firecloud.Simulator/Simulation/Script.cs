@@ -1,9 +1,9 @@
 // Runs a scripted schedule on the real protocol classes. Every packet is held until the script delivers or drops it, and the
 // script chooses the coordinator of each request. Scripts reproduce schedules that random simulation finds too rarely.
-using Firecloud.Protocol;
 using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Safety;
 
 namespace Firecloud.Simulator.Simulation;
 
@@ -254,7 +254,7 @@ internal sealed class Script
         if (reply.Status != ReplyStatus.Done)
             return;
         var isFailedCondition = reply.Outcome != Outcome.Applied && !clientOperation.Operation.IsGet;
-        if (isFailedCondition && !Simulation.Rules.IsFailedConditionFinal(reply, request.Attempt))
+        if (isFailedCondition && !Simulation.Rules.AtMostOnce.IsFailedConditionFinal(reply, request.Attempt))
             return;
         clientOperation.ReturnedAt = ++_time;
         clientOperation.Result = new OperationResult(ResultKind.Done)

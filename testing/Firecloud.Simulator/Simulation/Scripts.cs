@@ -1,10 +1,10 @@
 // Scripted schedules for mutants that random simulation detects rarely or never. Each schedule produces a linearizable history
 // with the unmodified protocol and a violation with its mutant.
 using System.Text;
-using Firecloud.Protocol;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Replicas;
+using Firecloud.Protocol.Safety;
 
 namespace Firecloud.Simulator.Simulation;
 

@@ -100,7 +100,7 @@ internal sealed class SimNode(Simulation simulation, int id) : ISimEndpoint
         if (Store is null || !HasCompleteState)
             CreateEmptyStore();
         // Discard a store that belongs to an earlier membership of this node, because that state must not be used for voting.
-        if (HasCompleteState && !simulation.Rules.IsStoreOf(Store!.Identity, Configuration.Members[Slot]))
+        if (HasCompleteState && !simulation.Rules.Reconfiguration.IsStoreOf(Store!.Identity.JoinedInEpoch, Configuration.Members[Slot]))
         {
             HasCompleteState = false;
             CreateEmptyStore();
@@ -239,8 +239,8 @@ internal sealed class SimNode(Simulation simulation, int id) : ISimEndpoint
         }
         var localEpoch = Packet.IsForReplica(message) ? _replica.Epoch : Coordinator!.Epoch;
         if (
-            !simulation.Rules.IsSameEpoch(epoch, localEpoch)
-            && !simulation.Rules.CanCrossEpochs(message)
+            !simulation.Rules.Reconfiguration.IsSameEpoch(epoch, localEpoch)
+            && !simulation.Rules.Reconfiguration.CanCrossEpochs(message)
             && message is not SimHub.GetCompleted
         )
         {

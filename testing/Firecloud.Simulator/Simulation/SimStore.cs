@@ -2,9 +2,9 @@
 //
 // The store keeps a journal of all writes and the length of its synced prefix. After a crash, it rebuilds a MemoryRecordStore
 // from that prefix. The journal is never truncated otherwise, because simulation runs are short.
-using Firecloud.Protocol;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Replicas;
+using Firecloud.Protocol.Safety;
 using Firecloud.Storage;
 
 namespace Firecloud.Simulator.Simulation;
@@ -33,7 +33,7 @@ internal sealed class SimStore(int shards, int members, Rules rules) : IRecordSt
     /// rule.
     /// </summary>
     public static MemoryRecordStore CreateInMemory(int shards, int members, Rules rules) =>
-        new(shards, members) { AllowsBallotAbovePromise = !rules.PromisesOnCopy };
+        new(shards, members) { AllowsBallotAbovePromise = !rules.Ballots.PromisesOnCopy };
 
     public StoreIdentity Identity { get; set; } = new(1);
 

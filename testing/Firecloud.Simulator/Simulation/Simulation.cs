@@ -9,10 +9,10 @@
 // All randomness comes from SimRandom and all time comes from the event queue, so a seed always produces the same run. Compare
 // TraceHash to verify that two runs were identical.
 using System.Collections.Concurrent;
-using Firecloud.Protocol;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Owner;
+using Firecloud.Protocol.Safety;
 
 namespace Firecloud.Simulator.Simulation;
 

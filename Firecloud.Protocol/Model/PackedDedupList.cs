@@ -3,9 +3,8 @@
 //
 // The encoding is part of both docs/internals/wire-format.md and docs/internals/storage-format.md, so any change requires a new version of both
 // formats.
-using Firecloud.Protocol.Model;
 
-namespace Firecloud.Protocol.Wire;
+namespace Firecloud.Protocol.Model;
 
 /// <summary>
 /// An immutable encoding of a record's deduplication watermark and its most recent deduplication entries. The default value has

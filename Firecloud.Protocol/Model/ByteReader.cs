@@ -1,9 +1,8 @@
 using System.Buffers.Binary;
 using System.Runtime.CompilerServices;
 using System.Text;
-using Firecloud.Protocol.Model;
 
-namespace Firecloud.Protocol.Wire;
+namespace Firecloud.Protocol.Model;
 
 /// <summary>
 /// Thrown when binary data does not have the expected format. A malformed frame is dropped and counted, and a malformed store or
@@ -181,7 +180,7 @@ internal ref struct ByteReader(ReadOnlySpan<byte> bytes, int memberCount, int sh
     {
         var epoch = ReadEpoch();
         return epoch == 0
-            ? Firecloud.Protocol.Model.Ballot.None
+            ? Ballot.None
             : new Ballot(epoch, ReadBallotRound(), ReadMember(), ReadFixed64());
     }
 
@@ -191,17 +190,17 @@ internal ref struct ByteReader(ReadOnlySpan<byte> bytes, int memberCount, int sh
     public ulong ReadBallotRound()
     {
         var round = ReadVarint();
-        return round <= Firecloud.Protocol.Model.Ballot.MaxRound
+        return round <= Ballot.MaxRound
             ? round
             : throw new MalformedBytesException(
-                $"Ballot round {round} exceeds the maximum of {Firecloud.Protocol.Model.Ballot.MaxRound}."
+                $"Ballot round {round} exceeds the maximum of {Ballot.MaxRound}."
             );
     }
 
     public EntryVersion ReadVersion()
     {
         var ballot = ReadBallot();
-        return ballot.IsNone ? Firecloud.Protocol.Model.EntryVersion.None : new EntryVersion(ballot, ReadVarint());
+        return ballot.IsNone ? EntryVersion.None : new EntryVersion(ballot, ReadVarint());
     }
 
     /// <summary>
@@ -209,31 +208,31 @@ internal ref struct ByteReader(ReadOnlySpan<byte> bytes, int memberCount, int sh
     /// continue.
     /// </summary>
     /// <param name="version">
-    /// The version that was read, or <see cref="Firecloud.Protocol.Model.EntryVersion.Unmatchable"/> if any component is out of range.
+    /// The version that was read, or <see cref="EntryVersion.Unmatchable"/> if any component is out of range.
     /// </param>
     /// <returns>True if the version is in range.</returns>
     public bool TryReadVersion(out EntryVersion version)
     {
         var isInRange = TryReadBallot(out var ballot);
         version =
-            isInRange && ballot.IsNone ? Firecloud.Protocol.Model.EntryVersion.None : new EntryVersion(ballot, ReadVarint());
+            isInRange && ballot.IsNone ? EntryVersion.None : new EntryVersion(ballot, ReadVarint());
         if (!isInRange)
-            version = Firecloud.Protocol.Model.EntryVersion.Unmatchable;
+            version = EntryVersion.Unmatchable;
         return isInRange;
     }
 
     /// <summary>
     /// Reads a ballot from an untrusted client. If the ballot is out of range, the method returns false and sets it to
-    /// <see cref="Firecloud.Protocol.Model.Ballot.None"/>.
+    /// <see cref="Ballot.None"/>.
     /// </summary>
     public bool TryReadBallot(out Ballot ballot)
     {
-        ballot = Firecloud.Protocol.Model.Ballot.None;
+        ballot = Ballot.None;
         var epoch = ReadVarint();
         if (epoch == 0)
             return true;
         var (round, member, boot) = (ReadVarint(), ReadByte(), ReadFixed64());
-        if (epoch > uint.MaxValue || round > Firecloud.Protocol.Model.Ballot.MaxRound || member >= memberCount)
+        if (epoch > uint.MaxValue || round > Ballot.MaxRound || member >= memberCount)
             return false;
         ballot = new Ballot((uint)epoch, round, member, boot);
         return true;

@@ -1,9 +1,8 @@
 using System.Buffers.Binary;
 using System.Runtime.CompilerServices;
 using System.Text;
-using Firecloud.Protocol.Model;
 
-namespace Firecloud.Protocol.Wire;
+namespace Firecloud.Protocol.Model;
 
 /// <summary>
 /// Writes the primitive encodings of docs/internals/wire-format.md, which are LEB128 varints, little-endian fixed-size numbers and
@@ -145,7 +144,7 @@ internal sealed class ByteWriter(int memberCount, int shardCount, int capacity =
 
     public void WriteBallotRound(ulong value)
     {
-        Invariant.That(value <= Firecloud.Protocol.Model.Ballot.MaxRound);
+        Invariant.That(value <= Ballot.MaxRound);
         WriteVarint(value);
     }
 

@@ -1,7 +1,7 @@
 using System.Runtime.CompilerServices;
 using Firecloud.Protocol.Model;
 
-namespace Firecloud.Protocol.Owner;
+namespace Firecloud.Protocol.Safety;
 
 /// <summary>
 /// Counts the votes of the members that have responded to one quorum call. Each member counts at most once, and a response is
@@ -42,7 +42,7 @@ internal struct Tally
                 // Equal crash vectors are interned (see CrashVectorInterner), so a reference comparison handles the common case.
                 if ((Responded >> j & 1) == 0 || ReferenceEquals(_crashVectors[i], _crashVectors[j]))
                     continue;
-                if (rules.IsOutdated(_crashVectors[j]![i], incarnation))
+                if (rules.Quorums.IsOutdated(_crashVectors[j]![i], incarnation))
                     counted &= ~(1u << i);
             }
         }
@@ -51,14 +51,14 @@ internal struct Tally
 
     /// <summary>Returns true if the members whose responses count form a quorum.</summary>
     public readonly bool IsQuorum(Votes votes, Rules? rules = null) =>
-        (rules ?? Rules.Protocol).IsQuorum(votes, GetCountedMembers(votes, rules));
+        (rules ?? Rules.Protocol).Quorums.IsQuorum(votes, GetCountedMembers(votes, rules));
 
     /// <summary>Returns true if the counted responses from <paramref name="members"/> form a quorum.</summary>
     /// <remarks>
     /// Outdated incarnations are detected using all responses, including those from members outside the given subset.
     /// </remarks>
     public readonly bool IsQuorum(Votes votes, uint members, Rules? rules = null) =>
-        (rules ?? Rules.Protocol).IsQuorum(votes, GetCountedMembers(votes, rules) & members);
+        (rules ?? Rules.Protocol).Quorums.IsQuorum(votes, GetCountedMembers(votes, rules) & members);
 
     [InlineArray(Votes.MaxMembers)]
     private struct CrashVectorArray

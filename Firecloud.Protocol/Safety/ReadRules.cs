@@ -1,0 +1,44 @@
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
+
+namespace Firecloud.Protocol.Safety;
+
+/// <summary>The safety rules for deciding which record a read may return.</summary>
+internal class ReadRules
+{
+    /// <summary>
+    /// Gets a value indicating whether an owner must confirm its ballot before it serves a get. A newer owner's put may have
+    /// completed before the get started. Mutant: GetWithoutConfirm.
+    /// </summary>
+    public virtual bool NeedsConfirm => true;
+
+    /// <summary>
+    /// Gets a value indicating whether a get requires a Confirm call that was sent after the get arrived. An earlier call does
+    /// not prove that the ballot is still current. Mutant: GetWithoutConfirm.
+    /// </summary>
+    public virtual bool SealsConfirms => true;
+
+    /// <summary>
+    /// Returns true if a record is chosen and may therefore be returned by a get. A record that is still in flight may be lost.
+    /// Mutant: GetReturnsUnchosenWrite.
+    /// </summary>
+    public virtual bool IsChosen(Record record, EntryVersion chosenUpTo) => record.Version <= chosenUpTo;
+
+    /// <summary>
+    /// Gets a value indicating whether a Prepare call proves that the latest version is chosen only if a quorum has accepted that
+    /// version. Mutant: PrepareWithoutWriteBack.
+    /// </summary>
+    public virtual bool PrepareNeedsAgreement => true;
+
+    /// <summary>
+    /// Gets a value indicating whether a quorum read proves that the latest version is chosen only if a quorum has accepted that
+    /// version. Mutant: ReadWithoutQuorumAgreement.
+    /// </summary>
+    public virtual bool ReadNeedsAgreement => true;
+
+    /// <summary>
+    /// Returns true if a Read response includes the value. A large value that was omitted from the response must not be reported
+    /// as absent. Mutant: TreatWithheldValueAsAbsent.
+    /// </summary>
+    public virtual bool IncludesValue(in StoredRecord newest) => !newest.IsValueOmitted;
+}

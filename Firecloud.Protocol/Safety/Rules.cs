@@ -1,0 +1,40 @@
+// Each virtual member in this folder implements one protocol rule that looks optional but is required for correctness. Production
+// code uses only the instance Rules.Protocol, and no public API accepts another.
+//
+// The simulator derives mutants that each disable one rule, and verifies that it detects the resulting violation. The mutants are
+// listed in docs/internals/testing.md and under "Mutants" in docs/internals/protocol.md.
+//
+// Any change to a rule changes the protocol and must be validated with the simulator.
+namespace Firecloud.Protocol.Safety;
+
+/// <summary>
+/// The protocol rules that linearizability depends on, grouped by area. A test disables a rule by replacing its area with a
+/// subclass.
+/// </summary>
+internal sealed class Rules
+{
+    /// <summary>The standard rules, which production code always uses.</summary>
+    public static readonly Rules Protocol = new();
+
+    public QuorumRules Quorums { get; init; } = new();
+
+    public BallotRules Ballots { get; init; } = new();
+
+    public DurabilityRules Durability { get; init; } = new();
+
+    public ReadRules Reads { get; init; } = new();
+
+    public KeyCacheRules KeyCache { get; init; } = new();
+
+    public AtMostOnceRules AtMostOnce { get; init; } = new();
+
+    public RecoveryRules Recovery { get; init; } = new();
+
+    public PurgingRules Purging { get; init; } = new();
+
+    public ExpirationRules Expiration { get; init; } = new();
+
+    public ReconfigurationRules Reconfiguration { get; init; } = new();
+
+    public WatchRules Watches { get; init; } = new();
+}
