@@ -2,6 +2,7 @@ using System.CommandLine;
 using System.CommandLine.Parsing;
 using Firecloud.Client;
 using Firecloud.Host.Jobs;
+using Firecloud.Host.Shared;
 using Firecloud.Protocol.Model;
 using Firecloud.Transport;
 
@@ -37,6 +38,7 @@ internal static class ClientCommands
             CreateGetCommand(),
             CreatePutCommand(),
             CreateDeleteCommand(),
+            StatusCommand.Create(NodesOption, JsonOption, TimeoutOption),
             CreateCompareAndSetCommand(),
             CreateIncrementCommand(),
             CreateTimeToLiveCommand(),
@@ -44,7 +46,6 @@ internal static class ClientCommands
             WatchCommand.Create(JsonOption),
             LockCommand.Create(),
             LoadCommand.Create(),
-            StatusCommand.Create(NodesOption, JsonOption, TimeoutOption),
             DoctorCommand.Create(NodesOption, JsonOption),
             .. BackupCommands.CreateAll(NodesOption, JsonOption),
             .. MemberCommands.CreateAll(NodesOption, JsonOption),
