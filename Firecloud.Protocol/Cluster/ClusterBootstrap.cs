@@ -1,5 +1,4 @@
-// Bootstraps a cluster from empty nodes exactly once, and detects stale stores (see bootstrap and stale-store detection in
-// docs/internals/protocol.md).
+// Bootstraps a cluster from empty nodes exactly once (see bootstrap in docs/internals/protocol.md).
 //
 // A new cluster starts only when all configured members are reachable and empty. Member 0, the bootstrap node, makes that
 // decision alone and records the store ID of every member. A store ID is a random number that is generated when a store is
@@ -8,10 +7,8 @@
 // bootstrap, because the loss of all stores would otherwise look like a new cluster. An operator must then run the bootstrap
 // command.
 //
-// A store that already belongs to a cluster may vote when the members that form a quorum with it have responded, and none of them
-// knows a newer batch of this store or a later incarnation of this member. Otherwise the store is a stale copy that has lost
-// promises. If such evidence arrives while the member is voting, two processes are using the same store identity, and both stop
-// voting.
+// A member whose store already belongs to a cluster may vote when the members that form a quorum with it have responded, and
+// StoreFreshnessCheck has found no evidence in their responses that the store is a stale copy.
 //
 // The inputs are heartbeats, heartbeat responses and store events, which may be delayed, duplicated or lost. The class performs
 // no I/O and uses no clock or random source.
@@ -29,10 +26,7 @@ internal sealed class ClusterBootstrap
     private readonly int _self;
     private readonly ulong _storeId;
     private readonly bool _replacesLostStore;
-    private readonly Func<ulong> _getSyncedBatch;
-    private readonly Func<CrashVector> _getCrashVector;
-    private readonly StoreWatermark[] _watermarks;
-    private ulong _batchAtStart;
+    private readonly StoreFreshnessCheck _freshness;
     private readonly ulong _fingerprint;
     private readonly int _memberCount;
     private readonly Votes _votes;
@@ -48,7 +42,6 @@ internal sealed class ClusterBootstrap
     private string? _progress;
     private string? _failure;
     private string? _staleStoreReason; // This reason applies only if the store turns out to belong to the cluster.
-    private bool _isDuplicateProcessDetected;
 
     /// <param name="self">The member index of the local node.</param>
     /// <param name="identity">The identity of the local store.</param>
@@ -73,17 +66,11 @@ internal sealed class ClusterBootstrap
         Func<CrashVector> getCrashVector
     )
     {
-        (_self, _storeId, _replacesLostStore, _getSyncedBatch, _getCrashVector) = (
-            self,
-            identity.Id,
-            identity.ReplacesLostStore,
-            getSyncedBatch,
-            getCrashVector
-        );
+        (_self, _storeId, _replacesLostStore) = (self, identity.Id, identity.ReplacesLostStore);
         (_emptyStoreReason, _fingerprint, _votes, _newClusterId) = (emptyStoreReason, fingerprint, votes, newClusterId);
         _memberCount = votes.Members;
-        _batchAtStart = getSyncedBatch();
-        (_storeIds, _isEmpty, _watermarks) = (new ulong[_memberCount], new bool[_memberCount], new StoreWatermark[_memberCount]);
+        _freshness = new StoreFreshnessCheck(self, identity.Id, _memberCount, getSyncedBatch, getCrashVector);
+        (_storeIds, _isEmpty) = (new ulong[_memberCount], new bool[_memberCount]);
         if (identity.IsComplete)
         {
             (ClusterId, InitialStoreIds, State) = (identity.ClusterId, identity.InitialStoreIds, NodeState.VerifyingStore);
@@ -100,15 +87,9 @@ internal sealed class ClusterBootstrap
     /// <param name="unchangedSlots">A bit mask of the member slots whose occupant has not changed. Bit i represents member i.</param>
     public void InheritFrom(ClusterBootstrap previous, uint unchangedSlots)
     {
-        for (var i = 0; i < Math.Min(_memberCount, previous._memberCount); i++)
-        {
-            if ((unchangedSlots >> i & 1) != 0)
-                _watermarks[i] = previous._watermarks[i];
-        }
+        _freshness.InheritFrom(previous._freshness, unchangedSlots);
         if (previous._storeId != _storeId)
             return;
-        _batchAtStart = previous._batchAtStart;
-        _isDuplicateProcessDetected = previous._isDuplicateProcessDetected;
         if (previous.State == NodeState.StoreFailed)
             OnStoreFailed(previous._failure!);
         else if (previous.State == NodeState.Voting && State == NodeState.VerifyingStore)
@@ -134,7 +115,7 @@ internal sealed class ClusterBootstrap
     public IReadOnlyList<ulong> InitialStoreIds { get; private set; } = [];
 
     /// <summary>Gets the highest synced batch number that this node knows for each member's store, indexed by member.</summary>
-    public IReadOnlyList<StoreWatermark> Watermarks => _watermarks;
+    public IReadOnlyList<StoreWatermark> Watermarks => _freshness.Watermarks;
 
     /// <summary>
     /// Gets the human-readable reason why the local store is a stale copy, or null if there is no such evidence. A stale store
@@ -196,21 +177,15 @@ internal sealed class ClusterBootstrap
     }
 
     /// <summary>Creates the heartbeat to send to the other members.</summary>
-    public Heartbeat CreateHeartbeat()
-    {
-        _watermarks[_self] = new StoreWatermark(
-            _storeId,
-            _isDuplicateProcessDetected ? StoreWatermark.UsedConcurrently : ReportedBatch
-        );
-        return new Heartbeat(_self, _storeId, _fingerprint) { StoreWatermarks = [.. _watermarks] };
-    }
+    public Heartbeat CreateHeartbeat() =>
+        new(_self, _storeId, _fingerprint) { StoreWatermarks = _freshness.ReportWatermarks(State == NodeState.Voting) };
 
     public HeartbeatResponse OnHeartbeat(Heartbeat heartbeat)
     {
         if (heartbeat.Fingerprint != _fingerprint)
             _mismatchedMembers |= 1u << heartbeat.From;
         else
-            MergeWatermarks(heartbeat);
+            _freshness.MergeWatermarks(heartbeat);
         return new HeartbeatResponse(
             _self,
             _storeId,
@@ -223,8 +198,8 @@ internal sealed class ClusterBootstrap
         )
         {
             ReplacesLostStore = _replacesLostStore && ClusterId == 0,
-            NewestBatch = _watermarks[heartbeat.From].StoreId == heartbeat.StoreId ? _watermarks[heartbeat.From].Batch : 0,
-            Incarnation = _getCrashVector()[heartbeat.From],
+            NewestBatch = _freshness.GetNewestBatch(heartbeat.From, heartbeat.StoreId),
+            Incarnation = _freshness.GetIncarnation(heartbeat.From),
         };
     }
 
@@ -322,7 +297,9 @@ internal sealed class ClusterBootstrap
     // copy holds all promises, so this node stops voting and uses its heartbeats to stop the other process too.
     private void CheckStoreFreshness(HeartbeatResponse response)
     {
-        if (State is NodeState.Recovering or NodeState.StoreFailed || GetStaleStoreReason(response) is not { } reason)
+        if (State is NodeState.Recovering or NodeState.StoreFailed)
+            return;
+        if (_freshness.GetStaleStoreReason(response, State == NodeState.Voting) is not { } reason)
             return;
         if (State != NodeState.Voting)
         {
@@ -331,49 +308,17 @@ internal sealed class ClusterBootstrap
                 (State, StaleStoreReason) = (NodeState.Recovering, _staleStoreReason);
             return;
         }
-        _isDuplicateProcessDetected = true;
+        _freshness.OnDuplicateProcessDetected();
         OnStoreFailed(
             "another process is running as this member at the same address, or this machine was rolled back while it was running. "
                 + $"The store is stale: {reason} Make sure that only one machine has this address, then restart the node there. It will recover from the other members."
         );
     }
 
-    // Until the node votes, it reports the batch number from startup, so that later writes such as a new epoch cannot hide that
-    // the store is stale.
-    private ulong ReportedBatch => State == NodeState.Voting ? _getSyncedBatch() : _batchAtStart;
-
-    // A batch number is reported only after its sync, and a synced batch is never rolled back. A store with a lower number than
-    // another member has seen is therefore stale.
-    private string? GetStaleStoreReason(HeartbeatResponse response)
-    {
-        var (synced, incarnation) = (ReportedBatch, _getCrashVector()[_self]);
-        if (response.Incarnation > incarnation)
-            return $"this member has recovered since the store was last used (the store has incarnation {incarnation}, but member {response.From} knows incarnation {response.Incarnation}).";
-        if (response.NewestBatch == StoreWatermark.UsedConcurrently)
-            return $"member {response.From} reports that two processes used the store concurrently.";
-        return response.NewestBatch > synced
-            ? $"its last batch is {synced}, but member {response.From} has seen batch {response.NewestBatch}."
-            : null;
-    }
-
     private void TryStartVoting()
     {
         if (State == NodeState.VerifyingStore && _votes.IsQuorum(_responded | 1u << _self))
             State = NodeState.Voting;
-    }
-
-    // Only a member's own heartbeat can replace its known store ID. A watermark relayed by another member can only fill an empty
-    // entry or raise the batch number.
-    private void MergeWatermarks(Heartbeat heartbeat)
-    {
-        for (var i = 0; i < Math.Min(heartbeat.StoreWatermarks.Count, _memberCount); i++)
-        {
-            var (known, reported) = (_watermarks[i], heartbeat.StoreWatermarks[i]);
-            if (i == _self || reported.StoreId == 0)
-                continue;
-            if (known.StoreId == reported.StoreId ? reported.Batch > known.Batch : known.StoreId == 0 || i == heartbeat.From)
-                _watermarks[i] = reported;
-        }
     }
 
     private void TryBootstrapAutomatically()

@@ -1,0 +1,102 @@
+// Detects that the local store is a stale copy (see stale-store detection in docs/internals/protocol.md).
+//
+// Heartbeats spread the store watermarks, which are the newest synced batch numbers of all stores. If another member knows a
+// newer batch of this store or a later incarnation of this member, the store is a stale copy that has lost promises. If such
+// evidence arrives while the member is voting, two processes are using the same store identity, and both stop voting.
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
+
+namespace Firecloud.Protocol.Cluster;
+
+/// <summary>Tracks the store watermarks of all members and compares the local store with what other members know.</summary>
+/// <param name="self">The member index of the local node.</param>
+/// <param name="storeId">The ID of the local store.</param>
+/// <param name="memberCount">The number of member slots.</param>
+/// <param name="getSyncedBatch">A function that returns the number of the newest batch that the local store has synced.</param>
+/// <param name="getCrashVector">A function that returns the local crash vector.</param>
+internal sealed class StoreFreshnessCheck(
+    int self,
+    ulong storeId,
+    int memberCount,
+    Func<ulong> getSyncedBatch,
+    Func<CrashVector> getCrashVector
+)
+{
+    private readonly ulong _storeId = storeId;
+    private readonly StoreWatermark[] _watermarks = new StoreWatermark[memberCount];
+    private ulong _batchAtStart = getSyncedBatch();
+    private bool _isDuplicateProcessDetected;
+
+    /// <summary>Gets the highest synced batch number that this node knows for each member's store, indexed by member.</summary>
+    public IReadOnlyList<StoreWatermark> Watermarks => _watermarks;
+
+    /// <summary>Carries over the knowledge about all stores that are still in use from the previous epoch.</summary>
+    /// <param name="previous">The local node's check in the previous epoch.</param>
+    /// <param name="unchangedSlots">The member slots whose occupant has not changed.</param>
+    public void InheritFrom(StoreFreshnessCheck previous, uint unchangedSlots)
+    {
+        for (var i = 0; i < Math.Min(_watermarks.Length, previous._watermarks.Length); i++)
+        {
+            if ((unchangedSlots >> i & 1) != 0)
+                _watermarks[i] = previous._watermarks[i];
+        }
+        if (previous._storeId == _storeId)
+            (_batchAtStart, _isDuplicateProcessDetected) = (previous._batchAtStart, previous._isDuplicateProcessDetected);
+    }
+
+    /// <summary>Updates the watermark of the local store and returns a copy of all watermarks for a heartbeat.</summary>
+    public IReadOnlyList<StoreWatermark> ReportWatermarks(bool isVoting)
+    {
+        var batch = _isDuplicateProcessDetected ? StoreWatermark.UsedConcurrently : GetReportedBatch(isVoting);
+        _watermarks[self] = new StoreWatermark(_storeId, batch);
+        return [.. _watermarks];
+    }
+
+    /// <summary>Merges the store watermarks from another member's heartbeat.</summary>
+    /// <remarks>
+    /// Only a member's own heartbeat can replace its known store ID. A watermark relayed by another member can only fill an empty
+    /// entry or raise the batch number.
+    /// </remarks>
+    public void MergeWatermarks(Heartbeat heartbeat)
+    {
+        for (var i = 0; i < Math.Min(heartbeat.StoreWatermarks.Count, _watermarks.Length); i++)
+        {
+            var (known, reported) = (_watermarks[i], heartbeat.StoreWatermarks[i]);
+            if (i == self || reported.StoreId == 0)
+                continue;
+            if (known.StoreId == reported.StoreId ? reported.Batch > known.Batch : known.StoreId == 0 || i == heartbeat.From)
+                _watermarks[i] = reported;
+        }
+    }
+
+    /// <summary>Returns the newest known batch number of a member's store, or 0 if the store is unknown.</summary>
+    public ulong GetNewestBatch(int member, ulong memberStoreId) =>
+        _watermarks[member].StoreId == memberStoreId ? _watermarks[member].Batch : 0;
+
+    /// <summary>Returns the latest known incarnation number of a member.</summary>
+    public long GetIncarnation(int member) => getCrashVector()[member];
+
+    /// <summary>Returns why a heartbeat response proves that the local store is stale, or null if it does not.</summary>
+    /// <remarks>
+    /// A batch number is reported only after its sync, and a synced batch is never rolled back. A store with a lower number than
+    /// another member has seen is therefore stale.
+    /// </remarks>
+    public string? GetStaleStoreReason(HeartbeatResponse response, bool isVoting)
+    {
+        var (synced, incarnation) = (GetReportedBatch(isVoting), getCrashVector()[self]);
+        if (response.Incarnation > incarnation)
+            return $"this member has recovered since the store was last used (the store has incarnation {incarnation}, but member {response.From} knows incarnation {response.Incarnation}).";
+        if (response.NewestBatch == StoreWatermark.UsedConcurrently)
+            return $"member {response.From} reports that two processes used the store concurrently.";
+        return response.NewestBatch > synced
+            ? $"its last batch is {synced}, but member {response.From} has seen batch {response.NewestBatch}."
+            : null;
+    }
+
+    /// <summary>Marks the local store as used by two processes, so that later heartbeats stop the other process too.</summary>
+    public void OnDuplicateProcessDetected() => _isDuplicateProcessDetected = true;
+
+    // Until the node votes, it reports the batch number from startup, so that later writes such as a new epoch cannot hide that
+    // the store is stale.
+    private ulong GetReportedBatch(bool isVoting) => isVoting ? getSyncedBatch() : _batchAtStart;
+}
