@@ -13,33 +13,6 @@ using Firecloud.Protocol.Safety;
 
 namespace Firecloud.Protocol.Gateways;
 
-/// <summary>The capacity limits and timeouts of a gateway.</summary>
-/// <param name="MaxPending">The maximum number of pending requests. Further requests are refused as busy.</param>
-/// <param name="AttemptTimeoutMs">
-/// The time to wait for a reply from a reachable coordinator before the next attempt, in milliseconds.
-/// </param>
-/// <param name="BackoffMs">
-/// The delay before a retry when no coordinator is known to be available, in milliseconds. A random jitter of up to the same
-/// duration is added.
-/// </param>
-/// <param name="QuorumGraceMs">
-/// The time for which requests wait for a lost quorum to return before they are refused, in milliseconds. The time counts from
-/// the last completed request or the last moment at which a quorum was reachable.
-/// </param>
-public sealed record GatewayLimits(int MaxPending, int AttemptTimeoutMs, int BackoffMs, int QuorumGraceMs)
-{
-    /// <summary>
-    /// Gets the maximum number of unacknowledged batches per coordinator. Further requests are queued and later sent as one
-    /// batch.
-    /// </summary>
-    public int MaxBatches { get; init; } = int.MaxValue;
-
-    /// <summary>
-    /// Gets the approximate maximum total size of pending requests, in bytes. Further requests are refused as busy.
-    /// </summary>
-    public long MaxPendingBytes { get; init; } = long.MaxValue;
-}
-
 /// <summary>Handles the result of a completed request. See <see cref="Gateway.RequestCompleted"/>.</summary>
 internal delegate void RequestCompletedHandler(PendingRequest request, in OperationResult result);
 
@@ -58,11 +31,7 @@ internal sealed class Gateway
     private readonly Random _jitter;
     private readonly Rules _rules;
     private readonly Dictionary<RequestId, PendingRequest> _pending = [];
-    private readonly EntryVersion[] _floors;
-
-    // The ballot that each coordinator is believed to hold, indexed by [coordinator, shard].
-    private readonly Ballot[,] _ballots;
-    private readonly int[] _owners; // The owner of each shard according to the last redirect, or -1 if unknown.
+    private readonly ShardKnowledge _shards;
     private readonly int _self;
     private readonly BatchWindow[] _windows; // Indexed by the coordinator's member index.
     private Configuration _configuration;
@@ -100,10 +69,7 @@ internal sealed class Gateway
         _gatewayId = gatewayId;
         _limits = limits;
         _jitter = jitter;
-        _floors = new EntryVersion[configuration.Shards];
-        _ballots = new Ballot[Votes.MaxMembers, configuration.Shards];
-        _owners = new int[configuration.Shards];
-        Array.Fill(_owners, -1);
+        _shards = new ShardKnowledge(configuration.Shards);
         _reachable = _responsive = configuration.Votes.AllMembers;
         Outbox = [.. Enumerable.Range(0, Votes.MaxMembers).Select(_ => new List<Request>())];
         _windows = [.. Enumerable.Range(0, Votes.MaxMembers).Select(_ => new BatchWindow(limits.MaxBatches))];
@@ -126,8 +92,7 @@ internal sealed class Gateway
     {
         var previousMembers = _configuration.Members;
         _configuration = configuration;
-        Array.Clear(_ballots);
-        Array.Fill(_owners, -1);
+        _shards.ForgetOwnersAndBallots();
         // Start the grace period, because requests cannot complete until a quorum has installed the new configuration.
         _quorumLostMs = _nowMs;
         for (var i = 0; i < _windows.Length; i++)
@@ -162,7 +127,7 @@ internal sealed class Gateway
     }
 
     /// <summary>Returns the floor of a shard, which is the highest version that the gateway knows to be chosen.</summary>
-    public EntryVersion GetFloor(int shard) => _floors[shard];
+    public EntryVersion GetFloor(int shard) => _shards.GetFloor(shard);
 
     /// <summary>
     /// Raises the floor of every shard, so that all requests submitted afterwards receive versions above
@@ -171,22 +136,13 @@ internal sealed class Gateway
     /// <param name="floor">
     /// The new floor. Its epoch must be known to the nodes, and its ballot must not be held by any coordinator.
     /// </param>
-    public void RaiseFloors(EntryVersion floor)
-    {
-        for (var shard = 0; shard < _floors.Length; shard++)
-            RaiseFloor(shard, floor);
-    }
+    public void RaiseFloors(EntryVersion floor) => _shards.RaiseFloors(floor);
 
     public void Submit(PendingRequest pending)
     {
         if (GetBusyReason() is { } reason)
         {
-            pending.Complete(
-                OperationResult.Refused(
-                    RefusalReason.Busy,
-                    $"{reason} Nothing was written. Retry with fewer concurrent requests."
-                )
-            );
+            pending.Complete(FailureResults.Busy(reason));
             return;
         }
         if (!pending.TryMarkSent())
@@ -198,11 +154,7 @@ internal sealed class Gateway
         pending.DeadlineMs = _nowMs + pending.TimeoutMs - pending.QueuedMs;
         if (!_pending.TryAdd(pending.Id, pending))
         {
-            pending.Complete(
-                OperationResult.Unknown(
-                    "A request with the same ID is already in progress on this node. The result of that request determines the outcome."
-                )
-            );
+            pending.Complete(FailureResults.AlreadyInProgress());
             return;
         }
         _pendingBytes += pending.Operation.SizeInBytes;
@@ -226,7 +178,7 @@ internal sealed class Gateway
 
     public void OnReply(int from, Reply reply)
     {
-        UpdateBallotAndFloor(from, reply);
+        _shards.OnReply(from, reply);
         _windows[from].OnResponse(reply.Id.Number);
         if (!_pending.TryGetValue(reply.Id, out var pending))
             return;
@@ -257,19 +209,13 @@ internal sealed class Gateway
                 OnNoQuorum(pending, from, reply.VotesReachable);
                 break;
             case ReplyStatus.DiskFull:
-                OnDiskFull(pending, reply.VotesReachable);
+                Finish(pending, FailureResults.DiskFull(pending, reply.VotesReachable, _configuration.Votes.Quorum));
                 break;
             case ReplyStatus.Invalid:
-                Finish(pending, CreateFailureResult(pending, RefusalReason.BadRequest, $"{GetMemberName(from)}: {reply.Reason}"));
+                Finish(pending, FailureResults.Create(pending, RefusalReason.BadRequest, $"{GetMemberName(from)}: {reply.Reason}"));
                 break;
             case ReplyStatus.Unknown:
-                Finish(
-                    pending,
-                    OperationResult.Unknown(
-                        "The outcome is unknown, because an earlier attempt may have been applied and later writes to the key have evicted its deduplication entry. "
-                            + "Read the key before retrying."
-                    )
-                );
+                Finish(pending, FailureResults.DedupEntryEvicted());
                 break;
             default:
                 BackOff(pending);
@@ -282,11 +228,7 @@ internal sealed class Gateway
         }
     }
 
-    public void OnAnnouncement(int from, Announcement announcement)
-    {
-        _ballots[from, announcement.Shard] = announcement.Ballot;
-        RaiseFloor(announcement.Shard, announcement.Chosen);
-    }
+    public void OnAnnouncement(int from, Announcement announcement) => _shards.OnAnnouncement(from, announcement);
 
     /// <summary>
     /// Updates the sets of reachable and suspected members. Requests that were sent to an unreachable or suspected member are
@@ -355,21 +297,6 @@ internal sealed class Gateway
         Finish(pending, reply.ToResult());
     }
 
-    private void UpdateBallotAndFloor(int from, Reply reply)
-    {
-        if (reply.Status is ReplyStatus.Done or ReplyStatus.BallotMismatch && !reply.Ballot.IsNone)
-        {
-            _ballots[from, reply.Shard] = reply.Ballot;
-        }
-        RaiseFloor(reply.Shard, reply.Chosen);
-    }
-
-    private void RaiseFloor(int shard, EntryVersion chosen)
-    {
-        if (_floors[shard] < chosen)
-            _floors[shard] = chosen;
-    }
-
     private void Send(PendingRequest pending) => Send(pending, ChooseCoordinator(pending));
 
     private void Send(PendingRequest pending, int to)
@@ -383,8 +310,8 @@ internal sealed class Gateway
         {
             // No attempt of this request has been executed yet, so every version that is currently known to be chosen precedes
             // the request.
-            pending.FirstAttemptBallot = _ballots[to, pending.Shard];
-            pending.Floor = EntryVersion.Max(_floors[pending.Shard], pending.MinFloor);
+            pending.FirstAttemptBallot = _shards.GetBallot(to, pending.Shard);
+            pending.Floor = EntryVersion.Max(_shards.GetFloor(pending.Shard), pending.MinFloor);
         }
         pending.Target = to;
         // Double the timeout after each attempt without a reply. Otherwise, a slow coordinator's reply would always arrive after
@@ -424,7 +351,7 @@ internal sealed class Gateway
             usable = _reachable & ~pending.MembersWithoutQuorum;
         if (_self >= 0 && pending.Operation.IsGet && (pending.Mode & RequestMode.AsOwner) == 0)
             return _self;
-        var owner = _owners[pending.Shard];
+        var owner = _shards.GetOwner(pending.Shard);
         if (owner >= 0 && (usable >> owner & 1) != 0)
             return owner;
         return _configuration.GetPreferredOwner(pending.Shard, usable);
@@ -439,12 +366,12 @@ internal sealed class Gateway
         {
             pending.Mode |= RequestMode.MustOwn;
             pending.Hops = 0;
-            _owners[pending.Shard] = -1;
+            _shards.ForgetOwner(pending.Shard);
             owner = _configuration.GetPreferredOwner(pending.Shard, _responsive & ~pending.MembersWithoutQuorum);
         }
         else if (owner != from)
         {
-            _owners[pending.Shard] = owner;
+            _shards.SetOwner(pending.Shard, owner);
         }
         Send(pending, owner);
     }
@@ -456,8 +383,8 @@ internal sealed class Gateway
         pending.Hops = 0;
         pending.MembersWithoutQuorum = 0;
         pending.Mode &= ~RequestMode.MustOwn;
-        if (_owners[pending.Shard] == pending.Target)
-            _owners[pending.Shard] = -1;
+        if (_shards.GetOwner(pending.Shard) == pending.Target)
+            _shards.ForgetOwner(pending.Shard);
         var others = _responsive & ~excludedMembers;
         var next =
             excludedMembers == 0 || others == 0
@@ -487,35 +414,7 @@ internal sealed class Gateway
             BackOff(pending);
             return;
         }
-        var requiredVotes = _configuration.Votes.Quorum;
-        Finish(
-            pending,
-            CreateFailureResult(
-                pending,
-                RefusalReason.NoQuorum,
-                $"No quorum: {GetMemberName(from)} can reach only {votes} of the {requiredVotes} required votes."
-            ) with
-            {
-                VotesReachable = votes,
-                VotesNeeded = requiredVotes,
-            }
-        );
-    }
-
-    private void OnDiskFull(PendingRequest pending, int votes)
-    {
-        var requiredVotes = _configuration.Votes.Quorum;
-        var message =
-            $"Disks are full: the members with free space have only {votes} of the {requiredVotes} required votes. "
-            + "Gets and deletes still work. Run 'firecloud status' to find the full disks, and free some space.";
-        Finish(
-            pending,
-            CreateFailureResult(pending, RefusalReason.DiskFull, message) with
-            {
-                VotesReachable = votes,
-                VotesNeeded = requiredVotes,
-            }
-        );
+        Finish(pending, FailureResults.NoQuorum(pending, GetMemberName(from), votes, _configuration.Votes.Quorum));
     }
 
     private void OnNoCoordinatorAvailable(PendingRequest pending)
@@ -544,15 +443,8 @@ internal sealed class Gateway
     private void Abandon(PendingRequest pending, RefusalReason reason, string message)
     {
         pending.MayHaveRun |= pending.Target >= 0 && !pending.Operation.IsGet;
-        Finish(pending, CreateFailureResult(pending, reason, message));
+        Finish(pending, FailureResults.Create(pending, reason, message));
     }
-
-    private static OperationResult CreateFailureResult(PendingRequest pending, RefusalReason reason, string message) =>
-        pending.MayHaveRun
-            ? OperationResult.Unknown(
-                $"{message} An earlier attempt may have been applied or may still be applied. Read the key before retrying."
-            )
-            : OperationResult.Refused(reason, $"{message} Nothing was written, so it is safe to retry.");
 
     private void Finish(PendingRequest pending, in OperationResult result)
     {

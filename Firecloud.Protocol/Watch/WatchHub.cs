@@ -56,8 +56,6 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
     // The delay before the next poll of a member whose last response contained only unwatched keys.
     private const long IdlePollDelayMs = 20;
 
-    // The number of reads of one key that use a short exponential backoff. Later retries run on the regular tick.
-    private const int MaxFastRetries = 8;
     private const long MinResponseIntervalMs = 5; // The minimum interval between two responses to one watcher.
 
     // The interval between responses grows by 1 ms for this many waiting watchers.
@@ -67,33 +65,25 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
     private const long StartWaitForMembersMs = 200;
     private const long StartWaitForKeysMs = 1000;
 
-    // The time for which the hub keeps polling a key that has no record, measured from the key's latest log entry.
-    private const long PollAbsentMs = 5000;
-    private const int MaxPublishedKeys = 64 * 1024;
     private const int MaxMissedKeyBytes = 1 << 20; // The maximum total size of the missed keys in one response.
 
     private readonly Rules _rules = rules ?? Rules.Protocol;
     private readonly ChangeFeed[] _feeds = [.. Enumerable.Range(0, Votes.MaxMembers).Select(_ => new ChangeFeed())];
     private readonly WatchChannels _channels = new(limits);
-    private readonly Dictionary<Key, PendingKey> _pending = [];
-    private readonly Queue<PendingKey> _readQueue = new();
-    private readonly Dictionary<Key, PublishedState> _published = [];
-    private readonly RingBuffer<Key> _publishedOrder = new();
+    private readonly ChangedKeyReader _reader = new(limits, (rules ?? Rules.Protocol).Watches);
     private Configuration _configuration = configuration;
 
     // The first watcher's resume token, which gives the start position for each log that has not been polled yet.
     private WatchToken? _firstToken;
     private uint _reachable;
     private ulong _nonce;
-    private int _readsInFlight;
     private long _startedMs = -1;
-    private long? _readsFailingSinceMs; // The time since which every read has failed, or null if the last read succeeded.
 
     /// <summary>Gets the change log poll requests to send to members.</summary>
     public List<(int Member, ChangesRequest Request)> PollRequests { get; } = [];
 
     /// <summary>Gets the keys that the hosting actor must read. Each result must be passed to <see cref="OnReadCompleted"/>.</summary>
-    public List<Key> KeysToRead { get; } = [];
+    public List<Key> KeysToRead => _reader.KeysToRead;
 
     /// <summary>
     /// Gets the responses to send to watchers. Each is a <see cref="WatchResponse"/> or a rejection. Watchers at the same position
@@ -108,7 +98,7 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
     /// Gets a value indicating whether work is due within milliseconds, so that the hosting actor should tick more often.
     /// </summary>
     public bool IsBusy =>
-        _pending.Values.Any(p => p.RetryCount <= MaxFastRetries)
+        _reader.IsBusy
         || MembersWhere(f => f.NextPollMs is not null) != 0
         || _channels.All.Any(c => c.PendingStarts.Count > 0 || c.Waiting.Exists(w => w.Request.After < c.Next));
 
@@ -195,13 +185,8 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
             feed.NextPollMs = nowMs + IdlePollDelayMs;
         if (response.IsCaughtUp)
             feed.CaughtUpNonce = Math.Max(feed.CaughtUpNonce, response.Nonce);
-        if (_pending.Count <= limits.MaxPendingKeys)
-            return;
-        foreach (var pending in _pending.Values)
-            pending.IsSettled = true;
-        _pending.Clear();
-        _readQueue.Clear();
-        RestartWatchers(nowMs);
+        if (_reader.DiscardIfOverLimit())
+            RestartWatchers(nowMs);
     }
 
     // Returns true if a member's first log page reaches back to the time at which the watchers started. The first page can arrive
@@ -213,43 +198,8 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
     /// <summary>Handles the result of a read of a changed key, whether the read succeeded or failed.</summary>
     public void OnReadCompleted(Key key, in OperationResult result, long nowMs)
     {
-        _readsInFlight--;
-        if (!_pending.TryGetValue(key, out var pending))
-            return;
-        pending.IsReadPending = false;
-        _readsFailingSinceMs = result.Kind == ResultKind.Done ? null : _readsFailingSinceMs ?? nowMs;
-        if (result.Kind == ResultKind.Done)
-        {
-            // If a logged key has no record, either its tombstone was purged or its first write is not chosen yet. The hub cannot
-            // distinguish these cases, so it stops polling the key after PollAbsentMs. No change is lost: if the write is chosen
-            // later, another member logs it, and that entry makes the hub read the key again.
-            var isAbandoned = result.Chosen.IsNone && pending.ReadStartedMs - pending.LastEntryMs >= PollAbsentMs;
-            var isSettled = isAbandoned || _rules.Watches.IsSettled(result.Chosen, pending.NewestVersion);
-            Publish(key, _rules.Watches.GetReportedState(result, pending.NewestVersion), isAbandoned);
-            if (isSettled)
-            {
-                pending.IsSettled = true;
-                _pending.Remove(key);
-                var published = _published[key];
-                _published[key] = isAbandoned
-                    ? published with
-                    {
-                        Abandoned = pending.NewestVersion,
-                    }
-                    : published with
-                    {
-                        Chosen = result.Chosen,
-                    };
-                return;
-            }
-        }
-        if (pending.HasNewerVersion)
-        {
-            pending.HasNewerVersion = false;
-            QueueRead(pending);
-        }
-        else
-            pending.RetryAtMs = nowMs + Math.Min(500, 2L << Math.Min(pending.RetryCount++, MaxFastRetries));
+        if (_reader.OnReadCompleted(key, result, nowMs) is { } state)
+            _channels.Publish(state);
     }
 
     /// <summary>Removes idle channels and retries the reads that are due.</summary>
@@ -265,11 +215,7 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
         }
         foreach (var feed in _feeds)
             feed.RemoveSettled();
-        foreach (var pending in _pending.Values)
-        {
-            if (!pending.IsReadPending && pending.RetryAtMs <= nowMs)
-                QueueRead(pending);
-        }
+        _reader.RetryDueReads(nowMs);
     }
 
     /// <summary>Fills the output lists with the reads, poll requests and responses that are due.</summary>
@@ -277,12 +223,7 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
     {
         if (IsIdle)
             return;
-        while (_readsInFlight < limits.MaxConcurrentReads && _readQueue.TryDequeue(out var pending))
-        {
-            _readsInFlight++;
-            pending.ReadStartedMs = nowMs;
-            KeysToRead.Add(pending.Key);
-        }
+        _reader.StartReads(nowMs);
         PollMembers(nowMs);
         var responding = MembersWhere(f => nowMs - f.LastResponseMs < UnresponsiveAfterMs);
         // Watchers must restart if the responding members without missing entries are no longer a quorum. A restarted member
@@ -291,7 +232,7 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
             RestartWatchers(nowMs);
         var isUnavailable =
             (nowMs - _startedMs >= UnresponsiveAfterMs && !Votes.IsQuorum(responding))
-            || nowMs - _readsFailingSinceMs >= UnresponsiveAfterMs;
+            || nowMs - _reader.FailingSinceMs >= UnresponsiveAfterMs;
         foreach (var channel in _channels.All)
         {
             if (isUnavailable)
@@ -327,7 +268,7 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
         {
             foreach (var (position, change) in feed.EntriesFrom(feed.Next - _rules.Watches.GetLookBackEntries(ChangeLog.LookBack)))
             {
-                if (channel.Covers(change.Key) && change.Version > _published.GetValueOrDefault(change.Key).Abandoned)
+                if (channel.Covers(change.Key) && change.Version > _reader.GetAbandonedVersion(change.Key))
                     ProcessLogEntry(feed, position, change);
             }
         }
@@ -346,49 +287,8 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
         // log of a restarted member would only add old changes copied by anti-entropy.
         if (!feed.CountsTowardsQuorum || ReservedKeys.Contains(change.Key) || !_channels.IsWatched(change.Key))
             return;
-        if (
-            _published.TryGetValue(change.Key, out var published)
-            && _rules.Watches.ReportedUpTo(published.Chosen, published.Abandoned) >= change.Version
-        )
-            return;
-        if (!_pending.TryGetValue(change.Key, out var pending))
-            _pending[change.Key] = pending = new PendingKey(change.Key);
-        if (change.Version > pending.NewestVersion)
-            (pending.NewestVersion, pending.HasNewerVersion, pending.RetryCount) = (change.Version, pending.IsReadPending, 0);
-        pending.LastEntryMs = Math.Max(pending.LastEntryMs, feed.LastResponseMs);
-        feed.TrackUnsettled(position, pending);
-        if (!pending.IsReadPending)
-            QueueRead(pending);
-    }
-
-    private void QueueRead(PendingKey pending)
-    {
-        pending.IsReadPending = true;
-        _readQueue.Enqueue(pending);
-    }
-
-    private void Publish(Key key, in OperationResult result, bool isAbandoned)
-    {
-        var exists = result.Value is not null;
-        var version = exists ? result.Version : result.Chosen;
-        var isKnown = _published.TryGetValue(key, out var published);
-        if (isKnown && published.Exists == exists && published.Version == version && !isAbandoned)
-            return;
-        if (!version.IsNone && version < published.Version)
-            return;
-        if (!isKnown)
-        {
-            _publishedOrder.Add(key);
-            if (_publishedOrder.Count > MaxPublishedKeys)
-            {
-                _published.Remove(_publishedOrder[_publishedOrder.First]);
-                _publishedOrder.RemoveFirst();
-            }
-        }
-        _published[key] = published with { Version = version, Exists = exists };
-        var value = result.Value?.Length <= WatchedState.MaxInlineValueBytes ? result.Value : null;
-        var state = new WatchedState(key, version, exists, value, result.ExpiresAt);
-        _channels.Publish(state);
+        if (_reader.OnLogEntry(change, feed.LastResponseMs) is { } pending)
+            feed.TrackUnsettled(position, pending);
     }
 
     private bool CanContinueWithoutGap(uint tailedMembers) =>
@@ -456,7 +356,7 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
             if ((_reachable & ~responded) != 0 && waitedMs < StartWaitForMembersMs)
                 continue;
             // Earlier writes are published before the watcher starts, so that the watcher does not mistake them for new changes.
-            start.UnsettledKeys ??= [.. _pending.Values.Where(p => channel.Covers(p.Key))];
+            start.UnsettledKeys ??= [.. _reader.PendingKeys.Where(p => channel.Covers(p.Key))];
             if (start.UnsettledKeys.Exists(p => !p.IsSettled) && waitedMs < StartWaitForKeysMs)
                 continue;
             channel.HasStartedWatchers = true;
@@ -515,11 +415,8 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
     {
         for (var i = 0; i < _feeds.Length; i++)
             _feeds[i] = new ChangeFeed();
-        _pending.Clear();
-        _readQueue.Clear();
-        _published.Clear();
-        _publishedOrder.Reset(0);
-        (_startedMs, _firstToken, _readsFailingSinceMs) = (-1, null, null);
+        _reader.Reset();
+        (_startedMs, _firstToken) = (-1, null);
     }
 
     private uint MembersWhere(Predicate<ChangeFeed> predicate)
@@ -531,13 +428,4 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
     }
 
     private ulong NewChannelId() => (ulong)random.NextInt64(1, long.MaxValue);
-
-    /// <summary>The state of a key that was last published to watchers.</summary>
-    /// <param name="Chosen">The version of the last record read. Log entries up to this version are settled.</param>
-    /// <param name="Abandoned">
-    /// The newest logged version for which the hub stopped polling. That version may still be chosen.
-    /// </param>
-    /// <param name="Version">The version of the value, or of the write that deleted the value.</param>
-    /// <param name="Exists">True if the key had a value.</param>
-    private readonly record struct PublishedState(EntryVersion Chosen, EntryVersion Abandoned, EntryVersion Version, bool Exists);
 }

@@ -1,0 +1,43 @@
+using Firecloud.Protocol.Model;
+
+namespace Firecloud.Protocol.Gateways;
+
+/// <summary>Creates the results of failed requests, which tell the caller whether the request may have been applied.</summary>
+internal static class FailureResults
+{
+    /// <summary>Returns an unknown outcome if an earlier attempt may have been applied, and a refusal otherwise.</summary>
+    public static OperationResult Create(PendingRequest pending, RefusalReason reason, string message) =>
+        pending.MayHaveRun
+            ? OperationResult.Unknown(
+                $"{message} An earlier attempt may have been applied or may still be applied. Read the key before retrying."
+            )
+            : OperationResult.Refused(reason, $"{message} Nothing was written, so it is safe to retry.");
+
+    public static OperationResult Busy(string reason) =>
+        OperationResult.Refused(RefusalReason.Busy, $"{reason} Nothing was written. Retry with fewer concurrent requests.");
+
+    public static OperationResult AlreadyInProgress() =>
+        OperationResult.Unknown(
+            "A request with the same ID is already in progress on this node. The result of that request determines the outcome."
+        );
+
+    public static OperationResult DedupEntryEvicted() =>
+        OperationResult.Unknown(
+            "The outcome is unknown, because an earlier attempt may have been applied and later writes to the key have evicted its deduplication entry. "
+                + "Read the key before retrying."
+        );
+
+    public static OperationResult NoQuorum(PendingRequest pending, string coordinator, int votes, int requiredVotes)
+    {
+        var message = $"No quorum: {coordinator} can reach only {votes} of the {requiredVotes} required votes.";
+        return Create(pending, RefusalReason.NoQuorum, message) with { VotesReachable = votes, VotesNeeded = requiredVotes };
+    }
+
+    public static OperationResult DiskFull(PendingRequest pending, int votes, int requiredVotes)
+    {
+        var message =
+            $"Disks are full: the members with free space have only {votes} of the {requiredVotes} required votes. "
+            + "Gets and deletes still work. Run 'firecloud status' to find the full disks, and free some space.";
+        return Create(pending, RefusalReason.DiskFull, message) with { VotesReachable = votes, VotesNeeded = requiredVotes };
+    }
+}

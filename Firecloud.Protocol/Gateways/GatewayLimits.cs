@@ -1,0 +1,28 @@
+namespace Firecloud.Protocol.Gateways;
+
+/// <summary>The capacity limits and timeouts of a gateway.</summary>
+/// <param name="MaxPending">The maximum number of pending requests. Further requests are refused as busy.</param>
+/// <param name="AttemptTimeoutMs">
+/// The time to wait for a reply from a reachable coordinator before the next attempt, in milliseconds.
+/// </param>
+/// <param name="BackoffMs">
+/// The delay before a retry when no coordinator is known to be available, in milliseconds. A random jitter of up to the same
+/// duration is added.
+/// </param>
+/// <param name="QuorumGraceMs">
+/// The time for which requests wait for a lost quorum to return before they are refused, in milliseconds. The time counts from
+/// the last completed request or the last moment at which a quorum was reachable.
+/// </param>
+public sealed record GatewayLimits(int MaxPending, int AttemptTimeoutMs, int BackoffMs, int QuorumGraceMs)
+{
+    /// <summary>
+    /// Gets the maximum number of unacknowledged batches per coordinator. Further requests are queued and later sent as one
+    /// batch.
+    /// </summary>
+    public int MaxBatches { get; init; } = int.MaxValue;
+
+    /// <summary>
+    /// Gets the approximate maximum total size of pending requests, in bytes. Further requests are refused as busy.
+    /// </summary>
+    public long MaxPendingBytes { get; init; } = long.MaxValue;
+}

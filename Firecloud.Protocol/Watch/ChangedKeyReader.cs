@@ -1,0 +1,187 @@
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Safety;
+
+namespace Firecloud.Protocol.Watch;
+
+/// <summary>
+/// Turns change log entries into the key states that watchers receive. A logged write may not be chosen yet, so the key is read
+/// repeatedly until the logged version or a newer one is returned.
+/// </summary>
+/// <param name="limits">The node's watch limits.</param>
+/// <param name="rules">The watch rules, which tests can override.</param>
+internal sealed class ChangedKeyReader(WatchLimits limits, WatchRules rules)
+{
+    // The number of reads of one key that use a short exponential backoff. Later retries run on the regular tick.
+    private const int MaxFastRetries = 8;
+
+    // The time for which the hub keeps polling a key that has no record, measured from the key's latest log entry.
+    private const long PollAbsentMs = 5000;
+    private const int MaxPublishedKeys = 64 * 1024;
+
+    private readonly Dictionary<Key, PendingKey> _pending = [];
+    private readonly Queue<PendingKey> _readQueue = new();
+    private readonly Dictionary<Key, PublishedState> _published = [];
+    private readonly RingBuffer<Key> _publishedOrder = new();
+    private int _readsInFlight;
+
+    /// <summary>Gets the keys to read. Each result must be passed to <see cref="OnReadCompleted"/>.</summary>
+    public List<Key> KeysToRead { get; } = [];
+
+    /// <summary>Gets the keys whose logged writes are not settled yet.</summary>
+    public IEnumerable<PendingKey> PendingKeys => _pending.Values;
+
+    /// <summary>Gets the time since which every read has failed, or null if the last read succeeded.</summary>
+    public long? FailingSinceMs { get; private set; }
+
+    /// <summary>Gets a value indicating whether a read may be due within milliseconds.</summary>
+    public bool IsBusy => _pending.Values.Any(p => p.RetryCount <= MaxFastRetries);
+
+    /// <summary>Returns the newest logged version of a key for which polling has stopped, or none.</summary>
+    public EntryVersion GetAbandonedVersion(Key key) => _published.GetValueOrDefault(key).Abandoned;
+
+    /// <summary>Schedules a read of the key that a log entry names.</summary>
+    /// <returns>The pending key, or null if the logged version has already been reported.</returns>
+    public PendingKey? OnLogEntry(in Change change, long receivedMs)
+    {
+        if (
+            _published.TryGetValue(change.Key, out var published)
+            && rules.ReportedUpTo(published.Chosen, published.Abandoned) >= change.Version
+        )
+            return null;
+        if (!_pending.TryGetValue(change.Key, out var pending))
+            _pending[change.Key] = pending = new PendingKey(change.Key);
+        if (change.Version > pending.NewestVersion)
+            (pending.NewestVersion, pending.HasNewerVersion, pending.RetryCount) = (change.Version, pending.IsReadPending, 0);
+        pending.LastEntryMs = Math.Max(pending.LastEntryMs, receivedMs);
+        if (!pending.IsReadPending)
+            QueueRead(pending);
+        return pending;
+    }
+
+    /// <summary>Moves queued keys to <see cref="KeysToRead"/>, up to the limit of concurrent reads.</summary>
+    public void StartReads(long nowMs)
+    {
+        while (_readsInFlight < limits.MaxConcurrentReads && _readQueue.TryDequeue(out var pending))
+        {
+            _readsInFlight++;
+            pending.ReadStartedMs = nowMs;
+            KeysToRead.Add(pending.Key);
+        }
+    }
+
+    /// <summary>Handles the result of a read of a changed key, whether the read succeeded or failed.</summary>
+    /// <returns>The state to publish to watchers, or null if the read found nothing new.</returns>
+    public WatchedState? OnReadCompleted(Key key, in OperationResult result, long nowMs)
+    {
+        _readsInFlight--;
+        if (!_pending.TryGetValue(key, out var pending))
+            return null;
+        WatchedState? state = null;
+        pending.IsReadPending = false;
+        FailingSinceMs = result.Kind == ResultKind.Done ? null : FailingSinceMs ?? nowMs;
+        if (result.Kind == ResultKind.Done)
+        {
+            // If a logged key has no record, either its tombstone was purged or its first write is not chosen yet. The hub cannot
+            // distinguish these cases, so it stops polling the key after PollAbsentMs. No change is lost: if the write is chosen
+            // later, another member logs it, and that entry makes the hub read the key again.
+            var isAbandoned = result.Chosen.IsNone && pending.ReadStartedMs - pending.LastEntryMs >= PollAbsentMs;
+            var isSettled = isAbandoned || rules.IsSettled(result.Chosen, pending.NewestVersion);
+            state = RecordState(key, rules.GetReportedState(result, pending.NewestVersion), isAbandoned);
+            if (isSettled)
+            {
+                pending.IsSettled = true;
+                _pending.Remove(key);
+                var published = _published[key];
+                _published[key] = isAbandoned
+                    ? published with
+                    {
+                        Abandoned = pending.NewestVersion,
+                    }
+                    : published with
+                    {
+                        Chosen = result.Chosen,
+                    };
+                return state;
+            }
+        }
+        if (pending.HasNewerVersion)
+        {
+            pending.HasNewerVersion = false;
+            QueueRead(pending);
+        }
+        else
+            pending.RetryAtMs = nowMs + Math.Min(500, 2L << Math.Min(pending.RetryCount++, MaxFastRetries));
+        return state;
+    }
+
+    public void RetryDueReads(long nowMs)
+    {
+        foreach (var pending in _pending.Values)
+        {
+            if (!pending.IsReadPending && pending.RetryAtMs <= nowMs)
+                QueueRead(pending);
+        }
+    }
+
+    /// <summary>Discards all pending keys and returns true if there are too many. Watchers must then restart.</summary>
+    public bool DiscardIfOverLimit()
+    {
+        if (_pending.Count <= limits.MaxPendingKeys)
+            return false;
+        foreach (var pending in _pending.Values)
+            pending.IsSettled = true;
+        _pending.Clear();
+        _readQueue.Clear();
+        return true;
+    }
+
+    /// <summary>Discards all keys. Reads that are in flight still count towards the limit until they complete.</summary>
+    public void Reset()
+    {
+        _pending.Clear();
+        _readQueue.Clear();
+        _published.Clear();
+        _publishedOrder.Reset(0);
+        FailingSinceMs = null;
+    }
+
+    private void QueueRead(PendingKey pending)
+    {
+        pending.IsReadPending = true;
+        _readQueue.Enqueue(pending);
+    }
+
+    // Records the state of a key as published and returns it. Returns null if watchers already have this state or a newer one.
+    private WatchedState? RecordState(Key key, in OperationResult result, bool isAbandoned)
+    {
+        var exists = result.Value is not null;
+        var version = exists ? result.Version : result.Chosen;
+        var isKnown = _published.TryGetValue(key, out var published);
+        if (isKnown && published.Exists == exists && published.Version == version && !isAbandoned)
+            return null;
+        if (!version.IsNone && version < published.Version)
+            return null;
+        if (!isKnown)
+        {
+            _publishedOrder.Add(key);
+            if (_publishedOrder.Count > MaxPublishedKeys)
+            {
+                _published.Remove(_publishedOrder[_publishedOrder.First]);
+                _publishedOrder.RemoveFirst();
+            }
+        }
+        _published[key] = published with { Version = version, Exists = exists };
+        var value = result.Value?.Length <= WatchedState.MaxInlineValueBytes ? result.Value : null;
+        return new WatchedState(key, version, exists, value, result.ExpiresAt);
+    }
+
+    /// <summary>The state of a key that was last published to watchers.</summary>
+    /// <param name="Chosen">The version of the last record read. Log entries up to this version are settled.</param>
+    /// <param name="Abandoned">
+    /// The newest logged version for which the hub stopped polling. That version may still be chosen.
+    /// </param>
+    /// <param name="Version">The version of the value, or of the write that deleted the value.</param>
+    /// <param name="Exists">True if the key had a value.</param>
+    private readonly record struct PublishedState(EntryVersion Chosen, EntryVersion Abandoned, EntryVersion Version, bool Exists);
+}
