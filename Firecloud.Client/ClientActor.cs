@@ -40,10 +40,10 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
     private IActorRef[] _nodes = [];
     private ReachabilityView _reachability = new(0, -1, UnresponsiveAfterMs);
     private readonly WarmingUpMembers _warmingUpMembers = new();
-    private uint _votingMask; // A bit mask of the members whose last heartbeat response reported that they can vote.
+    private MemberSet _voting; // The members whose last heartbeat response reported that they can vote.
 
-    // A bit mask of the members that are still warming up, which the gateway avoids if possible.
-    private uint _warmingUpMask;
+    // The members that are still warming up, which the gateway avoids if possible.
+    private MemberSet _warmingUp;
     private ulong _serial;
     private long _lastHeartbeatMs = long.MinValue / 2;
     private uint _requestedEpoch;
@@ -65,7 +65,7 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
 
     private long NowMs => _time.MonotonicMs();
 
-    private uint ServingMask => _reachability.Reachable & _votingMask;
+    private MemberSet ServingMembers => _reachability.Reachable & _voting;
 
     protected override void PreStart()
     {
@@ -246,7 +246,7 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
             return;
         if (!_reachability.OnResponseReceived(reply.From))
             return;
-        _votingMask = reply.Ready ? _votingMask | 1u << reply.From : _votingMask & ~(1u << reply.From);
+        _voting = reply.Ready ? _voting.With(reply.From) : _voting.Without(reply.From);
         UpdateRouting();
         _connected.TrySetResult();
         var now = NowMs;
@@ -264,12 +264,12 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
     {
         if (ConfigurationParser.Parse(reply) is not { } configuration)
             return false;
-        var (previous, previousReachability, voting) = (_configuration, _reachability, _votingMask);
+        var (previous, previousReachability, voting) = (_configuration, _reachability, _voting);
         _configuration = configuration;
         _codec = new Codec(Votes.MaxMembers, configuration.Shards);
         _sizeLimits = new SizeLimits(reply.MaxKeyBytes, reply.MaxValueBytes);
         _nodes = [.. configuration.Members.Select(m => m == Member.Vacant ? ActorRefs.Nobody : ResolveMember(m))];
-        (_reachability, _votingMask) = (new ReachabilityView(_nodes.Length, -1, UnresponsiveAfterMs), 0);
+        (_reachability, _voting) = (new ReachabilityView(_nodes.Length, -1, UnresponsiveAfterMs), MemberSet.Empty);
         _byAddress.Clear();
         for (var i = 0; i < _nodes.Length; i++)
         {
@@ -288,7 +288,7 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
             )
                 continue;
             _reachability.OnResponseReceived(i);
-            _votingMask |= voting & 1u << i;
+            _voting |= voting & MemberSet.Of(i);
         }
         if (_gateway is null)
         {
@@ -325,10 +325,10 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
     // member, which forwards the request or returns the reason for refusing it.
     private void UpdateRouting()
     {
-        _warmingUpMask = GetWarmingUpMask();
+        _warmingUp = GetWarmingUpMembers();
         _gateway!.SetReachable(
-            ServingMask != 0 ? ServingMask : _reachability.Reachable,
-            _reachability.Suspected | _warmingUpMask
+            ServingMembers.IsEmpty ? _reachability.Reachable : ServingMembers,
+            _reachability.Suspected | _warmingUp
         );
         _publish(Membership.From(MembersByHealth().Select(m => _configuration!.Members[m]), _sizeLimits));
     }
@@ -338,18 +338,18 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
     private IEnumerable<int> MembersByHealth() =>
         Enumerable
             .Range(0, _nodes.Length)
-            .OrderByDescending(m => ServingMask >> m & 1)
-            .ThenBy(m => _reachability.Suspected >> m & 1)
+            .OrderByDescending(ServingMembers.Contains)
+            .ThenBy(_reachability.Suspected.Contains)
             .ThenBy(m => HashCode.Combine(_clientId, m));
 
-    private uint GetWarmingUpMask() =>
-        _warmingUpMembers.Update(ServingMask, _reachability.Suspected, _configuration!.Votes, NowMs);
+    private MemberSet GetWarmingUpMembers() =>
+        _warmingUpMembers.Update(ServingMembers, _reachability.Suspected, _configuration!.Votes, NowMs);
 
     private void OnTick()
     {
         var now = NowMs;
         _gateway?.OnTick(now);
-        if (_gateway is not null && GetWarmingUpMask() != _warmingUpMask)
+        if (_gateway is not null && GetWarmingUpMembers() != _warmingUp)
             UpdateRouting();
         foreach (var (request, _) in _awaitingConnection.Where(w => w.DeadlineMs <= now))
             RefuseTimedOut(request);
@@ -370,10 +370,10 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
             SendHeartbeat(_nodes[_heartbeatRounds / RoundsPerRefresh % _nodes.Length]);
         // While any member is not serving, periodically send a heartbeat to all members. That member may have been removed from
         // the cluster, and only the other members can report the removal.
-        var isAnyMemberDown = ServingMask != _configuration!.Votes.AllMembers && isDue;
+        var isAnyMemberDown = ServingMembers != _configuration!.Votes.AllMembers && isDue;
         var needsRefresh = isAnyMemberDown || _requestedEpoch > _configuration.Epoch;
         for (var member = 0; member < _nodes.Length; member++)
-            if ((needsRefresh || (ServingMask >> member & 1) == 0) && !_nodes[member].IsNobody())
+            if ((needsRefresh || !ServingMembers.Contains(member)) && !_nodes[member].IsNobody())
                 SendHeartbeat(member);
         RenewUnresponsiveSessions(now);
     }
@@ -381,14 +381,11 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
     private void RenewUnresponsiveSessions(long now)
     {
         var unresponsive = _reachability.TakeUnresponsive(now);
-        if (unresponsive == 0)
+        if (unresponsive.IsEmpty)
             return;
         UpdateRouting();
-        for (var member = 0; member < _nodes.Length; member++)
-        {
-            if ((unresponsive >> member & 1) != 0)
-                _ = UdpTransport.Manage(Context.System, new RenewSession(_nodes[member].Path.Address));
-        }
+        foreach (var member in unresponsive)
+            _ = UdpTransport.Manage(Context.System, new RenewSession(_nodes[member].Path.Address));
     }
 
     private void SendHeartbeat(int member)

@@ -51,7 +51,7 @@ internal sealed class HedgedGets(Gateway gateway)
             var hedge = new Hedge(oldest.Get, gateway);
             gateway.Submit(hedge);
             // The exclusion applies only to the first choice of target, so retries may use any member.
-            hedge.MembersWithoutQuorum = 0;
+            hedge.MembersWithoutQuorum = [];
             if (hedge.Target < 0)
             {
                 gateway.Cancel(hedge); // No other member is available.
@@ -73,7 +73,7 @@ internal sealed class HedgedGets(Gateway gateway)
         {
             (_original, _gateway) = (original, gateway);
             // Exclude the target of the original get, so that the gateway selects a different member.
-            MembersWithoutQuorum = 1u << original.Target;
+            MembersWithoutQuorum = [original.Target];
             TraceParent = original.TraceParent;
         }
 

@@ -29,7 +29,7 @@ internal class Rules
     /// Returns true if the members have more than half of all votes. A weaker test would let two disjoint sets of members both
     /// decide. Mutant: TwoVotesFormQuorum.
     /// </summary>
-    public virtual bool IsQuorum(Votes votes, uint members) => votes.IsQuorum(members);
+    public virtual bool IsQuorum(Votes votes, MemberSet members) => votes.IsQuorum(members);
 
     /// <summary>
     /// Returns the member that a response is attributed to. This must be the authenticated sender rather than the last relay, or
@@ -53,7 +53,7 @@ internal class Rules
     /// Returns the members whose returned records may be used. Records from outdated incarnations are excluded, because they may
     /// have been deleted and purged on all other members. Mutant: UseStaleIncarnationRecords.
     /// </summary>
-    public virtual uint GetUsableResponders(uint counted, uint responded) => counted;
+    public virtual MemberSet GetUsableResponders(MemberSet counted, MemberSet responded) => counted;
 
     /// <summary>
     /// Gets a value indicating whether a replica that copies a record also promises the record's ballot in the same sync.
@@ -176,7 +176,7 @@ internal class Rules
     /// Returns true if a scan may return a record, which requires a quorum to have accepted it. A record on fewer members may
     /// have been deleted and purged on all others. Mutant: ScanWithoutQuorumAgreement.
     /// </summary>
-    public virtual bool ScanProvesChosen(Votes votes, uint acceptors) => IsQuorum(votes, acceptors);
+    public virtual bool ScanProvesChosen(Votes votes, MemberSet acceptors) => IsQuorum(votes, acceptors);
 
     /// <summary>
     /// Returns true if a key can be evicted from the cache. A key with an in-flight write or Prepare call must stay, or a later
@@ -315,7 +315,7 @@ internal class Rules
     /// Returns true if a tombstone can be purged, which requires every member to have accepted it. A member without the tombstone
     /// could restore the old value. Mutants: PurgeTombstoneAfterQuorum, PurgeUnacceptedTombstone.
     /// </summary>
-    public virtual bool CanPurge(Votes votes, uint accepted) => accepted == votes.AllMembers;
+    public virtual bool CanPurge(Votes votes, MemberSet accepted) => accepted == votes.AllMembers;
 
     /// <summary>
     /// Gets a value indicating whether a record that a replica rejected as too old is rewritten only if it is still the key's
@@ -393,7 +393,7 @@ internal class Rules
     /// Returns true if a watch can continue without a gap event. No change is missed while the complete logs of a quorum are
     /// tailed, because every chosen write appears in at least one of them. Mutant: SuppressGapEvent.
     /// </summary>
-    public virtual bool CanContinueWithoutGap(Votes votes, uint tailedMembers) => IsQuorum(votes, tailedMembers);
+    public virtual bool CanContinueWithoutGap(Votes votes, MemberSet tailedMembers) => IsQuorum(votes, tailedMembers);
 
     /// <summary>
     /// Returns true if a member still counts towards the watch quorum after entries of its change log were lost. Unless the loss
@@ -403,8 +403,8 @@ internal class Rules
     /// </summary>
     /// <param name="isHarmless">True if all lost entries are older than the start of every watcher.</param>
     /// <param name="votes">The votes of the members.</param>
-    /// <param name="counting">The members that counted before the loss, as a bit mask in which bit i represents member i.</param>
-    public virtual bool CountsAfterMissingEntries(bool isHarmless, Votes votes, uint counting) => isHarmless;
+    /// <param name="counting">The members that counted before the loss.</param>
+    public virtual bool CountsAfterMissingEntries(bool isHarmless, Votes votes, MemberSet counting) => isHarmless;
 
     /// <summary>
     /// Returns the version up to which the watch hub ignores new log entries of a key. A version that the hub stopped polling for

@@ -381,15 +381,13 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
             _replies.Send((IActorRef)gateway, batch);
     }
 
-    private void Send(uint members, ReplicaRequest request)
+    private void Send(MemberSet members, ReplicaRequest request)
     {
         NodeTelemetry.RecordBatch(request.Items.Count);
-        var frame = members == 1u << _node.Self ? default : _node.EncodeToSend(request);
-        for (var member = 0; member < _node.Peers.Count; member++)
+        var frame = members == MemberSet.Of(_node.Self) ? default : _node.EncodeToSend(request);
+        foreach (var member in members)
         {
-            if ((members >> member & 1) == 0)
-                continue;
-            if ((_membershipView?.Reachable >> member & 1) == 1)
+            if (_membershipView?.Reachable.Contains(member) == true)
                 _traces.StartReplicaActivities(member, _node, request);
             var replica = _node.Peers[member].Replica;
             if (member == _node.Self)

@@ -44,7 +44,7 @@ internal sealed class MasterActor : UntypedActor, IWithTimers
 
     public ITimerScheduler Timers { get; set; } = null!;
 
-    private uint HealthyMembers => _membershipView is { } view ? view.Usable & ~view.Suspected : 0;
+    private MemberSet HealthyMembers => _membershipView is { } view ? view.Usable - view.Suspected : [];
 
     protected override void PreStart()
     {
@@ -190,7 +190,7 @@ internal sealed class MasterActor : UntypedActor, IWithTimers
     private NodeStatus BuildStatus(TransportStatistics? transport)
     {
         var (configuration, view) = (_node.Configuration, _membershipView);
-        var usable = view?.Usable ?? 0;
+        var usable = view?.Usable ?? [];
         return new NodeStatus
         {
             Node = _node.Self,
@@ -225,9 +225,9 @@ internal sealed class MasterActor : UntypedActor, IWithTimers
                                     m.ToString(),
                                     configuration.Votes[i],
                                     i == configuration.Votes.Master,
-                                    ((view?.Reachable ?? 0) >> i & 1) != 0,
-                                    ((view?.Voting ?? 0) >> i & 1) != 0,
-                                    ((view?.Full ?? 0) >> i & 1) != 0,
+                                    view?.Reachable.Contains(i) ?? false,
+                                    view?.Voting.Contains(i) ?? false,
+                                    view?.Full.Contains(i) ?? false,
                                     DescribeRoute(i, transport),
                                     transport?.Peers.Any(p => p.Member == i && p.DirectLinkUp) ?? false,
                                     i < _node.Counters.DifferingShards.Count ? _node.Counters.DifferingShards[i] : 0,

@@ -22,7 +22,7 @@ internal sealed class MembershipChangeRunner(NodeContext node, IActorRef self)
 {
     private readonly Reconfigurator _reconfigurator = new(node.Self, node.Record);
     private NodeContext _node = node;
-    private uint _healthyMembers;
+    private MemberSet _healthyMembers;
     private ConfigurationRecord? _lastBroadcast;
 
     // Prefer the configuration that was just chosen, because the local replica may not have installed it yet.
@@ -50,8 +50,8 @@ internal sealed class MembershipChangeRunner(NodeContext node, IActorRef self)
     }
 
     /// <summary>Advances the timers of the reconfiguration and sends any resulting messages.</summary>
-    /// <param name="healthyMembers">A bit mask of the members that are responsive and can vote. Bit i represents member i.</param>
-    public void OnTick(uint healthyMembers)
+    /// <param name="healthyMembers">The members that are responsive and can vote.</param>
+    public void OnTick(MemberSet healthyMembers)
     {
         _healthyMembers = healthyMembers;
         _reconfigurator.OnTick(NowMs, healthyMembers);

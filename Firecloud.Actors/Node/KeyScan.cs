@@ -136,7 +136,7 @@ internal sealed class KeyScan(FirecloudNode node)
     {
         var members = Enumerable
             .Range(0, node.Configuration.Members.Count)
-            .Where(m => (scan.Members >> m & 1) != 0 && scan.NeedsPage(m))
+            .Where(m => scan.Members.Contains(m) && scan.NeedsPage(m))
             .ToArray();
         var pages = await Task.WhenAll(members.Select(m => GetPageAsync(m, scan.GetNextPosition(m), cancellationToken)))
             .ConfigureAwait(false);

@@ -37,7 +37,7 @@ internal sealed class MembershipActor : UntypedActor, IWithTimers
     private readonly WarmingUpMembers _warmingUpMembers = new();
     private ReachabilityView _reachability;
     private long _lastHeartbeatMs;
-    private uint _immediateHeartbeatsSent;
+    private MemberSet _immediateHeartbeatsSent;
 
     // These are the store watermarks that were sent with the previous heartbeat.
     private IReadOnlyList<StoreWatermark> _lastSentWatermarks = [];
@@ -156,12 +156,13 @@ internal sealed class MembershipActor : UntypedActor, IWithTimers
         _lastView = null;
         _log.Info("F201 The cluster configuration has changed: {Configuration}", _node.Configuration);
         (_reachability, _lastHeartbeats) = CreateReachabilityState();
-        _immediateHeartbeatsSent = 0;
+        _immediateHeartbeatsSent = [];
         IndexMembers();
         _bootstrap = CreateBootstrap(installed.Store);
-        var unchangedMembers = 0u;
+        var unchangedMembers = MemberSet.Empty;
         for (var i = 0; i < Math.Min(previous.Members.Count, _node.Configuration.Members.Count); i++)
-            unchangedMembers |= _node.Configuration.Members[i].HasSameStore(previous.Members[i]) ? 1u << i : 0;
+            if (_node.Configuration.Members[i].HasSameStore(previous.Members[i]))
+                unchangedMembers = unchangedMembers.With(i);
         _bootstrap.InheritFrom(bootstrap, unchangedMembers);
         _lastHeartbeatMs = 0;
         SendHeartbeatsIfDue();
@@ -217,9 +218,9 @@ internal sealed class MembershipActor : UntypedActor, IWithTimers
     // indefinitely.
     private void SendImmediateHeartbeatOnce(int member)
     {
-        if (((_reachability.Reachable | _immediateHeartbeatsSent) >> member & 1) != 0)
+        if ((_reachability.Reachable | _immediateHeartbeatsSent).Contains(member))
             return;
-        _immediateHeartbeatsSent |= 1u << member;
+        _immediateHeartbeatsSent = _immediateHeartbeatsSent.With(member);
         SendHeartbeat(member);
     }
 
@@ -289,10 +290,8 @@ internal sealed class MembershipActor : UntypedActor, IWithTimers
     private void ResetUnresponsiveSessions()
     {
         var unresponsive = _reachability.TakeUnresponsive(NowMs);
-        for (var member = 0; member < _node.Peers.Count; member++)
+        foreach (var member in unresponsive)
         {
-            if ((unresponsive >> member & 1) == 0)
-                continue;
             _log.Warning(
                 "F202 {Member} does not respond to heartbeats although its datagrams arrive. Resetting the session.",
                 _node.GetMemberAddress(member)
@@ -381,14 +380,14 @@ internal sealed class MembershipActor : UntypedActor, IWithTimers
             else
                 _log.Warning("F205 {Reason}", view.NotVotingReason);
         }
-        var changed = (_lastView?.Reachable ?? 1u << _node.Self) ^ view.Reachable;
+        var previouslyReachable = _lastView?.Reachable ?? [_node.Self];
         for (var i = 0; i < _node.Peers.Count; i++)
         {
-            if ((changed >> i & 1) == 0)
+            if (view.Reachable.Contains(i) == previouslyReachable.Contains(i))
                 continue;
             var votes = _node.Configuration.Votes;
             var reachableVotes = votes.CountVotes(view.Usable);
-            var reachability = (view.Reachable >> i & 1) != 0 ? "reachable" : "unreachable";
+            var reachability = view.Reachable.Contains(i) ? "reachable" : "unreachable";
             _log.Info(
                 "F206 {Member} is {Reachability}. Reachable votes: {ReachableVotes}, required: {RequiredVotes}.",
                 _node.GetMemberAddress(i),

@@ -74,7 +74,7 @@ internal sealed class NodeEventsActor : UntypedActor
     private MembershipChanged CreateMembershipEvent() =>
         new(
             _configuration.Epoch,
-            GetSlots(_configuration.Votes.AllMembers).ToDictionary(GetAddress, i => _configuration.Votes[i])
+            _configuration.Votes.AllMembers.ToDictionary(GetAddress, i => _configuration.Votes[i])
         );
 
     private void OnConfiguration(Configuration configuration)
@@ -87,11 +87,11 @@ internal sealed class NodeEventsActor : UntypedActor
 
     private void OnMembershipViewChanged(MembershipViewChanged view)
     {
-        // Ignore a view from another epoch, because its bit masks may refer to different members.
+        // Ignore a view from another epoch, because its member indexes may refer to different members.
         if (view.Epoch != _configuration.Epoch)
             return;
         PublishIfChanged(ref _state, new VotingStateChanged(ToVotingState(view.State)));
-        string[] reachable = [.. GetSlots(view.Reachable).Where(i => i != _self).Select(GetAddress)];
+        string[] reachable = [.. (view.Reachable & MemberSet.FirstN(_configuration.Members.Count)).Without(_self).Select(GetAddress)];
         foreach (var address in _reachable.Except(reachable))
             Publish(new MemberUnreachable(address));
         foreach (var address in reachable.Except(_reachable))
@@ -102,9 +102,6 @@ internal sealed class NodeEventsActor : UntypedActor
             new QuorumChanged(_configuration.Votes.CountVotes(view.Usable), _configuration.Votes.Quorum)
         );
     }
-
-    private IEnumerable<int> GetSlots(uint mask) =>
-        Enumerable.Range(0, _configuration.Members.Count).Where(i => (mask >> i & 1) != 0);
 
     private string GetAddress(int slot) => _configuration.Members[slot].ToString();
 

@@ -6,14 +6,14 @@ using Firecloud.Storage;
 namespace Firecloud.Actors.Shared;
 
 /// <summary>Notifies the local actors of a change in which members are reachable and can vote.</summary>
-/// <param name="Reachable">A bit mask of the reachable members, including this node. Bit i represents member i.</param>
+/// <param name="Reachable">The reachable members, including this node.</param>
 /// <param name="Suspected">
-/// A bit mask of the reachable members that are suspected because their responses are overdue. Requests prefer other members.
+/// The reachable members that are suspected because their responses are overdue. Requests prefer other members.
 /// </param>
-/// <param name="Voting">A bit mask of the members that most recently reported that they can vote, including this node.</param>
+/// <param name="Voting">The members that most recently reported that they can vote, including this node.</param>
 /// <param name="State">The voting state of this node.</param>
 /// <param name="ClusterId">The cluster ID, or 0 if this node has not joined a cluster.</param>
-/// <param name="Full">A bit mask of the members whose disks are too full to accept new values.</param>
+/// <param name="Full">The members whose disks are too full to accept new values.</param>
 /// <param name="StoreId">The ID of the local store to which this view applies. See <see cref="StoreIdentity.Id"/>.</param>
 /// <param name="InitialStoreIds">
 /// The store IDs of the initial members, or an empty list if the cluster has not been bootstrapped.
@@ -21,27 +21,27 @@ namespace Firecloud.Actors.Shared;
 /// <param name="NotVotingReason">
 /// A human-readable reason why this node cannot vote or is unhealthy, or null if there is no problem.
 /// </param>
-/// <param name="Epoch">The epoch of the configuration to which the bit masks refer.</param>
+/// <param name="Epoch">The epoch of the configuration to which the member sets refer.</param>
 internal sealed record MembershipViewChanged(
-    uint Reachable,
-    uint Suspected,
-    uint Voting,
+    MemberSet Reachable,
+    MemberSet Suspected,
+    MemberSet Voting,
     NodeState State,
     ulong ClusterId,
-    uint Full,
+    MemberSet Full,
     ulong StoreId,
     IReadOnlyList<ulong> InitialStoreIds,
     string? NotVotingReason,
     uint Epoch
 )
 {
-    /// <summary>Gets a bit mask of the members that are both reachable and voting.</summary>
-    public uint Usable => Reachable & Voting;
+    /// <summary>Gets the members that are both reachable and voting.</summary>
+    public MemberSet Usable => Reachable & Voting;
 
     /// <summary>
-    /// Gets a bit mask of the usable members that became available only recently. Other members are preferred as shard owners.
+    /// Gets the usable members that became available only recently. Other members are preferred as shard owners.
     /// </summary>
-    public uint WarmingUp { get; init; }
+    public MemberSet WarmingUp { get; init; }
 }
 
 /// <summary>

@@ -101,7 +101,7 @@ internal sealed class ScanReader(FirecloudClient client, ClusterView cluster, bo
     {
         for (var member = 0; member < _configuration.Members.Count; member++)
         {
-            if ((_scan.Members >> member & 1) == 0 && _configuration.Members[member] != Member.Vacant)
+            if (!_scan.Members.Contains(member) && _configuration.Members[member] != Member.Vacant)
                 _scan.AddMember(member);
         }
     }
@@ -139,7 +139,7 @@ internal sealed class ScanReader(FirecloudClient client, ClusterView cluster, bo
 
     private void RequestPages(CancellationToken stop)
     {
-        if (withValues && (_valueSource < 0 || (_scan.Members >> _valueSource & 1) == 0))
+        if (withValues && (_valueSource < 0 || !_scan.Members.Contains(_valueSource)))
             _valueSource = SelectNextValueSource();
         for (var member = 0; member < _configuration.Members.Count; member++)
         {
@@ -167,7 +167,7 @@ internal sealed class ScanReader(FirecloudClient client, ClusterView cluster, bo
         return Enumerable
             .Range(1, count)
             .Select(step => (last + step) % count)
-            .Where(m => (_scan.Members >> m & 1) != 0)
+            .Where(m => _scan.Members.Contains(m))
             .OrderBy(m => m == _configuration.Votes.Master)
             .FirstOrDefault(-1);
     }
@@ -204,7 +204,7 @@ internal sealed class ScanReader(FirecloudClient client, ClusterView cluster, bo
         {
             var missing = Enumerable
                 .Range(0, votes.Members)
-                .Where(m => (_scan.Members >> m & 1) == 0)
+                .Where(m => !_scan.Members.Contains(m))
                 .Select(m => _memberErrors[m]);
             throw new FirecloudException(
                 $"The scan has no quorum: the responding members have {votes.CountVotes(_scan.Members)} of the {votes.Quorum} required votes. {string.Join(" ", missing)}"

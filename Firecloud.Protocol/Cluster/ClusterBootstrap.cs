@@ -69,11 +69,11 @@ internal sealed class ClusterBootstrap
     private readonly string _emptyStoreReason;
     private readonly ulong[] _storeIds;
     private readonly bool[] _isEmpty;
-    private uint _responded;
-    private uint _membersWithLostStore;
-    private uint _voting;
-    private uint _mismatchedMembers;
-    private uint _diskFullMembers;
+    private MemberSet _responded;
+    private MemberSet _membersWithLostStore;
+    private MemberSet _voting;
+    private MemberSet _mismatchedMembers;
+    private MemberSet _diskFullMembers;
     private string? _progress;
     private string? _failure;
     private string? _staleStoreReason; // This reason applies only if the store turns out to belong to the cluster.
@@ -126,12 +126,12 @@ internal sealed class ClusterBootstrap
 
     /// <summary>Carries over the store watermarks and the verification state from the previous epoch.</summary>
     /// <param name="previous">The local node's bootstrap state in the previous epoch.</param>
-    /// <param name="unchangedSlots">A bit mask of the member slots whose occupant has not changed. Bit i represents member i.</param>
-    public void InheritFrom(ClusterBootstrap previous, uint unchangedSlots)
+    /// <param name="unchangedSlots">The member slots whose occupant has not changed.</param>
+    public void InheritFrom(ClusterBootstrap previous, MemberSet unchangedSlots)
     {
         for (var i = 0; i < Math.Min(_memberCount, previous._memberCount); i++)
         {
-            if ((unchangedSlots >> i & 1) != 0)
+            if (unchangedSlots.Contains(i))
                 _watermarks[i] = previous._watermarks[i];
         }
         if (previous._storeId != _storeId)
@@ -171,22 +171,20 @@ internal sealed class ClusterBootstrap
     /// </summary>
     public string? StaleStoreReason { get; private set; }
 
-    /// <summary>
-    /// Gets a bit mask of the members that last reported that they vote, including the local node. Bit i represents member i.
-    /// </summary>
-    public uint VotingMembers => State == NodeState.Voting ? _voting | 1u << _self : _voting & ~(1u << _self);
+    /// <summary>Gets the members that last reported that they vote, including the local node.</summary>
+    public MemberSet VotingMembers => State == NodeState.Voting ? _voting.With(_self) : _voting.Without(_self);
 
     /// <summary>
-    /// Gets a bit mask of the members that belong to another cluster or are configured with different members, votes or shards.
+    /// Gets the members that belong to another cluster or are configured with different members, votes or shards.
     /// </summary>
-    public uint MismatchedMembers => _mismatchedMembers;
+    public MemberSet MismatchedMembers => _mismatchedMembers;
 
-    /// <summary>Gets a bit mask of the members that last reported a full disk, including the local node.</summary>
-    public uint DiskFullMembers => _diskFullMembers;
+    /// <summary>Gets the members that last reported a full disk, including the local node.</summary>
+    public MemberSet DiskFullMembers => _diskFullMembers;
 
     /// <summary>Records whether the local disk is too full to accept new values.</summary>
     public void SetDiskFull(bool isFull) =>
-        _diskFullMembers = isFull ? _diskFullMembers | 1u << _self : _diskFullMembers & ~(1u << _self);
+        _diskFullMembers = isFull ? _diskFullMembers.With(_self) : _diskFullMembers.Without(_self);
 
     /// <summary>Records the progress or the completion of the replica's recovery.</summary>
     /// <param name="progress">A human-readable description of the progress, or null if the recovery is complete.</param>
@@ -237,7 +235,7 @@ internal sealed class ClusterBootstrap
     public HeartbeatResponse OnHeartbeat(Heartbeat heartbeat)
     {
         if (heartbeat.Fingerprint != _fingerprint)
-            _mismatchedMembers |= 1u << heartbeat.From;
+            _mismatchedMembers = _mismatchedMembers.With(heartbeat.From);
         else
             MergeWatermarks(heartbeat);
         return new HeartbeatResponse(
@@ -248,7 +246,7 @@ internal sealed class ClusterBootstrap
             ClusterId,
             InitialStoreIds,
             State == NodeState.Voting,
-            (_diskFullMembers >> _self & 1) != 0
+            _diskFullMembers.Contains(_self)
         )
         {
             ReplacesLostStore = _replacesLostStore && ClusterId == 0,
@@ -263,20 +261,20 @@ internal sealed class ClusterBootstrap
     {
         if (response.RequesterStoreId != _storeId || response.From == _self)
             return;
-        var member = 1u << response.From;
+        var member = response.From;
         var isCompatible =
             response.Fingerprint == _fingerprint
             && (response.ClusterId == 0 || ClusterId == 0 || response.ClusterId == ClusterId)
             && (response.ClusterId == 0 || HasMembershipChanged || response.InitialStoreIds.Count == _memberCount);
-        _mismatchedMembers = isCompatible ? _mismatchedMembers & ~member : _mismatchedMembers | member;
-        _voting = isCompatible && response.CanVote ? _voting | member : _voting & ~member;
+        _mismatchedMembers = isCompatible ? _mismatchedMembers.Without(member) : _mismatchedMembers.With(member);
+        _voting = isCompatible && response.CanVote ? _voting.With(member) : _voting.Without(member);
         if (!isCompatible)
             return;
-        _diskFullMembers = response.IsDiskFull ? _diskFullMembers | member : _diskFullMembers & ~member;
-        _storeIds[response.From] = response.StoreId;
-        _isEmpty[response.From] = response.ClusterId == 0;
-        _membersWithLostStore = response.ReplacesLostStore ? _membersWithLostStore | member : _membersWithLostStore & ~member;
-        _responded |= member;
+        _diskFullMembers = response.IsDiskFull ? _diskFullMembers.With(member) : _diskFullMembers.Without(member);
+        _storeIds[member] = response.StoreId;
+        _isEmpty[member] = response.ClusterId == 0;
+        _membersWithLostStore = response.ReplacesLostStore ? _membersWithLostStore.With(member) : _membersWithLostStore.Without(member);
+        _responded = _responded.With(member);
         CheckStoreFreshness(response);
         TryStartVoting();
         if (State != NodeState.Waiting)
@@ -307,11 +305,11 @@ internal sealed class ClusterBootstrap
         };
 
     // The indexes of the member slots that are not vacant.
-    private IEnumerable<int> OccupiedSlots => Enumerable.Range(0, _memberCount).Where(i => (_votes.AllMembers >> i & 1) != 0);
+    private IEnumerable<int> OccupiedSlots => Enumerable.Range(0, _memberCount).Where(_votes.AllMembers.Contains);
 
     private string? DescribeMismatches(Func<int, string> getMemberName)
     {
-        var mismatched = OccupiedSlots.Where(i => (_mismatchedMembers >> i & 1) != 0).Select(getMemberName).ToList();
+        var mismatched = OccupiedSlots.Where(_mismatchedMembers.Contains).Select(getMemberName).ToList();
         return mismatched.Count == 0
             ? null
             : $"{string.Join(", ", mismatched)} started with different members, votes or shards, or in a different cluster. Use the same settings on every node"
@@ -320,11 +318,11 @@ internal sealed class ClusterBootstrap
 
     private string DescribeStoreVerification(Func<int, string> getMemberName) =>
         $"This node will vote when members with {_votes.Quorum} votes, including its own, have confirmed that its store is current. "
-        + $"No response from: {string.Join(", ", OccupiedSlots.Where(i => i != _self && (_responded >> i & 1) == 0).Select(getMemberName))}.";
+        + $"No response from: {string.Join(", ", OccupiedSlots.Where(i => i != _self && !_responded.Contains(i)).Select(getMemberName))}.";
 
     private string DescribeLostStores(Func<int, string> getMemberName)
     {
-        var lost = OccupiedSlots.Where(i => i != _self && (_membersWithLostStore >> i & 1) != 0).Select(getMemberName).ToList();
+        var lost = OccupiedSlots.Where(i => i != _self && _membersWithLostStore.Contains(i)).Select(getMemberName).ToList();
         if (_replacesLostStore)
             lost.Insert(0, $"this node (it {_emptyStoreReason})");
         return $"A new cluster will not start automatically, because {string.Join(", ", lost)} lost the data of an earlier cluster. "
@@ -338,7 +336,7 @@ internal sealed class ClusterBootstrap
             return $"This node is not a member of the responding cluster ({ForeignClusterMembers}). It waits until it is added with 'firecloud member add', 'replace' or 'address'. "
                 + "Its member slot in that cluster must match the setting firecloud.node.";
         }
-        if (_replacesLostStore || _membersWithLostStore != 0)
+        if (_replacesLostStore || !_membersWithLostStore.IsEmpty)
             return DescribeLostStores(getMemberName);
         var missing = OccupiedSlots.Where(i => i != _self && !_isEmpty[i]).Select(getMemberName).ToList();
         return missing.Count > 0
@@ -387,7 +385,7 @@ internal sealed class ClusterBootstrap
 
     private void TryStartVoting()
     {
-        if (State == NodeState.VerifyingStore && _votes.IsQuorum(_responded | 1u << _self))
+        if (State == NodeState.VerifyingStore && _votes.IsQuorum(_responded.With(_self)))
             State = NodeState.Voting;
     }
 
@@ -407,7 +405,7 @@ internal sealed class ClusterBootstrap
 
     private void TryBootstrapAutomatically()
     {
-        if (_replacesLostStore || _membersWithLostStore != 0)
+        if (_replacesLostStore || !_membersWithLostStore.IsEmpty)
             return;
         for (var i = 0; i < _memberCount; i++)
         {

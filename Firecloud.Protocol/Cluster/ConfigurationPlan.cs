@@ -21,11 +21,9 @@ internal static class ConfigurationPlan
 {
     /// <summary>Returns the next step towards the target configuration of <paramref name="record"/>.</summary>
     /// <param name="record">The latest committed configuration record.</param>
-    /// <param name="activeMembers">
-    /// A bit mask of the members that are reachable and have a complete store. Bit i represents member i.
-    /// </param>
+    /// <param name="activeMembers">The members that are reachable and have a complete store.</param>
     /// <param name="rules">The protocol rules, which tests can override. Null selects the production rules.</param>
-    public static PlannedStep PlanNextStep(ConfigurationRecord record, uint activeMembers, Rules? rules = null)
+    public static PlannedStep PlanNextStep(ConfigurationRecord record, MemberSet activeMembers, Rules? rules = null)
     {
         if (record.Goal is not { } goal)
             return new PlannedStep(null, RequiresReReplication: record.Unsettled.Count > 0);
@@ -38,7 +36,7 @@ internal static class ConfigurationPlan
         {
             // A new member receives votes only after it has recovered the cluster's state. Until then, the other members keep
             // their votes.
-            if (current.Votes[i] < target.Votes[i] && (activeMembers >> i & 1) == 0)
+            if (current.Votes[i] < target.Votes[i] && !activeMembers.Contains(i))
                 return default;
         }
         var voteChange = PlanVoteChange(
@@ -71,14 +69,14 @@ internal static class ConfigurationPlan
         ConfigurationRecord record,
         in MemberSlots current,
         in MemberSlots target,
-        uint activeMembers
+        MemberSet activeMembers
     )
     {
         for (var i = 0; i < current.Members.Length; i++)
         {
             if (target.Members[i] == Member.Vacant || target.Members[i].HasSameAddress(current.Members[i]))
                 continue;
-            if (current.Votes[i] > 0 && !record.Configuration.Votes.IsQuorum(activeMembers & ~(1u << i)))
+            if (current.Votes[i] > 0 && !record.Configuration.Votes.IsQuorum(activeMembers.Without(i)))
                 return (null, true);
             current.Members[i] = target.Members[i] with { JoinedInEpoch = record.Configuration.Epoch + 1 };
             return (record.Next(current.Members, current.Votes), true);
@@ -92,7 +90,7 @@ internal static class ConfigurationPlan
         ConfigurationRecord record,
         in MemberSlots current,
         in MemberSlots target,
-        uint activeMembers,
+        MemberSet activeMembers,
         Rules rules,
         out bool requiresReReplication
     )

@@ -38,8 +38,8 @@ internal static class MemberChange
     /// <summary>Validates a membership command and returns the configuration record that starts the change.</summary>
     /// <param name="record">The latest committed configuration record.</param>
     /// <param name="request">The operator's membership command.</param>
-    /// <param name="activeMembers">A bit mask of the reachable voting members. Bit i represents member i.</param>
-    public static PlannedChange Plan(ConfigurationRecord record, MemberRequest request, uint activeMembers)
+    /// <param name="activeMembers">The reachable voting members.</param>
+    public static PlannedChange Plan(ConfigurationRecord record, MemberRequest request, MemberSet activeMembers)
     {
         if (request.Command == MembershipCommand.Abort)
         {
@@ -96,11 +96,11 @@ internal static class MemberChange
         ConfigurationRecord record,
         MemberSlots slots,
         MemberRequest request,
-        uint activeMembers
+        MemberSet activeMembers
     )
     {
         var next = record.Next(slots.Members, slots.Votes);
-        activeMembers &= ~(1u << slots.IndexOf(request.Address));
+        activeMembers = activeMembers.Without(slots.IndexOf(request.Address));
         return next.Configuration.Votes.IsQuorum(activeMembers)
             ? new PlannedChange(
                 next,
@@ -156,7 +156,7 @@ internal static class MemberChange
 
     // Simulates every step of the change, assuming that the reachable members stay reachable and that new members start and
     // recover.
-    private static PlannedChange SimulateChange(ConfigurationRecord requested, uint activeMembers, bool isForced)
+    private static PlannedChange SimulateChange(ConfigurationRecord requested, MemberSet activeMembers, bool isForced)
     {
         var steps = new List<string>();
         var initialSpareCount = CountSpareMembers(requested.Configuration.Votes, activeMembers);
@@ -175,7 +175,7 @@ internal static class MemberChange
                 break;
             // A new member cannot vote until it has recovered the cluster's state from the other members.
             var joining = GetJoiningMembers(record.Configuration);
-            var spareCount = CountSpareMembers(record.Configuration.Votes, activeMembers & ~joining);
+            var spareCount = CountSpareMembers(record.Configuration.Votes, activeMembers - joining);
             if (spareCount == 0 && initialSpareCount > 0 && !isForced)
             {
                 return Reject(
@@ -193,13 +193,13 @@ internal static class MemberChange
         return new PlannedChange(requested, string.Join("\n", steps));
     }
 
-    private static string DescribeBlockedChange(ConfigurationRecord record, uint activeMembers)
+    private static string DescribeBlockedChange(ConfigurationRecord record, MemberSet activeMembers)
     {
         if (record.Goal is { } goal)
         {
             for (var i = 0; i < record.Configuration.Members.Count; i++)
             {
-                if ((activeMembers >> i & 1) == 0 && record.Configuration.Votes[i] < goal.Votes[i])
+                if (!activeMembers.Contains(i) && record.Configuration.Votes[i] < goal.Votes[i])
                     return $"{record.Configuration.Members[i]} must receive more votes but is not voting. Start it, or wait until it votes.";
             }
         }
@@ -208,18 +208,11 @@ internal static class MemberChange
             + "Restore the unreachable members first.";
     }
 
-    private static uint GetJoiningMembers(Configuration configuration)
-    {
-        var joining = 0u;
-        for (var i = 0; i < configuration.Members.Count; i++)
-            joining |= configuration.Members[i].JoinedInEpoch == configuration.Epoch ? 1u << i : 0;
-        return joining;
-    }
+    private static MemberSet GetJoiningMembers(Configuration configuration) =>
+        [.. MemberSet.FirstN(configuration.Members.Count).Where(i => configuration.Members[i].JoinedInEpoch == configuration.Epoch)];
 
-    private static int CountSpareMembers(Votes votes, uint activeMembers) =>
-        Enumerable
-            .Range(0, votes.Members)
-            .Count(m => (activeMembers >> m & 1) != 0 && votes[m] > 0 && votes.IsQuorum(activeMembers & ~(1u << m)));
+    private static int CountSpareMembers(Votes votes, MemberSet activeMembers) =>
+        activeMembers.Count(m => votes[m] > 0 && votes.IsQuorum(activeMembers.Without(m)));
 
     private static PlannedChange Reject(string reason) => new(null, $"{reason} Nothing was changed.");
 

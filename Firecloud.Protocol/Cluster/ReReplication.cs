@@ -41,12 +41,12 @@ internal sealed class ReReplication(Configuration configuration, Rules? rules = 
 
     /// <summary>Updates the set of scanned members and retries scan requests that have timed out.</summary>
     /// <param name="nowMs">The current time of a monotonic clock, in milliseconds.</param>
-    /// <param name="activeMembers">A bit mask of the reachable voting members. Bit i represents member i.</param>
-    public void OnTick(long nowMs, uint activeMembers)
+    /// <param name="activeMembers">The reachable voting members.</param>
+    public void OnTick(long nowMs, MemberSet activeMembers)
     {
         for (var member = 0; member < _requestSentMs.Length; member++)
         {
-            var (isParticipating, isActive) = ((_scan.Members >> member & 1) != 0, (activeMembers >> member & 1) != 0);
+            var (isParticipating, isActive) = (_scan.Members.Contains(member), activeMembers.Contains(member));
             if (isActive && !isParticipating)
                 _scan.AddMember(member);
             else if (!isActive && isParticipating)

@@ -1,11 +1,11 @@
 // Tracks which members a node or client can reach. It combines the transport's link events with the members' heartbeat responses.
 //
 // The class performs no I/O and reads no clock. The membership actor and the client's actor supply its inputs.
+using Firecloud.Protocol.Model;
+
 namespace Firecloud.Protocol.Cluster;
 
-/// <summary>
-/// The reachability of the cluster's members as seen by one node or client. In every bit mask, bit i represents member i.
-/// </summary>
+/// <summary>The reachability of the cluster's members as seen by one node or client.</summary>
 /// <param name="memberCount">The number of member slots.</param>
 /// <param name="self">The member index of the local node, or -1 for a client.</param>
 /// <param name="timeoutMs">
@@ -17,23 +17,22 @@ internal sealed class ReachabilityView(int memberCount, int self, int timeoutMs)
 
     // For each member, the send time of the oldest request that has no response yet.
     private readonly long[] _oldestPendingRequestMs = [.. Enumerable.Repeat(NoPendingRequest, memberCount)];
-    private readonly uint _self = self < 0 ? 0 : 1u << self;
-    private uint _linksUp; // The members whose link is up.
-    private uint _linksDown; // The members whose link is down. A member in neither mask has no known link state yet.
-    private uint _responding;
-    private uint _suspected;
+    private MemberSet _linksUp; // The members whose link is up.
+    private MemberSet _linksDown; // The members whose link is down. A member in neither set has no known link state yet.
+    private MemberSet _responding;
+    private MemberSet _suspected;
 
-    /// <summary>Gets a bit mask of the members that respond, including the local node.</summary>
-    public uint Reachable => _responding | _self;
+    /// <summary>Gets the members that respond, including the local node.</summary>
+    public MemberSet Reachable => _responding.With(self);
 
     /// <summary>
-    /// Gets a bit mask of the reachable members that have been silent recently. Requests prefer other members, but suspected
+    /// Gets the reachable members that have been silent recently. Requests prefer other members, but suspected
     /// members still count towards a quorum.
     /// </summary>
-    public uint Suspected => _suspected & _responding;
+    public MemberSet Suspected => _suspected & _responding;
 
     /// <summary>Returns true if the member responds to requests.</summary>
-    public bool IsReachable(int member) => (Reachable >> member & 1) != 0;
+    public bool IsReachable(int member) => Reachable.Contains(member);
 
     /// <summary>Records that the transport's link to a member is up (a new or resumed session) or down.</summary>
     /// <remarks>
@@ -42,17 +41,16 @@ internal sealed class ReachabilityView(int memberCount, int self, int timeoutMs)
     /// </remarks>
     public void SetLinkState(int member, bool isUp)
     {
-        var bit = 1u << member;
-        _suspected &= ~bit;
+        _suspected = _suspected.Without(member);
         // Earlier requests may never have been sent, so no response is expected for them.
         _oldestPendingRequestMs[member] = NoPendingRequest;
-        (_linksUp, _linksDown) = isUp ? (_linksUp | bit, _linksDown & ~bit) : (_linksUp & ~bit, _linksDown | bit);
-        _responding &= ~_linksDown;
+        (_linksUp, _linksDown) = isUp ? (_linksUp.With(member), _linksDown.Without(member)) : (_linksUp.Without(member), _linksDown.With(member));
+        _responding -= _linksDown;
     }
 
     /// <summary>Records whether the transport suspects a member because no round trip has completed recently.</summary>
     public void SetSuspected(int member, bool suspected) =>
-        _suspected = suspected ? _suspected | 1u << member : _suspected & ~(1u << member);
+        _suspected = suspected ? _suspected.With(member) : _suspected.Without(member);
 
     /// <summary>
     /// Records that a member was sent a request to which it should respond immediately. The response timeout runs only while such
@@ -68,31 +66,30 @@ internal sealed class ReachabilityView(int memberCount, int self, int timeoutMs)
     /// </returns>
     public bool OnResponseReceived(int member)
     {
-        var bit = 1u << member;
-        if ((_linksDown & bit) != 0)
+        if (_linksDown.Contains(member))
             return false;
         _oldestPendingRequestMs[member] = NoPendingRequest;
-        (_linksUp, _responding) = (_linksUp | bit, _responding | bit);
+        (_linksUp, _responding) = (_linksUp.With(member), _responding.With(member));
         return true;
     }
 
     /// <summary>
-    /// Returns a bit mask of the members whose link is up but that do not respond, which indicates a stale Akka association.
+    /// Returns the members whose link is up but that do not respond, which indicates a stale Akka association.
     /// These members become unreachable, and the caller must reset their sessions. A member is returned again only after another
     /// timeout.
     /// </summary>
-    public uint TakeUnresponsive(long nowMs)
+    public MemberSet TakeUnresponsive(long nowMs)
     {
-        var unresponsive = 0u;
+        var unresponsive = MemberSet.Empty;
         for (var member = 0; member < _oldestPendingRequestMs.Length; member++)
         {
-            var isUnresponsive = (_linksUp >> member & 1) != 0 && _oldestPendingRequestMs[member] <= nowMs - GetTimeoutMs(member);
+            var isUnresponsive = _linksUp.Contains(member) && _oldestPendingRequestMs[member] <= nowMs - GetTimeoutMs(member);
             if (!isUnresponsive)
                 continue;
-            unresponsive |= 1u << member;
+            unresponsive = unresponsive.With(member);
             _oldestPendingRequestMs[member] = NoPendingRequest;
         }
-        _responding &= ~unresponsive;
+        _responding -= unresponsive;
         return unresponsive;
     }
 

@@ -31,7 +31,7 @@ internal sealed class Reconfigurator(int self, ConfigurationRecord record, Rules
     private readonly Rules _rules = rules ?? Rules.Protocol;
     private ConfigurationRecord _record = record;
     private ReReplication? _reReplication;
-    private uint _activeMembers;
+    private MemberSet _activeMembers;
     private long _nowMs;
     private long _lastPollMs = long.MinValue / 2;
     private bool _isRequestInFlight;
@@ -72,10 +72,8 @@ internal sealed class Reconfigurator(int self, ConfigurationRecord record, Rules
 
     /// <summary>Polls the configuration record when a poll is due, and advances a running re-replication.</summary>
     /// <param name="nowMs">The current time of a monotonic clock, in milliseconds.</param>
-    /// <param name="activeMembers">
-    /// A bit mask of the reachable voting members, including the local node. Bit i represents member i.
-    /// </param>
-    public void OnTick(long nowMs, uint activeMembers)
+    /// <param name="activeMembers">The reachable voting members, including the local node.</param>
+    public void OnTick(long nowMs, MemberSet activeMembers)
     {
         (_nowMs, _activeMembers) = (nowMs, activeMembers);
         if (!IsPreferredMember)

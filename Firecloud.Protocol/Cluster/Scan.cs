@@ -40,7 +40,7 @@ internal sealed class Scan(Configuration configuration, Rules? rules = null, Sca
 
     private readonly Rules _rules = rules ?? Rules.Protocol;
     private readonly MemberCursor?[] _cursors = new MemberCursor?[configuration.Members.Count];
-    private uint _counted;
+    private MemberSet _counted;
     private bool _currentPagesChanged = true;
 
     /// <summary>Gets the position up to which all keys have been merged.</summary>
@@ -56,8 +56,8 @@ internal sealed class Scan(Configuration configuration, Rules? rules = null, Sca
     /// </summary>
     public Ballot Promised { get; private set; }
 
-    /// <summary>Gets a bit mask of the members that participate in the scan. Bit i represents member i.</summary>
-    public uint Members { get; private set; }
+    /// <summary>Gets the members that participate in the scan.</summary>
+    public MemberSet Members { get; private set; }
 
     /// <summary>
     /// Gets a value indicating whether the participating members form a quorum. The scan cannot advance without one.
@@ -68,14 +68,14 @@ internal sealed class Scan(Configuration configuration, Rules? rules = null, Sca
     public void AddMember(int member)
     {
         _cursors[member] ??= new MemberCursor { NextPosition = Position };
-        SetMembers(Members | 1u << member);
+        SetMembers(Members.With(member));
     }
 
     /// <summary>Removes a member from the scan, because the member is unresponsive or cannot serve pages.</summary>
     public void RemoveMember(int member)
     {
         _cursors[member] = null;
-        SetMembers(Members & ~(1u << member));
+        SetMembers(Members.Without(member));
     }
 
     /// <summary>Returns true if the caller should request the page at <see cref="GetNextPosition"/> from the member.</summary>
@@ -129,7 +129,7 @@ internal sealed class Scan(Configuration configuration, Rules? rules = null, Sca
         return found;
     }
 
-    private void SetMembers(uint members)
+    private void SetMembers(MemberSet members)
     {
         Members = members;
         _currentPagesChanged = true;
@@ -172,7 +172,7 @@ internal sealed class Scan(Configuration configuration, Rules? rules = null, Sca
         _currentPagesChanged = !_rules.IsQuorum(configuration.Votes, _counted);
         for (var i = 0; i < _cursors.Length && _currentPagesChanged; i++)
         {
-            if (_cursors[i] is not null && (_counted >> i & 1) == 0)
+            if (_cursors[i] is not null && !_counted.Contains(i))
                 _cursors[i] = new MemberCursor { NextPosition = Position };
         }
         return !_currentPagesChanged;
@@ -181,22 +181,22 @@ internal sealed class Scan(Configuration configuration, Rules? rules = null, Sca
     private ScannedKey? MergeKey(Key key)
     {
         var newest = default(ScanEntry);
-        var acceptedBy = 0u;
+        var acceptedBy = MemberSet.Empty;
         byte[]? value = null;
         var consideredMembers = _rules.GetUsableResponders(_counted, Members);
         for (var i = 0; i < _cursors.Length; i++)
         {
-            if ((consideredMembers >> i & 1) == 0 || _cursors[i]?.GetEntry(key) is not { } entry)
+            if (!consideredMembers.Contains(i) || _cursors[i]?.GetEntry(key) is not { } entry)
                 continue;
             if (entry.Version > newest.Version)
-                (newest, acceptedBy, value) = (entry, 0, null);
+                (newest, acceptedBy, value) = (entry, MemberSet.Empty, null);
             if (entry.Version != newest.Version)
                 continue;
             value ??= entry.Value;
             var countsAsAccepted =
-                (_counted >> i & 1) != 0 && _rules.CountsAsAccepted(new StoredRecord(Record.None, entry.IsUnaccepted));
+                _counted.Contains(i) && _rules.CountsAsAccepted(new StoredRecord(Record.None, entry.IsUnaccepted));
             if (countsAsAccepted)
-                acceptedBy |= 1u << i;
+                acceptedBy = acceptedBy.With(i);
         }
         var decided = _rules.ScanProvesChosen(configuration.Votes, acceptedBy);
         if (decided && newest.IsTombstone)

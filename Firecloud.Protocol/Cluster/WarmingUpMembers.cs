@@ -12,34 +12,34 @@ internal sealed class WarmingUpMembers
     public const int WarmUpMs = 2000;
 
     private readonly long[] _availableSinceMs = new long[Votes.MaxMembers];
-    private uint _available;
-    private uint _warmingUp;
+    private MemberSet _available;
+    private MemberSet _warmingUp;
 
     /// <summary>
-    /// Updates and returns the bit mask of the members that are warming up. A member is not included if the other members had no
+    /// Updates and returns the members that are warming up. A member is not included if the other members had no
     /// quorum without it when it arrived, for example after a full cluster start.
     /// </summary>
-    /// <param name="usable">A bit mask of the reachable voting members. Bit i represents member i.</param>
-    /// <param name="suspected">A bit mask of the usable members that have been silent recently.</param>
+    /// <param name="usable">The reachable voting members.</param>
+    /// <param name="suspected">The usable members that have been silent recently.</param>
     /// <param name="votes">The votes of each member.</param>
     /// <param name="nowMs">The current time of a monotonic clock, in milliseconds.</param>
-    public uint Update(uint usable, uint suspected, Votes votes, long nowMs)
+    public MemberSet Update(MemberSet usable, MemberSet suspected, Votes votes, long nowMs)
     {
-        var (arrived, warmedUp) = (usable & ~_available, 0u);
+        var (arrived, warmedUp) = (usable - _available, MemberSet.Empty);
         for (var i = 0; i < _availableSinceMs.Length; i++)
         {
-            if ((arrived >> i & 1) != 0)
+            if (arrived.Contains(i))
                 _availableSinceMs[i] = nowMs;
-            if ((usable >> i & 1) != 0 && nowMs - _availableSinceMs[i] >= WarmUpMs)
-                warmedUp |= 1u << i;
+            if (usable.Contains(i) && nowMs - _availableSinceMs[i] >= WarmUpMs)
+                warmedUp = warmedUp.With(i);
         }
         if (votes.IsQuorum(warmedUp))
             _warmingUp |= arrived;
-        _warmingUp &= usable & ~warmedUp;
+        _warmingUp &= usable - warmedUp;
         // The warm-up ends permanently once these members are needed for a quorum, because moving shards back and forth costs
         // more than a slow owner.
-        if (!votes.IsQuorum(usable & ~suspected & ~_warmingUp))
-            _warmingUp = 0;
+        if (!votes.IsQuorum(usable - suspected - _warmingUp))
+            _warmingUp = [];
         _available = usable;
         return _warmingUp;
     }

@@ -67,10 +67,10 @@ internal sealed class Gateway
     private Configuration _configuration;
     private long _pendingBytes;
     private ulong _lastNumber;
-    private uint _reachable;
+    private MemberSet _reachable;
 
     // The reachable members that are not suspected, or all reachable members if every one is suspected.
-    private uint _responsive;
+    private MemberSet _responsive;
     private long _nowMs;
     private long? _quorumLostMs;
     private long _lastDoneMs = long.MinValue / 2;
@@ -135,9 +135,9 @@ internal sealed class Gateway
             if (i < previousMembers.Count && i < configuration.Members.Count && configuration.Members[i] == previousMembers[i])
                 continue;
             Outbox[i].Clear();
-            (_reachable, _responsive) = (_reachable & ~(1u << i), _responsive & ~(1u << i));
+            (_reachable, _responsive) = (_reachable.Without(i), _responsive.Without(i));
             foreach (var pending in _pending.Values.Where(p => p.Target == i).ToArray())
-                StartNextAttempt(pending, mayHaveRun: true, excludedMembers: 0);
+                StartNextAttempt(pending, mayHaveRun: true, excludedMembers: []);
         }
     }
 
@@ -250,7 +250,7 @@ internal sealed class Gateway
                 // assigned one. The floor can therefore be raised to just below that version.
                 if (pending.Attempt == 1 && !reply.AssignedVersion.IsNone)
                     pending.Floor = EntryVersion.Max(pending.Floor, reply.AssignedVersion.Predecessor);
-                StartNextAttempt(pending, mayHaveRun: true, excludedMembers: 0);
+                StartNextAttempt(pending, mayHaveRun: true, excludedMembers: []);
                 break;
             case ReplyStatus.NoQuorum:
                 OnNoQuorum(pending, from, reply.VotesReachable);
@@ -291,16 +291,15 @@ internal sealed class Gateway
     /// Updates the sets of reachable and suspected members. Requests that were sent to an unreachable or suspected member are
     /// immediately retried at another member.
     /// </summary>
-    /// <param name="members">The reachable members, as a bit mask in which bit i represents member i.</param>
+    /// <param name="members">The reachable members.</param>
     /// <param name="suspected">
-    /// The bit mask of the reachable members that have recently stopped responding. See <see cref="Owner.Coordinator.SetReachable"/>.
+    /// The reachable members that have recently stopped responding. See <see cref="Owner.Coordinator.SetReachable"/>.
     /// </param>
-    public void SetReachable(uint members, uint suspected = 0)
+    public void SetReachable(MemberSet members, MemberSet suspected = default)
     {
         var hadQuorum = _configuration.Votes.IsQuorum(_reachable);
-        if (_self >= 0)
-            suspected &= ~(1u << _self);
-        (_reachable, _responsive) = (members, (members & ~suspected) != 0 ? members & ~suspected : members);
+        var responsive = members - suspected.Without(_self);
+        (_reachable, _responsive) = (members, responsive.IsEmpty ? members : responsive);
         foreach (var window in _windows)
             window.Clear();
         if (hadQuorum && !_configuration.Votes.IsQuorum(members))
@@ -308,7 +307,7 @@ internal sealed class Gateway
         foreach (var pending in _pending.Values.ToArray())
         {
             if (pending.Target >= 0 && !IsResponsive(pending.Target))
-                StartNextAttempt(pending, mayHaveRun: true, excludedMembers: 0);
+                StartNextAttempt(pending, mayHaveRun: true, excludedMembers: []);
         }
     }
 
@@ -332,7 +331,7 @@ internal sealed class Gateway
             else
             {
                 pending.TimedOutAttempts++;
-                StartNextAttempt(pending, mayHaveRun: true, excludedMembers: 1u << pending.Target);
+                StartNextAttempt(pending, mayHaveRun: true, excludedMembers: [pending.Target]);
             }
         }
     }
@@ -418,13 +417,13 @@ internal sealed class Gateway
     // sent to the shard owner.
     private int ChooseCoordinator(PendingRequest pending)
     {
-        var usable = _responsive & ~pending.MembersWithoutQuorum;
-        if (usable == 0)
-            usable = _reachable & ~pending.MembersWithoutQuorum;
+        var usable = _responsive - pending.MembersWithoutQuorum;
+        if (usable.IsEmpty)
+            usable = _reachable - pending.MembersWithoutQuorum;
         if (_self >= 0 && pending.Operation.IsGet && (pending.Mode & RequestMode.AsOwner) == 0)
             return _self;
         var owner = _owners[pending.Shard];
-        if (owner >= 0 && (usable >> owner & 1) != 0)
+        if (owner >= 0 && usable.Contains(owner))
             return owner;
         return _configuration.GetPreferredOwner(pending.Shard, usable);
     }
@@ -439,7 +438,7 @@ internal sealed class Gateway
             pending.Mode |= RequestMode.MustOwn;
             pending.Hops = 0;
             _owners[pending.Shard] = -1;
-            owner = _configuration.GetPreferredOwner(pending.Shard, _responsive & ~pending.MembersWithoutQuorum);
+            owner = _configuration.GetPreferredOwner(pending.Shard, _responsive - pending.MembersWithoutQuorum);
         }
         else if (owner != from)
         {
@@ -448,18 +447,18 @@ internal sealed class Gateway
         Send(pending, owner);
     }
 
-    private void StartNextAttempt(PendingRequest pending, bool mayHaveRun, uint excludedMembers)
+    private void StartNextAttempt(PendingRequest pending, bool mayHaveRun, MemberSet excludedMembers)
     {
         pending.MayHaveRun |= mayHaveRun && !pending.Operation.IsGet;
         pending.Attempt++;
         pending.Hops = 0;
-        pending.MembersWithoutQuorum = 0;
+        pending.MembersWithoutQuorum = [];
         pending.Mode &= ~RequestMode.MustOwn;
         if (_owners[pending.Shard] == pending.Target)
             _owners[pending.Shard] = -1;
-        var others = _responsive & ~excludedMembers;
+        var others = _responsive - excludedMembers;
         var next =
-            excludedMembers == 0 || others == 0
+            excludedMembers.IsEmpty || others.IsEmpty
                 ? ChooseCoordinator(pending)
                 : _configuration.GetPreferredOwner(pending.Shard, others);
         Send(pending, next);
@@ -469,7 +468,7 @@ internal sealed class Gateway
     // links differ. A gateway that can reach a quorum itself never refuses a request for lack of a quorum.
     private void OnNoQuorum(PendingRequest pending, int from, int votes)
     {
-        pending.MembersWithoutQuorum |= 1u << from;
+        pending.MembersWithoutQuorum = pending.MembersWithoutQuorum.With(from);
         pending.IsQuorumSuspected |= votes >= _configuration.Votes.Quorum;
         var canReachQuorum = _self >= 0 && _configuration.Votes.IsQuorum(_reachable);
         var next = _self < 0 || (canReachQuorum && from != _self) ? ChooseCoordinator(pending) : -1;
@@ -521,7 +520,7 @@ internal sealed class Gateway
     {
         // Every coordinator has reported that it has no quorum. Clear that list, because any of them may regain a quorum before
         // the next retry.
-        pending.MembersWithoutQuorum = 0;
+        pending.MembersWithoutQuorum = [];
         if (_self < 0)
         {
             pending.Target = -1;
@@ -535,7 +534,7 @@ internal sealed class Gateway
     private void BackOff(PendingRequest pending)
     {
         pending.Target = -1;
-        pending.MembersWithoutQuorum = 0;
+        pending.MembersWithoutQuorum = [];
         pending.IsQuorumSuspected = false;
         pending.RetryAtMs = _nowMs + _limits.BackoffMs + _jitter.Next(_limits.BackoffMs);
     }
@@ -563,7 +562,7 @@ internal sealed class Gateway
         pending.Complete(result);
     }
 
-    private bool IsResponsive(int member) => (_responsive >> member & 1) != 0;
+    private bool IsResponsive(int member) => _responsive.Contains(member);
 
     private string GetMemberName(int member) => _configuration.Members[member].ToString();
 }

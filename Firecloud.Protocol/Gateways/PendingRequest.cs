@@ -86,10 +86,8 @@ public abstract class PendingRequest(Key key, Operation operation, int timeoutMs
     /// </summary>
     internal bool MayBeReordered { get; set; }
 
-    /// <summary>
-    /// Gets or sets the bit mask of the coordinators that have reported during the current attempt that they have no quorum.
-    /// </summary>
-    internal uint MembersWithoutQuorum { get; set; }
+    /// <summary>Gets or sets the coordinators that have reported during the current attempt that they have no quorum.</summary>
+    internal MemberSet MembersWithoutQuorum { get; set; }
 
     /// <summary>
     /// Gets or sets a value indicating whether a coordinator reported no quorum only because some reachable members are

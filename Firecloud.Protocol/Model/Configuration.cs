@@ -99,13 +99,13 @@ public sealed class Configuration
     /// Returns the index of the most preferred owner of a shard among the candidates, or -1 if there are no candidates.
     /// </summary>
     /// <param name="shard">The shard index.</param>
-    /// <param name="candidates">The candidates, as a bit mask in which bit i represents member i.</param>
-    public int GetPreferredOwner(int shard, uint candidates)
+    /// <param name="candidates">The candidates.</param>
+    public int GetPreferredOwner(int shard, MemberSet candidates)
     {
         var best = -1;
         for (var i = 0; i < Members.Count; i++)
         {
-            if ((candidates >> i & 1) != 0 && (best < 0 || Rank(shard, i) < Rank(shard, best)))
+            if (candidates.Contains(i) && (best < 0 || Rank(shard, i) < Rank(shard, best)))
                 best = i;
         }
         return best;
@@ -117,8 +117,8 @@ public sealed class Configuration
     /// </summary>
     /// <param name="shard">The shard index.</param>
     /// <param name="highest">The highest ballot that has been seen for the shard.</param>
-    /// <param name="candidates">The candidates for the next owner, as a bit mask in which bit i represents member i.</param>
-    internal int GetOwner(int shard, Ballot highest, uint candidates) =>
+    /// <param name="candidates">The candidates for the next owner.</param>
+    internal int GetOwner(int shard, Ballot highest, MemberSet candidates) =>
         highest.Epoch == Epoch ? highest.Node : GetPreferredOwner(shard, candidates);
 
     /// <summary>
@@ -137,11 +137,11 @@ public sealed class Configuration
     /// <exception cref="ArgumentException">The members, votes or shard count are invalid, or a vacant slot has votes.</exception>
     internal static Configuration Create(IReadOnlyList<Member> members, IReadOnlyList<int> votes, int shards, uint epoch)
     {
-        var occupiedSlots = 0u;
+        var occupiedSlots = MemberSet.Empty;
         for (var i = 0; i < members.Count; i++)
         {
             if (members[i] != Member.Vacant)
-                occupiedSlots |= 1u << i;
+                occupiedSlots = occupiedSlots.With(i);
             else if (i < votes.Count && votes[i] != 0)
                 throw new ArgumentException(
                     $"Member slot {i} is vacant but has {votes[i]} votes. A vacant slot must have no votes."

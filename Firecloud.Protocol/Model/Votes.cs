@@ -7,9 +7,7 @@ namespace Firecloud.Protocol.Model;
 /// </remarks>
 public sealed class Votes
 {
-    /// <summary>
-    /// The maximum number of members in a replica group. Member bit masks and inline arrays are sized for this limit.
-    /// </summary>
+    /// <summary>The maximum number of members in a replica group. Inline arrays are sized for this limit.</summary>
     public const int MaxMembers = 8;
 
     private readonly int[] _votes;
@@ -20,17 +18,15 @@ public sealed class Votes
     /// The number of slots or a vote count is out of range, or all vote counts are 0.
     /// </exception>
     public Votes(IReadOnlyList<int> votes)
-        : this(votes, ~0u) { }
+        : this(votes, MemberSet.All) { }
 
     /// <summary>Creates a vote distribution that may contain vacant slots.</summary>
     /// <param name="votes">The number of votes of each member slot, from 0 to 100. The list must have 1 to 8 entries.</param>
-    /// <param name="members">
-    /// The occupied slots, as a bit mask in which bit i represents slot i. Vacant slots must have 0 votes.
-    /// </param>
+    /// <param name="members">The occupied slots. Vacant slots must have 0 votes.</param>
     /// <exception cref="ArgumentException">
     /// The number of slots or a vote count is out of range, or all vote counts are 0.
     /// </exception>
-    internal Votes(IReadOnlyList<int> votes, uint members)
+    internal Votes(IReadOnlyList<int> votes, MemberSet members)
     {
         if (votes.Count is < 1 or > MaxMembers)
         {
@@ -48,8 +44,8 @@ public sealed class Votes
         if (Total == 0)
             throw new ArgumentException("All members have 0 votes, so no quorum exists. Give at least one member a vote.");
         Quorum = Total / 2 + 1;
-        AllMembers = members & ((1u << _votes.Length) - 1);
-        Invariant.That(CountVotes(~AllMembers) == 0);
+        AllMembers = members & MemberSet.FirstN(_votes.Length);
+        Invariant.That(CountVotes(MemberSet.All - AllMembers) == 0);
         var maxVotes = _votes.Max();
         Master = _votes.Count(v => v == maxVotes) == 1 ? Array.IndexOf(_votes, maxVotes) : -1;
     }
@@ -63,29 +59,26 @@ public sealed class Votes
     /// <summary>Gets the number of votes that a quorum requires, which is more than half of <see cref="Total"/>.</summary>
     public int Quorum { get; }
 
-    /// <summary>Gets the bit mask of all occupied member slots.</summary>
-    public uint AllMembers { get; }
+    /// <summary>Gets all occupied member slots.</summary>
+    public MemberSet AllMembers { get; }
 
     /// <summary>Gets the number of votes of a member.</summary>
     /// <param name="member">The zero-based member index. An index beyond the last slot has 0 votes.</param>
     public int this[int member] => member < _votes.Length ? _votes[member] : 0;
 
     /// <summary>Returns the sum of the votes of a set of members.</summary>
-    /// <param name="members">The members, as a bit mask in which bit i represents member i.</param>
-    public int CountVotes(uint members)
+    /// <param name="members">The set of members.</param>
+    public int CountVotes(MemberSet members)
     {
         var sum = 0;
-        for (var i = 0; i < _votes.Length; i++)
-        {
-            if ((members >> i & 1) != 0)
-                sum += _votes[i];
-        }
+        foreach (var member in members)
+            sum += this[member];
         return sum;
     }
 
     /// <summary>Returns true if the given members form a quorum.</summary>
-    /// <param name="members">The members, as a bit mask in which bit i represents member i.</param>
-    public bool IsQuorum(uint members) => CountVotes(members) >= Quorum;
+    /// <param name="members">The set of members.</param>
+    public bool IsQuorum(MemberSet members) => CountVotes(members) >= Quorum;
 
     /// <summary>
     /// Gets the index of the master, or -1 if there is none. The master is the member with more votes than any other, and it
@@ -99,9 +92,10 @@ public sealed class Votes
     /// <param name="other">The vote distribution of another epoch.</param>
     internal bool QuorumsIntersect(Votes other)
     {
-        for (var members = 0u; members < 1u << MaxMembers; members++)
+        var slots = MemberSet.FirstN(MaxMembers);
+        foreach (var members in slots.GetSubsets())
         {
-            if (IsQuorum(members) && other.IsQuorum(~members))
+            if (IsQuorum(members) && other.IsQuorum(slots - members))
                 return false;
         }
         return true;
@@ -110,12 +104,11 @@ public sealed class Votes
     /// <summary>
     /// Returns the number of distinct quorums that the given members can form. Members without votes are ignored.
     /// </summary>
-    /// <param name="members">The members, as a bit mask in which bit i represents member i.</param>
-    internal int CountQuorums(uint members)
+    /// <param name="members">The set of members.</param>
+    internal int CountQuorums(MemberSet members)
     {
-        for (var i = 0; i < _votes.Length; i++)
-            members &= _votes[i] > 0 ? ~0u : ~(1u << i);
-        return Enumerable.Range(0, 1 << _votes.Length).Count(set => ((uint)set & ~members) == 0 && IsQuorum((uint)set));
+        MemberSet voters = [.. members.Where(member => this[member] > 0)];
+        return voters.GetSubsets().Count(IsQuorum);
     }
 
     /// <summary>Returns a copy of the vote counts, indexed by member slot.</summary>

@@ -13,10 +13,8 @@ namespace Firecloud.Protocol.Owner;
 /// <summary>The messages that a coordinator needs to send after a batch of inputs.</summary>
 internal sealed class CoordinatorOutput
 {
-    /// <summary>
-    /// Gets the requests for replicas, each with the bit mask of its recipients. The recipients may include the local replica.
-    /// </summary>
-    public List<(uint Members, ReplicaRequest Request)> ToReplicas { get; } = [];
+    /// <summary>Gets the requests for replicas, each with its recipients. The recipients may include the local replica.</summary>
+    public List<(MemberSet Members, ReplicaRequest Request)> ToReplicas { get; } = [];
 
     /// <summary>Gets the request batches for the coordinators of other members.</summary>
     public List<(int Member, RequestBatch Batch)> ToCoordinator { get; } = [];
@@ -132,7 +130,7 @@ internal sealed class Coordinator
         Proposer = Proposer.CreateForNextEpoch(configuration);
         (_context, _admission) = (Proposer.Context, new Admission(Proposer));
         Gateway.Adopt(configuration);
-        foreach (var lost in _forwardedRequests.TakeLost(reachable: 0))
+        foreach (var lost in _forwardedRequests.TakeLost(reachable: []))
             QueueReply(lost.Gateway, CreateUndecidedReply(lost.Request));
     }
 
@@ -210,27 +208,23 @@ internal sealed class Coordinator
     /// <summary>
     /// Updates the sets of reachable and suspected members. The sets are routing hints, and safety does not depend on them.
     /// </summary>
-    /// <param name="members">
-    /// The bit mask of the reachable members that can vote, including the local member if it can vote.
-    /// </param>
+    /// <param name="members">The reachable members that can vote, including the local member if it can vote.</param>
     /// <param name="suspected">
-    /// The bit mask of the members that have recently stopped responding. Requests avoid these members, but their votes still
+    /// The members that have recently stopped responding. Requests avoid these members, but their votes still
     /// count.
     /// </param>
-    public void SetReachable(uint members, uint suspected = 0)
+    public void SetReachable(MemberSet members, MemberSet suspected = default)
     {
         Proposer.SetReachable(members, suspected);
         Gateway.SetReachable(members, suspected);
         // Notify the gateways of requests that were forwarded to a lost owner. Those gateways cannot observe the owner's failure
         // and would otherwise wait for a timeout.
-        foreach (var lost in _forwardedRequests.TakeLost(members & ~suspected))
+        foreach (var lost in _forwardedRequests.TakeLost(members - suspected))
             QueueReply(lost.Gateway, CreateUndecidedReply(lost.Request));
     }
 
-    /// <summary>
-    /// Sets the bit mask of the members whose disks have no space for new values. Safety does not depend on this hint.
-    /// </summary>
-    public void SetDiskFullMembers(uint members) => _context.Reachability.DiskFullMembers = members;
+    /// <summary>Sets the members whose disks have no space for new values. Safety does not depend on this hint.</summary>
+    public void SetDiskFullMembers(MemberSet members) => _context.Reachability.DiskFullMembers = members;
 
     /// <summary>Sets the wall-clock time in Unix milliseconds. The time is used only to evaluate expirations.</summary>
     public long WallMs
@@ -299,7 +293,7 @@ internal sealed class Coordinator
         SendToReplicas(recipients, reads);
         for (var member = 0; member < _configuration.Members.Count; member++)
         {
-            SendToReplicas(1u << member, Drain(Proposer.Outbox.ToMember[member]));
+            SendToReplicas([member], Drain(Proposer.Outbox.ToMember[member]));
             if (member == _self)
                 continue;
             foreach (var part in Batching.Split(Gateway.TakeBatch(member), _limits.FrameSize))
@@ -320,7 +314,7 @@ internal sealed class Coordinator
         _gatewaysWithReplies.Clear();
         return output;
 
-        void SendToReplicas(uint members, ReplicaItem[] items)
+        void SendToReplicas(MemberSet members, ReplicaItem[] items)
         {
             if (items.Length == 0)
                 return;
@@ -356,7 +350,7 @@ internal sealed class Coordinator
     private void ReplyOrForward(ForwardableRequest forwardable, Reply reply)
     {
         var owner = _configuration.GetOwner(reply.Shard, reply.Ballot, _context.Reachability.Responsive);
-        if (reply.Status != ReplyStatus.Redirect || owner < 0 || (_context.Reachability.Responsive >> owner & 1) == 0)
+        if (reply.Status != ReplyStatus.Redirect || owner < 0 || !_context.Reachability.Responsive.Contains(owner))
         {
             QueueReply(forwardable.Gateway, reply);
             return;

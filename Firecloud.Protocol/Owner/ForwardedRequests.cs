@@ -44,10 +44,10 @@ internal sealed class ForwardedRequests(int limit)
     /// Removes and returns the requests whose owner is unreachable. The owner may have executed them, but its replies will not
     /// arrive.
     /// </summary>
-    /// <param name="reachable">The bit mask of the reachable members.</param>
-    public IReadOnlyList<ForwardableRequest> TakeLost(uint reachable)
+    /// <param name="reachable">The reachable members.</param>
+    public IReadOnlyList<ForwardableRequest> TakeLost(MemberSet reachable)
     {
-        var lost = _requests.Values.Where(r => (reachable >> r.Owner & 1) == 0).Select(r => r.ForwardableRequest).ToArray();
+        var lost = _requests.Values.Where(r => !reachable.Contains(r.Owner)).Select(r => r.ForwardableRequest).ToArray();
         foreach (var forwardable in lost)
             _requests.Remove((forwardable.Request.Id, forwardable.Request.Attempt));
         return lost;

@@ -41,17 +41,15 @@ internal sealed class HedgedReads(QuorumCallTable calls, Votes votes, int self, 
     /// flight.
     /// </summary>
     /// <param name="nowMs">The current monotonic time, in milliseconds.</param>
-    /// <param name="responsive">
-    /// The members that are reachable and not suspected, as a bit mask in which bit i represents member i.
-    /// </param>
-    public (uint Members, ReplicaItem[] Items) TakeBatch(long nowMs, uint responsive)
+    /// <param name="responsive">The members that are reachable and not suspected.</param>
+    public (MemberSet Members, ReplicaItem[] Items) TakeBatch(long nowMs, MemberSet responsive)
     {
         if (_unsent.Count == 0 || !Window.IsOpen)
-            return (0, []);
+            return (MemberSet.Empty, []);
         QuorumCall[] batchCalls = [.. _unsent.Where(calls.Contains)];
         _unsent.Clear();
         if (batchCalls.Length == 0)
-            return (0, []);
+            return (MemberSet.Empty, []);
         var members = limits.HedgeAfterMs == 0 ? votes.AllMembers : _nearest.SelectNext(responsive);
         foreach (var call in batchCalls)
             (call.Recipients, call.SentMs) = (members, nowMs);
@@ -95,35 +93,31 @@ internal sealed class HedgedReads(QuorumCallTable calls, Votes votes, int self, 
     /// <returns>False if the call had already been sent to every member.</returns>
     public bool Hedge(QuorumCall call)
     {
-        var others = votes.AllMembers & ~call.Recipients;
-        if (others == 0)
+        var others = votes.AllMembers - call.Recipients;
+        if (others.IsEmpty)
             return false;
         (call.Recipients, call.IsHedged) = (votes.AllMembers, true);
-        for (var i = 0; i < votes.Members; i++)
-        {
-            if ((others >> i & 1) != 0)
-                outbox.ToMember[i].Add(call.Item);
-        }
+        foreach (var i in others)
+            outbox.ToMember[i].Add(call.Item);
         return true;
     }
 
     private void Hedge(in Batch batch, long waitedMs)
     {
-        var unresponsive = 0u;
+        var unresponsive = MemberSet.Empty;
         foreach (var call in batch.Calls)
         {
             if (call.IsDone || call.IsHedged || !calls.Contains(call))
                 continue;
-            unresponsive |= call.Recipients & ~call.Tally.Responded;
+            unresponsive |= call.Recipients - call.Tally.Responded;
             Hedge(call);
         }
-        for (var i = 0; waitedMs > 0 && i < votes.Members; i++)
-        {
-            // The actual latency is not known yet but exceeds the time waited so far, so record a pessimistic estimate.
-            if ((unresponsive >> i & 1) != 0)
-                _nearest.RecordLatency(i, 3 * waitedMs);
-        }
+        if (waitedMs <= 0)
+            return;
+        // The actual latency is not known yet but exceeds the time waited so far, so record a pessimistic estimate.
+        foreach (var member in unresponsive)
+            _nearest.RecordLatency(member, 3 * waitedMs);
     }
 
-    private readonly record struct Batch(QuorumCall[] Calls, uint Members, long SentMs);
+    private readonly record struct Batch(QuorumCall[] Calls, MemberSet Members, long SentMs);
 }

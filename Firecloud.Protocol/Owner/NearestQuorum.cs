@@ -40,29 +40,24 @@ internal sealed class NearestQuorum(Votes votes, int self)
     /// <summary>
     /// Returns the time in milliseconds after which a response from any of the given members is unusually late.
     /// </summary>
-    public float GetHedgeDelayMs(uint members)
+    public float GetHedgeDelayMs(MemberSet members)
     {
         var longest = 0f;
-        for (var i = 0; i < votes.Members; i++)
-        {
-            if ((members >> i & 1) != 0)
-                longest = Math.Max(longest, _latencyMs[i] + 4 * _deviationMs[i]);
-        }
+        foreach (var i in members)
+            longest = Math.Max(longest, _latencyMs[i] + 4 * _deviationMs[i]);
         return longest;
     }
 
     /// <summary>Selects the members that receive the next batch of requests.</summary>
-    /// <param name="responsive">
-    /// The members that are reachable and not suspected, as a bit mask in which bit i represents member i.
-    /// </param>
-    /// <returns>The bit mask of a quorum. All members are returned periodically, and whenever no quorum is responsive.</returns>
-    public uint SelectNext(uint responsive)
+    /// <param name="responsive">The members that are reachable and not suspected.</param>
+    /// <returns>A quorum. All members are returned periodically, and whenever no quorum is responsive.</returns>
+    public MemberSet SelectNext(MemberSet responsive)
     {
         var turn = ++_turn & int.MaxValue;
         if (turn % ProbeAllInterval == 0)
             return votes.AllMembers;
         var maxLatencyMs = 2 * GetFastestQuorumLatencyMs(responsive) + LatencyToleranceMs;
-        var chosen = responsive & 1u << self;
+        var chosen = responsive & MemberSet.Of(self);
         while (!votes.IsQuorum(chosen))
         {
             var best = -1;
@@ -70,33 +65,33 @@ internal sealed class NearestQuorum(Votes votes, int self)
             for (var k = 0; k < votes.Members; k++)
             {
                 var i = (turn + k) % votes.Members;
-                var isEligible = ((responsive & ~chosen) >> i & 1) != 0 && _latencyMs[i] <= maxLatencyMs;
+                var isEligible = (responsive - chosen).Contains(i) && _latencyMs[i] <= maxLatencyMs;
                 if (isEligible && votes[i] > (best < 0 ? 0 : votes[best]))
                     best = i;
             }
             if (best < 0)
                 return votes.AllMembers;
-            chosen |= 1u << best;
+            chosen = chosen.With(best);
         }
         return chosen;
     }
 
     // Returns the latency of the slowest member of the fastest quorum, or 0 if no quorum is responsive.
-    private float GetFastestQuorumLatencyMs(uint responsive)
+    private float GetFastestQuorumLatencyMs(MemberSet responsive)
     {
-        var (chosen, slowestMs) = (responsive & 1u << self, 0f);
+        var (chosen, slowestMs) = (responsive & MemberSet.Of(self), 0f);
         while (!votes.IsQuorum(chosen))
         {
             var best = -1;
             for (var i = 0; i < votes.Members; i++)
             {
-                var isEligible = ((responsive & ~chosen) >> i & 1) != 0 && votes[i] > 0;
+                var isEligible = (responsive - chosen).Contains(i) && votes[i] > 0;
                 if (isEligible && (best < 0 || _latencyMs[i] < _latencyMs[best]))
                     best = i;
             }
             if (best < 0)
                 return 0;
-            chosen |= 1u << best;
+            chosen = chosen.With(best);
             slowestMs = _latencyMs[best];
         }
         return slowestMs;

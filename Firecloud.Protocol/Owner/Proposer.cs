@@ -55,11 +55,11 @@ internal sealed class Proposer
     /// Updates the sets of reachable and suspected members. If no quorum remains, the proposer gives up all shards and
     /// immediately refuses the requests that have not written anything.
     /// </summary>
-    /// <param name="members">The reachable members, as a bit mask in which bit i represents member i.</param>
+    /// <param name="members">The reachable members.</param>
     /// <param name="suspected">
-    /// The bit mask of the reachable members that have recently stopped responding. See <see cref="Coordinator.SetReachable"/>.
+    /// The reachable members that have recently stopped responding. See <see cref="Coordinator.SetReachable"/>.
     /// </param>
-    public void SetReachable(uint members, uint suspected = 0)
+    public void SetReachable(MemberSet members, MemberSet suspected = default)
     {
         var reconnected = Reachability.Update(members, suspected);
         Outbox.Window.Clear();
@@ -67,7 +67,7 @@ internal sealed class Proposer
         if (!Reachability.HasQuorum)
             OnQuorumLost();
         Calls.HedgedReads.Hedge();
-        if (reconnected == 0)
+        if (reconnected.IsEmpty)
             return;
         Calls.Retransmit(reconnected, sentUntilMs: long.MaxValue);
         // Announce all owned shards, because a reconnected member has outdated floors, which make its retries more likely to end
@@ -314,10 +314,10 @@ internal sealed class Proposer
         else
         {
             // Only the local replica returns large values, so no other response can supply an omitted value.
-            var usefulMembers = isKnown ? ~0u : 1u << Context.Self;
+            var usefulMembers = isKnown ? MemberSet.All : MemberSet.Of(Context.Self);
             if (isKnown)
                 Calls.HedgedReads.Hedge(call);
-            if ((Reachability.Responsive & ~call.Tally.Responded & usefulMembers) == 0)
+            if (((Reachability.Responsive - call.Tally.Responded) & usefulMembers).IsEmpty)
                 RedirectToOwner(call);
         }
     }

@@ -165,24 +165,24 @@ internal sealed class QuorumCallTable(
     }
 
     /// <summary>Retransmits calls to the members that have not responded.</summary>
-    /// <param name="members">The bit mask of the members to retransmit to.</param>
+    /// <param name="members">The members to retransmit to.</param>
     /// <param name="sentUntilMs">The cutoff time. Calls that were last sent after this time are skipped.</param>
-    public void Retransmit(uint members, long sentUntilMs)
+    public void Retransmit(MemberSet members, long sentUntilMs)
     {
         // Undecided calls are always retransmitted, because clients are waiting for them. Chosen calls only update a lagging
         // member and are rate-limited, so that a member that returns after a long outage does not slow down the cluster.
         var backlogCount = 0;
         foreach (var call in _calls.Values)
         {
-            var unresponsive = members & call.Recipients & ~call.Tally.Responded;
-            if (unresponsive == 0 || call.SentMs > sentUntilMs)
+            var unresponsive = (members & call.Recipients) - call.Tally.Responded;
+            if (unresponsive.IsEmpty || call.SentMs > sentUntilMs)
                 continue;
             if (call is AcceptCall { IsInBacklog: true } && ++backlogCount > MaxBacklogRetransmitsPerTick)
                 continue;
             call.SentMs = call is RecordCall { Owner: null } ? call.SentMs : NowMs;
             for (var i = 0; i < _memberCount; i++)
             {
-                if ((unresponsive >> i & 1) != 0)
+                if (unresponsive.Contains(i))
                     outbox.ToMember[i].Add(call.Item);
             }
         }

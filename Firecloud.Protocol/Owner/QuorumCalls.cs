@@ -31,8 +31,8 @@ internal abstract class QuorumCall(ulong id, int shard, ShardOwner? owner, long 
 
     public bool IsDone { get; set; }
 
-    /// <summary>Gets or sets the members to which the call was sent, as a bit mask in which bit i represents member i.</summary>
-    public uint Recipients { get; set; } = ~0u;
+    /// <summary>Gets or sets the members to which the call was sent.</summary>
+    public MemberSet Recipients { get; set; } = MemberSet.All;
 
     /// <summary>
     /// Gets or sets a value indicating whether the call was sent to the remaining members, because the initial quorum was late or
@@ -146,10 +146,8 @@ internal sealed class RecordCall(ulong id, int shard, ShardOwner? owner, Ballot 
     {
         var newest = StoredRecord.None;
         var usableMembers = rules.GetUsableResponders(Tally.GetCountedMembers(votes, rules), Tally.Responded);
-        for (var i = 0; i < _responses.Length; i++)
+        foreach (var i in usableMembers)
         {
-            if ((usableMembers >> i & 1) == 0)
-                continue;
             var order = _responses[i].Stored.Record.Version.CompareTo(newest.Record.Version);
             if (order > 0 || (order == 0 && newest.IsValueOmitted))
                 newest = _responses[i].Stored;
@@ -162,11 +160,8 @@ internal sealed class RecordCall(ulong id, int shard, ShardOwner? owner, Ballot 
     {
         var watermark = EntryVersion.None;
         var usableMembers = rules.GetUsableResponders(Tally.GetCountedMembers(votes, rules), Tally.Responded);
-        for (var i = 0; i < _responses.Length; i++)
-        {
-            if ((usableMembers >> i & 1) != 0)
-                watermark = EntryVersion.Max(watermark, _responses[i].PurgeWatermark);
-        }
+        foreach (var i in usableMembers)
+            watermark = EntryVersion.Max(watermark, _responses[i].PurgeWatermark);
         return watermark;
     }
 
@@ -191,9 +186,9 @@ internal sealed class RecordCall(ulong id, int shard, ShardOwner? owner, Ballot 
     /// <summary>Returns the members that responded with a version older than <paramref name="newest"/>.</summary>
     public IEnumerable<int> GetStaleMembers(EntryVersion newest)
     {
-        for (var i = 0; i < _responses.Length; i++)
+        foreach (var i in Tally.Responded)
         {
-            if ((Tally.Responded >> i & 1) != 0 && _responses[i].Stored.Record.Version < newest)
+            if (_responses[i].Stored.Record.Version < newest)
                 yield return i;
         }
     }
@@ -204,13 +199,12 @@ internal sealed class RecordCall(ulong id, int shard, ShardOwner? owner, Ballot 
     /// </summary>
     public bool IsAcceptedByQuorum(Votes votes, EntryVersion version, Rules rules)
     {
-        var acceptors = 0u;
-        for (var i = 0; i < _responses.Length; i++)
+        var acceptors = MemberSet.Empty;
+        foreach (var i in Tally.Responded)
         {
-            var responded = (Tally.Responded >> i & 1) != 0;
             var stored = _responses[i].Stored;
-            if (responded && rules.CountsAsAccepted(stored) && stored.Record.Version == version)
-                acceptors |= 1u << i;
+            if (rules.CountsAsAccepted(stored) && stored.Record.Version == version)
+                acceptors = acceptors.With(i);
         }
         return Tally.IsQuorum(votes, acceptors, rules);
     }

@@ -10,22 +10,18 @@ namespace Firecloud.Protocol.Owner;
 /// <param name="self">The index of the local member.</param>
 internal sealed class Reachability(Configuration configuration, int self)
 {
-    /// <summary>
-    /// Gets the reachable members including the local member, as a bit mask in which bit i represents member i.
-    /// </summary>
-    public uint Members { get; private set; } = configuration.Votes.AllMembers;
+    /// <summary>Gets the reachable members including the local member.</summary>
+    public MemberSet Members { get; private set; } = configuration.Votes.AllMembers;
 
-    /// <summary>
-    /// Gets the bit mask of the reachable members that are not suspected. Shard owners are selected from these members.
-    /// </summary>
-    public uint Responsive { get; private set; } = configuration.Votes.AllMembers;
+    /// <summary>Gets the reachable members that are not suspected. Shard owners are selected from these members.</summary>
+    public MemberSet Responsive { get; private set; } = configuration.Votes.AllMembers;
 
-    /// <summary>Gets or sets the bit mask of the members whose disks have no space for new values.</summary>
-    public uint DiskFullMembers { get; set; }
+    /// <summary>Gets or sets the members whose disks have no space for new values.</summary>
+    public MemberSet DiskFullMembers { get; set; }
 
     public int Votes => configuration.Votes.CountVotes(Members);
 
-    public int VotesWithDiskSpace => configuration.Votes.CountVotes(Members & ~DiskFullMembers);
+    public int VotesWithDiskSpace => configuration.Votes.CountVotes(Members - DiskFullMembers);
 
     /// <summary>
     /// Gets a value indicating whether the reachable, unsuspected members form a quorum. Without a quorum, no new call is
@@ -34,20 +30,20 @@ internal sealed class Reachability(Configuration configuration, int self)
     public bool HasQuorum => configuration.Votes.IsQuorum(Responsive);
 
     /// <summary>Gets a value indicating whether the reachable members with free disk space form a quorum.</summary>
-    public bool HasDiskSpace => configuration.Votes.IsQuorum(Members & ~DiskFullMembers);
+    public bool HasDiskSpace => configuration.Votes.IsQuorum(Members - DiskFullMembers);
 
     public bool AreAllReachable => Members == configuration.Votes.AllMembers;
 
     /// <summary>Updates the sets of reachable and suspected members.</summary>
-    /// <param name="members">The bit mask of the reachable members.</param>
+    /// <param name="members">The reachable members.</param>
     /// <param name="suspected">
-    /// The bit mask of the reachable members that have recently stopped responding. See <see cref="Coordinator.SetReachable"/>.
+    /// The reachable members that have recently stopped responding. See <see cref="Coordinator.SetReachable"/>.
     /// </param>
-    /// <returns>The bit mask of the members that have become reachable.</returns>
-    public uint Update(uint members, uint suspected)
+    /// <returns>The members that have become reachable.</returns>
+    public MemberSet Update(MemberSet members, MemberSet suspected)
     {
-        var reconnected = members & ~Members;
-        (Members, Responsive) = (members, members & (~suspected | 1u << self));
+        var reconnected = members - Members;
+        (Members, Responsive) = (members, members - suspected.Without(self));
         return reconnected;
     }
 
@@ -64,7 +60,7 @@ internal sealed class Reachability(Configuration configuration, int self)
         && owner.HighestSeen.Node == self
         && IsCurrentOrPreferredOwner(owner)
         && HasQuorum
-        && DiskFullMembers == 0;
+        && DiskFullMembers.IsEmpty;
 
     /// <summary>
     /// Returns true if a request should be redirected, because a responsive member with a better rank owns the shard or is
@@ -82,7 +78,7 @@ internal sealed class Reachability(Configuration configuration, int self)
         return ownerIndex >= 0
             && ownerIndex != self
             && (request.Mode & RequestMode.MustOwn) == 0
-            && (Responsive >> ownerIndex & 1) != 0
+            && Responsive.Contains(ownerIndex)
             && configuration.Rank(owner.Shard, ownerIndex) < configuration.Rank(owner.Shard, self);
     }
 }

@@ -12,38 +12,38 @@ internal struct Tally
 {
     private CrashVectorArray _crashVectors;
 
-    /// <summary>Gets the members that have responded, as a bit mask in which bit i represents member i.</summary>
-    public uint Responded { get; private set; }
+    /// <summary>Gets the members that have responded.</summary>
+    public MemberSet Responded { get; private set; }
 
     /// <summary>Records a member's response. A later response from the same member replaces the earlier one.</summary>
     public void Add(int member, CrashVector crashVector)
     {
         _crashVectors[member] = crashVector;
-        Responded |= 1u << member;
+        Responded = Responded.With(member);
     }
 
     public void Clear() => this = default;
 
     /// <summary>
-    /// Returns the bit mask of the members whose responses count. A member is excluded if another response reports a later
+    /// Returns the members whose responses count. A member is excluded if another response reports a later
     /// incarnation of that member.
     /// </summary>
-    public readonly uint GetCountedMembers(Votes votes, Rules? rules = null)
+    public readonly MemberSet GetCountedMembers(Votes votes, Rules? rules = null)
     {
         rules ??= Rules.Protocol;
         var counted = Responded;
         for (var i = 0; i < votes.Members; i++)
         {
-            if ((Responded >> i & 1) == 0)
+            if (!Responded.Contains(i))
                 continue;
             var incarnation = _crashVectors[i]![i];
             for (var j = 0; j < votes.Members; j++)
             {
                 // Equal crash vectors are interned (see CrashVectorInterner), so a reference comparison handles the common case.
-                if ((Responded >> j & 1) == 0 || ReferenceEquals(_crashVectors[i], _crashVectors[j]))
+                if (!Responded.Contains(j) || ReferenceEquals(_crashVectors[i], _crashVectors[j]))
                     continue;
                 if (rules.IsOutdated(_crashVectors[j]![i], incarnation))
-                    counted &= ~(1u << i);
+                    counted = counted.Without(i);
             }
         }
         return counted;
@@ -57,7 +57,7 @@ internal struct Tally
     /// <remarks>
     /// Outdated incarnations are detected using all responses, including those from members outside the given subset.
     /// </remarks>
-    public readonly bool IsQuorum(Votes votes, uint members, Rules? rules = null) =>
+    public readonly bool IsQuorum(Votes votes, MemberSet members, Rules? rules = null) =>
         (rules ?? Rules.Protocol).IsQuorum(votes, GetCountedMembers(votes, rules) & members);
 
     [InlineArray(Votes.MaxMembers)]

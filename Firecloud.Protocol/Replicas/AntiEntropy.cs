@@ -43,7 +43,7 @@ internal sealed class AntiEntropy(
     private readonly Dictionary<(int Member, int Shard, int Leaf), Key> _leafResumeKeys = [];
     private readonly int[] _differingShards = new int[configuration.Members.Count];
     private readonly long[] _missingRecords = new long[configuration.Members.Count];
-    private uint _reachable;
+    private MemberSet _reachable;
     private ulong _nonce;
     private int _currentPeer = -1;
     private int _previousPeer;
@@ -90,16 +90,16 @@ internal sealed class AntiEntropy(
     public Key LastDivergentKey { get; private set; }
 
     /// <summary>
-    /// Sets the bit mask of the reachable members that have a complete store. A newly reachable member triggers a comparison
+    /// Sets the reachable members that have a complete store. A newly reachable member triggers a comparison
     /// immediately.
     /// </summary>
-    public void SetReachable(uint members)
+    public void SetReachable(MemberSet members)
     {
-        members &= ~(1u << self);
-        if ((members & ~_reachable) != 0)
+        members = members.Without(self);
+        if (!(members - _reachable).IsEmpty)
             _nextComparisonMs = 0;
         _reachable = members;
-        if (_currentPeer >= 0 && (members >> _currentPeer & 1) == 0)
+        if (_currentPeer >= 0 && !members.Contains(_currentPeer))
             FinishComparison(limits.PauseMs);
     }
 
@@ -286,7 +286,7 @@ internal sealed class AntiEntropy(
         for (var step = 1; step <= configuration.Members.Count; step++)
         {
             var member = (_previousPeer + step) % configuration.Members.Count;
-            if ((_reachable >> member & 1) != 0)
+            if (_reachable.Contains(member))
                 return member;
         }
         return -1;

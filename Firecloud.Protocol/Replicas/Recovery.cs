@@ -227,8 +227,8 @@ internal sealed class Recovery
         Advance();
     }
 
-    /// <summary>Gets a bit mask of the other members that have responded recently. Bit i represents member i.</summary>
-    public uint RespondingMembers => OtherMembersWhere(i => _nowMs - _lastResponseMs[i] < UnresponsiveAfterMs);
+    /// <summary>Gets the other members that have responded recently.</summary>
+    public MemberSet RespondingMembers => OtherMembersWhere(i => _nowMs - _lastResponseMs[i] < UnresponsiveAfterMs);
 
     /// <summary>
     /// Returns a human-readable description of the progress and of the members that the recovery is waiting for.
@@ -242,7 +242,7 @@ internal sealed class Recovery
         var votes = _configuration.Votes;
         var missingMembers = string.Join(
             ", ",
-            Enumerable.Range(0, votes.Members).Where(i => i != _self && (ready >> i & 1) == 0).Select(getMemberName)
+            Enumerable.Range(0, votes.Members).Where(i => i != _self && !ready.Contains(i)).Select(getMemberName)
         );
         var state =
             $"Recovering: {RecordsCopied} records copied, {_startedShards - _activeShards.Count} of {_configuration.Shards} shards complete.";
@@ -346,7 +346,7 @@ internal sealed class Recovery
             for (var member = 0; member < _sourceIncarnations.Length; member++)
             {
                 ref var progress = ref shard.Transfers[member];
-                if ((senders >> member & 1) == 0 || progress.IsRequestInFlight || progress.Leaf == MerkleTree.LeafCount)
+                if (!senders.Contains(member) || progress.IsRequestInFlight || progress.Leaf == MerkleTree.LeafCount)
                     continue;
                 if (
                     bytes + _estimatedChunkBytes > _maxBufferedBytes
@@ -362,7 +362,7 @@ internal sealed class Recovery
 
     // Selects a minimal quorum of senders, which rotates by shard to spread the load. A member that ignores retries is replaced
     // only after a delay, because its replacement must send the shard from the start.
-    private uint SelectSenders(int shard)
+    private MemberSet SelectSenders(int shard)
     {
         var all = OtherMembersWhere(i => _sourceIncarnations[i] is not null);
         var selected =
@@ -372,7 +372,7 @@ internal sealed class Recovery
             return all;
         for (var i = 0; i < _sourceIncarnations.Length; i++)
         {
-            var without = selected & ~(1u << (shard + i) % _sourceIncarnations.Length);
+            var without = selected.Without((shard + i) % _sourceIncarnations.Length);
             if (_rules.IsQuorum(_configuration.Votes, without))
                 selected = without;
         }
@@ -389,8 +389,8 @@ internal sealed class Recovery
         Outbox.Add((member, new StateTransferRequest(_self, progress.Nonce, shard.Shard, progress.Position)));
     }
 
-    private bool AreSourcesSufficient(uint members) =>
-        _rules.IsQuorum(_configuration.Votes, members) || (IsForced && (RespondingMembers & ~members) == 0);
+    private bool AreSourcesSufficient(MemberSet members) =>
+        _rules.IsQuorum(_configuration.Votes, members) || (IsForced && (RespondingMembers - members).IsEmpty);
 
     private void Finish()
     {
@@ -398,14 +398,14 @@ internal sealed class Recovery
         IsDone = true;
     }
 
-    private uint OtherMembersWhere(Func<int, bool> predicate)
+    private MemberSet OtherMembersWhere(Func<int, bool> predicate)
     {
-        var mask = 0u;
+        var members = MemberSet.Empty;
         for (var i = 0; i < _sourceIncarnations.Length; i++)
         {
             if (i != _self && predicate(i))
-                mask |= 1u << i;
+                members = members.With(i);
         }
-        return mask;
+        return members;
     }
 }

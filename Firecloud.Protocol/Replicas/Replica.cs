@@ -245,7 +245,7 @@ internal sealed class Replica
         _hasVoted |= CanVote;
         if (!couldVote && CanVote)
             SendPromisesToCoordinator();
-        _antiEntropy.SetReachable(CanVote && !DiskSpace.IsFull ? view.Usable : 0);
+        _antiEntropy.SetReachable(CanVote && !DiskSpace.IsFull ? view.Usable : []);
         _stateServer.ReleaseTransfers(view.Voting);
         if (view.State == NodeState.Joining && !_store.Identity.IsComplete)
             MarkStoreComplete(new ClusterIdentitySynced());
@@ -337,7 +337,7 @@ internal sealed class Replica
                 _member = SlotOccupant;
             foreach (var notification in notifications)
                 _afterSync.Add(ReplicaReceiver.Host, _self, notification);
-            _view = _view with { Reachable = 0, Voting = 0 };
+            _view = _view with { Reachable = [], Voting = [] };
             if (Recovery is { IsForced: var isForced })
             {
                 StartRecovery();
@@ -400,7 +400,7 @@ internal sealed class Replica
     // because owners then refuse new values and send only required rewrites. A replica with an exhausted disk serves only reads.
     private ReplicaRequest FilterByDiskSpace(ReplicaRequest request)
     {
-        var othersFormQuorum = _configuration.Votes.IsQuorum(_view.Usable & ~_view.DiskFull & ~(1u << _self));
+        var othersFormQuorum = _configuration.Votes.IsQuorum(_view.Usable.Without(_self) - _view.DiskFull);
         return request with { Items = [.. request.Items.Where(HasSpaceFor)] };
 
         bool HasSpaceFor(ReplicaItem item)

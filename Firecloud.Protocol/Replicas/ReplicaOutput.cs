@@ -39,13 +39,13 @@ internal sealed record ReplicaLimits(int FrameSize, AntiEntropyLimits AntiEntrop
 
 /// <summary>A replica's view of its cluster.</summary>
 /// <param name="State">The state of the local node.</param>
-/// <param name="Reachable">A bit mask of the reachable members. Bit i represents member i.</param>
-/// <param name="Voting">A bit mask of the members that last reported that they vote.</param>
-/// <param name="DiskFull">A bit mask of the members whose disk is too full to accept new values.</param>
-internal sealed record ReplicaView(NodeState State, uint Reachable, uint Voting, uint DiskFull)
+/// <param name="Reachable">The reachable members.</param>
+/// <param name="Voting">The members that last reported that they vote.</param>
+/// <param name="DiskFull">The members whose disk is too full to accept new values.</param>
+internal sealed record ReplicaView(NodeState State, MemberSet Reachable, MemberSet Voting, MemberSet DiskFull)
 {
     /// <summary>The initial view, in which nothing is known about the cluster.</summary>
-    public static readonly ReplicaView None = new(NodeState.Waiting, 0, 0, 0);
+    public static readonly ReplicaView None = new(NodeState.Waiting, [], [], []);
 
     /// <summary>Gets the cluster ID, or 0 if the node does not belong to a cluster yet.</summary>
     public ulong ClusterId { get; init; }
@@ -55,8 +55,8 @@ internal sealed record ReplicaView(NodeState State, uint Reachable, uint Voting,
     /// </summary>
     public IReadOnlyList<ulong> InitialStoreIds { get; init; } = [];
 
-    /// <summary>Gets a bit mask of the members that are both reachable and voting.</summary>
-    public uint Usable => Reachable & Voting;
+    /// <summary>Gets the members that are both reachable and voting.</summary>
+    public MemberSet Usable => Reachable & Voting;
 }
 
 /// <summary>The kind of component that receives a message from a replica.</summary>

@@ -105,9 +105,9 @@ internal sealed class ShardMerge(int shard, Configuration configuration, IRecord
 
     /// <summary>Writes the tree leaves that enough members have sent to the store.</summary>
     /// <param name="areSourcesSufficient">
-    /// A function that returns true if the members in a bit mask are sufficient as sources for the recovery.
+    /// A function that returns true if the given members are sufficient as sources for the recovery.
     /// </param>
-    public void WriteCompletedLeaves(Func<uint, bool> areSourcesSufficient)
+    public void WriteCompletedLeaves(Func<MemberSet, bool> areSourcesSufficient)
     {
         while (!IsComplete && areSourcesSufficient(GetSendersOfLeaf(_completedLeaves)))
         {
@@ -141,10 +141,10 @@ internal sealed class ShardMerge(int shard, Configuration configuration, IRecord
         if (order > 0)
         {
             BufferedBytes += SizeOf(entry.Key, entry.Stored) - (isKnown ? SizeOf(entry.Key, known.Stored) : 0);
-            known = new Candidate(entry.Stored, 0);
+            known = new Candidate(entry.Stored, []);
         }
         if (rules.CountsAsAccepted(entry.Stored))
-            known = known with { AcceptedBy = known.AcceptedBy | 1u << from };
+            known = known with { AcceptedBy = known.AcceptedBy.With(from) };
         leaf[entry.Key] = known;
     }
 
@@ -173,19 +173,19 @@ internal sealed class ShardMerge(int shard, Configuration configuration, IRecord
             store.DiscardRecord(Shard, key);
     }
 
-    private uint GetSendersOfLeaf(int leaf)
+    private MemberSet GetSendersOfLeaf(int leaf)
     {
-        var members = 0u;
+        var members = MemberSet.Empty;
         for (var i = 0; i < Transfers.Length; i++)
         {
             if (Transfers[i].Leaf > leaf)
-                members |= 1u << i;
+                members = members.With(i);
         }
         return members;
     }
 
     private static long SizeOf(Key key, in StoredRecord stored) => key.Length + stored.Record.SizeInBytes;
 
-    // The newest version seen for a key, and the bit mask of the members that have accepted that version.
-    private readonly record struct Candidate(StoredRecord Stored, uint AcceptedBy);
+    // The newest version seen for a key, and the members that have accepted that version.
+    private readonly record struct Candidate(StoredRecord Stored, MemberSet AcceptedBy);
 }

@@ -87,12 +87,12 @@ internal sealed class StateTransferServer(
     }
 
     /// <summary>Releases the key lists of the given members. These members vote, so their recoveries have finished.</summary>
-    /// <param name="members">A bit mask of the voting members. Bit i represents member i.</param>
-    public void ReleaseTransfers(uint members)
+    /// <param name="members">The voting members.</param>
+    public void ReleaseTransfers(MemberSet members)
     {
         for (var i = 0; i < _keyLists.Length; i++)
         {
-            if ((members >> i & 1) != 0)
+            if (members.Contains(i))
                 _keyLists[i].Clear();
         }
     }

@@ -81,7 +81,7 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
 
     // The first watcher's resume token, which gives the start position for each log that has not been polled yet.
     private WatchToken? _firstToken;
-    private uint _reachable;
+    private MemberSet _reachable;
     private ulong _nonce;
     private int _readsInFlight;
     private long _startedMs = -1;
@@ -107,12 +107,12 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
     /// </summary>
     public bool IsBusy =>
         _pending.Values.Any(p => p.RetryCount <= MaxFastRetries)
-        || MembersWhere(f => f.NextPollMs is not null) != 0
+        || !MembersWhere(f => f.NextPollMs is not null).IsEmpty
         || _channels.All.Any(c => c.PendingStarts.Count > 0 || c.Waiting.Exists(w => w.Request.After < c.Next));
 
     private Votes Votes => _configuration.Votes;
 
-    private uint WatchQuorumMembers => MembersWhere(f => f.CountsTowardsQuorum);
+    private MemberSet WatchQuorumMembers => MembersWhere(f => f.CountsTowardsQuorum);
 
     private bool HasWatchers => _channels.All.Any(c => c.HasStartedWatchers);
 
@@ -132,12 +132,12 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
             CheckWatchQuorum(nowMs);
     }
 
-    /// <summary>Sets the bit mask of the reachable members. Bit i represents member i.</summary>
-    public void SetReachable(uint members)
+    /// <summary>Sets the reachable members.</summary>
+    public void SetReachable(MemberSet members)
     {
         for (var i = 0; i < _feeds.Length; i++)
         {
-            if (((members & ~_reachable) >> i & 1) != 0)
+            if ((members - _reachable).Contains(i))
                 // A request that was sent before the member became reachable may have been lost.
                 _feeds[i].RequestSentMs = null;
         }
@@ -307,7 +307,7 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
             if (nowMs < feed.NextPollMs)
                 continue;
             feed.NextPollMs = null;
-            if ((_reachable >> i & 1) == 0 || nowMs - feed.RequestSentMs < UnresponsiveAfterMs)
+            if (!_reachable.Contains(i) || nowMs - feed.RequestSentMs < UnresponsiveAfterMs)
                 continue;
             feed.RequestSentMs = nowMs;
             var startPosition = _firstToken?.Positions.FirstOrDefault(p => p.Member == i) ?? default;
@@ -448,7 +448,7 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
                 continue;
             // The hub waits briefly for all reachable members, because a token that covers more members survives more failures.
             var waitedMs = nowMs - start.ReceivedMs;
-            if ((_reachable & ~responded) != 0 && waitedMs < StartWaitForMembersMs)
+            if (!(_reachable - responded).IsEmpty && waitedMs < StartWaitForMembersMs)
                 continue;
             // Earlier writes are published before the watcher starts, so that the watcher does not mistake them for new changes.
             start.UnsettledKeys ??= [.. _pending.Values.Where(p => channel.Covers(p.Key))];
@@ -466,20 +466,20 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
 
     // Returns the keys that may have changed since the watcher's resume token, or null if they cannot be determined. The result
     // combines the logs of a quorum with the keys published since the request arrived, which may have come from other members.
-    private List<Key>? FindMissedKeys(WatchChannel channel, PendingWatchStart start, uint responded)
+    private List<Key>? FindMissedKeys(WatchChannel channel, PendingWatchStart start, MemberSet responded)
     {
-        var (covered, keys) = (0u, channel.CanContinueFrom(channel.Id, start.After) ? channel.KeysFrom(start.After) : null);
+        var (covered, keys) = (MemberSet.Empty, channel.CanContinueFrom(channel.Id, start.After) ? channel.KeysFrom(start.After) : null);
         if (keys is null)
             return null;
         // Unsettled keys are included, because a read that started before the watcher arrived may publish an older state than the
         // watcher has seen. The watcher can detect that only if it reads the key itself.
         keys.UnionWith(start.UnsettledKeys!.Where(p => !p.IsSettled).Select(p => p.Key));
-        foreach (var position in start.Token!.Positions.Where(p => (responded >> p.Member & 1) != 0))
+        foreach (var position in start.Token!.Positions.Where(p => responded.Contains(p.Member)))
         {
             var feed = _feeds[position.Member];
             if (!_rules.IsSameLog(position.LogId, feed.LogId) || !feed.RetainsFrom(position.Next))
                 continue;
-            covered |= 1u << position.Member;
+            covered = covered.With(position.Member);
             foreach (var (_, change) in feed.EntriesFrom(position.Next))
             {
                 if (channel.Covers(change.Key) && !ReservedKeys.Contains(change.Key))
@@ -489,7 +489,7 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
         return Votes.IsQuorum(covered) && keys.Sum(k => k.Length + 20L) <= MaxMissedKeyBytes ? [.. keys] : null;
     }
 
-    private void RejectWatchers(WatchChannel channel, uint responding) =>
+    private void RejectWatchers(WatchChannel channel, MemberSet responding) =>
         _channels.RejectAll(
             channel,
             $"This node cannot track changes. It receives change logs from members with {Votes.CountVotes(responding)} votes ({Votes.Quorum} are required), or its reads are failing. Use another node."
@@ -517,11 +517,11 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
         (_startedMs, _firstToken, _readsFailingSinceMs) = (-1, null, null);
     }
 
-    private uint MembersWhere(Predicate<ChangeFeed> predicate)
+    private MemberSet MembersWhere(Predicate<ChangeFeed> predicate)
     {
-        var members = 0u;
+        var members = MemberSet.Empty;
         for (var i = 0; i < _configuration.Members.Count; i++)
-            members |= predicate(_feeds[i]) ? 1u << i : 0;
+            members = predicate(_feeds[i]) ? members.With(i) : members;
         return members;
     }
 

@@ -127,10 +127,10 @@ public abstract class ConversationTestKit : TestKit
     /// <summary>Reports the state of the local node together with the members that are reachable and voting.</summary>
     private protected void SetView(NodeState state, params int[] members)
     {
-        var mask = members.Aggregate(0u, (all, member) => all | 1u << member);
+        var usable = MemberSet.Of(members);
         var epoch = Membership.Configuration.Epoch;
         SendLocal(
-            new MembershipViewChanged(mask, Suspected: 0, mask, state, ClusterId, Full: 0, Store.Identity.Id, [], null, epoch)
+            new MembershipViewChanged(usable, Suspected: [], usable, state, ClusterId, Full: [], Store.Identity.Id, [], null, epoch)
         );
     }
 

@@ -15,7 +15,7 @@ public sealed class ChangeTrackerTests
     private static readonly PlannedChange Planned = MemberChange.Plan(
         new ConfigurationRecord(new Configuration([new Member("a", 1)], new Votes([1]), 1)),
         AddRequest,
-        activeMembers: 1
+        activeMembers: [0]
     );
 
     [Theory]

@@ -68,7 +68,7 @@ public sealed class NodeEventTests(ITestOutputHelper output) : MultiNodeTestKit(
         await PartitionAsync([0], [1, 2, 3]);
 
         await AwaitEventAsync<ShardOwnershipChanged>(0, e => e.OwnedShards.Count == 0);
-        await AwaitOwnerAsync(Cluster.Node(1).Configuration.GetPreferredOwner(shard, candidates: 0b1110));
+        await AwaitOwnerAsync(Cluster.Node(1).Configuration.GetPreferredOwner(shard, candidates: [1, 2, 3]));
 
         // A node can lose its shards if it is paused or suspected, so the write is repeated until the node owns the shard.
         Task AwaitOwnerAsync(int node) =>

@@ -132,5 +132,5 @@ public sealed class BatchWindowTests
         Assert.Empty(TakeReadItems(proposer));
     }
 
-    private static ReplicaItem[] TakeReadItems(Proposer proposer) => proposer.Context.Calls.HedgedReads.TakeBatch(0, 15).Items;
+    private static ReplicaItem[] TakeReadItems(Proposer proposer) => proposer.Context.Calls.HedgedReads.TakeBatch(0, [0, 1, 2, 3]).Items;
 }

@@ -39,11 +39,11 @@ public class ClusterBootstrapTests
             ExchangeHeartbeat(0, i, persisted: false);
         Assert.Equal((NodeState.Joining, 1000ul), (_nodes[0].State, _nodes[0].ClusterId));
         ExchangeHeartbeat(1, 0, persisted: false);
-        Assert.Equal((NodeState.Joining, 0u), (_nodes[1].State, _nodes[1].VotingMembers));
-        Assert.Equal(0u, _nodes[0].VotingMembers);
+        Assert.Equal((NodeState.Joining, MemberSet.Empty), (_nodes[1].State, _nodes[1].VotingMembers));
+        Assert.Equal(MemberSet.Empty, _nodes[0].VotingMembers);
         _nodes[0].OnIdentitySynced();
         ExchangeHeartbeat(1, 0);
-        Assert.Equal((NodeState.Voting, NodeState.Voting, 0b0011u), (_nodes[0].State, _nodes[1].State, _nodes[1].VotingMembers));
+        Assert.Equal((NodeState.Voting, NodeState.Voting, MemberSet.Of(0, 1)), (_nodes[0].State, _nodes[1].State, _nodes[1].VotingMembers));
     }
 
     [Fact]
@@ -54,7 +54,7 @@ public class ClusterBootstrapTests
         _nodes[2] = CreateNode(2, persisted);
         ExchangeHeartbeat(2, 1);
         Assert.Equal(
-            (NodeState.VerifyingStore, 1000ul, 0b0010u),
+            (NodeState.VerifyingStore, 1000ul, MemberSet.Of(1)),
             (_nodes[2].State, _nodes[2].ClusterId, _nodes[2].VotingMembers)
         );
         Assert.Contains("No response from: node 0, node 3.", _nodes[2].GetNotVotingReason(Name), StringComparison.Ordinal);
@@ -92,7 +92,7 @@ public class ClusterBootstrapTests
         Assert.Contains("node 0 started with different", _nodes[3].GetNotVotingReason(Name), StringComparison.Ordinal);
         Assert.Contains("belongs to cluster 7d0", _nodes[3].GetNotVotingReason(Name), StringComparison.Ordinal);
         Assert.Contains("node 3 started with different", _nodes[0].GetNotVotingReason(Name), StringComparison.Ordinal);
-        Assert.Equal((0u, 0u), (_nodes[3].VotingMembers, _nodes[0].VotingMembers & 0b1000));
+        Assert.Equal((MemberSet.Empty, MemberSet.Empty), (_nodes[3].VotingMembers, _nodes[0].VotingMembers & MemberSet.Of(3)));
     }
 
     [Fact]
@@ -104,7 +104,7 @@ public class ClusterBootstrapTests
         _nodes[1].OnIdentitySynced();
         ExchangeHeartbeat(1, 2);
         ExchangeHeartbeat(0, 1);
-        Assert.Equal((NodeState.StoreFailed, 0u), (_nodes[1].State, _nodes[0].VotingMembers & 0b0010));
+        Assert.Equal((NodeState.StoreFailed, MemberSet.Empty), (_nodes[1].State, _nodes[0].VotingMembers & MemberSet.Of(1)));
         Assert.Contains("The sync failed.", _nodes[1].GetNotVotingReason(Name), StringComparison.Ordinal);
     }
 
@@ -114,10 +114,10 @@ public class ClusterBootstrapTests
         Bootstrap();
         _nodes[3].SetDiskFull(true);
         ExchangeHeartbeat(0, 3);
-        Assert.Equal((0b1000u, 0b1000u), (_nodes[3].DiskFullMembers, _nodes[0].DiskFullMembers));
+        Assert.Equal((MemberSet.Of(3), MemberSet.Of(3)), (_nodes[3].DiskFullMembers, _nodes[0].DiskFullMembers));
         _nodes[3].SetDiskFull(false);
         ExchangeHeartbeat(0, 3);
-        Assert.Equal((0u, 0u), (_nodes[3].DiskFullMembers, _nodes[0].DiskFullMembers));
+        Assert.Equal((MemberSet.Empty, MemberSet.Empty), (_nodes[3].DiskFullMembers, _nodes[0].DiskFullMembers));
     }
 
     [Fact]
@@ -158,7 +158,7 @@ public class ClusterBootstrapTests
         }
         Assert.Equal((NodeState.Recovering, 1000ul), (_nodes[member].State, _nodes[member].ClusterId));
         Assert.Contains("has lost its state", _nodes[member].GetNotVotingReason(Name), StringComparison.Ordinal);
-        Assert.All(_nodes, n => Assert.Equal(15u & ~(1u << member), n.VotingMembers));
+        Assert.All(_nodes, n => Assert.Equal(MemberSet.FirstN(4).Without(member), n.VotingMembers));
     }
 
     [Fact]
@@ -179,7 +179,7 @@ public class ClusterBootstrapTests
         _nodes[2] = CreateNode(2, 12, fingerprint: 5);
         for (var i = 1; i < 4; i++)
             ExchangeHeartbeat(0, i);
-        Assert.Equal((NodeState.Waiting, 0b0100u), (_nodes[0].State, _nodes[0].MismatchedMembers));
+        Assert.Equal((NodeState.Waiting, MemberSet.Of(2)), (_nodes[0].State, _nodes[0].MismatchedMembers));
         Assert.Contains(
             "node 2 started with different members, votes or shards",
             _nodes[0].GetNotVotingReason(Name),
@@ -187,7 +187,7 @@ public class ClusterBootstrapTests
         );
         _nodes[2] = CreateNode(2, 14);
         ExchangeHeartbeat(0, 2);
-        Assert.Equal((NodeState.Voting, 0u), (_nodes[0].State, _nodes[0].MismatchedMembers));
+        Assert.Equal((NodeState.Voting, MemberSet.Empty), (_nodes[0].State, _nodes[0].MismatchedMembers));
         Assert.Equal(14ul, _nodes[0].InitialStoreIds[2]);
     }
 
@@ -195,7 +195,7 @@ public class ClusterBootstrapTests
     public void Heartbeat_with_different_settings_marks_its_sender_as_incompatible()
     {
         _nodes[0].OnHeartbeat(new Heartbeat(3, 13, 5));
-        Assert.Equal(0b1000u, _nodes[0].MismatchedMembers);
+        Assert.Equal(MemberSet.Of(3), _nodes[0].MismatchedMembers);
     }
 
     [Fact]
@@ -204,8 +204,8 @@ public class ClusterBootstrapTests
         Bootstrap();
         _nodes[0].OnHeartbeatResponse(new HeartbeatResponse(1, 11, 10, SettingsFingerprint, 4444, [1, 2, 3, 4], true, false));
         Assert.Equal(
-            (1000ul, 0b0010u, 0b1101u),
-            (_nodes[0].ClusterId, _nodes[0].MismatchedMembers, _nodes[0].VotingMembers | 0b1100u)
+            (1000ul, MemberSet.Of(1), MemberSet.Of(0, 2, 3)),
+            (_nodes[0].ClusterId, _nodes[0].MismatchedMembers, _nodes[0].VotingMembers | MemberSet.Of(2, 3))
         );
     }
 
@@ -216,7 +216,7 @@ public class ClusterBootstrapTests
             .OnHeartbeatResponse(
                 new HeartbeatResponse(0, 10, RequesterStoreId: 5, SettingsFingerprint, 4444, [10, 5, 12, 13], true, false)
             );
-        Assert.Equal((NodeState.Waiting, 0ul, 0u), (_nodes[1].State, _nodes[1].ClusterId, _nodes[1].VotingMembers));
+        Assert.Equal((NodeState.Waiting, 0ul, MemberSet.Empty), (_nodes[1].State, _nodes[1].ClusterId, _nodes[1].VotingMembers));
         // A heartbeat response that claims to come from the local node is also ignored.
         _nodes[1]
             .OnHeartbeatResponse(new HeartbeatResponse(1, 11, 11, SettingsFingerprint, 4444, [10, 11, 12, 13], true, false));
@@ -227,7 +227,7 @@ public class ClusterBootstrapTests
     public void Heartbeat_response_with_the_wrong_number_of_initial_store_IDs_marks_its_sender_as_incompatible()
     {
         _nodes[1].OnHeartbeatResponse(new HeartbeatResponse(0, 10, 11, SettingsFingerprint, 4444, [10, 11], true, false));
-        Assert.Equal((NodeState.Waiting, 1u), (_nodes[1].State, _nodes[1].MismatchedMembers));
+        Assert.Equal((NodeState.Waiting, MemberSet.Of(0)), (_nodes[1].State, _nodes[1].MismatchedMembers));
     }
 
     [Fact]
@@ -235,7 +235,7 @@ public class ClusterBootstrapTests
     {
         Bootstrap();
         ExchangeHeartbeat(0, 3);
-        Assert.Equal(0b1000u, _nodes[0].VotingMembers & 0b1000);
+        Assert.Equal(MemberSet.Of(3), _nodes[0].VotingMembers & MemberSet.Of(3));
         _nodes[0]
             .OnHeartbeatResponse(
                 new HeartbeatResponse(
@@ -249,7 +249,7 @@ public class ClusterBootstrapTests
                     IsDiskFull: false
                 )
             );
-        Assert.Equal(0u, _nodes[0].VotingMembers & 0b1000);
+        Assert.Equal(MemberSet.Empty, _nodes[0].VotingMembers & MemberSet.Of(3));
     }
 
     private static ClusterBootstrap CreateNode(

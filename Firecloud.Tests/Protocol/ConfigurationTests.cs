@@ -35,11 +35,9 @@ public class ConfigurationTests
         var configuration = Make.Configuration(7);
         for (var shard = 0; shard < 7; shard++)
         {
-            for (var candidates = 0u; candidates < 16; candidates++)
+            foreach (var candidates in MemberSet.FirstN(4).GetSubsets())
             {
-                var expected = Enumerable
-                    .Range(0, 4)
-                    .Where(m => (candidates >> m & 1) != 0)
+                var expected = candidates
                     .OrderBy(m => configuration.Rank(shard, m))
                     .Append(-1)
                     .First();

@@ -139,10 +139,10 @@ public class CoordinatorTests
             "there"
         );
         Assert.Single(node.Flush().ToCoordinator);
-        node.SetReachable(0b0111);
+        node.SetReachable([0, 1, 2]);
         Assert.Empty(node.Flush().ToGateway);
         // The owner may have executed the request, so the gateway must start a new attempt instead of resending the same attempt.
-        node.SetReachable(0b0110);
+        node.SetReachable([1, 2]);
         var (gateway, replies) = Assert.Single(node.Flush().ToGateway);
         Assert.Equal(
             ("there", 1ul, 1, ReplyStatus.Deposed),
@@ -162,7 +162,7 @@ public class CoordinatorTests
                 ]
             )
         );
-        node.SetReachable(0b0010);
+        node.SetReachable([1]);
         Assert.Empty(node.Flush().ToGateway);
     }
 
@@ -182,7 +182,7 @@ public class CoordinatorTests
     {
         var node = CreateNode(2);
         node.OnAnnouncements(new AnnouncementBatch(0, [new Announcement(0, Make.Ballot(5, 0), Make.Version(5, 1))]));
-        node.SetReachable(0b1110);
+        node.SetReachable([1, 2, 3]);
         node.OnRequests(Batch(1, Make.Request(1, Make.Put("a"), mode: RequestMode.Forward)), "there");
         Assert.Equal(ReplyStatus.BallotMismatch, Assert.Single(node.Flush().ToGateway).Batch.Replies[0].Status);
     }
@@ -197,7 +197,7 @@ public class CoordinatorTests
             "there"
         );
         Assert.Single(node.Flush().ToCoordinator);
-        node.SetReachable(0b1111, suspected: 0b0001);
+        node.SetReachable([0, 1, 2, 3], suspected: [0]);
         Assert.Equal(ReplyStatus.Deposed, Assert.Single(node.Flush().ToGateway).Batch.Replies[0].Status);
         node.OnRequests(Batch(2, Make.Request(2, Make.Put("a"), mode: RequestMode.Forward)), "there");
         Assert.Equal(ReplyStatus.BallotMismatch, Assert.Single(node.Flush().ToGateway).Batch.Replies[0].Status);
@@ -388,7 +388,7 @@ public class CoordinatorTests
             {
                 for (var to = 0; to < 4; to++)
                 {
-                    if ((members >> to & 1) != 0)
+                    if (members.Contains(to))
                         SendToReplica(from, to, request);
                 }
             }

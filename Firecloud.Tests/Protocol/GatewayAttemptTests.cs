@@ -114,7 +114,7 @@ public class GatewayAttemptTests
     [Fact]
     public void Gateway_requests_a_takeover_when_redirected_to_an_unreachable_owner()
     {
-        _bench.Gateway.SetReachable(0b0111);
+        _bench.Gateway.SetReachable([0, 1, 2]);
         _bench.Submit(Make.Put("v"));
         _bench.Reply(_bench.TakeSingleRequest(), ReplyStatus.Redirect, Make.Ballot(5, node: 3));
         var resent = _bench.TakeSingleRequest();
@@ -127,7 +127,7 @@ public class GatewayAttemptTests
     {
         _bench.Submit(Make.Put("v"));
         _bench.TakeSingleRequest();
-        _bench.Gateway.SetReachable(0b1110);
+        _bench.Gateway.SetReachable([1, 2, 3]);
         var resent = _bench.TakeSingleRequest();
         Assert.Equal(2, resent.Request.Attempt);
         Assert.NotEqual(0, resent.To);
@@ -138,14 +138,14 @@ public class GatewayAttemptTests
     {
         _bench.Submit(Make.Put("v"));
         Assert.Equal(0, _bench.TakeSingleRequest().To);
-        _bench.Gateway.SetReachable(0b1111, suspected: 0b0001);
+        _bench.Gateway.SetReachable([0, 1, 2, 3], suspected: [0]);
         var resent = _bench.TakeSingleRequest();
         Assert.Equal((2, false), (resent.Request.Attempt, resent.To == 0));
         _bench.Submit(Make.Put("w"));
         Assert.Equal(resent.To, _bench.TakeSingleRequest().To);
         _bench.Reply(resent, ReplyStatus.Redirect, Make.Ballot(5, node: 0));
         Assert.NotEqual(0, _bench.TakeSingleRequest().To);
-        _bench.Gateway.SetReachable(0b1111);
+        _bench.Gateway.SetReachable([0, 1, 2, 3]);
         _bench.Submit(Make.Put("x"));
         Assert.Equal(0, _bench.TakeSingleRequest().To);
     }
@@ -154,7 +154,7 @@ public class GatewayAttemptTests
     public void Client_gateway_tries_suspected_members_before_refusing_with_NoQuorum()
     {
         _bench.AdvanceTime(1000);
-        _bench.Gateway.SetReachable(0b0011, suspected: 0b0001);
+        _bench.Gateway.SetReachable([0, 1], suspected: [0]);
         var call = _bench.Submit(Make.Put("v"));
         var first = _bench.TakeSingleRequest();
         _bench.Reply(first, ReplyStatus.NoQuorum, votes: 2);
@@ -167,7 +167,7 @@ public class GatewayAttemptTests
     [Fact]
     public void Gateway_ignores_suspicion_when_all_members_are_suspected()
     {
-        _bench.Gateway.SetReachable(0b1111, suspected: 0b1111);
+        _bench.Gateway.SetReachable([0, 1, 2, 3], suspected: [0, 1, 2, 3]);
         _bench.Submit(Make.Put("v"));
         Assert.Equal(0, _bench.TakeSingleRequest().To);
     }
@@ -202,11 +202,11 @@ public class GatewayAttemptTests
     [Fact]
     public void Gateway_allows_forwarding_and_requires_a_strictly_higher_ballot_when_a_member_is_unreachable()
     {
-        _bench.Gateway.SetReachable(0b0111);
+        _bench.Gateway.SetReachable([0, 1, 2]);
         var call = _bench.Submit(Make.Put("v"));
         var first = _bench.TakeSingleRequest();
         Assert.Equal(RequestMode.Forward | RequestMode.RequireHigherBallot, first.Request.Mode);
-        _bench.Gateway.SetReachable(0b1111);
+        _bench.Gateway.SetReachable([0, 1, 2, 3]);
         _bench.Reply(first, ReplyStatus.Deposed);
         Assert.Equal(RequestMode.RequireHigherBallot, _bench.TakeSingleRequest().Request.Mode);
         _bench.Submit(Make.Put("w"));

@@ -151,7 +151,7 @@ public class GatewayResultTests
     public void Node_gateway_without_a_quorum_refuses_immediately_and_reports_the_vote_counts()
     {
         var bench = new GatewayHarness(self: 0);
-        bench.Gateway.SetReachable(0b0001);
+        bench.Gateway.SetReachable([0]);
         bench.AdvanceTime(1000);
         var call = bench.Submit(Make.Put("v"));
         bench.Reply(bench.TakeSingleRequest(), ReplyStatus.NoQuorum, votes: 2);
@@ -206,14 +206,14 @@ public class GatewayResultTests
     public void Gateway_retries_if_the_quorum_was_lost_within_the_grace_period()
     {
         var bench = new GatewayHarness(self: 0);
-        bench.Gateway.SetReachable(0b0001);
+        bench.Gateway.SetReachable([0]);
         var call = bench.Submit(Make.Put("v"));
         bench.Reply(bench.TakeSingleRequest(), ReplyStatus.NoQuorum, votes: 2);
         Assert.False(call.Task.IsCompleted);
         bench.AdvanceTime(50);
         var resent = bench.TakeSingleRequest();
         Assert.Equal(1, resent.Request.Attempt);
-        bench.Gateway.SetReachable(0b1111);
+        bench.Gateway.SetReachable([0, 1, 2, 3]);
         bench.ReplyDone(resent);
         Assert.Equal(ResultKind.Done, GatewayHarness.GetResult(call).Kind);
     }
@@ -234,7 +234,7 @@ public class GatewayResultTests
     public void Gateway_refuses_with_NoQuorum_after_the_grace_period()
     {
         var bench = new GatewayHarness(self: 0);
-        bench.Gateway.SetReachable(0b0001);
+        bench.Gateway.SetReachable([0]);
         var call = bench.Submit(Make.Put("v"));
         for (var waited = 0; waited < 350 && !call.Task.IsCompleted; waited += 50)
         {
@@ -253,7 +253,7 @@ public class GatewayResultTests
         var bench = new GatewayHarness(self: 0);
         var call = bench.Submit(Make.Put("v"), timeoutMs: 2000);
         bench.Reply(bench.TakeSingleRequest(), ReplyStatus.Deposed);
-        bench.Gateway.SetReachable(0b0001);
+        bench.Gateway.SetReachable([0]);
         bench.AdvanceTime(1000);
         foreach (var sent in bench.TakeAllRequests())
             bench.Reply(sent, ReplyStatus.NoQuorum, votes: 2);
@@ -295,7 +295,7 @@ public class GatewayResultTests
     [Fact]
     public void Client_gateway_that_just_lost_the_quorum_retries_and_refuses_after_the_grace_period()
     {
-        _bench.Gateway.SetReachable(0b0001);
+        _bench.Gateway.SetReachable([0]);
         var call = _bench.Submit(Make.Put("v"), timeoutMs: 60_000);
         for (var waited = 0; waited < 500 && !call.Task.IsCompleted; waited += 50)
         {
@@ -346,15 +346,15 @@ public class GatewayResultTests
     [Fact]
     public void Client_gateway_waits_until_the_deadline_for_a_member_to_become_reachable()
     {
-        _bench.Gateway.SetReachable(0);
+        _bench.Gateway.SetReachable([]);
         var call = _bench.Submit(Make.Put("v"), timeoutMs: 1000);
         _bench.AdvanceTime(500);
         Assert.Empty(_bench.TakeAllRequests());
-        _bench.Gateway.SetReachable(0b0100);
+        _bench.Gateway.SetReachable([2]);
         _bench.AdvanceTime(50);
         Assert.Equal((2, 1), (_bench.TakeSingleRequest().To, call.Task.IsCompleted ? 0 : 1));
         var other = new GatewayHarness();
-        other.Gateway.SetReachable(0);
+        other.Gateway.SetReachable([]);
         var unsentCall = other.Submit(Make.Put("v"), timeoutMs: 1000);
         other.AdvanceTime(1000);
         GatewayHarness.AssertRefused(unsentCall, RefusalReason.TimedOut);

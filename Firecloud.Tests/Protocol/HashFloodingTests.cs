@@ -91,7 +91,7 @@ public sealed class HashFloodingTests
             new AntiEntropy(configuration, 0, empty, limits),
             new AntiEntropy(configuration, 1, full, limits)
         );
-        requester.SetReachable(3);
+        requester.SetReachable([0, 1]);
         var maxResponseBytes = 0L;
         for (var now = 1L; empty.Count < full.Count; now += 2)
         {

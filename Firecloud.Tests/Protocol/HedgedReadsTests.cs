@@ -10,7 +10,7 @@ namespace Firecloud.Tests.Protocol;
 
 public class HedgedReadsTests
 {
-    private const uint AllMembers = 0b1111;
+    private static readonly MemberSet AllMembers = [0, 1, 2, 3];
     private static readonly ProposerLimits Limits = OwnerHarness.Limits with { HedgeAfterMs = 2 };
 
     private readonly Replicas _replicas = new();
@@ -23,7 +23,7 @@ public class HedgedReadsTests
         var node = CreateProposer(self: 2);
         node.Submit(Make.Request(1, Operation.Get), this);
         var (members, items) = TakeReads(node);
-        Assert.Equal(0b0101u, members);
+        Assert.Equal(MemberSet.Of(0, 2), members);
         DeliverResponse(node, 0, items);
         Assert.Empty(node.Outbox.Replies);
         DeliverResponse(node, 2, items);
@@ -34,13 +34,13 @@ public class HedgedReadsTests
     public void Master_rotates_its_reads_among_the_other_members()
     {
         var node = CreateProposer(self: 0);
-        var targets = new List<uint>();
+        var targets = new List<MemberSet>();
         for (var i = 1ul; i <= 6; i++)
         {
             node.Submit(Make.Request(i, Operation.Get), this);
             targets.Add(TakeReads(node).Members);
         }
-        Assert.All(targets, m => Assert.Equal((1u, 2), (m & 1, System.Numerics.BitOperations.PopCount(m))));
+        Assert.All(targets, m => Assert.Equal((true, 2), (m.Contains(0), m.Count)));
         Assert.Equal(3, targets.Distinct().Count());
     }
 
@@ -80,10 +80,10 @@ public class HedgedReadsTests
         var node = CreateProposer(self: 2);
         node.Submit(Make.Request(1, Operation.Get), this);
         TakeReads(node);
-        node.SetReachable(AllMembers, suspected: 1);
+        node.SetReachable(AllMembers, suspected: [0]);
         Assert.Equal([0, 1, 0, 1], node.Outbox.ToMember.Select(m => m.Count));
         node.Submit(Make.Request(2, Operation.Get), this);
-        Assert.Equal(0b1110u, TakeReads(node).Members);
+        Assert.Equal(MemberSet.Of(1, 2, 3), TakeReads(node).Members);
     }
 
     [Fact]
@@ -106,17 +106,17 @@ public class HedgedReadsTests
     public void NearestQuorum_excludes_a_slow_member_until_its_latency_improves()
     {
         var nearest = new NearestQuorum(_replicas.Configuration.Votes, self: 1);
-        Assert.Equal(0b0011u, nearest.SelectNext(AllMembers));
+        Assert.Equal(MemberSet.Of(0, 1), nearest.SelectNext(AllMembers));
         for (var i = 0; i < 20; i++)
             nearest.RecordLatency(0, 50);
-        Assert.Equal(0b1110u, nearest.SelectNext(AllMembers));
-        Assert.Equal(0b0011u, nearest.SelectNext(0b0011));
+        Assert.Equal(MemberSet.Of(1, 2, 3), nearest.SelectNext(AllMembers));
+        Assert.Equal(MemberSet.Of(0, 1), nearest.SelectNext([0, 1]));
         var targets = Enumerable.Range(0, 64).Select(_ => nearest.SelectNext(AllMembers)).ToArray();
         // One in 64 reads goes to all members, so that the coordinator detects when the slow member speeds up.
         Assert.Single(targets, AllMembers);
         for (var i = 0; i < 40; i++)
             nearest.RecordLatency(0, 0);
-        Assert.Equal(0b0011u, nearest.SelectNext(AllMembers));
+        Assert.Equal(MemberSet.Of(0, 1), nearest.SelectNext(AllMembers));
     }
 
     [Theory]
@@ -133,13 +133,13 @@ public class HedgedReadsTests
             {
                 var members = nearest.SelectNext(table.AllMembers);
                 Assert.True(table.IsQuorum(members));
-                Assert.Equal(1u, members >> self & 1);
-                Assert.InRange(System.Numerics.BitOperations.PopCount(members), 1, maxMembers);
+                Assert.Contains(self, members);
+                Assert.InRange(members.Count, 1, maxMembers);
             }
         }
     }
 
-    private static (uint Members, ReplicaItem[] Items) TakeReads(Proposer node)
+    private static (MemberSet Members, ReplicaItem[] Items) TakeReads(Proposer node)
     {
         node.Flush();
         return node.Context.Calls.HedgedReads.TakeBatch(node.Context.NowMs, node.Context.Reachability.Responsive);

@@ -22,19 +22,19 @@ public class MemberChangeTests
         var threeMembers = new ConfigurationRecord(
             new Configuration([new Member("a", 1), new Member("b", 1), new Member("c", 1)], new Votes([1, 1, 1]), 1)
         );
-        var add = MemberChange.Plan(threeMembers, new MemberRequest(MembershipCommand.Add, "", "d:1", 1), 0b0111).Record!;
-        var remove = MemberChange.Plan(FourMembers, new MemberRequest(MembershipCommand.Remove, "d:1", ""), 0b1111).Record!;
+        var add = MemberChange.Plan(threeMembers, new MemberRequest(MembershipCommand.Add, "", "d:1", 1), [0, 1, 2]).Record!;
+        var remove = MemberChange.Plan(FourMembers, new MemberRequest(MembershipCommand.Remove, "d:1", ""), [0, 1, 2, 3]).Record!;
         foreach (var requested in (ConfigurationRecord[])[add, remove])
         {
             var reReplications = 0;
             for (var record = requested; record.Goal is not null; )
             {
-                var step = ConfigurationPlan.PlanNextStep(record, 0b1111);
+                var step = ConfigurationPlan.PlanNextStep(record, [0, 1, 2, 3]);
                 if (step.RequiresReReplication)
                 {
                     reReplications++;
                     Assert.All(Enumerable.Range(0, 4), i =>
-                        Assert.True(record.Configuration.Votes.IsQuorum(~(1u << i) & 0b1111))
+                        Assert.True(record.Configuration.Votes.IsQuorum(MemberSet.FirstN(4).Without(i)))
                     );
                 }
                 record = step.RequiresReReplication ? record with { Unsettled = [] } : step.Record!;
@@ -46,32 +46,33 @@ public class MemberChangeTests
     [Fact]
     public void Old_and_new_master_form_a_quorum_at_every_step_of_MoveMaster()
     {
-        var record = MemberChange.Plan(FourMembers, new MemberRequest(MembershipCommand.MoveMaster, "c:1", ""), 0b1111).Record!;
+        var record = MemberChange.Plan(FourMembers, new MemberRequest(MembershipCommand.MoveMaster, "c:1", ""), [0, 1, 2, 3]).Record!;
         var steps = 0;
         for (; record.Goal is not null; steps++)
         {
-            Assert.True(record.Configuration.Votes.IsQuorum(0b0101));
-            var step = ConfigurationPlan.PlanNextStep(record, 0b1111);
+            Assert.True(record.Configuration.Votes.IsQuorum([0, 2]));
+            var step = ConfigurationPlan.PlanNextStep(record, [0, 1, 2, 3]);
             record = step.RequiresReReplication ? record with { Unsettled = [] } : step.Record!;
         }
         Assert.InRange(steps, 3, 5);
     }
 
     [Theory]
-    [InlineData(MembershipCommand.Replace, "d:1", "e:1", 0b0111u, "a:1=2, b:1=1, c:1=1, e:1=1")]
-    [InlineData(MembershipCommand.Replace, "a:1", "e:1", 0b1110u, "e:1=2, b:1=1, c:1=1, d:1=1")] // The master has failed.
-    [InlineData(MembershipCommand.Add, "", "e:1", 0b1111u, "a:1=1, b:1=1, c:1=1, d:1=1, e:1=1")]
-    [InlineData(MembershipCommand.Remove, "b:1", "", 0b1111u, "a:1=1, c:1=1, d:1=1")]
-    [InlineData(MembershipCommand.MoveMaster, "c:1", "", 0b1111u, "a:1=1, b:1=1, c:1=2, d:1=1")]
-    [InlineData(MembershipCommand.MoveMaster, "c:1", "", 0b1110u, "a:1=1, b:1=1, c:1=2, d:1=1")] // The master has failed.
+    [InlineData(MembershipCommand.Replace, "d:1", "e:1", new[] { 0, 1, 2 }, "a:1=2, b:1=1, c:1=1, e:1=1")]
+    [InlineData(MembershipCommand.Replace, "a:1", "e:1", new[] { 1, 2, 3 }, "e:1=2, b:1=1, c:1=1, d:1=1")] // The master has failed.
+    [InlineData(MembershipCommand.Add, "", "e:1", new[] { 0, 1, 2, 3 }, "a:1=1, b:1=1, c:1=1, d:1=1, e:1=1")]
+    [InlineData(MembershipCommand.Remove, "b:1", "", new[] { 0, 1, 2, 3 }, "a:1=1, c:1=1, d:1=1")]
+    [InlineData(MembershipCommand.MoveMaster, "c:1", "", new[] { 0, 1, 2, 3 }, "a:1=1, b:1=1, c:1=2, d:1=1")]
+    [InlineData(MembershipCommand.MoveMaster, "c:1", "", new[] { 1, 2, 3 }, "a:1=1, b:1=1, c:1=2, d:1=1")] // The master has failed.
     public void Membership_command_reaches_its_target_through_configurations_with_intersecting_quorums(
         object command,
         string member,
         string address,
-        uint healthyMembers,
+        int[] healthy,
         string expectedMembers
     )
     {
+        var healthyMembers = MemberSet.Of(healthy);
         var (record, message) = MemberChange.Plan(
             FourMembers,
             new MemberRequest((MembershipCommand)command, member, address, 1),
@@ -95,7 +96,7 @@ public class MemberChangeTests
                 Assert.True(record.Configuration.Votes.QuorumsIntersect(earlier), $"{record.Configuration}")
             );
             Assert.True(
-                record.Configuration.Votes.IsQuorum(healthyMembers & ~GetJoiningMembers(record.Configuration)),
+                record.Configuration.Votes.IsQuorum(healthyMembers - GetJoiningMembers(record.Configuration)),
                 $"{record.Configuration}"
             );
             chosenBy.Add(record.Configuration.Votes);
@@ -105,39 +106,39 @@ public class MemberChangeTests
     }
 
     [Theory]
-    [InlineData(MembershipCommand.Replace, "x:1", "e:1", 0b1111u, "x:1 is not a member. The members are a:1, b:1, c:1, d:1.")]
-    [InlineData(MembershipCommand.Replace, "d:1", "b:1", 0b1111u, "b:1 is already a member.")]
-    [InlineData(MembershipCommand.Move, "d:1", "b:1", 0b1111u, "b:1 is already a member.")]
-    [InlineData(MembershipCommand.Move, "a:1", "e:1", 0b0011u, "The reachable members have 1 votes, but 3 of 5 are required")]
+    [InlineData(MembershipCommand.Replace, "x:1", "e:1", new[] { 0, 1, 2, 3 }, "x:1 is not a member. The members are a:1, b:1, c:1, d:1.")]
+    [InlineData(MembershipCommand.Replace, "d:1", "b:1", new[] { 0, 1, 2, 3 }, "b:1 is already a member.")]
+    [InlineData(MembershipCommand.Move, "d:1", "b:1", new[] { 0, 1, 2, 3 }, "b:1 is already a member.")]
+    [InlineData(MembershipCommand.Move, "a:1", "e:1", new[] { 0, 1 }, "The reachable members have 1 votes, but 3 of 5 are required")]
     [InlineData(
         MembershipCommand.Add,
         "",
         "e:0",
-        0b1111u,
+        new[] { 0, 1, 2, 3 },
         "'e:0' is not a valid address. Use host:port with a port from 1 to 65535."
     )]
-    [InlineData(MembershipCommand.MoveMaster, "a:1", "", 0b1111u, "a:1 is already the master.")]
-    [InlineData(MembershipCommand.Abort, "", "", 0b1111u, "No membership change is in progress.")]
+    [InlineData(MembershipCommand.MoveMaster, "a:1", "", new[] { 0, 1, 2, 3 }, "a:1 is already the master.")]
+    [InlineData(MembershipCommand.Abort, "", "", new[] { 0, 1, 2, 3 }, "No membership change is in progress.")]
     [InlineData(
         MembershipCommand.Replace,
         "a:1",
         "e:1",
-        0b0111u,
+        new[] { 0, 1, 2 },
         "The reachable members have 4 votes, but 3 of 5 are required, not counting the departing member."
     )]
-    [InlineData(MembershipCommand.Remove, "b:1", "", 0b0111u, "the failure of any reachable member would stop the cluster")]
+    [InlineData(MembershipCommand.Remove, "b:1", "", new[] { 0, 1, 2 }, "the failure of any reachable member would stop the cluster")]
     public void Invalid_membership_command_is_rejected_with_a_reason(
         object command,
         string member,
         string address,
-        uint healthyMembers,
+        int[] healthy,
         string reason
     )
     {
         var (record, message) = MemberChange.Plan(
             FourMembers,
             new MemberRequest((MembershipCommand)command, member, address, 1),
-            healthyMembers
+            [.. healthy]
         );
         Assert.Null(record);
         Assert.Contains(reason, message, StringComparison.Ordinal);
@@ -147,13 +148,13 @@ public class MemberChangeTests
     [Fact]
     public void Second_membership_command_is_rejected_until_the_pending_change_is_aborted()
     {
-        var first = MemberChange.Plan(FourMembers, new MemberRequest(MembershipCommand.Add, "", "e:1", 1), 0b1111).Record!;
-        var (rejected, message) = MemberChange.Plan(first, new MemberRequest(MembershipCommand.Remove, "b:1", ""), 0b1111);
+        var first = MemberChange.Plan(FourMembers, new MemberRequest(MembershipCommand.Add, "", "e:1", 1), [0, 1, 2, 3]).Record!;
+        var (rejected, message) = MemberChange.Plan(first, new MemberRequest(MembershipCommand.Remove, "b:1", ""), [0, 1, 2, 3]);
         Assert.Null(rejected);
         Assert.Contains("change to a:1=1, b:1=1, c:1=1, d:1=1, e:1=1 is already in progress", message, StringComparison.Ordinal);
-        var aborted = MemberChange.Plan(first, new MemberRequest(MembershipCommand.Abort, "", ""), 0b1111).Record!;
+        var aborted = MemberChange.Plan(first, new MemberRequest(MembershipCommand.Abort, "", ""), [0, 1, 2, 3]).Record!;
         Assert.False(aborted.IsChangeInProgress);
-        Assert.NotNull(MemberChange.Plan(aborted, new MemberRequest(MembershipCommand.Remove, "b:1", ""), 0b1111).Record);
+        Assert.NotNull(MemberChange.Plan(aborted, new MemberRequest(MembershipCommand.Remove, "b:1", ""), [0, 1, 2, 3]).Record);
     }
 
     // Incarnation numbers must increase across epochs, because the nodes that registered the earlier incarnations may have left
@@ -171,11 +172,12 @@ public class MemberChangeTests
         Assert.True(rules.NextIncarnation(CrashVector.MaxIncarnation - 1, uint.MaxValue) <= CrashVector.MaxIncarnation);
     }
 
-    private static uint GetJoiningMembers(Configuration configuration)
+    private static MemberSet GetJoiningMembers(Configuration configuration)
     {
-        var slots = 0u;
+        var slots = MemberSet.Empty;
         for (var i = 0; i < configuration.Members.Count; i++)
-            slots |= configuration.Members[i].JoinedInEpoch == configuration.Epoch && configuration.Epoch > 1 ? 1u << i : 0;
+            if (configuration.Members[i].JoinedInEpoch == configuration.Epoch && configuration.Epoch > 1)
+                slots = slots.With(i);
         return slots;
     }
 }

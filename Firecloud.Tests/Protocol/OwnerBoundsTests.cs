@@ -156,7 +156,7 @@ public class OwnerBoundsTests
     [Fact]
     public void Only_the_preferred_member_acquires_an_unowned_shard_unless_a_takeover_is_requested()
     {
-        var preferred = Make.Configuration().GetPreferredOwner(0, 0b1111);
+        var preferred = Make.Configuration().GetPreferredOwner(0, [0, 1, 2, 3]);
         var other = new OwnerHarness(self: (preferred + 1) % 4);
         other.Submit(Make.Request(1, Make.Put("v")));
         Assert.Equal((ReplyStatus.Redirect, true), (other.ReplyTo(1)!.Status, other.ReplyTo(1)!.Ballot.IsNone));
@@ -175,7 +175,7 @@ public class OwnerBoundsTests
         owner.Submit(2, Make.Put("in flight"));
         owner.Submit(3, Operation.Get);
         owner.Submit(4, Operation.Increment(1), new Key("unknown"));
-        owner.Proposer.SetReachable(0b0001);
+        owner.Proposer.SetReachable([0]);
         owner.Flush();
         // The Deposed reply lets the gateway retry the in-flight write on another member immediately.
         Assert.Equal(
@@ -189,7 +189,7 @@ public class OwnerBoundsTests
         Assert.Equal(ReplyStatus.NoQuorum, owner.ReplyTo(5)!.Status);
         // When the quorum returns, the owner acquires a new ballot and sends a Prepare before writing, because another node may
         // have owned the shard in the meantime.
-        owner.Proposer.SetReachable(0b1111);
+        owner.Proposer.SetReachable([0, 1, 2, 3]);
         owner.Submit(6, Operation.Increment(1));
         Assert.Equal(ReplyStatus.BallotMismatch, owner.ReplyTo(6)!.Status);
         var sent = owner.Submit(Make.Request(2, Make.Put("in flight"), Make.Ballot(1), attempt: 2));
@@ -204,12 +204,12 @@ public class OwnerBoundsTests
         var owner = new OwnerHarness().BecomeOwner();
         owner.Run(1, Make.Put("v"));
         // The master and one other member have free space, which is a quorum.
-        owner.Proposer.Context.Reachability.DiskFullMembers = 0b1010;
+        owner.Proposer.Context.Reachability.DiskFullMembers = [1, 3];
         Assert.Equal(ReplyStatus.Done, owner.Run(2, Make.Put("w")).Status);
         // The three members other than the master have free space, which is also a quorum.
-        owner.Proposer.Context.Reachability.DiskFullMembers = 0b0001;
+        owner.Proposer.Context.Reachability.DiskFullMembers = [0];
         Assert.Equal(ReplyStatus.Done, owner.Run(3, Make.Put("w")).Status);
-        owner.Proposer.Context.Reachability.DiskFullMembers = 0b0011;
+        owner.Proposer.Context.Reachability.DiskFullMembers = [0, 1];
         foreach (
             var (id, operation) in new[]
             {
@@ -225,7 +225,7 @@ public class OwnerBoundsTests
         Assert.Equal("w", Make.Text(owner.Run(7, Operation.Get).Value));
         Assert.Equal(ReplyStatus.Done, owner.Run(8, Operation.CompareAndSet([1], null)).Status);
         Assert.Equal(ReplyStatus.Done, owner.Run(9, Operation.Delete()).Status);
-        owner.Proposer.Context.Reachability.DiskFullMembers = 0;
+        owner.Proposer.Context.Reachability.DiskFullMembers = [];
         Assert.Equal(ReplyStatus.Done, owner.Run(10, Make.Put("y")).Status);
     }
 
@@ -233,7 +233,7 @@ public class OwnerBoundsTests
     public void Owner_counts_suspected_members_as_reachable_and_keeps_serving_writes()
     {
         var owner = new OwnerHarness().BecomeOwner();
-        owner.Proposer.SetReachable(0b1111, suspected: 0b1100);
+        owner.Proposer.SetReachable([0, 1, 2, 3], suspected: [2, 3]);
         Assert.Equal(ReplyStatus.Done, owner.Run(1, Make.Put("v")).Status);
         Assert.Equal(5, owner.Proposer.Context.Reachability.Votes);
     }
@@ -242,12 +242,12 @@ public class OwnerBoundsTests
     public void Proposer_acquires_no_ballot_and_steps_down_if_the_unsuspected_members_are_not_a_quorum()
     {
         var other = new OwnerHarness(self: 1);
-        other.Proposer.SetReachable(0b1111, suspected: 0b0101);
+        other.Proposer.SetReachable([0, 1, 2, 3], suspected: [0, 2]);
         Assert.Empty(other.Submit(Make.Request(1, Make.Put("v"), mode: RequestMode.MustOwn)));
         Assert.Equal((ReplyStatus.NoQuorum, 0), (other.ReplyTo(1)!.Status, other.Proposer.OwnedShardCount));
         var owner = new OwnerHarness().BecomeOwner();
         owner.Submit(2, Make.Put("in flight"));
-        owner.Proposer.SetReachable(0b1111, suspected: 0b1110);
+        owner.Proposer.SetReachable([0, 1, 2, 3], suspected: [1, 2, 3]);
         owner.Flush();
         Assert.Equal((ReplyStatus.Deposed, 0), (owner.ReplyTo(2)!.Status, owner.Proposer.OwnedShardCount));
     }
@@ -258,9 +258,9 @@ public class OwnerBoundsTests
         var owner = new OwnerHarness().BecomeOwner();
         owner.Run(1, Make.Put("v"));
         Assert.Single(owner.Proposer.Outbox.TakeAnnouncements());
-        owner.Proposer.SetReachable(0b0111);
+        owner.Proposer.SetReachable([0, 1, 2]);
         Assert.Empty(owner.Proposer.Outbox.TakeAnnouncements());
-        owner.Proposer.SetReachable(0b1111);
+        owner.Proposer.SetReachable([0, 1, 2, 3]);
         Assert.Single(owner.Proposer.Outbox.TakeAnnouncements());
     }
 
@@ -269,7 +269,7 @@ public class OwnerBoundsTests
     {
         var reader = new OwnerHarness(self: 3);
         reader.Submit(1, Operation.Get);
-        reader.Proposer.SetReachable(0b1100);
+        reader.Proposer.SetReachable([2, 3]);
         reader.Flush();
         Assert.Equal((ReplyStatus.NoQuorum, 2), (reader.ReplyTo(1)!.Status, reader.ReplyTo(1)!.VotesReachable));
         reader.DeliverAll();

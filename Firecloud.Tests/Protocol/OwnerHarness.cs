@@ -111,7 +111,7 @@ internal sealed class OwnerHarness
         Proposer.Flush();
         var outbox = Proposer.Outbox;
         // Reads go to all members because the harness's limits disable hedging.
-        ReplicaItem[] sent = [.. outbox.ToAll, .. Proposer.Context.Calls.HedgedReads.TakeBatch(Proposer.Context.NowMs, 0).Items];
+        ReplicaItem[] sent = [.. outbox.ToAll, .. Proposer.Context.Calls.HedgedReads.TakeBatch(Proposer.Context.NowMs, []).Items];
         outbox.ToAll.Clear();
         for (var member = 0; member < _pendingItems.Length; member++)
         {

@@ -326,7 +326,7 @@ public class OwnerReadTests
         var replicas = new Replicas();
         replicas.StoreAccepted(Make.BlindWriteRecord(Make.Version(1, 1), new string('v', 5000)), 0, 1, 2, 3);
         var reader = new OwnerHarness(replicas, self: 2);
-        reader.Proposer.SetReachable(0b1011);
+        reader.Proposer.SetReachable([0, 1, 3]);
         reader.Submit(1, Operation.Get);
         reader.Deliver(0, 1);
         Assert.Equal(ReplyStatus.Redirect, reader.ReplyTo(1)!.Status);

@@ -336,7 +336,7 @@ public class OwnerRetryTests
         owner.Submit(Make.Request(2, Make.Put("v"), mode: RequestMode.MustOwn));
         Assert.Equal((ReplyStatus.BallotMismatch, 6ul), (owner.ReplyTo(2)!.Status, owner.ReplyTo(2)!.Ballot.Round));
         owner.Proposer.ObserveBallot(0, Make.Ballot(7, node: 0));
-        owner.Proposer.SetReachable(0b1110);
+        owner.Proposer.SetReachable([1, 2, 3]);
         owner.Submit(Make.Request(3, Make.Put("v")));
         Assert.Equal((ReplyStatus.BallotMismatch, 8ul), (owner.ReplyTo(3)!.Status, owner.ReplyTo(3)!.Ballot.Round));
     }

@@ -22,18 +22,15 @@ public class OwnerWriteTests
         Assert.Empty(_owner.Flush());
     }
 
-    public static TheoryData<int> Subsets => [.. Enumerable.Range(0, 16)];
+    public static TheoryData<int[]> Subsets => [.. MemberSet.FirstN(4).GetSubsets().Select(s => s.ToArray())];
 
     [Theory, MemberData(nameof(Subsets))]
-    public void Blind_put_completes_if_and_only_if_a_quorum_accepts(int members)
+    public void Blind_put_completes_if_and_only_if_a_quorum_accepts(int[] members)
     {
         _owner.Submit(1, Make.Put("v"));
-        for (var i = 0; i < 4; i++)
-        {
-            if ((members >> i & 1) != 0)
-                _owner.Deliver(i);
-        }
-        var quorum = members is 0b0011 or 0b0101 or 0b1001 or 0b1110 or 0b0111 or 0b1011 or 0b1101 or 0b1111;
+        foreach (var i in members)
+            _owner.Deliver(i);
+        var quorum = members is [0, 1] or [0, 2] or [0, 3] or [1, 2, 3] or [0, 1, 2] or [0, 1, 3] or [0, 2, 3] or [0, 1, 2, 3];
         Assert.Equal(quorum, _owner.ReplyTo(1) is { Status: ReplyStatus.Done });
         Assert.Equal(quorum ? 1 : 0, _owner.Replies.Count);
     }
@@ -196,14 +193,14 @@ public class OwnerWriteTests
     [Fact]
     public void Owner_retransmits_missed_writes_immediately_when_a_member_becomes_reachable()
     {
-        _owner.Proposer.SetReachable(0b0111);
+        _owner.Proposer.SetReachable([0, 1, 2]);
         _owner.Submit(1, Make.Put("v"));
         _owner.Deliver(0, 1, 2);
         _owner.DropPendingMessages();
         _owner.Proposer.OnTick(10_000);
         _owner.Flush();
         Assert.Empty(_owner.PendingFor(3));
-        _owner.Proposer.SetReachable(0b1111);
+        _owner.Proposer.SetReachable([0, 1, 2, 3]);
         _owner.Flush();
         Assert.Single(_owner.PendingFor(3));
     }

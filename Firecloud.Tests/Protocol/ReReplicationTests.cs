@@ -48,7 +48,7 @@ public class ReReplicationTests
         var get = Assert.Single(reReplication.Gets);
         reReplication.Gets.Clear();
         get.Complete(OperationResult.Refused(RefusalReason.NoQuorum, "none"));
-        reReplication.OnTick(100, activeMembers: 0b111);
+        reReplication.OnTick(100, activeMembers: [0, 1, 2]);
         Assert.Single(reReplication.Gets);
         Assert.False(reReplication.IsDone);
     }
@@ -61,7 +61,7 @@ public class ReReplicationTests
         var reconfigurator = new Reconfigurator(self: 0, record) { PollIntervalMs = 1 };
         for (var now = 0; now < 10; now++)
         {
-            reconfigurator.OnTick(now, activeMembers: 0b111);
+            reconfigurator.OnTick(now, activeMembers: [0, 1, 2]);
             Assert.All(reconfigurator.Requests, r => Assert.True(r.Operation.IsGet));
             foreach (var request in reconfigurator.Requests.ToArray())
             {
@@ -75,7 +75,7 @@ public class ReReplicationTests
             reconfigurator.OnPage(
                 new ScanResponse(member, Epoch, scanRequest.Nonce, new CrashVector(3), scanRequest.After, end, default, [])
             );
-        reconfigurator.OnTick(100, activeMembers: 0b111);
+        reconfigurator.OnTick(100, activeMembers: [0, 1, 2]);
         reconfigurator.Requests.Single().Complete(new OperationResult(ResultKind.Done));
         // Re-replication is complete, so the reconfigurator writes the updated configuration.
         Assert.Contains(reconfigurator.Requests, r => !r.Operation.IsGet);
@@ -86,7 +86,7 @@ public class ReReplicationTests
     private static ReReplication CreateWithPages(string memberStates, uint epoch)
     {
         var reReplication = new ReReplication(ThreeMembers);
-        reReplication.OnTick(0, activeMembers: 0b111);
+        reReplication.OnTick(0, activeMembers: [0, 1, 2]);
         foreach (var (member, scanRequest) in reReplication.ScanRequests.ToArray())
         {
             ScanEntry[] entries =

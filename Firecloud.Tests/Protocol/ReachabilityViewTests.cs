@@ -1,4 +1,5 @@
 using Firecloud.Protocol.Cluster;
+using Firecloud.Protocol.Model;
 using Xunit;
 
 namespace Firecloud.Tests.Protocol;
@@ -12,7 +13,7 @@ public class ReachabilityViewTests
 
     [Fact]
     public void Initial_view_contains_only_the_local_node_and_is_empty_on_a_client() =>
-        Assert.Equal((0b0010u, 0u), (_node.Reachable, _client.Reachable));
+        Assert.Equal((MemberSet.Of(1), MemberSet.Empty), (_node.Reachable, _client.Reachable));
 
     [Fact]
     public void Member_becomes_reachable_on_a_response_and_not_merely_when_the_link_is_up()
@@ -28,7 +29,7 @@ public class ReachabilityViewTests
     public void Response_makes_a_member_reachable_while_the_link_state_is_unknown()
     {
         Assert.True(_client.OnResponseReceived(3));
-        Assert.Equal(0b1000u, _client.Reachable);
+        Assert.Equal(MemberSet.Of(3), _client.Reachable);
     }
 
     [Fact]
@@ -49,16 +50,16 @@ public class ReachabilityViewTests
     {
         _node.OnResponseReceived(2);
         _node.SetSuspected(2, true);
-        Assert.Equal((0b0110u, 0b0100u), (_node.Reachable, _node.Suspected));
+        Assert.Equal((MemberSet.Of(1, 2), MemberSet.Of(2)), (_node.Reachable, _node.Suspected));
         _node.SetSuspected(2, false);
-        Assert.Equal(0u, _node.Suspected);
+        Assert.Equal(MemberSet.Empty, _node.Suspected);
     }
 
     [Fact]
     public void Unreachable_member_is_not_reported_as_suspected()
     {
         _node.SetSuspected(2, true);
-        Assert.Equal(0u, _node.Suspected);
+        Assert.Equal(MemberSet.Empty, _node.Suspected);
     }
 
     [Theory, InlineData(false), InlineData(true)]
@@ -69,7 +70,7 @@ public class ReachabilityViewTests
         _node.SetLinkState(2, isLinkUp);
         _node.SetLinkState(2, true);
         _node.OnResponseReceived(2);
-        Assert.Equal(0u, _node.Suspected);
+        Assert.Equal(MemberSet.Empty, _node.Suspected);
     }
 
     [Fact]
@@ -78,9 +79,9 @@ public class ReachabilityViewTests
         _node.OnResponseReceived(2);
         _node.OnRequestSent(2, 100);
         _node.OnRequestSent(2, 1900); // A second request does not extend the timeout.
-        Assert.Equal(0u, _node.TakeUnresponsive(100 + TimeoutMs - 1));
+        Assert.Equal(MemberSet.Empty, _node.TakeUnresponsive(100 + TimeoutMs - 1));
         Assert.True(_node.IsReachable(2));
-        Assert.Equal(0b0100u, _node.TakeUnresponsive(100 + TimeoutMs));
+        Assert.Equal(MemberSet.Of(2), _node.TakeUnresponsive(100 + TimeoutMs));
         Assert.False(_node.IsReachable(2));
     }
 
@@ -89,10 +90,10 @@ public class ReachabilityViewTests
     {
         _node.SetLinkState(2, true);
         _node.OnRequestSent(2, 0);
-        Assert.Equal(0b0100u, _node.TakeUnresponsive(TimeoutMs));
+        Assert.Equal(MemberSet.Of(2), _node.TakeUnresponsive(TimeoutMs));
         _node.OnRequestSent(2, TimeoutMs + 200);
-        Assert.Equal(0u, _node.TakeUnresponsive(2 * TimeoutMs));
-        Assert.Equal(0b0100u, _node.TakeUnresponsive(2 * TimeoutMs + 200));
+        Assert.Equal(MemberSet.Empty, _node.TakeUnresponsive(2 * TimeoutMs));
+        Assert.Equal(MemberSet.Of(2), _node.TakeUnresponsive(2 * TimeoutMs + 200));
     }
 
     [Fact]
@@ -101,9 +102,9 @@ public class ReachabilityViewTests
         _node.SetLinkState(2, true);
         _node.OnRequestSent(2, 0);
         _node.OnResponseReceived(2);
-        Assert.Equal(0u, _node.TakeUnresponsive(10 * TimeoutMs));
+        Assert.Equal(MemberSet.Empty, _node.TakeUnresponsive(10 * TimeoutMs));
         _node.OnRequestSent(2, 10 * TimeoutMs);
-        Assert.Equal(0u, _node.TakeUnresponsive(11 * TimeoutMs - 1));
+        Assert.Equal(MemberSet.Empty, _node.TakeUnresponsive(11 * TimeoutMs - 1));
     }
 
     [Fact]
@@ -112,7 +113,7 @@ public class ReachabilityViewTests
         _node.OnRequestSent(0, 0); // The state of the link to member 0 is still unknown.
         _node.SetLinkState(2, false);
         _node.OnRequestSent(2, 0);
-        Assert.Equal(0u, _node.TakeUnresponsive(10 * TimeoutMs));
+        Assert.Equal(MemberSet.Empty, _node.TakeUnresponsive(10 * TimeoutMs));
     }
 
     [Fact]
@@ -121,7 +122,7 @@ public class ReachabilityViewTests
         _node.OnRequestSent(2, 0);
         _node.SetLinkState(2, true);
         _node.OnRequestSent(2, 5000);
-        Assert.Equal(0u, _node.TakeUnresponsive(5000 + TimeoutMs - 1));
+        Assert.Equal(MemberSet.Empty, _node.TakeUnresponsive(5000 + TimeoutMs - 1));
     }
 
     [Fact]
@@ -133,8 +134,8 @@ public class ReachabilityViewTests
             view.SetLinkState(member, true);
             view.OnRequestSent(member, 0);
         }
-        Assert.Equal((0b0100u, 0b0010u), (_node.TakeUnresponsive(TimeoutMs), _client.TakeUnresponsive(TimeoutMs)));
-        Assert.Equal(0u, other.TakeUnresponsive(TimeoutMs * 3 / 2 - 1));
-        Assert.Equal(0b0010u, other.TakeUnresponsive(TimeoutMs * 3 / 2));
+        Assert.Equal((MemberSet.Of(2), MemberSet.Of(1)), (_node.TakeUnresponsive(TimeoutMs), _client.TakeUnresponsive(TimeoutMs)));
+        Assert.Equal(MemberSet.Empty, other.TakeUnresponsive(TimeoutMs * 3 / 2 - 1));
+        Assert.Equal(MemberSet.Of(1), other.TakeUnresponsive(TimeoutMs * 3 / 2));
     }
 }

@@ -77,7 +77,7 @@ public class ReclaimTests
     public void Shard_is_not_reclaimed_while_a_disk_is_full()
     {
         var node = CreateRestartedNode(self: 0, lastOwner: 0);
-        node.Proposer.Context.Reachability.DiskFullMembers = 0b0001;
+        node.Proposer.Context.Reachability.DiskFullMembers = [0];
         Assert.Equal(ReadOnlySequence, RunFourGets(node));
     }
 

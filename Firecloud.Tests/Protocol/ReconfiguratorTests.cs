@@ -24,7 +24,7 @@ public class ReconfiguratorTests
             var cluster = new Cluster { CrashAfterRequests = ++crashAfter, IsLastRequestApplied = isLastRequestApplied };
             cluster.SubmitCommand(0, new MemberRequest(MembershipCommand.MoveMaster, "c:1", ""));
             cluster.RunToCompletion();
-            hasCrashed = cluster.HealthyMembers != 0b1111;
+            hasCrashed = cluster.HealthyMembers != MemberSet.Of(0, 1, 2, 3);
             var votes = Enumerable.Range(0, 4).Select(i => cluster.Installed.Configuration.Votes[i]);
             // If the member crashed before the command was committed, the votes are unchanged.
             Assert.Equal(cluster.Installed.Configuration.Epoch == 1 ? [2, 1, 1, 1] : [1, 1, 2, 1], votes);
@@ -72,7 +72,7 @@ public class ReconfiguratorTests
 
         public bool IsLastRequestApplied { get; init; }
 
-        public uint HealthyMembers { get; private set; } = 0b1111;
+        public MemberSet HealthyMembers { get; private set; } = [0, 1, 2, 3];
 
         public ConfigurationRecord Installed { get; private set; }
 
@@ -91,7 +91,7 @@ public class ReconfiguratorTests
                 var before = Installed;
                 for (var slot = 0; slot < 4; slot++)
                 {
-                    if ((HealthyMembers >> slot & 1) == 0)
+                    if (!HealthyMembers.Contains(slot))
                         continue;
                     _reconfigurators[slot].OnTick(_nowMs, HealthyMembers);
                     RespondToAll(slot);
@@ -110,7 +110,7 @@ public class ReconfiguratorTests
                 // Member 0 crashes because it is the master, whose reconfigurator acts first.
                 var crashes = slot == 0 && ++_responseCount == CrashAfterRequests;
                 if (crashes)
-                    HealthyMembers &= ~(1u << slot);
+                    HealthyMembers = HealthyMembers.Without(slot);
                 if (crashes && !IsLastRequestApplied)
                     return;
                 var result = Execute(request.Operation);

@@ -29,8 +29,8 @@ internal sealed class RecoveryHarness(
     private MemoryRecordStore[]? _stores;
     private Recovery? _recovery;
 
-    /// <summary>Gets or sets the bit mask of members that do not respond.</summary>
-    public uint Unresponsive { get; set; }
+    /// <summary>Gets or sets the members that do not respond.</summary>
+    public MemberSet Unresponsive { get; set; }
 
     public MemoryRecordStore[] Stores => _stores ??= CreateStores();
 
@@ -86,7 +86,7 @@ internal sealed class RecoveryHarness(
         onRequests?.Invoke([.. requests.Select(q => q.Message)]);
         foreach (var (member, message) in requests)
         {
-            if ((Unresponsive >> member & 1) == 0)
+            if (!Unresponsive.Contains(member))
                 DeliverRequest(_servers[member], message, onChunk ?? Recovery.OnChunk);
         }
     }

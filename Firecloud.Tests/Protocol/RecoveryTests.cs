@@ -40,7 +40,7 @@ public class RecoveryTests
         rig.Run(onChunk: chunk =>
         {
             senders.Add((chunk.Shard, chunk.From));
-            rig.Unresponsive = chunk.Shard == 10 ? 0b0010u : 0;
+            rig.Unresponsive = chunk.Shard == 10 ? [1] : [];
             rig.Recovery.OnChunk(chunk);
         });
         rig.AssertComplete();
@@ -121,13 +121,13 @@ public class RecoveryTests
             );
         var written = false;
         // Member 1 must not respond, because members 0 and 1 would form a quorum without member 2.
-        _rig.Unresponsive = 0b0010;
+        _rig.Unresponsive = [1];
         _rig.Run(onChunk: chunk =>
         {
             _rig.Recovery.OnChunk(chunk);
             if (written || !_rig.RecoveringStore.Get(0, deleted).Record.Exists)
                 return;
-            (written, _rig.Unresponsive) = (true, 0b0100);
+            (written, _rig.Unresponsive) = (true, MemberSet.Of(2));
             for (var i = 0; i < 3; i++)
             {
                 var store = i == 2 ? _rig.CreateFilledStore(Enumerable.Range(0, KeyCount)) : _rig.Stores[i];
@@ -147,11 +147,11 @@ public class RecoveryTests
     public void Recovery_registers_its_final_incarnation_with_a_quorum()
     {
         _rig.Stores[2].CrashVector = _rig.Stores[2].CrashVector.WithIncarnation(3, 2);
-        _rig.Unresponsive = 0b0100;
+        _rig.Unresponsive = [2];
         _rig.Recovery.Start(0);
         while (_rig.Recovery.Incarnation == 0)
             _rig.Step(1);
-        _rig.Unresponsive = 0;
+        _rig.Unresponsive = [];
         _rig.Run();
         _rig.AssertComplete();
         Assert.True(_rig.RecoveringStore.CrashVector[3] > 2);
@@ -185,7 +185,7 @@ public class RecoveryTests
     [Fact]
     public void Forced_recovery_completes_without_a_quorum_using_the_records_of_responsive_members()
     {
-        _rig.Unresponsive = 0b0011; // The master and one other member are unresponsive, so no quorum is available.
+        _rig.Unresponsive = [0, 1]; // The master and one other member are unresponsive, so no quorum is available.
         _rig.Recovery.Start(0);
         for (var time = 0; time < 3000; time += 100)
             _rig.Step(time);
@@ -204,12 +204,12 @@ public class RecoveryTests
     [Fact]
     public void Forced_recovery_stops_waiting_for_a_member_that_becomes_unresponsive()
     {
-        _rig.Unresponsive = 0b0011;
+        _rig.Unresponsive = [0, 1];
         _rig.Recovery.Start(0);
         for (var time = 0; time < 3000; time += 100)
             _rig.Step(time);
         _rig.Recovery.Force();
-        _rig.Unresponsive = 0b0111;
+        _rig.Unresponsive = [0, 1, 2];
         for (var time = 3000; time < 6000 && !_rig.Recovery.IsDone; time += 100)
             _rig.Step(time);
         Assert.True(_rig.Recovery.IsDone);
@@ -225,9 +225,9 @@ public class RecoveryTests
         server.OnRegisterIncarnation(new RegisterIncarnation(3, 2, 1));
         Assert.Equal(0, server.BufferedKeyCount);
         server.OnRequest(new StateTransferRequest(3, 2, 0, 0));
-        server.ReleaseTransfers(0b0111);
+        server.ReleaseTransfers([0, 1, 2]);
         Assert.InRange(server.BufferedKeyCount, 1, 50);
-        server.ReleaseTransfers(0b1000);
+        server.ReleaseTransfers([3]);
         Assert.Equal(0, server.BufferedKeyCount);
     }
 }

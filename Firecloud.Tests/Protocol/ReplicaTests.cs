@@ -16,8 +16,8 @@ namespace Firecloud.Tests.Protocol;
 public class ReplicaTests
 {
     private const int Self = 2;
-    private const uint AllMembers = 0b1111;
     private const ulong Boot = 7;
+    private static readonly MemberSet AllMembers = [0, 1, 2, 3];
     private static readonly DiskSpaceStatus Full = new(IsFull: true, IsExhausted: false, 0);
     private static readonly DiskSpaceStatus Exhausted = new(IsFull: true, IsExhausted: true, 0);
 
@@ -105,7 +105,7 @@ public class ReplicaTests
         Send(0, ReplicaOperation.Confirm);
         Assert.Equal([2ul], CallIds(_replica.Flush().AfterSync));
         Sync();
-        SetView(NodeState.Voting, reachable: 0b0101);
+        SetView(NodeState.Voting, reachable: [0, 2]);
         Send(0, ReplicaOperation.Accept);
         Assert.Equal([3ul], CallIds(_replica.Flush().AfterSync));
         Sync();
@@ -122,7 +122,7 @@ public class ReplicaTests
         var store = new SimStore(1, 4, Rules.Protocol);
         var replica = CreateReplica(store);
         replica.SetView(
-            new ReplicaView(NodeState.Joining, AllMembers, AllMembers, 0) { ClusterId = 9, InitialStoreIds = [1, 2, 3, 4] },
+            new ReplicaView(NodeState.Joining, AllMembers, AllMembers, []) { ClusterId = 9, InitialStoreIds = [1, 2, 3, 4] },
             0
         );
         var output = replica.Flush();
@@ -138,7 +138,7 @@ public class ReplicaTests
     {
         var store = new SimStore(1, 4, Rules.Protocol);
         var replica = CreateReplica(store);
-        replica.SetView(new ReplicaView(NodeState.Recovering, AllMembers, AllMembers, 0) { ClusterId = 9 }, 0);
+        replica.SetView(new ReplicaView(NodeState.Recovering, AllMembers, AllMembers, []) { ClusterId = 9 }, 0);
         Assert.All(replica.Flush().AfterSync, m => Assert.IsType<IncarnationRequest>(m.Message));
         replica.OnSynced();
         replica.OnRequest(new ReplicaRequest(0, 1, Boot, [new(ReplicaOperation.Read, 1, 0, Ballot.None, Make.Key, null)]));
@@ -175,8 +175,8 @@ public class ReplicaTests
     private static IEnumerable<ulong> CallIds(IEnumerable<ReplicaMessage> messages) =>
         messages.SelectMany(m => ((ReplicaResponse)m.Message).Items).Select(i => i.CallId);
 
-    private void SetView(NodeState state, uint reachable = AllMembers) =>
-        _replica.SetView(new ReplicaView(state, reachable, AllMembers, 0) { ClusterId = 1 }, 0);
+    private void SetView(NodeState state, MemberSet? reachable = null) =>
+        _replica.SetView(new ReplicaView(state, reachable ?? AllMembers, AllMembers, []) { ClusterId = 1 }, 0);
 
     private void Send(int from, ReplicaOperation operation, Key? key = null)
     {

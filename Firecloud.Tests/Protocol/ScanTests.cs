@@ -273,7 +273,7 @@ public class ScanTests
     // A mutant that treats every scanned key as decided, even without a quorum. Mutant: ReadWithoutQuorumAgreement.
     private sealed class ScanWithoutQuorumAgreement : Rules
     {
-        public override bool ScanProvesChosen(Votes votes, uint acceptors) => true;
+        public override bool ScanProvesChosen(Votes votes, MemberSet acceptors) => true;
     }
 
     private sealed class ScanHarness

@@ -155,7 +155,7 @@ public class StateLossTests
         for (var i = 0; i < 4; i++)
         {
             var next = CreateNode(i, CompleteStore(i));
-            next.InheritFrom(_nodes[i], unchangedSlots: 0b1111);
+            next.InheritFrom(_nodes[i], unchangedSlots: [0, 1, 2, 3]);
             Assert.Equal(i == 3 ? NodeState.StoreFailed : NodeState.Voting, next.State);
             _nodes[i] = next;
         }

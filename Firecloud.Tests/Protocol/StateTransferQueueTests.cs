@@ -77,7 +77,7 @@ public class StateTransferQueueTests
         var micros = 0L;
         var limits = new ReplicaLimits(1000, new AntiEntropyLimits(100, 10, 1000)) { NowMicros = () => micros += 2000 };
         var replica = new Replica(Make.Configuration(), 2, store, limits, new Random(7));
-        replica.SetView(new ReplicaView(NodeState.Voting, 0b1111, 0b1111, 0) { ClusterId = 1 }, 0);
+        replica.SetView(new ReplicaView(NodeState.Voting, [0, 1, 2, 3], [0, 1, 2, 3], []) { ClusterId = 1 }, 0);
         var now = 0L;
         Assert.False(
             HasBacklogAfterTick(hasClientTraffic: false),

@@ -15,19 +15,16 @@ public class TallyTests
     public void Tally_reports_a_quorum_if_and_only_if_the_responding_members_have_enough_votes()
     {
         var votes = Make.Votes();
-        for (var set = 0u; set < 16; set++)
+        foreach (var set in MemberSet.FirstN(4).GetSubsets())
         {
             var tally = default(Tally);
-            for (var i = 0; i < 4; i++)
-            {
-                if ((set >> i & 1) != 0)
-                    tally.Add(i, InitialCrashVector);
-            }
+            foreach (var i in set)
+                tally.Add(i, InitialCrashVector);
             Assert.Equal(
                 (set, set, votes.IsQuorum(set)),
                 (tally.Responded, tally.GetCountedMembers(votes), tally.IsQuorum(votes))
             );
-            for (var subset = 0u; subset < 16; subset++)
+            foreach (var subset in MemberSet.FirstN(4).GetSubsets())
                 Assert.Equal(votes.IsQuorum(set & subset), tally.IsQuorum(votes, subset));
         }
     }
@@ -39,14 +36,14 @@ public class TallyTests
         var tally = default(Tally);
         for (var i = 0; i < 5; i++)
             tally.Add(1, InitialCrashVector);
-        Assert.Equal(0b0010u, tally.GetCountedMembers(votes));
+        Assert.Equal(MemberSet.Of(1), tally.GetCountedMembers(votes));
         Assert.False(tally.IsQuorum(votes));
         tally.Add(2, InitialCrashVector);
         Assert.False(tally.IsQuorum(votes));
         tally.Add(0, InitialCrashVector);
         Assert.True(tally.IsQuorum(votes));
         tally.Clear();
-        Assert.Equal(0u, tally.Responded);
+        Assert.Equal(MemberSet.Empty, tally.Responded);
     }
 
     // Compares the tally with a naive implementation for every combination of four crash vectors whose incarnations are 0 or 1.
@@ -62,14 +59,14 @@ public class TallyTests
             var tally = default(Tally);
             for (var i = 0; i < 4; i++)
                 tally.Add(i, vectors[i]);
-            var expected = 0u;
+            var expected = MemberSet.Empty;
             for (var i = 0; i < 4; i++)
             {
                 if (vectors.All(v => v[i] <= vectors[i][i]))
-                    expected |= 1u << i;
+                    expected = expected.With(i);
             }
             if (tally.GetCountedMembers(votes) != expected)
-                Assert.Fail($"{combination:x4}: {tally.GetCountedMembers(votes):b4}, expected {expected:b4}");
+                Assert.Fail($"{combination:x4}: {tally.GetCountedMembers(votes)}, expected {expected}");
         }
     }
 
@@ -81,10 +78,10 @@ public class TallyTests
         var tally = default(Tally);
         tally.Add(1, InitialCrashVector);
         tally.Add(0, later);
-        Assert.Equal(0b0001u, tally.GetCountedMembers(votes));
+        Assert.Equal(MemberSet.Of(0), tally.GetCountedMembers(votes));
         Assert.False(tally.IsQuorum(votes));
         tally.Add(1, later);
-        Assert.Equal(0b0011u, tally.GetCountedMembers(votes));
+        Assert.Equal(MemberSet.Of(0, 1), tally.GetCountedMembers(votes));
         Assert.True(tally.IsQuorum(votes));
     }
 
@@ -94,9 +91,9 @@ public class TallyTests
         var votes = Make.Votes(1, 1, 1);
         var tally = default(Tally);
         tally.Add(0, new CrashVector([0, 5, 5]));
-        Assert.Equal(0b001u, tally.GetCountedMembers(votes));
+        Assert.Equal(MemberSet.Of(0), tally.GetCountedMembers(votes));
         tally.Add(1, new CrashVector([0, 5, 0]));
-        Assert.Equal(0b011u, tally.GetCountedMembers(votes));
+        Assert.Equal(MemberSet.Of(0, 1), tally.GetCountedMembers(votes));
     }
 
     [Fact]

@@ -85,10 +85,10 @@ public class TombstonePurgerTests
     public void Purge_is_postponed_while_a_member_is_unreachable()
     {
         _owner.Run(1, Operation.Delete());
-        _owner.Proposer.SetReachable(0b0111);
+        _owner.Proposer.SetReachable([0, 1, 2]);
         _owner.Proposer.OnTick(15_000);
         Assert.DoesNotContain(_owner.Flush(), i => i.Operation == ReplicaOperation.Purge);
-        _owner.Proposer.SetReachable(0b1111);
+        _owner.Proposer.SetReachable([0, 1, 2, 3]);
         _owner.Proposer.OnTick(15_050);
         Assert.Contains(_owner.Flush(), i => i.Operation == ReplicaOperation.Purge);
     }

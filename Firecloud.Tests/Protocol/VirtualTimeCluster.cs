@@ -60,7 +60,7 @@ internal sealed class VirtualTimeCluster
         {
             if (i == member)
                 continue;
-            Nodes[i].SetReachable(_configuration.Votes.AllMembers & ~(1u << member));
+            Nodes[i].SetReachable(_configuration.Votes.AllMembers.Without(member));
             Flush(i);
         }
     }
@@ -101,7 +101,7 @@ internal sealed class VirtualTimeCluster
         {
             foreach (
                 var (owner, request) in new RefreshRequest(node, [], oldTombstones).SplitByOwner(k =>
-                    _configuration.GetPreferredOwner(k.Shard(_configuration.Shards), ~(1u << FailedMember))
+                    _configuration.GetPreferredOwner(k.Shard(_configuration.Shards), MemberSet.All.Without(FailedMember))
                 )
             )
             {
@@ -119,7 +119,7 @@ internal sealed class VirtualTimeCluster
         {
             for (var to = 0; to < Nodes.Length; to++)
             {
-                if ((members >> to & 1) != 0)
+                if (members.Contains(to))
                     SendToReplica(from, to, request);
             }
         }

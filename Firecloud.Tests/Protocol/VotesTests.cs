@@ -1,5 +1,4 @@
 // Tests that any two quorums intersect, and that invalid vote assignments are rejected with a clear error message.
-using System.Numerics;
 using Firecloud.Protocol.Model;
 using Firecloud.Testing.Data;
 using Xunit;
@@ -10,27 +9,27 @@ public class VotesTests
 {
     // Every subset of the four members is listed by hand, because a formula could repeat a mistake in the code under test.
     [Theory]
-    [InlineData(0b0000, 0, false)]
-    [InlineData(0b0001, 2, false)]
-    [InlineData(0b0010, 1, false)]
-    [InlineData(0b0011, 3, true)]
-    [InlineData(0b0100, 1, false)]
-    [InlineData(0b0101, 3, true)]
-    [InlineData(0b0110, 2, false)]
-    [InlineData(0b0111, 4, true)]
-    [InlineData(0b1000, 1, false)]
-    [InlineData(0b1001, 3, true)]
-    [InlineData(0b1010, 2, false)]
-    [InlineData(0b1011, 4, true)]
-    [InlineData(0b1100, 2, false)]
-    [InlineData(0b1101, 4, true)]
-    [InlineData(0b1110, 3, true)]
-    [InlineData(0b1111, 5, true)]
-    public void Quorum_requires_the_master_plus_one_member_or_all_three_other_members(uint members, int votes, bool quorum)
+    [InlineData(new int[0], 0, false)]
+    [InlineData(new[] { 0 }, 2, false)]
+    [InlineData(new[] { 1 }, 1, false)]
+    [InlineData(new[] { 0, 1 }, 3, true)]
+    [InlineData(new[] { 2 }, 1, false)]
+    [InlineData(new[] { 0, 2 }, 3, true)]
+    [InlineData(new[] { 1, 2 }, 2, false)]
+    [InlineData(new[] { 0, 1, 2 }, 4, true)]
+    [InlineData(new[] { 3 }, 1, false)]
+    [InlineData(new[] { 0, 3 }, 3, true)]
+    [InlineData(new[] { 1, 3 }, 2, false)]
+    [InlineData(new[] { 0, 1, 3 }, 4, true)]
+    [InlineData(new[] { 2, 3 }, 2, false)]
+    [InlineData(new[] { 0, 2, 3 }, 4, true)]
+    [InlineData(new[] { 1, 2, 3 }, 3, true)]
+    [InlineData(new[] { 0, 1, 2, 3 }, 5, true)]
+    public void Quorum_requires_the_master_plus_one_member_or_all_three_other_members(int[] members, int votes, bool quorum)
     {
         var table = Make.Votes(2, 1, 1, 1);
-        Assert.Equal((votes, quorum), (table.CountVotes(members), table.IsQuorum(members)));
-        Assert.Equal((5, 3, 0, 15u), (table.Total, table.Quorum, table.Master, table.AllMembers));
+        Assert.Equal((votes, quorum), (table.CountVotes([.. members]), table.IsQuorum([.. members])));
+        Assert.Equal((5, 3, 0, MemberSet.Of(0, 1, 2, 3)), (table.Total, table.Quorum, table.Master, table.AllMembers));
     }
 
     [Theory]
@@ -44,12 +43,12 @@ public class VotesTests
     public void Any_two_quorums_share_a_member(params int[] votes)
     {
         var table = new Votes(votes);
-        for (var a = 0u; a <= table.AllMembers; a++)
+        foreach (var a in table.AllMembers.GetSubsets())
         {
-            for (var b = a; b <= table.AllMembers; b++)
+            foreach (var b in table.AllMembers.GetSubsets())
             {
                 if (table.IsQuorum(a) && table.IsQuorum(b))
-                    Assert.True((a & b) != 0, $"The quorums {a:b8} and {b:b8} do not intersect.");
+                    Assert.False((a & b).IsEmpty, $"The quorums {a} and {b} do not intersect.");
             }
         }
         Assert.True(table.IsQuorum(table.AllMembers));
@@ -59,10 +58,10 @@ public class VotesTests
     public void Only_the_side_with_the_master_has_a_quorum_in_a_two_two_partition()
     {
         var table = Make.Votes(2, 1, 1, 1);
-        for (var side = 0u; side < 16; side++)
+        foreach (var side in MemberSet.FirstN(4).GetSubsets())
         {
-            if (BitOperations.PopCount(side) == 2)
-                Assert.Equal((side & 1) != 0, table.IsQuorum(side));
+            if (side.Count == 2)
+                Assert.Equal(side.Contains(0), table.IsQuorum(side));
         }
     }
 
@@ -71,7 +70,7 @@ public class VotesTests
     {
         var table = Make.Votes(2, 1, 1, 1);
         for (var down = 0; down < 4; down++)
-            Assert.True(table.IsQuorum(table.AllMembers & ~(1u << down)));
+            Assert.True(table.IsQuorum(table.AllMembers.Without(down)));
     }
 
     [Theory]

@@ -13,31 +13,31 @@ public class WarmingUpMembersTests
     [Fact]
     public void Returning_member_is_reported_as_warming_up_for_a_fixed_period()
     {
-        Assert.Equal(0u, GetWarmingUp(0b1111, 0));
-        Assert.Equal(0u, GetWarmingUp(0b1111, WarmingUpMembers.WarmUpMs));
-        Assert.Equal(0u, GetWarmingUp(0b1110, 10_000));
-        Assert.Equal(0b0001u, GetWarmingUp(0b1111, 11_000));
-        Assert.Equal(0b0001u, GetWarmingUp(0b1111, 11_000 + WarmingUpMembers.WarmUpMs - 1));
-        Assert.Equal(0u, GetWarmingUp(0b1111, 11_000 + WarmingUpMembers.WarmUpMs));
+        Assert.Equal(MemberSet.Empty, GetWarmingUp([0, 1, 2, 3], 0));
+        Assert.Equal(MemberSet.Empty, GetWarmingUp([0, 1, 2, 3], WarmingUpMembers.WarmUpMs));
+        Assert.Equal(MemberSet.Empty, GetWarmingUp([1, 2, 3], 10_000));
+        Assert.Equal(MemberSet.Of(0), GetWarmingUp([0, 1, 2, 3], 11_000));
+        Assert.Equal(MemberSet.Of(0), GetWarmingUp([0, 1, 2, 3], 11_000 + WarmingUpMembers.WarmUpMs - 1));
+        Assert.Equal(MemberSet.Empty, GetWarmingUp([0, 1, 2, 3], 11_000 + WarmingUpMembers.WarmUpMs));
     }
 
     [Fact]
     public void No_member_is_reported_as_warming_up_when_all_members_start_together()
     {
-        Assert.Equal(0u, GetWarmingUp(0b0010, 0));
-        Assert.Equal(0u, GetWarmingUp(0b1110, 100));
-        Assert.Equal(0u, GetWarmingUp(0b1111, 200)); // The master starts last.
-        Assert.Equal(0u, GetWarmingUp(0b1111, WarmingUpMembers.WarmUpMs + 100));
+        Assert.Equal(MemberSet.Empty, GetWarmingUp([1], 0));
+        Assert.Equal(MemberSet.Empty, GetWarmingUp([1, 2, 3], 100));
+        Assert.Equal(MemberSet.Empty, GetWarmingUp([0, 1, 2, 3], 200)); // The master starts last.
+        Assert.Equal(MemberSet.Empty, GetWarmingUp([0, 1, 2, 3], WarmingUpMembers.WarmUpMs + 100));
     }
 
     [Fact]
     public void Warm_up_ends_early_when_the_member_is_needed_for_a_quorum()
     {
-        GetWarmingUp(0b1110, 0);
-        Assert.Equal(0b0001u, GetWarmingUp(0b1111, 5000));
-        Assert.Equal(0u, GetWarmingUp(0b1111, 5100, suspected: 0b0010));
-        Assert.Equal(0u, GetWarmingUp(0b1111, 5200));
+        GetWarmingUp([1, 2, 3], 0);
+        Assert.Equal(MemberSet.Of(0), GetWarmingUp([0, 1, 2, 3], 5000));
+        Assert.Equal(MemberSet.Empty, GetWarmingUp([0, 1, 2, 3], 5100, suspected: [1]));
+        Assert.Equal(MemberSet.Empty, GetWarmingUp([0, 1, 2, 3], 5200));
     }
 
-    private uint GetWarmingUp(uint usable, long nowMs, uint suspected = 0) => _warmingUp.Update(usable, suspected, Votes, nowMs);
+    private MemberSet GetWarmingUp(MemberSet usable, long nowMs, MemberSet suspected = default) => _warmingUp.Update(usable, suspected, Votes, nowMs);
 }

@@ -117,7 +117,7 @@ public sealed class WatchCompletenessTests
         store.Identity = store.Identity with { JoinedInEpoch = configuration.Members[0].JoinedInEpoch };
         var limits = new ReplicaLimits(48 << 10, new AntiEntropyLimits(1000, 10, 48 << 10));
         var replica = new Replica(configuration, 0, store, limits, new Random(1));
-        replica.SetView(new ReplicaView(NodeState.Voting, 15, 15, 0), 0);
+        replica.SetView(new ReplicaView(NodeState.Voting, [0, 1, 2, 3], [0, 1, 2, 3], []), 0);
         var repair = new ReplicaItem(
             ReplicaOperation.Repair,
             0,

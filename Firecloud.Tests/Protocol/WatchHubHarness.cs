@@ -16,7 +16,7 @@ internal sealed class WatchHubHarness
     public WatchHubHarness(Rules rules, long bytes = 1 << 20)
     {
         _hub = new WatchHub(Make.Configuration(), 3, new WatchLimits(bytes), new Random(1), rules);
-        _hub.SetReachable(15);
+        _hub.SetReachable([0, 1, 2, 3]);
     }
 
     public WatchHub Hub => _hub;

@@ -430,7 +430,7 @@ public class GoldenBytesTests
                 new ConfigurationRecord(
                     new Configuration(
                         [new Member("a", 1), Member.Vacant, new Member("c", 300) { JoinedInEpoch = 3 }],
-                        new Votes([2, 0, 1], 5),
+                        new Votes([2, 0, 1], [0, 2]),
                         256,
                         3
                     )

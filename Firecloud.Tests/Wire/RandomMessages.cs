@@ -183,7 +183,7 @@ internal sealed class RandomMessages(Random random)
             new("c", 3) { JoinedInEpoch = Epoch() },
         ];
         var isVacant = members[1] == Firecloud.Protocol.Model.Member.Vacant;
-        return new Configuration(members, new Votes([2, isVacant ? 0 : 1, 1], isVacant ? 5u : 7u), Shards, epoch);
+        return new Configuration(members, new Votes([2, isVacant ? 0 : 1, 1], isVacant ? [0, 2] : [0, 1, 2]), Shards, epoch);
     }
 
     private HeartbeatResponse HeartbeatResponse() =>

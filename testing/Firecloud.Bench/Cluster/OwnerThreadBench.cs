@@ -117,13 +117,13 @@ internal sealed class OwnerThreadBench
         _ownerTime.Stop();
     }
 
-    private void SendToReplicas(uint members, ReplicaRequest request)
+    private void SendToReplicas(MemberSet members, ReplicaRequest request)
     {
         // The result is unused. The request is encoded only so that the encoding time is measured.
         _codec.EncodeToSpan(request);
         for (var i = 0; i < _replicas.Length; i++)
         {
-            if ((members >> i & 1) == 0)
+            if (!members.Contains(i))
                 continue;
             _ownerTime.Stop();
             if (i == 0)

@@ -121,21 +121,21 @@ internal sealed class FaultInjector
         CanMakeProgress = _simulation.Group.IsQuorum(_ => true);
         if (!CanMakeProgress)
             return;
-        var all = (1u << _simulation.NodeCount) - 1;
+        var all = MemberSet.FirstN(_simulation.NodeCount);
         var healthy = all;
         // A fault-free run keeps all nodes healthy.
         for (var tries = 0; _simulation.Options.FaultFreeLatencyLimitMs == 0 && tries < 20 && !_random.OneIn(4); tries++)
         {
-            healthy = (uint)_random.Next(1 << _simulation.NodeCount);
-            if (_simulation.Group.IsQuorum(n => (healthy >> n.Id & 1) != 0))
+            healthy = DrawNodes();
+            if (_simulation.Group.IsQuorum(n => healthy.Contains(n.Id)))
                 break;
             healthy = all;
         }
-        Disconnect(~healthy & all);
+        Disconnect(all - healthy);
         _simulation.Network.BecomeHealthy();
         foreach (var node in _simulation.Nodes)
         {
-            if ((healthy >> node.Id & 1) == 0)
+            if (!healthy.Contains(node.Id))
                 continue;
             node.Resume();
             node.DiskSpace = DiskSpaceStatus.NoDisk;
@@ -145,12 +145,12 @@ internal sealed class FaultInjector
         _simulation.Network.ReleaseBuffered();
         foreach (var endpoint in _simulation.Endpoints)
         {
-            var isHealthy = endpoint.IsUp && (endpoint.Id >= _simulation.NodeCount || (healthy >> endpoint.Id & 1) != 0);
+            var isHealthy = endpoint.IsUp && (endpoint.Id >= _simulation.NodeCount || healthy.Contains(endpoint.Id));
             _simulation.Workload.Healthy[endpoint.Id] = isHealthy;
             if (isHealthy)
                 _simulation.ExchangeHeartbeats(endpoint);
             if (isHealthy && endpoint is SimNode node)
-                node.SetFullDiskMembers(0);
+                node.SetFullDiskMembers([]);
         }
         ScheduleFinalOperations();
     }
@@ -165,7 +165,10 @@ internal sealed class FaultInjector
         );
     }
 
-    private void Disconnect(uint members)
+    // Returns a uniformly random subset of the nodes.
+    private MemberSet DrawNodes() => MemberSet.FromBits((uint)_random.Next(1 << _simulation.NodeCount));
+
+    private void Disconnect(MemberSet members)
     {
         var endpointCount = _simulation.Endpoints.Length;
         for (var a = 0; a < endpointCount; a++)
@@ -182,7 +185,7 @@ internal sealed class FaultInjector
                 CrashWithoutRestart(node);
         }
 
-        bool IsDisconnected(int endpoint) => endpoint < _simulation.NodeCount && (members >> endpoint & 1) != 0;
+        bool IsDisconnected(int endpoint) => endpoint < _simulation.NodeCount && members.Contains(endpoint);
     }
 
     private void ScheduleFinalOperations()
@@ -267,7 +270,7 @@ internal sealed class FaultInjector
         foreach (var endpoint in _simulation.Endpoints)
         {
             var hasCurrentDiskView = endpoint is not SimNode node || node.FullDiskMembers == _simulation.GetFullDiskMembers(node);
-            if (endpoint.View == _simulation.GetActualView(endpoint.Id) && endpoint.Suspected == 0 && hasCurrentDiskView)
+            if (endpoint.View == _simulation.GetActualView(endpoint.Id) && endpoint.Suspected.IsEmpty && hasCurrentDiskView)
                 continue;
             var delay = 1 + _random.Next(2 * _simulation.Options.MeanDetectionDelayMs);
             _simulation.Schedule(delay, new SimEvent(EventKind.UpdateView, endpoint.Id, endpoint.Id, null, -1));
@@ -278,7 +281,7 @@ internal sealed class FaultInjector
     {
         if (!endpoint.IsUp)
             return;
-        var drawn = (uint)_random.Next(1 << _simulation.NodeCount);
+        var drawn = DrawNodes();
         if (_simulation.Options.InjectsSuspicions && _random.OneIn(2))
             endpoint.SetView(endpoint.View, drawn);
         else
@@ -297,7 +300,7 @@ internal sealed class FaultInjector
             _simulation.Network.Cut(node.Id, other.Id, true);
             _simulation.Network.Cut(other.Id, node.Id, _random.OneIn(2));
             if (other.IsUp && SimGroup.SlotOf(other.Configuration, node.Id) is >= 0 and var slot)
-                other.SetView(other.View & ~(1u << slot));
+                other.SetView(other.View.Without(slot));
         }
         _simulation.Schedule(200 + _random.Next(800), new SimEvent(EventKind.UpdateView, node.Id, node.Id, null, -1));
     }

@@ -50,7 +50,7 @@ internal static class InstantRecovery
         );
         if (rules.PromisesOnCopy)
             node.Store.RaisePromised(shard, newest.Version.Ballot);
-        var isUnaccepted = !node.Configuration.Votes.IsQuorum(acceptedBy.Aggregate(0u, (mask, n) => mask | 1u << n.Id));
+        var isUnaccepted = !node.Configuration.Votes.IsQuorum([.. acceptedBy.Select(n => n.Id)]);
         node.Store.Replace(shard, key, node.Store.GetMetadata(shard, key), new StoredRecord(newest, isUnaccepted));
     }
 }

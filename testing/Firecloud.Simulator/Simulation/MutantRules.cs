@@ -19,7 +19,7 @@ internal static class MutantRules
 
     internal sealed class SuppressGapEvent : Rules
     {
-        public override bool CanContinueWithoutGap(Votes votes, uint tailedMembers) => true;
+        public override bool CanContinueWithoutGap(Votes votes, MemberSet tailedMembers) => true;
     }
 
     internal sealed class ResumeInDifferentChangeLog : Rules
@@ -39,12 +39,12 @@ internal static class MutantRules
 
     internal sealed class TwoVotesFormQuorum : Rules
     {
-        public override bool IsQuorum(Votes votes, uint members) => votes.CountVotes(members) >= 2;
+        public override bool IsQuorum(Votes votes, MemberSet members) => votes.CountVotes(members) >= 2;
     }
 
     internal sealed class HalfOfMembersFormQuorum : Rules
     {
-        public override bool IsQuorum(Votes votes, uint members) => 2 * BitOperations.PopCount(members) >= votes.Members;
+        public override bool IsQuorum(Votes votes, MemberSet members) => 2 * members.Count >= votes.Members;
     }
 
     // Simulates a coordinator that identifies a response by the link it arrived on, so that a duplicate over a different link
@@ -71,7 +71,7 @@ internal static class MutantRules
 
     internal sealed class UseStaleIncarnationRecords : Rules
     {
-        public override uint GetUsableResponders(uint counted, uint responded) => responded;
+        public override MemberSet GetUsableResponders(MemberSet counted, MemberSet responded) => responded;
     }
 
     internal sealed class UnacceptedRecordAbovePromise : Rules
@@ -267,7 +267,7 @@ internal static class MutantRules
 
     internal sealed class PurgeTombstoneAfterQuorum : Rules
     {
-        public override bool CanPurge(Votes votes, uint accepted) => votes.IsQuorum(accepted);
+        public override bool CanPurge(Votes votes, MemberSet accepted) => votes.IsQuorum(accepted);
     }
 
     internal sealed class IgnorePurgeWatermark : Rules
@@ -375,7 +375,7 @@ internal static class MutantRules
 
     internal sealed class CountMemberWithMissingEntries : Rules
     {
-        public override bool CountsAfterMissingEntries(bool isHarmless, Votes votes, uint counting) =>
+        public override bool CountsAfterMissingEntries(bool isHarmless, Votes votes, MemberSet counting) =>
             isHarmless || IsQuorum(votes, counting);
     }
 

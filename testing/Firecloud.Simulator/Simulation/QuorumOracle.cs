@@ -30,12 +30,12 @@ internal static class QuorumOracle
         EntryVersion versionBound = default
     )
     {
-        var (members, crashVector, hasSameCrashVectors) = (0u, (CrashVector?)null, true);
+        var (members, crashVector, hasSameCrashVectors) = (MemberSet.Empty, (CrashVector?)null, true);
         foreach (var response in responses)
         {
             if (!versionBound.IsNone && response.Version >= versionBound)
                 continue;
-            members |= 1u << response.Member;
+            members = members.With(response.Member);
             hasSameCrashVectors &= crashVector is null || ReferenceEquals(crashVector, response.CrashVector);
             crashVector = response.CrashVector;
         }
@@ -59,7 +59,7 @@ internal static class QuorumOracle
         List<MemberResponse> selected
     )
     {
-        if (IsSufficient(selected.Aggregate(0u, (mask, a) => mask | 1u << a.Member), votes, requireAllMembers))
+        if (IsSufficient(selected.Aggregate(MemberSet.Empty, (members, a) => members.With(a.Member)), votes, requireAllMembers))
             return true;
         if (member == votes.Members)
             return false;
@@ -72,13 +72,13 @@ internal static class QuorumOracle
                 return true;
             selected.RemoveAt(selected.Count - 1);
         }
-        var canSkipMember = !requireAllMembers || (votes.AllMembers >> member & 1) == 0;
+        var canSkipMember = !requireAllMembers || !votes.AllMembers.Contains(member);
         return canSkipMember && CanSelectQuorum(responses, votes, requireAllMembers, member + 1, selected);
     }
 
     private static bool ShowsStale(in MemberResponse witness, in MemberResponse candidate) =>
         witness.CrashVector[candidate.Member] > candidate.CrashVector[candidate.Member];
 
-    private static bool IsSufficient(uint members, Votes votes, bool requireAllMembers) =>
+    private static bool IsSufficient(MemberSet members, Votes votes, bool requireAllMembers) =>
         requireAllMembers ? members == votes.AllMembers : votes.IsQuorum(members);
 }

@@ -311,9 +311,9 @@ internal sealed class Script
         public Configuration Configuration => script.Simulation.Configuration;
         public Gateway? Gateway => null;
         public bool IsUp => true;
-        public uint View => 0;
+        public MemberSet View => [];
 
-        public uint Suspected => 0;
+        public MemberSet Suspected => [];
         public int Incarnation => 0;
 
         public void Deliver(int from, object message, uint epoch)
@@ -326,7 +326,7 @@ internal sealed class Script
 
         public void Cancel(SimCall call) { }
 
-        public void SetView(uint view, uint suspected = 0) { }
+        public void SetView(MemberSet view, MemberSet suspected = default) { }
 
         public void Tick() { }
 

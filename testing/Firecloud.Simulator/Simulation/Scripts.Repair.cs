@@ -78,10 +78,10 @@ internal static partial class Scripts
     private static void RunAntiEntropyBetweenNodes2And3(Script s)
     {
         var node2 = s.Simulation.Nodes[2];
-        node2.SetView(0b1100);
+        node2.SetView([2, 3]);
         node2.Tick();
         s.Deliver(p => p.IsBetween(2, 3));
-        node2.SetView(0b1111);
+        node2.SetView([0, 1, 2, 3]);
         s.Drop(_ => true);
     }
 

@@ -12,10 +12,10 @@ internal interface ISimEndpoint
     Gateway? Gateway { get; }
     bool IsUp { get; }
 
-    /// <summary>Gets the bit mask of the members that this endpoint considers reachable.</summary>
-    uint View { get; }
+    /// <summary>Gets the members that this endpoint considers reachable.</summary>
+    MemberSet View { get; }
 
-    uint Suspected { get; }
+    MemberSet Suspected { get; }
 
     int Incarnation { get; }
 
@@ -25,7 +25,7 @@ internal interface ISimEndpoint
     void Deliver(int from, object message, uint epoch);
     void Submit(PendingRequest call);
     void Cancel(SimCall call);
-    void SetView(uint view, uint suspected = 0);
+    void SetView(MemberSet view, MemberSet suspected = default);
     void Tick();
     void Flush();
 }
@@ -48,9 +48,9 @@ internal sealed class SimClient : ISimEndpoint
     public Gateway Gateway { get; }
     public Configuration Configuration { get; private set; }
     public bool IsUp => true;
-    public uint View { get; private set; }
+    public MemberSet View { get; private set; }
 
-    public uint Suspected { get; private set; }
+    public MemberSet Suspected { get; private set; }
     public int Incarnation => 0;
 
     public void Deliver(int from, object message, uint epoch)
@@ -97,7 +97,7 @@ internal sealed class SimClient : ISimEndpoint
         AfterInput();
     }
 
-    public void SetView(uint view, uint suspected = 0)
+    public void SetView(MemberSet view, MemberSet suspected = default)
     {
         (View, Suspected) = (view, suspected);
         BeforeInput();

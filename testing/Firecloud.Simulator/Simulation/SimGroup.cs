@@ -66,14 +66,14 @@ internal sealed class SimGroup
         }
     }
 
-    /// <summary>Returns the bit mask of the member slots whose nodes match the predicate.</summary>
-    public uint GetSlots(Configuration configuration, Func<SimNode, bool> predicate)
+    /// <summary>Returns the member slots whose nodes match the predicate.</summary>
+    public MemberSet GetSlots(Configuration configuration, Func<SimNode, bool> predicate)
     {
-        var slots = 0u;
+        var slots = MemberSet.Empty;
         for (var slot = 0; slot < configuration.Members.Count; slot++)
         {
             if (NodeAt(configuration, slot) is >= 0 and var node && predicate(_simulation.Nodes[node]))
-                slots |= 1u << slot;
+                slots = slots.With(slot);
         }
         return slots;
     }

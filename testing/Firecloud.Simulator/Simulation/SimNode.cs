@@ -55,8 +55,8 @@ internal sealed class SimNode(Simulation simulation, int id) : ISimEndpoint
     /// </summary>
     public bool RecoversLostState { get; set; } = simulation.Options.RecoversLostState;
 
-    public uint View { get; private set; }
-    public uint Suspected { get; private set; }
+    public MemberSet View { get; private set; }
+    public MemberSet Suspected { get; private set; }
 
     /// <summary>
     /// Gets the number of times that the node has crashed. Events that were scheduled for an earlier incarnation are discarded.
@@ -68,8 +68,8 @@ internal sealed class SimNode(Simulation simulation, int id) : ISimEndpoint
     /// <summary>Gets or sets the free-space status of the node's disk.</summary>
     public DiskSpaceStatus DiskSpace { get; set; } = DiskSpaceStatus.NoDisk;
 
-    /// <summary>Gets the bit mask of the members whose disks this node considers full.</summary>
-    public uint FullDiskMembers { get; private set; }
+    /// <summary>Gets the members whose disks this node considers full.</summary>
+    public MemberSet FullDiskMembers { get; private set; }
 
     /// <summary>
     /// Gets the node's monotonic clock, in milliseconds. Each node has a different offset, because only timeouts may depend on
@@ -383,7 +383,7 @@ internal sealed class SimNode(Simulation simulation, int id) : ISimEndpoint
         AfterInput();
     }
 
-    public void SetView(uint view, uint suspected = 0)
+    public void SetView(MemberSet view, MemberSet suspected = default)
     {
         (View, Suspected) = (view, suspected);
         BeforeInput();
@@ -392,7 +392,7 @@ internal sealed class SimNode(Simulation simulation, int id) : ISimEndpoint
         AfterInput();
     }
 
-    public void SetFullDiskMembers(uint members)
+    public void SetFullDiskMembers(MemberSet members)
     {
         FullDiskMembers = members;
         Coordinator!.SetDiskFullMembers(members);
@@ -407,7 +407,7 @@ internal sealed class SimNode(Simulation simulation, int id) : ISimEndpoint
         _replica.OnTick(ClockMs);
         if (simulation.Options.AllowsReconfiguration)
         {
-            _reconfigurator.OnTick(ClockMs, View & ~Suspected);
+            _reconfigurator.OnTick(ClockMs, View - Suspected);
             FlushReconfigurator();
         }
         if (simulation.NowMs - _lastAnnounceMs >= simulation.Options.AnnounceIntervalMs)
@@ -439,11 +439,8 @@ internal sealed class SimNode(Simulation simulation, int id) : ISimEndpoint
         var output = Coordinator!.Flush();
         foreach (var (members, request) in output.ToReplicas)
         {
-            for (var member = 0; member < Configuration.Members.Count; member++)
-            {
-                if ((members >> member & 1) != 0)
-                    SendTo(member, request, Coordinator.Epoch);
-            }
+            foreach (var member in members & MemberSet.FirstN(Configuration.Members.Count))
+                SendTo(member, request, Coordinator.Epoch);
         }
         foreach (var (member, batch) in output.ToCoordinator)
             SendTo(member, batch, Coordinator.Epoch);

@@ -238,8 +238,8 @@ internal sealed partial class Simulation
             Schedule(1 + Random.Next(10), new SimEvent(EventKind.UpdateView, endpoint.Id, endpoint.Id, null, -1));
     }
 
-    /// <summary>Returns the bit mask of the voting members that the endpoint can actually reach now.</summary>
-    public uint GetActualView(int endpoint)
+    /// <summary>Returns the voting members that the endpoint can actually reach now.</summary>
+    public MemberSet GetActualView(int endpoint)
     {
         var configuration = Endpoints[endpoint].Configuration;
         return Group.GetSlots(configuration, IsReachable);
@@ -251,8 +251,8 @@ internal sealed partial class Simulation
             && (node.Id == endpoint || Network.IsUpBothWays(endpoint, node.Id));
     }
 
-    /// <summary>Returns the bit mask of the members in the node's configuration whose disks are full.</summary>
-    public uint GetFullDiskMembers(SimNode node) => Group.GetSlots(node.Configuration, n => n.DiskSpace.IsFull);
+    /// <summary>Returns the members in the node's configuration whose disks are full.</summary>
+    public MemberSet GetFullDiskMembers(SimNode node) => Group.GetSlots(node.Configuration, n => n.DiskSpace.IsFull);
 
     /// <summary>
     /// Gets a value indicating whether the healthy nodes still form a quorum. A membership change that completes after the
@@ -389,7 +389,7 @@ internal sealed partial class Simulation
         if (Options.AllowsReconfiguration)
             ExchangeHeartbeats(endpoint);
         var view = GetActualView(endpoint.Id);
-        if (endpoint.IsUp && (endpoint.View != view || endpoint.Suspected != 0))
+        if (endpoint.IsUp && (endpoint.View != view || !endpoint.Suspected.IsEmpty))
             endpoint.SetView(view);
         if (endpoint is SimNode { IsUp: true } node && node.FullDiskMembers != GetFullDiskMembers(node))
             node.SetFullDiskMembers(GetFullDiskMembers(node));

@@ -94,12 +94,10 @@ internal sealed class StateInvariants(Func<uint, Configuration> configurationOf)
     /// Checks that every quorum still stores each key's latest chosen version. Call this method after a member may have lost
     /// data.
     /// </summary>
-    /// <param name="voters">
-    /// The bit mask of the members that have complete state, including members that are currently down.
-    /// </param>
+    /// <param name="voters">The members that have complete state, including members that are currently down.</param>
     /// <param name="votes">The votes of the latest configuration.</param>
     /// <param name="getStoredVersion">A function that returns the stored version for a member, a shard and a key.</param>
-    public void CheckDurability(uint voters, Votes votes, Func<int, int, Key, EntryVersion> getStoredVersion)
+    public void CheckDurability(MemberSet voters, Votes votes, Func<int, int, Key, EntryVersion> getStoredVersion)
     {
         for (var shard = 0; shard < _shards.Length; shard++)
         {
@@ -109,16 +107,16 @@ internal sealed class StateInvariants(Func<uint, Configuration> configurationOf)
             {
                 if (key.Chosen is not [.., var newest] || newest.Version <= key.PurgedVersion)
                     continue;
-                var missing = 0u;
+                var missing = MemberSet.Empty;
                 for (var member = 0; member < votes.Members; member++)
                 {
-                    if ((voters >> member & 1) != 0 && getStoredVersion(member, shard, key.Key) < newest.Version)
-                        missing |= 1u << member;
+                    if (voters.Contains(member) && getStoredVersion(member, shard, key.Key) < newest.Version)
+                        missing = missing.With(member);
                 }
                 if (votes.IsQuorum(missing))
                     ReportViolation(
                         StateInvariant.ChosenVersionsAreDurable,
-                        $"chosen version {newest.Version} of key {key.Key} is missing on the quorum with member mask {missing:b}"
+                        $"chosen version {newest.Version} of key {key.Key} is missing on the quorum {missing}"
                     );
             }
         }
