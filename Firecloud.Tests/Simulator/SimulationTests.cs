@@ -25,7 +25,7 @@ public sealed class SimulationTests
     [Theory, InlineData(500267536ul), InlineData(500574581ul)]
     public void Simulation_finishes_when_responses_take_longer_than_the_attempt_timeout(ulong seed)
     {
-        var result = new Simulation(seed, Swarm.Broad).Run();
+        var result = new Simulation(seed, Swarms.Broad).Run();
         Assert.True(result.IsOk, result.IsOk ? "" : result.Report());
     }
 

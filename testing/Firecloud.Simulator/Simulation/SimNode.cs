@@ -11,19 +11,12 @@ namespace Firecloud.Simulator.Simulation;
 
 internal sealed class SimNode(Simulation simulation, int id) : ISimEndpoint
 {
-    private const int MaxInputGapMs = 400;
     private static readonly object[] Addresses = [.. Enumerable.Range(0, Simulation.MaxEndpoints).Select(i => (object)i)];
     private static readonly string[] Hosts = [.. Addresses.Select(a => $"host {a}")];
 
     private SimReplica _replica = null!;
     private Reconfigurator _reconfigurator = null!;
     private ConfigurationRecord? _joinConfiguration;
-    private long _lastAnnounceMs;
-    private bool _mayAnnounce;
-    private bool _ticking;
-    private bool _flushing;
-    private long _awakeMs;
-    private long _pausedFromMs = -1;
 
     public int Id => id;
     public Simulation Simulation => simulation;
@@ -63,7 +56,9 @@ internal sealed class SimNode(Simulation simulation, int id) : ISimEndpoint
     /// </summary>
     public int Incarnation { get; private set; }
 
-    public long PausedUntilMs { get; private set; }
+    public long PausedUntilMs => Scheduler.PausedUntilMs;
+
+    private SimNodeScheduler Scheduler => field ??= new SimNodeScheduler(simulation, this);
 
     /// <summary>Gets or sets the free-space status of the node's disk.</summary>
     public DiskSpaceStatus DiskSpace { get; set; } = DiskSpaceStatus.NoDisk;
@@ -75,7 +70,7 @@ internal sealed class SimNode(Simulation simulation, int id) : ISimEndpoint
     /// Gets the node's monotonic clock, in milliseconds. Each node has a different offset, because only timeouts may depend on
     /// this clock.
     /// </summary>
-    private long ClockMs => simulation.NowMs + id * 100_000L;
+    public long ClockMs => simulation.NowMs + id * 100_000L;
 
     /// <summary>
     /// Gets or sets the error of the node's wall clock, in milliseconds. Runs with clock skew choose a new error at every start.
@@ -119,7 +114,7 @@ internal sealed class SimNode(Simulation simulation, int id) : ISimEndpoint
         };
         Coordinator.OnTick(ClockMs);
         _reconfigurator = new Reconfigurator(Slot, InstalledConfiguration, simulation.Rules);
-        (_ticking, _flushing, PausedUntilMs, _pausedFromMs, _awakeMs) = (false, false, 0, -1, simulation.NowMs);
+        Scheduler.OnNodeStarted();
         StartReplica();
     }
 
@@ -142,10 +137,10 @@ internal sealed class SimNode(Simulation simulation, int id) : ISimEndpoint
         && Store.Identity.JoinedInEpoch == configuration.Members[slot].JoinedInEpoch;
 
     /// <summary>Pauses the node's process for the given number of milliseconds.</summary>
-    public void Pause(long durationMs) => (_pausedFromMs, PausedUntilMs) = (simulation.NowMs, simulation.NowMs + durationMs);
+    public void Pause(long durationMs) => Scheduler.Pause(durationMs);
 
     /// <summary>Ends a process pause immediately.</summary>
-    public void Resume() => PausedUntilMs = 0;
+    public void Resume() => Scheduler.Resume();
 
     /// <summary>
     /// Simulates store corruption. The replica restarts with an empty store while the coordinator keeps running.
@@ -161,8 +156,7 @@ internal sealed class SimNode(Simulation simulation, int id) : ISimEndpoint
     {
         _replica = new SimReplica(simulation, this, Configuration);
         _replica.SetView(ClockMs);
-        if (!_ticking && IsBusy)
-            ScheduleTick();
+        Scheduler.EnsureTickingIfBusy();
     }
 
     /// <summary>Passes a chosen configuration to the node's replica, which installs it before the coordinator does.</summary>
@@ -268,11 +262,10 @@ internal sealed class SimNode(Simulation simulation, int id) : ISimEndpoint
             return; // The replica is no longer a member, and the node will shut down shortly.
         if (_replica.TryHandle(message))
         {
-            if (!_ticking && IsBusy)
-                ScheduleTick();
+            Scheduler.EnsureTickingIfBusy();
             return;
         }
-        BeforeInput();
+        Scheduler.BeforeInput();
         switch (message)
         {
             case ReplicaResponse response:
@@ -298,7 +291,7 @@ internal sealed class SimNode(Simulation simulation, int id) : ISimEndpoint
                     $"A simulated node cannot handle a message of type {message.GetType().Name}."
                 );
         }
-        AfterInput();
+        Scheduler.AfterInput();
     }
 
     // Handles a message from a different epoch, which is discarded. The node sends its configuration to a sender that is behind,
@@ -326,13 +319,13 @@ internal sealed class SimNode(Simulation simulation, int id) : ISimEndpoint
         _reconfigurator.ReReplication?.ScanRequests.Clear();
         if (_reconfigurator.Requests.Count > 0)
         {
-            BeforeInput();
+            Scheduler.BeforeInput();
             foreach (var request in _reconfigurator.Requests.ToArray())
             {
                 _reconfigurator.Requests.Remove(request);
                 Coordinator!.Submit(request);
             }
-            AfterInput();
+            Scheduler.AfterInput();
         }
         if (_reconfigurator.PendingUpdate is not { } update)
             return;
@@ -371,25 +364,25 @@ internal sealed class SimNode(Simulation simulation, int id) : ISimEndpoint
 
     public void Submit(PendingRequest call)
     {
-        BeforeInput();
+        Scheduler.BeforeInput();
         Coordinator!.Submit(call);
-        AfterInput();
+        Scheduler.AfterInput();
     }
 
     public void Cancel(SimCall call)
     {
-        BeforeInput();
+        Scheduler.BeforeInput();
         Coordinator!.Gateway.Cancel(call);
-        AfterInput();
+        Scheduler.AfterInput();
     }
 
     public void SetView(MemberSet view, MemberSet suspected = default)
     {
         (View, Suspected) = (view, suspected);
-        BeforeInput();
+        Scheduler.BeforeInput();
         Coordinator!.SetReachable(view, suspected);
         _replica.SetView(ClockMs);
-        AfterInput();
+        Scheduler.AfterInput();
     }
 
     public void SetFullDiskMembers(MemberSet members)
@@ -401,7 +394,7 @@ internal sealed class SimNode(Simulation simulation, int id) : ISimEndpoint
 
     public void Tick()
     {
-        ReplayIdleTicks();
+        Scheduler.ReplayIdleTicks();
         Coordinator!.WallMs = WallMs;
         Coordinator.OnTick(ClockMs);
         _replica.OnTick(ClockMs);
@@ -410,10 +403,8 @@ internal sealed class SimNode(Simulation simulation, int id) : ISimEndpoint
             _reconfigurator.OnTick(ClockMs, View - Suspected);
             FlushReconfigurator();
         }
-        if (simulation.NowMs - _lastAnnounceMs >= simulation.Options.AnnounceIntervalMs)
+        if (Scheduler.TryStartAnnouncement())
         {
-            _lastAnnounceMs = simulation.NowMs;
-            _mayAnnounce = false;
             if (Coordinator.TakeAnnouncements() is { } update)
             {
                 for (var other = 0; other < Configuration.Members.Count; other++)
@@ -427,15 +418,12 @@ internal sealed class SimNode(Simulation simulation, int id) : ISimEndpoint
                 }
             }
         }
-        if (HasOutput)
-            ScheduleFlush();
-        _ticking = false;
-        ScheduleTick();
+        Scheduler.AfterTick();
     }
 
     public void Flush()
     {
-        _flushing = false;
+        Scheduler.OnFlushStarted();
         var output = Coordinator!.Flush();
         foreach (var (members, request) in output.ToReplicas)
         {
@@ -477,85 +465,7 @@ internal sealed class SimNode(Simulation simulation, int id) : ISimEndpoint
     private StoreIdentity CreateCompleteIdentity() =>
         new(1) { ClusterId = SimReplica.ClusterId, JoinedInEpoch = Configuration.Members[Slot].JoinedInEpoch };
 
-    // True if the node has background work, even without client requests.
-    private bool IsBusy =>
+    /// <summary>Gets a value indicating whether the node has background work, even without client requests.</summary>
+    public bool IsBusy =>
         _replica.IsBusy || (simulation.Options.AllowsReconfiguration && InstalledConfiguration.IsChangeInProgress);
-
-    private bool HasOutput
-    {
-        get
-        {
-            var (proposer, gateway) = (Coordinator!.Proposer.Outbox, Coordinator.Gateway.Outbox);
-            if (
-                proposer.ToAll.Count > 0
-                || Coordinator.Proposer.Context.Calls.HedgedReads.HasUnsent
-                || proposer.Replies.Count > 0
-            )
-                return true;
-            for (var member = 0; member < Configuration.Members.Count; member++)
-            {
-                if (proposer.ToMember[member].Count > 0 || gateway[member].Count > 0)
-                    return true;
-            }
-            return false;
-        }
-    }
-
-    // Production ticks idle nodes too, but the simulator skips those ticks. This method replays them, so that the coordinator
-    // detects only real process pauses.
-    private void ReplayIdleTicks()
-    {
-        var awakeUntil = _pausedFromMs >= 0 ? _pausedFromMs : simulation.NowMs;
-        for (; _awakeMs < awakeUntil; _awakeMs += MaxInputGapMs)
-            Coordinator!.Wake(ClockMs - simulation.NowMs + _awakeMs);
-        Coordinator!.Wake(ClockMs - simulation.NowMs + awakeUntil);
-        Coordinator.Wake(ClockMs);
-        (_pausedFromMs, _awakeMs) = (-1, simulation.NowMs);
-    }
-
-    private void BeforeInput()
-    {
-        ReplayIdleTicks();
-        Coordinator!.WallMs = WallMs;
-        if (!_ticking)
-            Coordinator.OnTick(ClockMs);
-    }
-
-    private void AfterInput()
-    {
-        _mayAnnounce = true;
-        if (!_ticking)
-            ScheduleTick();
-        ScheduleFlush();
-    }
-
-    // An idle node is ticked only to send a pending announcement. Otherwise its next input starts with a tick.
-    private void ScheduleTick()
-    {
-        var busy =
-            Coordinator!.Gateway.PendingCount > 0
-            || Coordinator.Proposer.Context.Calls.Count > 0
-            || Coordinator.Proposer.PendingPurgeCount > 0
-            || IsBusy;
-        if (!busy && !_mayAnnounce)
-            return;
-        _ticking = true;
-        var untilAnnouncementMs = _lastAnnounceMs + simulation.Options.AnnounceIntervalMs - simulation.NowMs;
-        var delay = busy ? simulation.Options.TickIntervalMs : Math.Max(1, untilAnnouncementMs);
-        simulation.Schedule(delay, new SimEvent(EventKind.Tick, id, id, null, Incarnation));
-    }
-
-    private void ScheduleFlush()
-    {
-        if (simulation.Options.MaxFlushDelayMs == 0)
-            Flush();
-        else if (!_flushing)
-        {
-            _flushing = true;
-            simulation.Schedule(
-                simulation.Random.Next(simulation.Options.MaxFlushDelayMs),
-                new SimEvent(EventKind.Flush, id, id, null, Incarnation)
-            );
-        }
-    }
 }

@@ -130,7 +130,7 @@ internal sealed record SimResult(Simulation Simulation, FailureKind Failure, str
         text.AppendLine(
             $"{Failure}, seed {Simulation.Seed}; replay: scripts/sim.sh --seed {Simulation.Seed} (add --log for every event)"
         );
-        if (Simulation.Swarm != Swarm.ForSeed(Simulation.Seed))
+        if (Simulation.Swarm != Swarms.ForSeed(Simulation.Seed))
             text.AppendLine($"  with --swarm {Simulation.Swarm.Name}");
         text.AppendLine($"  {Simulation.Swarm.Name}: {Simulation.Options}");
         if (Reason is not null)

@@ -47,11 +47,11 @@ internal sealed partial class Simulation
     /// <param name="swarm">The swarm (family of run configurations) to use, or null to select it from the seed.</param>
     /// <param name="rules">The protocol rules to use, or null for the unmodified protocol.</param>
     public Simulation(ulong seed, Swarm? swarm = null, Rules? rules = null)
-        : this(seed, new SimRandom(seed), null, swarm ?? Swarm.ForSeed(seed), rules) { }
+        : this(seed, new SimRandom(seed), null, swarm ?? Swarms.ForSeed(seed), rules) { }
 
     /// <summary>Creates a simulation run with an explicit configuration.</summary>
     public Simulation(ulong seed, SimOptions options, Rules? rules = null)
-        : this(seed, new SimRandom(seed), options, Swarm.Broad, rules) { }
+        : this(seed, new SimRandom(seed), options, Swarms.Broad, rules) { }
 
     private Simulation(ulong seed, SimRandom random, SimOptions? options, Swarm swarm, Rules? rules)
     {

@@ -14,7 +14,7 @@ internal static class SimulationProgram
         try
         {
             var mutant = GetOption(args, "--mutant") is { } name ? Mutant.GetByName(name) : Mutant.None;
-            var swarm = GetOption(args, "--swarm") is { } swarmName ? Swarm.GetByName(swarmName) : null;
+            var swarm = GetOption(args, "--swarm") is { } swarmName ? Swarms.GetByName(swarmName) : null;
             if (GetNumberOption(args, "--seed") is { } seed)
                 return Replay(mutant, swarm, seed, args.Contains("--log"));
             if (GetNumberOption(args, "--measure") is { } maxSeeds)

@@ -1,0 +1,481 @@
+// Pins the encoded bytes of every message kind and of every kind of item within a message.
+//
+// Only append to these cases, because different releases exchange these bytes during a rolling upgrade. A failure means that the
+// wire format has changed. Revert the change, or introduce a new message kind or format number and add cases for it.
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Wire;
+using Record = Firecloud.Protocol.Model.Record;
+
+namespace Firecloud.Tests.Wire;
+
+internal static class GoldenMessages
+{
+    private const ulong Boot = 0x0807060504030201;
+
+    private static readonly Ballot Ballot = new(1, 300, 2, Boot);
+    private static readonly EntryVersion Version = new(Ballot, 5);
+    private static readonly RequestId Id = new(0x1817161514131211, 9);
+    private static readonly Key Key = new("go");
+
+    private static readonly Record Record = new()
+    {
+        Version = Version,
+        Modified = Version with { Sequence = 4 },
+        Value = [0xAA, 0xBB],
+        ExpiresAt = 3,
+        RecentRequests =
+        [
+            new DedupEntry(Id, Version, Outcome.Applied, -2),
+            new DedupEntry(Id, new EntryVersion(new Ballot(1, 1, 0, Boot), 7), Outcome.NotANumber, 0),
+        ],
+        DedupWatermark = Version with { Sequence = 3 },
+        KeepsPrevious = true,
+        Previous = [0xCC],
+    };
+
+    public static readonly (string Name, object Message, string Hex)[] All =
+    [
+        (
+            "replica request: prepare, accept, confirm, read",
+            new ReplicaRequest(
+                2,
+                1,
+                Boot,
+                [
+                    new(ReplicaOperation.Prepare, 1, 200, Ballot, Key, null),
+                    new(ReplicaOperation.Accept, 2, 200, Ballot, Key, Record),
+                    new(ReplicaOperation.Confirm, 3, 200, Ballot, default, null),
+                    new(ReplicaOperation.Read, 4, 200, default, Key, null),
+                ]
+            ),
+            "0101 0000000000000000 0201 0102030405060708 040101C801AC0202676F0202C801AC0202676F3F0501AC0202 0102030405060708 "
+                + "0402AABB0601CC01AC0202 0102030405060708 030281 1112131415161718 09050303 1112131415161718 09010100 "
+                + "0102030405060708 07000303C801AC020404C80102676F"
+        ),
+        (
+            "replica response: ok, record, absent, refused, too old",
+            new ReplicaResponse(
+                3,
+                1,
+                Boot,
+                new CrashVector([0, 1, 0, 200]),
+                [
+                    new(ReplicaStatus.Ok, 1),
+                    ReplicaResponseItem.WithRecord(2, new StoredRecord(Record, IsUnaccepted: true), Version),
+                    ReplicaResponseItem.WithRecord(3, StoredRecord.None, default),
+                    ReplicaResponseItem.Refused(4, Ballot),
+                    new(ReplicaStatus.TooOld, 5),
+                ]
+            ),
+            "0102 0000000000000000 0301 0102030405060708 000100C80105010102027F01AC0202 0102030405060708 0501AC0202 "
+                + "0102030405060708 0402AABB0601CC01AC0202 0102030405060708 030281 1112131415161718 09050303 "
+                + "1112131415161718 09010100 0102030405060708 070001AC0202 0102030405060708 050203000000030401AC0202 "
+                + "0102030405060708 0405"
+        ),
+        (
+            "replica response: record with its value withheld",
+            new ReplicaResponse(
+                3,
+                1,
+                Boot,
+                new CrashVector([0, 0, 0, 0]),
+                [ReplicaResponseItem.WithRecord(2, new StoredRecord(Record, IsUnaccepted: true).WithoutValue(), default)]
+            ),
+            "0102 0000000000000000 0301 0102030405060708 00000000010202E001AC0202 0102030405060708 0500"
+        ),
+        (
+            "every operation",
+            new RequestBatch(
+                Boot,
+                77,
+                [
+                    Request(Operation.Get),
+                    Request(Operation.Put([0xAA], returnsOld: true) with { ExpiresAt = 1 }),
+                    Request(Operation.Delete()),
+                    Request(Operation.CompareAndSet([0xAA], null)),
+                    Request(Operation.CompareAndSet(Version, [0xBB])),
+                    Request(Operation.Increment(-1)),
+                    Request(Operation.Delete()) with
+                    {
+                        TraceParent = "00-01",
+                    },
+                ]
+            ),
+            "0103 0000000000000000 0102030405060708 4D07 1112131415161718 09020901AC0202 0102030405060708 01AC0202 "
+                + "0102030405060708 0502676F010000 1112131415161718 09020901AC0202 0102030405060708 01AC0202 "
+                + "0102030405060708 0502676F020102AA02 1112131415161718 09020901AC0202 0102030405060708 01AC0202 "
+                + "0102030405060708 0502676F030000 1112131415161718 09020901AC0202 0102030405060708 01AC0202 "
+                + "0102030405060708 0502676F04000002AA 1112131415161718 09020901AC0202 0102030405060708 01AC0202 "
+                + "0102030405060708 0502676F050002BB01AC0202 0102030405060708 05 1112131415161718 09020901AC0202 "
+                + "0102030405060708 01AC0202 0102030405060708 0502676F06000001 1112131415161718 09028901AC0202 0102030405060708 "
+                + "01AC0202 0102030405060708 0502676F030000 0530302D3031"
+        ),
+        (
+            "replies: done, ballot mismatch, no quorum",
+            new ReplyBatch(
+                1,
+                [
+                    new()
+                    {
+                        Id = Id,
+                        Attempt = 1,
+                        Status = ReplyStatus.Done,
+                        Shard = 200,
+                        Ballot = Ballot,
+                        Chosen = Version,
+                        Outcome = Outcome.Applied,
+                        VisibleVersion = Version,
+                        Value = [0xAA],
+                        ValueKnown = true,
+                        Number = 1,
+                        IsOutcomeRecorded = true,
+                    },
+                    new()
+                    {
+                        Id = Id,
+                        Attempt = 2,
+                        Status = ReplyStatus.BallotMismatch,
+                        Shard = 200,
+                        Ballot = Ballot,
+                    },
+                    new()
+                    {
+                        Id = Id,
+                        Attempt = 3,
+                        Status = ReplyStatus.NoQuorum,
+                        Shard = 200,
+                        VotesReachable = 2,
+                    },
+                ]
+            ),
+            "0104 0000000000000000 010301 1112131415161718 0901C80101AC0202 0102030405060708 01AC0202 0102030405060708 "
+                + "05010701AC0202 0102030405060708 0501AA0202 1112131415161718 0902C80101AC0202 0102030405060708 0006 "
+                + "1112131415161718 0903C801000002"
+        ),
+        (
+            "announcements",
+            new AnnouncementBatch(1, [new(200, Ballot, Version), new(0, Ballot, default)]),
+            "0105 0000000000000000 0102C80101AC0202 0102030405060708 01AC0202 0102030405060708 050001AC0202 0102030405060708 00"
+        ),
+        (
+            "heartbeat response",
+            new HeartbeatResponse(1, Boot, 2, 3, 4, [5, 6], true, false),
+            "011F 0000000000000000 01 0102030405060708 "
+                + "020000000000000003000000000000000400000000000000010205000000000000000600000000000000 00 00"
+        ),
+        (
+            "heartbeat",
+            new Heartbeat(1, Boot, 0xF1) { StoreWatermarks = [new(0, 0), new(Boot, 300), new(2, 1), new(0, 0)] },
+            "011E 0000000000000000 "
+                + "01 0102030405060708 F100000000000000 04 0000000000000000 00 0102030405060708 AC02 0200000000000000 01 0000000000000000 00"
+        ),
+        (
+            "heartbeat response with a watermark from a member that lost its state",
+            new HeartbeatResponse(1, Boot, 2, 3, 0, [], false, true)
+            {
+                NewestBatch = 300,
+                Incarnation = 2,
+                ReplacesLostStore = true,
+            },
+            "011F 0000000000000000 01 0102030405060708 0200000000000000 0300000000000000 0000000000000000 06 00 AC02 02"
+        ),
+        ("status request", new StatusRequest(), "0108 0000000000000000"),
+        ("status reply", new StatusReply("{}"u8.ToArray()), "0109 0000000000000000 027B7D"),
+        ("configuration request", new ConfigurationRequest(), "010A 0000000000000000"),
+        (
+            "configuration reply",
+            new ConfigurationReply(1, 1, 256, ["a:1", "b:2"], [2, 1], 1024, 1 << 20, true),
+            "010B 0000000000000000 010180028008808040010203613A310203623A3201"
+        ),
+        (
+            "replica request: purge, repair",
+            new ReplicaRequest(
+                2,
+                1,
+                Boot,
+                [
+                    new(ReplicaOperation.Purge, 0, 200, Ballot, Key, new Record { Version = Version, Modified = Version }),
+                    new(
+                        ReplicaOperation.Repair,
+                        0,
+                        200,
+                        default,
+                        Key,
+                        new Record
+                        {
+                            Version = Version,
+                            Modified = Version,
+                            Value = [0xAA],
+                        }
+                    ),
+                ]
+            ),
+            "0101000000000000000002010102030405060708020500C801AC0202676F200500000600C80102676F2101AC"
+                + "020201020304050607080501AA0000"
+        ),
+        ("incarnation request", new IncarnationRequest(1, Boot), "010C0000000000000000010102030405060708"),
+        (
+            "incarnation response",
+            new IncarnationResponse(1, Boot, new CrashVector([0, 1, 0, 200])),
+            "010D0000000000000000010102030405060708000100C801"
+        ),
+        ("register incarnation", new RegisterIncarnation(1, Boot, 2), "010E000000000000000001010203040506070802"),
+        (
+            "register incarnation ack",
+            new RegisterIncarnationAck(1, Boot, new CrashVector([0, 1, 0, 200]), [Ballot, default]),
+            "010F0000000000000000010102030405060708000100C8010201AC0202010203040506070800"
+        ),
+        ("state transfer request", new StateTransferRequest(1, Boot, 200, 3), "01100000000000000000010102030405060708C80103"),
+        (
+            "state chunk",
+            new StateChunk(
+                1,
+                Boot,
+                new CrashVector([0, 1, 0, 0]),
+                200,
+                3,
+                -1,
+                [new(Key, new StoredRecord(Record, true))],
+                Version
+            ),
+            "0111000000000000000001010203040506070800010000C80103000102676F7F01AC02020102030405060708"
+                + "0501AC020201020304050607080402AABB0601CC01AC02020102030405060708030281111213141516171809"
+                + "0503031112131415161718090101000102030405060708070001AC0202010203040506070805"
+        ),
+        (
+            "tree request",
+            new TreeRequest(1, Boot, [5, 6]),
+            "011200000000000000000101020304050607080205000000000000000600000000000000"
+        ),
+        (
+            "tree response",
+            new TreeResponse(1, Boot, 3, [new ShardLeaves(200, [5, 6])]),
+            "011300000000000000000101020304050607080301C8010205000000000000000600000000000000"
+        ),
+        ("versions request", new VersionsRequest(1, Boot, [(200, 63)]), "0114000000000000000001010203040506070801C8013F"),
+        (
+            "versions response",
+            new VersionsResponse(1, Boot, [new KeyVersion(Key, Version, 7)]),
+            "011500000000000000000101020304050607080102676F01AC02020102030405060708050700000000000000"
+        ),
+        ("records request", new RecordsRequest(1, Boot, [Key]), "011600000000000000000101020304050607080102676F"),
+        (
+            "records response",
+            new RecordsResponse(1, Boot, [new(Key, new StoredRecord(Record, false))]),
+            "011700000000000000000101020304050607080102676F3F01AC020201020304050607080501AC0202010203"
+                + "04050607080402AABB0601CC01AC020201020304050607080302811112131415161718090503031112131415"
+                + "1617180901010001020304050607080700"
+        ),
+        ("refresh request", new RefreshRequest(1, [Key], [Key, Key]), "011D0000000000000000010102676F0202676F02676F00"),
+        ("refresh request with expired", new RefreshRequest(1, [], []) { Expired = [Key] }, "011D00000000000000000100000102676F"),
+        (
+            "every update",
+            new RequestBatch(
+                Boot,
+                1,
+                [
+                    Request(Operation.Get with { ReturnsExpiry = true }),
+                    Request(
+                        Operation.FromUpdate(
+                            new Update
+                            {
+                                If = UpdateCondition.Absent,
+                                Change = UpdateChange.Set,
+                                Expiry = ExpiryRule.At,
+                            },
+                            [0xAA],
+                            300
+                        )
+                    ),
+                    Request(
+                        Operation.FromUpdate(
+                            new Update
+                            {
+                                If = UpdateCondition.ValueEquals,
+                                Change = UpdateChange.SetRange,
+                                Offset = 200,
+                            },
+                            [0xAA]
+                        ) with
+                        {
+                            Expected = [0xBB],
+                            ReturnsOld = true,
+                            ReturnsExpiry = true,
+                        }
+                    ),
+                    Request(
+                        Operation.FromUpdate(
+                            new Update
+                            {
+                                If = UpdateCondition.VersionEquals,
+                                Change = UpdateChange.Keep,
+                                Expiry = ExpiryRule.None,
+                                ExpiryIf = ExpiryConditions.Set,
+                                ReturnsNew = true,
+                            }
+                        ) with
+                        {
+                            ExpectedVersion = Version,
+                        }
+                    ),
+                    Request(Operation.FromUpdate(new Update { Change = UpdateChange.Append }, [0xCC])),
+                    Request(Operation.FromUpdate(new Update { Change = UpdateChange.Delete })),
+                    Request(Operation.FromUpdate(new Update { Change = UpdateChange.AddDecimal }, "1.5"u8.ToArray())),
+                ]
+            ),
+            "0103 0000000000000000 0102030405060708 0107 1112131415161718 09020901AC0202 0102030405060708 01AC0202 "
+                + "0102030405060708 0502676F010200 1112131415161718 09020901AC0202 0102030405060708 01AC0202 "
+                + "0102030405060708 0502676F070002AA020203D80400 1112131415161718 09020901AC0202 0102030405060708 01AC0202 "
+                + "0102030405060708 0502676F070302AA0401BB04C8010100 1112131415161718 09020901AC0202 0102030405060708 01AC0202 "
+                + "0102030405060708 0502676F0704000501AC0202 0102030405060708 05010202 1112131415161718 09020901AC0202 "
+                + "0102030405060708 01AC0202 0102030405060708 0502676F070002CC01030100 1112131415161718 09020901AC0202 "
+                + "0102030405060708 01AC0202 0102030405060708 0502676F070000 01050100 1112131415161718 09020901AC0202 "
+                + "0102030405060708 01AC0202 0102030405060708 0502676F070004312E3501060100"
+        ),
+        (
+            "requests: updates of hashes, bits and by digest",
+            new RequestBatch(
+                3,
+                Boot,
+                [
+                    Request(
+                        Operation.FromUpdate(new Update { If = UpdateCondition.DigestDiffers, Change = UpdateChange.Delete }) with
+                        {
+                            Expected = [1, 2, 3, 4, 5, 6, 7, 8],
+                        }
+                    ),
+                    Request(Operation.FromUpdate(new Update { Change = UpdateChange.SetBit, Offset = 200 }, [1])),
+                    Request(
+                        Operation.FromUpdate(new Update { Change = UpdateChange.HashSet }, HashValue.Encode([([0xAA], [0xBB])]))
+                    ),
+                    Request(Operation.FromUpdate(new Update { Change = UpdateChange.Set, FailsOnHash = true }, [0xCC])),
+                ]
+            ),
+            "01030000000000000000030000000000000081848CA0D0C0C1830804"
+                + "111213141516171809020901AC0202010203040506070801AC020201020304050607080502676F07000008080102030405060708050100"
+                + "111213141516171809020901AC0202010203040506070801AC020201020304050607080502676F070002010107C8010100"
+                + "111213141516171809020901AC0202010203040506070801AC020201020304050607080502676F070013004643484153480101000000AA01"
+                + "000000BB01080100"
+                + "111213141516171809020901AC0202010203040506070801AC020201020304050607080502676F072002CC01020100"
+        ),
+        (
+            "done with an expiry, too large",
+            new ReplyBatch(
+                1,
+                [
+                    new()
+                    {
+                        Id = Id,
+                        Attempt = 1,
+                        Status = ReplyStatus.Done,
+                        Shard = 200,
+                        Ballot = Ballot,
+                        Chosen = Version,
+                        Outcome = Outcome.Applied,
+                        VisibleVersion = Version,
+                        Value = [0xAA],
+                        ValueKnown = true,
+                        Number = 1,
+                        ExpiresAt = 300,
+                    },
+                    new()
+                    {
+                        Id = Id,
+                        Attempt = 1,
+                        Status = ReplyStatus.Done,
+                        Shard = 200,
+                        Ballot = Ballot,
+                        Chosen = Version,
+                        Outcome = Outcome.TooLarge,
+                    },
+                ]
+            ),
+            "0104 0000000000000000 0102 01 1112131415161718 0901C80101AC0202 0102030405060708 01AC0202 0102030405060708 "
+                + "05010B01AC0202 0102030405060708 0501AA02D804 01 1112131415161718 0901C80101AC0202 0102030405060708 01AC0202 "
+                + "0102030405060708 0504000000"
+        ),
+        ("admin request", new AdminRequest(AdminCommand.ForceRecovery), "0119000000000000000001"),
+        ("admin reply", new AdminReply(true, "ok"), "011A000000000000000001026F6B"),
+        ("unknown admin reply", new AdminReply(false, "ok") { IsUnknown = true }, "011A000000000000000002026F6B"),
+        (
+            "scan request",
+            new ScanRequest(1, Boot, new ScanPosition(200, 63, Key), true),
+            "011B0000000000000000010102030405060708C8013F03676F01"
+        ),
+        (
+            "scan response",
+            new ScanResponse(
+                1,
+                1,
+                Boot,
+                new CrashVector([0, 1, 0, 0]),
+                default,
+                new ScanPosition(256, 0, null),
+                Ballot,
+                [
+                    new(Key, Version, Version, false, false, 0, [0xAA]),
+                    new(Key, Version, default, true, true, 0, null),
+                    new(Key, Version, Version, false, false, 9, null),
+                ]
+            ),
+            "011C00000000000000000101010203040506070800010000000000800200000"
+                + "1AC020201020304050607080302676F0101AC020201020304050607080501AA02676F0E01AC02020102030405060708"
+                + "050002676F1001AC020201020304050607080512"
+        ),
+        (
+            "configuration update",
+            new ConfigurationUpdate(
+                new ConfigurationRecord(
+                    new Configuration(
+                        [new Member("a", 1), Member.Vacant, new Member("c", 300) { JoinedInEpoch = 3 }],
+                        new Votes([2, 0, 1], [0, 2]),
+                        256,
+                        3
+                    )
+                )
+                {
+                    Revision = 4,
+                    Unsettled = [new Votes([1, 1, 1])],
+                    Goal = new Configuration([new Member("a", 1)], new Votes([1]), 256, 3),
+                }
+            ),
+            "0120 0000000000000000 010304800203016101010200000100 0163AC02030101030101010101 0161010101"
+        ),
+        ("configuration update request", new ConfigurationUpdateRequest(3, 4), "0121 0000000000000000 0304"),
+        (
+            "member request",
+            new MemberRequest(MembershipCommand.Replace, "a:1", "b:2", 1, IsDryRun: true),
+            "0122 0000000000000000 0103613A3103623A320101"
+        ),
+        ("keys request", new KeysRequest(300, 5, [0x61]), "0123 0000000000000000 AC02050161"),
+        ("changes request", new ChangesRequest(2, 1, 7, 300, 5, true), "0125000000000000000002010700000000000000AC020501"),
+        (
+            "changes response",
+            new ChangesResponse(2, 1, 5, 7, 9, 300, [new(Key, Version)], false),
+            "01260000000000000000020105070000000000000009AC02000102676F01AC0202010203040506070805"
+        ),
+        (
+            "watch request",
+            new WatchRequest([0x61], 7, 300, new WatchToken([new LogPosition(2, 7, 300)])),
+            "0127000000000000000001610700000000000000AC020101020700000000000000AC02"
+        ),
+        (
+            "watch response",
+            new WatchResponse(
+                7,
+                300,
+                new WatchToken([]),
+                true,
+                [Key],
+                [new(Key, Version, true, [0xAA], 3), new(Key, Version, true, null, 0), new(Key, Version, false, null, 0)]
+            ),
+            "012800000000000000000700000000000000AC0207000102676F0302676F0701AC020201020304050607080501"
+                + "AA0602676F0401AC020201020304050607080502676F0001AC0202010203040506070805"
+        ),
+        ("keys response", new KeysResponse(0, [new Key("ab"), new Key("c")]), "0124 0000000000000000 00020261620163"),
+    ];
+
+    private static Request Request(Operation operation) =>
+        new(Id, Key, operation, 2, Ballot, Version, RequestMode.AsOwner | RequestMode.RequireHigherBallot);
+}

@@ -1,0 +1,132 @@
+using Firecloud.Protocol.Messages;
+using Firecloud.Protocol.Model;
+
+namespace Firecloud.Simulator.Simulation;
+
+/// <summary>The promises and writes that <see cref="StateInvariants"/> has observed in one shard.</summary>
+internal sealed class ShardHistory(int members)
+{
+    public ulong HighestRound;
+
+    public Promise[] Promised { get; } = new Promise[members];
+
+    public Dictionary<EntryVersion, WrittenRecord> Written { get; } = [];
+
+    /// <summary>
+    /// Gets the versions that were returned as a floor without having been written. No record may use these versions.
+    /// </summary>
+    public HashSet<EntryVersion> ReservedVersions { get; } = [];
+
+    public Dictionary<Key, KeyHistory> Keys { get; } = [];
+
+    public KeyHistory GetOrAddKey(Key key)
+    {
+        if (!Keys.TryGetValue(key, out var history))
+            Keys.Add(key, history = new KeyHistory(key));
+        return history;
+    }
+}
+
+/// <summary>
+/// The ballots that a member has acknowledged in one shard. Output batches are tracked because responses to different
+/// coordinators within one batch are not in processing order.
+/// </summary>
+/// <param name="Incarnation">The incarnation of the member that sent the acknowledgements.</param>
+/// <param name="OutputBatch">The number of the latest output batch that contained an acknowledgement.</param>
+/// <param name="Highest">The highest ballot that the member has acknowledged.</param>
+/// <param name="HighestInEarlierBatches">The highest ballot that the member acknowledged in earlier output batches.</param>
+/// <param name="Last">The ballot of the most recent acknowledgement.</param>
+internal readonly record struct Promise(
+    long Incarnation,
+    long OutputBatch,
+    Ballot Highest,
+    Ballot HighestInEarlierBatches,
+    Ballot Last
+);
+
+/// <summary>The chosen records, Prepare requests and purged tombstones of one key.</summary>
+internal sealed class KeyHistory(Key key)
+{
+    public Key Key { get; } = key;
+
+    /// <summary>Gets the latest chosen record of each ballot, in ascending ballot order.</summary>
+    public List<Record> Chosen { get; } = [];
+
+    public List<ObservedCall> Prepares { get; } = [];
+
+    /// <summary>
+    /// Gets or sets the version of the key's latest purged tombstone. Replicas need not retain this version or any older one.
+    /// </summary>
+    public EntryVersion PurgedVersion { get; set; }
+
+    /// <summary>Gets or sets the epoch in which the key's latest tombstone was purged.</summary>
+    public uint PurgedInEpoch { get; set; }
+
+    public void AddChosen(Record record)
+    {
+        var i = Chosen.Count;
+        while (i > 0 && Chosen[i - 1].Version.Ballot > record.Version.Ballot)
+            i--;
+        if (i == 0 || Chosen[i - 1].Version.Ballot != record.Version.Ballot)
+            Chosen.Insert(i, record);
+        else if (Chosen[i - 1].Version < record.Version)
+            Chosen[i - 1] = record;
+    }
+
+    public Record? NewestChosenBelow(Ballot ballot)
+    {
+        for (var i = Chosen.Count - 1; i >= 0; i--)
+        {
+            if (Chosen[i].Version.Ballot < ballot)
+                return Chosen[i];
+        }
+        return null;
+    }
+}
+
+/// <summary>A record that a shard owner sent in an Accept request, together with its acknowledgements.</summary>
+internal sealed class WrittenRecord(KeyHistory key, Record record)
+{
+    public KeyHistory Key { get; } = key;
+
+    public Record Record { get; } = record;
+
+    private readonly List<(uint Epoch, List<MemberResponse> Responses)> _responses = [];
+
+    public bool IsChosen { get; set; }
+
+    /// <summary>
+    /// Gets a value indicating whether this record or a later record of the same key and ballot is chosen. A superseded
+    /// record is decided even if no replica stores it any more.
+    /// </summary>
+    public bool IsDecided =>
+        IsChosen || Key.Chosen.Exists(r => r.Version > Record.Version && r.Version.Ballot == Record.Version.Ballot);
+
+    public List<MemberResponse> GetAcks(uint epoch)
+    {
+        foreach (var announcement in _responses)
+        {
+            if (announcement.Epoch == epoch)
+                return announcement.Responses;
+        }
+        _responses.Add((epoch, []));
+        return _responses[^1].Responses;
+    }
+
+    public bool IsSameAs(Record other) =>
+        ReferenceEquals(Record, other)
+        || (Record.Modified == other.Modified && Record.Value.AsSpan().SequenceEqual(other.Value));
+}
+
+/// <summary>A quorum call that a coordinator sent, together with the responses if the call is a Prepare request.</summary>
+internal sealed record ObservedCall(
+    uint Epoch,
+    ReplicaOperation Operation,
+    Ballot Ballot,
+    ShardHistory Shard,
+    KeyHistory? Key,
+    WrittenRecord? Written
+)
+{
+    public List<MemberResponse> Responses { get; } = [];
+}

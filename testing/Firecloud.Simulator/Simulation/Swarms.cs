@@ -1,0 +1,486 @@
+// Defines swarms, which are families of run configurations that each stress one mechanism. If every fault is enabled, no single
+// combination occurs often enough to expose bugs (swarm testing, Groce et al. 2012). Half of all seeds use the broad swarm, and
+// the others rotate through all swarms.
+//
+// A swarm overrides some of the randomly generated options and keeps the rest. Each mutant specifies the swarm that is most
+// likely to detect it.
+using Firecloud.Protocol.Replicas;
+
+namespace Firecloud.Simulator.Simulation;
+
+internal static class Swarms
+{
+    /// <summary>
+    /// Gets the swarm that leaves the generated configuration unchanged, so that each basic kind of fault occurs in some runs.
+    /// </summary>
+    public static Swarm Broad { get; } = new("broad", (options, _) => options);
+
+    /// <summary>
+    /// Gets the swarm with one contended key, shard owners that are partitioned without detecting it, and short gateway timeouts.
+    /// </summary>
+    public static Swarm StaleOwners { get; } =
+        new("isolated-owner", (options, _) =>
+            WithContention(options) with
+            {
+                DuplicateRate = 0.1,
+                Faults = Faults.UndetectedLinkFailure | Faults.Heal | Faults.WrongReachability,
+            }
+        );
+
+    /// <summary>
+    /// Gets the swarm in which each coordinator tracks only one gateway, so that gateways are constantly evicted.
+    /// </summary>
+    public static Swarm GatewayEviction { get; } =
+        new("gateway-eviction", (options, r) => StaleOwners.Focus(options, r) with { MaxGateways = 1 });
+
+    public static Swarm LargeValues { get; } =
+        new("large-values", (options, r) => StaleOwners.Focus(options, r) with { LargeValueThreshold = r.Pick(-1, 4) });
+
+    /// <summary>Gets the swarm that varies the cluster size and the distribution of votes.</summary>
+    public static Swarm Voting { get; } =
+        new("vote-distribution", (options, r) =>
+            options with
+            {
+                Votes = r.Pick(Swarm.VoteDistributions),
+                Faults = options.Faults | Faults.UndetectedLinkFailure,
+                MeanFaultIntervalMs = r.Pick(30, 100),
+            }
+        );
+
+    /// <summary>
+    /// Gets the swarm in which anti-entropy copies writes that only a minority accepted. Owners cache no keys, so they must read
+    /// each key from the replicas.
+    /// </summary>
+    public static Swarm AntiEntropyRepair { get; } =
+        new("anti-entropy", (options, r) =>
+            WithContention(options) with
+            {
+                AntiEntropyIntervalMs = r.Pick(20, 60),
+                LossRate = r.Pick(0.05, 0.15, 0.3),
+                Proposer = options.Proposer with { MaxCachedKeys = 0, MaxRetransmitBacklog = 0, BlindWriteDelayMs = 0 },
+                Faults = Faults.UndetectedLinkFailure | Faults.Heal | Faults.WrongReachability | Faults.CutLinks,
+                MeanFaultIntervalMs = r.Pick(40, 100),
+            }
+        );
+
+    /// <summary>Gets the swarm in which nodes lose their state and recover while shard ownership changes.</summary>
+    public static Swarm Recovering { get; } =
+        new("recovery", (options, r) =>
+            WithContention(options) with
+            {
+                RecoversLostState = true,
+                AntiEntropyIntervalMs = r.Pick(0, 60),
+                Faults =
+                    Faults.LoseState
+                    | Faults.Heal
+                    | Faults.UndetectedLinkFailure
+                    | Faults.WrongReachability
+                    | (r.OneIn(2) ? Faults.CorruptStore : 0),
+                MeanFaultIntervalMs = r.Pick(30, 60),
+            }
+        );
+
+    /// <summary>Gets the swarm that combines tombstone purging with delayed packets and state loss.</summary>
+    public static Swarm Deleting { get; } =
+        new("tombstones", (options, _) =>
+            WithContention(options) with
+            {
+                Clients = options.Clients,
+                Weights = [4, 3, 1, 3, 2, 1, 0, 1],
+                AntiEntropyIntervalMs = 100,
+                RecoversLostState = true,
+                ExtraDelayRate = 0.1,
+                Faults = options.Faults | Faults.LoseState,
+            }
+        );
+
+    /// <summary>Gets the swarm with slow disk syncs and frequent crashes, so that nodes crash before a sync completes.</summary>
+    public static Swarm Crashing { get; } =
+        new("crashes", (options, _) =>
+            options with
+            {
+                Keys = 1,
+                Shards = 1,
+                MaxSyncTimeMs = 30,
+                Faults = options.Faults | Faults.Crash,
+                MeanFaultIntervalMs = 30,
+            }
+        );
+
+    /// <summary>
+    /// Gets the swarm that combines slow syncs and crashes with partitioned owners, so that a quorum read can see a write that
+    /// its replicas then lose.
+    /// </summary>
+    public static Swarm ReadingUnsynced { get; } =
+        new("unsynced-reads", (options, r) =>
+            StaleOwners.Focus(options, r) with
+            {
+                Operations = 30,
+                MaxSyncTimeMs = 150,
+                Faults = Faults.Crash | Faults.UndetectedLinkFailure | Faults.Heal,
+                MeanFaultIntervalMs = 25,
+            }
+        );
+
+    /// <summary>
+    /// Gets the swarm in which disks fill up and regain free space. A full disk rejects new values, and an exhausted disk rejects
+    /// all writes.
+    /// </summary>
+    public static Swarm FullDisks { get; } =
+        new("full-disks", (options, r) =>
+            options with
+            {
+                Weights = [4, 4, 2, 2, 1, 2, 1, 1],
+                Faults =
+                    Faults.FullDisk
+                    | Faults.Heal
+                    | (options.Faults & (Faults.CutLinks | Faults.UndetectedLinkFailure | Faults.LoseState)),
+                MeanFaultIntervalMs = r.Pick(20, 60),
+                AntiEntropyIntervalMs = r.Pick(0, 60),
+            }
+        );
+
+    /// <summary>Gets the swarm in which a node's store becomes corrupt while its coordinator continues to own shards.</summary>
+    public static Swarm CorruptStores { get; } =
+        new("corruption", (options, r) =>
+            WithContention(options) with
+            {
+                RecoversLostState = true,
+                MaxSyncTimeMs = r.Pick(0, 10, 30),
+                Faults =
+                    Faults.CorruptStore
+                    | Faults.Heal
+                    | Faults.Crash
+                    | (options.Faults & (Faults.UndetectedLinkFailure | Faults.Pause | Faults.CutLinks)),
+                MeanFaultIntervalMs = r.Pick(30, 60),
+            }
+        );
+
+    /// <summary>
+    /// Gets the swarm that restores backups, so that some gateways require versions far above those of the other gateways.
+    /// </summary>
+    public static Swarm Restoring { get; } =
+        new("restore", (options, r) =>
+            options with
+            {
+                Faults =
+                    Faults.Restore
+                    | Faults.Heal
+                    | (options.Faults & (Faults.UndetectedLinkFailure | Faults.LoseState | Faults.Crash)),
+                MeanFaultIntervalMs = r.Pick(50, 150),
+            }
+        );
+
+    /// <summary>
+    /// Gets the swarm with process pauses and restarts, after which a node must reacquire its shards with ballots above the
+    /// promised ballots.
+    /// </summary>
+    public static Swarm ProcessPauses { get; } =
+        new("pauses", (options, r) =>
+            WithContention(options) with
+            {
+                Clients = r.Pick(0, 2),
+                Faults =
+                    Faults.Pause
+                    | Faults.Heal
+                    | (options.Faults & (Faults.Crash | Faults.UndetectedLinkFailure | Faults.WrongReachability)),
+                MeanFaultIntervalMs = r.Pick(50, 200),
+            }
+        );
+
+    /// <summary>Gets the swarm that submits more concurrent operations than the coordinators and gateways admit.</summary>
+    public static Swarm Overload { get; } =
+        new("overload", (options, r) =>
+            options with
+            {
+                MeanCallIntervalMs = r.Pick(1, 3),
+                Operations = 20 + r.Next(30),
+                Proposer = options.Proposer with { MaxInFlightCalls = 2 + r.Next(8), MaxBatches = r.Pick(1, 2, int.MaxValue) },
+                Gateway = options.Gateway with { MaxPending = 2 + r.Next(6) },
+            }
+        );
+
+    /// <summary>Gets the swarm that produces long histories of 60 to 119 operations.</summary>
+    public static Swarm LongHistories { get; } =
+        new("long-histories", (options, r) =>
+            options with
+            {
+                Operations = 60 + r.Next(60),
+                MeanCallIntervalMs = r.Pick(20, 60),
+                Keys = r.Pick(2, 3),
+                ResubmitRate = 0,
+                MeanTimeoutMs = 0,
+                MaxDelayMs = r.Pick(2, 10),
+                LossRate = r.Pick(0, 0.02),
+                ExtraDelayRate = 0.02,
+                MaxExtraDelayMs = 300,
+                MeanFaultIntervalMs = 300,
+            }
+        );
+
+    /// <summary>
+    /// Gets the swarm in which values expire within a few calls, while ownership changes between nodes with skewed clocks.
+    /// </summary>
+    public static Swarm Expiring { get; } =
+        new("expiration", (options, r) =>
+            StaleOwners.Focus(options, r) with
+            {
+                Weights = [6, 1, 1, 1, 1, 1, 1, 2],
+                ExpirationRate = 0.4,
+                MaxTimeToLiveMs = 100,
+                MaxClockSkewMs = 50,
+                MaxSyncTimeMs = 0,
+            }
+        );
+
+    /// <summary>Gets the swarm of read-modify-write operations, whose values reveal any request that was applied twice.</summary>
+    public static Swarm Updating { get; } = new("read-modify-write", (options, r) =>
+        {
+            var appends = r.OneIn(2);
+            return StaleOwners.Focus(options, r) with
+            {
+                // Disable increments when appending, because the value can become too long to parse as a number.
+                Weights = [4, 1, 1, 1, 0, 1, 1, appends ? 0 : 1],
+                ExpirationRate = 0,
+                UpdateRate = 0.5,
+                UsesByteUpdates = appends,
+            };
+        });
+
+    /// <summary>Gets the fault-free swarm, in which every call must complete within a few round trips.</summary>
+    public static Swarm Healthy { get; } = new("healthy", (options, r) => options with { FaultFreeLatencyLimitMs = 60,
+                // Without FIFO delivery, a batch could overtake the previous batch, which would then be discarded.
+                Fifo =
+                    true, Weights = [3, 3, 1, 3, 1, 1, 1, 1], EndpointAffinity = r.Pick(0, 0.9), Operations = 30, MeanCallIntervalMs = r.Pick(1, 5, 20), MeanTimeoutMs = 0, ResubmitRate = 0, MaxLocalDelayMs = 0, MaxFlushDelayMs = 0, MaxSyncTimeMs = 0, TickIntervalMs = 5, AntiEntropyIntervalMs = r.Pick(0, 60), Faults = 0, MeanFaultIntervalMs = 0, Proposer = options.Proposer with { MaxBatches = r.Pick(1, 2, int.MaxValue), RetransmitAfterMs = 100, ReadQuorumTimeoutMs = 5 }, Gateway = options.Gateway with { MaxBatches = r.Pick(1, 2, int.MaxValue), AttemptTimeoutMs = 150 } });
+
+    /// <summary>Gets the swarm that replaces, adds and removes members and moves votes while other faults occur.</summary>
+    /// <remarks>
+    /// Idle periods are kept short, because nodes generate events continuously during a membership change. Gateways get a grace
+    /// period, because no quorum shares one epoch for a moment while a new configuration propagates.
+    /// </remarks>
+    public static Swarm MembershipChanges { get; } =
+        new("reconfiguration", (options, r) =>
+            options with
+            {
+                AllowsReconfiguration = true,
+                MaxExtraDelayMs = Math.Min(options.MaxExtraDelayMs, 3000),
+                Gateway = options.Gateway with { QuorumGraceMs = 5000 },
+                RecoversLostState = true,
+                Operations = 14 + r.Next(20),
+                MeanCallIntervalMs = r.Pick(20, 60, 120),
+                AntiEntropyIntervalMs = r.Pick(0, 100),
+                Faults = Faults.ChangeMembers | Faults.Heal | (options.Faults & ReconfigurationFaults),
+                MeanFaultIntervalMs = r.Pick(30, 100),
+            }
+        );
+
+    /// <summary>
+    /// Gets a variant of <see cref="MembershipChanges"/> with longer runs and frequent partitions, so that votes change several times
+    /// while some members are unreachable.
+    /// </summary>
+    public static Swarm VoteChanges { get; } =
+        new("vote-changes", (options, r) =>
+            MembershipChanges.Focus(options, r) with
+            {
+                Votes = [2, 1, 1, 1],
+                Keys = 1 + r.Next(2),
+                Shards = 1,
+                Operations = 20 + r.Next(30),
+                MeanCallIntervalMs = r.Pick(60, 200),
+                AntiEntropyIntervalMs = r.Pick(0, 30),
+                MaxSyncTimeMs = 0,
+                Faults =
+                    Faults.ChangeMembers
+                    | Faults.Heal
+                    | Faults.Partition
+                    | Faults.UndetectedLinkFailure
+                    | (options.Faults & Faults.LoseState),
+                MeanFaultIntervalMs = r.Pick(60, 150),
+            }
+        );
+
+    /// <summary>
+    /// Gets the swarm in which a client watches all keys while nodes crash, links fail and shard ownership changes.
+    /// </summary>
+    public static Swarm Watching { get; } =
+        new("watches", (options, r) =>
+            WithContention(options) with
+            {
+                HasWatcher = true,
+                Keys = 1 + r.Next(3),
+                Shards = r.Pick(1, 2),
+                Operations = 20 + r.Next(30),
+                MeanCallIntervalMs = r.Pick(5, 20, 60),
+                ExpirationRate = 0,
+                RecoversLostState = true,
+                AntiEntropyIntervalMs = r.Pick(40, 100),
+                MaxExtraDelayMs = Math.Min(options.MaxExtraDelayMs, 1500),
+                MaxGateways = 100,
+                Faults =
+                    Faults.Heal
+                    | (r.OneIn(2) ? Faults.CutLinks | Faults.Partition : Faults.UndetectedLinkFailure)
+                    | (options.Faults & (Faults.Crash | Faults.Pause | Faults.WrongReachability | Faults.SlowNode)),
+                MeanFaultIntervalMs = r.Pick(60, 200, 600),
+            }
+        );
+
+    /// <summary>
+    /// Gets the swarm that uses tiny change logs with one entry per page, so that the logs overflow whenever a watcher lags. Half
+    /// of the runs inject no faults and use slow syncs under a steady load, which makes the logs overflow one after another.
+    /// </summary>
+    public static Swarm Overflowing { get; } = new("log-overflow", (options, r) =>
+        {
+            var faulty = Watching.Focus(options, r) with
+            {
+                ChangeLog = new ChangeLogLimits(MaxEntries: r.Pick(2, 4, 8), MaxPageBytes: 1, LookBack: 1),
+                Keys = 8,
+                HotKeyShare = 0.8,
+                Weights = [1, 6, 1, 1, 0, 0, 0, 1],
+                MeanCallIntervalMs = r.Pick(2, 10, 30),
+                AntiEntropyIntervalMs = r.Pick(100, 1000),
+                // Keep this limit high enough to purge tombstones. Otherwise their periodic rewrites overflow the logs forever.
+                Proposer = options.Proposer with
+                {
+                    MaxRetransmitBacklog = 100,
+                },
+            };
+            var steady = faulty with
+            {
+                ChangeLog = faulty.ChangeLog with { MaxEntries = r.Pick(16, 32) },
+                Weights = [0, 1, 0, 0, 0, 0, 0, 0],
+                Operations = 40 + r.Next(40),
+                MeanCallIntervalMs = 25,
+                MaxDelayMs = 2,
+                MaxSyncTimeMs = r.Pick(100, 150),
+                LossRate = 0,
+                ExtraDelayRate = 0,
+                MaxExtraDelayMs = 1,
+                DuplicateRate = 0,
+                ResubmitRate = 0,
+                Gateway = options.Gateway with { AttemptTimeoutMs = 400 },
+                MeanFaultIntervalMs = 0,
+            };
+            return r.OneIn(2) ? faulty : steady;
+        });
+
+    /// <summary>
+    /// Gets the swarm in which a node stalls for many seconds while a client watches keys that are rarely written.
+    /// </summary>
+    public static Swarm Stalling { get; } =
+        new("stalls", (options, r) =>
+            Watching.Focus(options, r) with
+            {
+                Keys = r.Pick(4, 8),
+                Shards = 8,
+                Operations = 3 + r.Next(8),
+                Weights = [0, 6, 1, 1, 0, 0, 0, 1],
+                MeanCallIntervalMs = r.Pick(60, 200),
+                Clients = r.Pick(0, 0, 1),
+                MeanTimeoutMs = r.Pick(0, 20, 20),
+                Gateway = options.Gateway with { AttemptTimeoutMs = 400 },
+                Fifo = false,
+                TickIntervalMs = 50,
+                AntiEntropyIntervalMs = r.Pick(1000, 20_000),
+                Faults = Faults.Stall | (r.OneIn(4) ? options.Faults & (Faults.Crash | Faults.Pause) : 0),
+                MeanFaultIntervalMs = 200,
+            }
+        );
+
+    /// <summary>Gets the swarm in which a client watches all keys while members are replaced and votes move.</summary>
+    public static Swarm WatchingMembershipChanges { get; } =
+        new("watch-reconfiguration", (options, r) =>
+            MembershipChanges.Focus(options, r) with
+            {
+                HasWatcher = true,
+                ExpirationRate = 0,
+                AntiEntropyIntervalMs = 100,
+                MaxGateways = 100,
+                ChangeLog = r.OneIn(2) ? new ChangeLogLimits() : new ChangeLogLimits(MaxEntries: 8, MaxPageBytes: 1, LookBack: 1),
+            }
+        );
+
+    /// <summary>
+    /// Gets the swarm that tests leases that outlast a takeover, while deposed owners keep writing and owners evict every idle
+    /// key.
+    /// </summary>
+    public static Swarm Leasing { get; } =
+        new("leases", (options, r) =>
+            StaleOwners.Focus(options, r) with
+            {
+                Keys = r.Pick(4, 8),
+                Operations = 120,
+                MeanCallIntervalMs = 15,
+                EndpointAffinity = 0,
+                Weights = [1, 0, 0, 0, 0, 0, 0, 0],
+                LeaseRate = r.Pick(0.1, 0.2),
+                ExpirationRate = 0,
+                ResubmitRate = 0,
+                MeanTimeoutMs = 100,
+                MaxDelayMs = r.Pick(2, 10),
+                MaxTimeToLiveMs = r.Pick(400, 800),
+                MaxExtraDelayMs = Math.Min(options.MaxExtraDelayMs, 300),
+                AntiEntropyIntervalMs = 40,
+                MeanDetectionDelayMs = 10,
+                Faults = Faults.IsolateOwner | Faults.Heal,
+                MeanFaultIntervalMs = r.Pick(150, 300),
+                Proposer = options.Proposer with
+                {
+                    MaxCachedKeys = r.Pick(0, 0, 1),
+                    BlindWriteDelayMs = 0,
+                    MaxBatches = int.MaxValue,
+                },
+            }
+        );
+
+    private const Faults ReconfigurationFaults =
+        Faults.CutLinks | Faults.Partition | Faults.Crash | Faults.LoseState | Faults.UndetectedLinkFailure | Faults.Pause;
+
+    public static IReadOnlyList<Swarm> All { get; } =
+    [
+        Broad,
+        StaleOwners,
+        GatewayEviction,
+        LargeValues,
+        Voting,
+        AntiEntropyRepair,
+        Recovering,
+        Deleting,
+        Crashing,
+        ReadingUnsynced,
+        FullDisks,
+        CorruptStores,
+        Restoring,
+        ProcessPauses,
+        Overload,
+        LongHistories,
+        Expiring,
+        Updating,
+        Healthy,
+        MembershipChanges,
+        VoteChanges,
+        Watching,
+        Overflowing,
+        Stalling,
+        WatchingMembershipChanges,
+        Leasing,
+    ];
+
+    /// <summary>Returns the swarm that a seed uses by default.</summary>
+    public static Swarm ForSeed(ulong seed) => seed % 2 == 0 ? Broad : All[(int)(seed / 2 % (ulong)All.Count)];
+
+    public static Swarm GetByName(string name) =>
+        All.FirstOrDefault(s => s.Name == name)
+        ?? throw new ArgumentException($"Unknown swarm '{name}'. Valid names: {string.Join(", ", All.Select(s => s.Name))}.");
+
+    private static SimOptions WithContention(SimOptions options) =>
+        options with
+        {
+            Keys = 1,
+            Shards = 1,
+            Operations = 14,
+            MeanCallIntervalMs = 20,
+            Clients = 2,
+            Gateway = options.Gateway with { AttemptTimeoutMs = 40 },
+            MeanFaultIntervalMs = 100,
+        };
+}
