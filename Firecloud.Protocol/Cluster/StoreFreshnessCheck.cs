@@ -33,11 +33,11 @@ internal sealed class StoreFreshnessCheck(
     /// <summary>Carries over the knowledge about all stores that are still in use from the previous epoch.</summary>
     /// <param name="previous">The local node's check in the previous epoch.</param>
     /// <param name="unchangedSlots">The member slots whose occupant has not changed.</param>
-    public void InheritFrom(StoreFreshnessCheck previous, uint unchangedSlots)
+    public void InheritFrom(StoreFreshnessCheck previous, MemberSet unchangedSlots)
     {
         for (var i = 0; i < Math.Min(_watermarks.Length, previous._watermarks.Length); i++)
         {
-            if ((unchangedSlots >> i & 1) != 0)
+            if (unchangedSlots.Contains(i))
                 _watermarks[i] = previous._watermarks[i];
         }
         if (previous._storeId == _storeId)

@@ -23,7 +23,7 @@ internal class PurgingRules
     /// Returns true if a tombstone can be purged, which requires every member to have accepted it. A member without the tombstone
     /// could restore the old value. Mutants: PurgeTombstoneAfterQuorum, PurgeUnacceptedTombstone.
     /// </summary>
-    public virtual bool CanPurge(Votes votes, uint accepted) => accepted == votes.AllMembers;
+    public virtual bool CanPurge(Votes votes, MemberSet accepted) => accepted == votes.AllMembers;
 
     /// <summary>
     /// Gets a value indicating whether a record that a replica rejected as too old is rewritten only if it is still the key's

@@ -10,7 +10,7 @@ internal class QuorumRules
     /// Returns true if the members have more than half of all votes. A weaker test would let two disjoint sets of members both
     /// decide. Mutant: TwoVotesFormQuorum.
     /// </summary>
-    public virtual bool IsQuorum(Votes votes, uint members) => votes.IsQuorum(members);
+    public virtual bool IsQuorum(Votes votes, MemberSet members) => votes.IsQuorum(members);
 
     /// <summary>
     /// Returns the member that a response is attributed to. This must be the authenticated sender rather than the last relay, or
@@ -34,11 +34,11 @@ internal class QuorumRules
     /// Returns the members whose returned records may be used. Records from outdated incarnations are excluded, because they may
     /// have been deleted and purged on all other members. Mutant: UseStaleIncarnationRecords.
     /// </summary>
-    public virtual uint GetUsableResponders(uint counted, uint responded) => counted;
+    public virtual MemberSet GetUsableResponders(MemberSet counted, MemberSet responded) => counted;
 
     /// <summary>
     /// Returns true if a scan may return a record, which requires a quorum to have accepted it. A record on fewer members may
     /// have been deleted and purged on all others. Mutant: ScanWithoutQuorumAgreement.
     /// </summary>
-    public virtual bool ScanProvesChosen(Votes votes, uint acceptors) => IsQuorum(votes, acceptors);
+    public virtual bool ScanProvesChosen(Votes votes, MemberSet acceptors) => IsQuorum(votes, acceptors);
 }

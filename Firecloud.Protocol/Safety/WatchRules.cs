@@ -15,7 +15,7 @@ internal class WatchRules
     /// Returns true if a watch can continue without a gap event. No change is missed while the complete logs of a quorum are
     /// tailed, because every chosen write appears in at least one of them. Mutant: SuppressGapEvent.
     /// </summary>
-    public virtual bool CanContinueWithoutGap(QuorumRules quorums, Votes votes, uint tailedMembers) =>
+    public virtual bool CanContinueWithoutGap(QuorumRules quorums, Votes votes, MemberSet tailedMembers) =>
         quorums.IsQuorum(votes, tailedMembers);
 
     /// <summary>
@@ -26,8 +26,8 @@ internal class WatchRules
     /// </summary>
     /// <param name="isHarmless">True if all lost entries are older than the start of every watcher.</param>
     /// <param name="votes">The votes of the members.</param>
-    /// <param name="counting">The members that counted before the loss, as a bit mask in which bit i represents member i.</param>
-    public virtual bool CountsAfterMissingEntries(bool isHarmless, Votes votes, uint counting) => isHarmless;
+    /// <param name="counting">The members that counted before the loss.</param>
+    public virtual bool CountsAfterMissingEntries(bool isHarmless, Votes votes, MemberSet counting) => isHarmless;
 
     /// <summary>
     /// Returns the version up to which the watch hub ignores new log entries of a key. A version that the hub stopped polling for

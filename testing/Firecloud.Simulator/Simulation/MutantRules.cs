@@ -16,7 +16,7 @@ internal static class MutantRules
 
     internal sealed class SuppressGapEvent : WatchRules
     {
-        public override bool CanContinueWithoutGap(QuorumRules quorums, Votes votes, uint tailedMembers) => true;
+        public override bool CanContinueWithoutGap(QuorumRules quorums, Votes votes, MemberSet tailedMembers) => true;
     }
 
     internal sealed class ResumeInDifferentChangeLog : WatchRules
@@ -36,12 +36,12 @@ internal static class MutantRules
 
     internal sealed class TwoVotesFormQuorum : QuorumRules
     {
-        public override bool IsQuorum(Votes votes, uint members) => votes.CountVotes(members) >= 2;
+        public override bool IsQuorum(Votes votes, MemberSet members) => votes.CountVotes(members) >= 2;
     }
 
     internal sealed class HalfOfMembersFormQuorum : QuorumRules
     {
-        public override bool IsQuorum(Votes votes, uint members) => 2 * BitOperations.PopCount(members) >= votes.Members;
+        public override bool IsQuorum(Votes votes, MemberSet members) => 2 * members.Count >= votes.Members;
     }
 
     // Simulates a coordinator that identifies a response by the link it arrived on, so that a duplicate over a different link
@@ -68,7 +68,7 @@ internal static class MutantRules
 
     internal sealed class UseStaleIncarnationRecords : QuorumRules
     {
-        public override uint GetUsableResponders(uint counted, uint responded) => responded;
+        public override MemberSet GetUsableResponders(MemberSet counted, MemberSet responded) => responded;
     }
 
     internal sealed class UnacceptedRecordAbovePromise : BallotRules
@@ -263,7 +263,7 @@ internal static class MutantRules
 
     internal sealed class PurgeTombstoneAfterQuorum : PurgingRules
     {
-        public override bool CanPurge(Votes votes, uint accepted) => votes.IsQuorum(accepted);
+        public override bool CanPurge(Votes votes, MemberSet accepted) => votes.IsQuorum(accepted);
     }
 
     internal sealed class IgnorePurgeWatermark : PurgingRules
@@ -371,7 +371,7 @@ internal static class MutantRules
 
     internal sealed class CountMemberWithMissingEntries : WatchRules
     {
-        public override bool CountsAfterMissingEntries(bool isHarmless, Votes votes, uint counting) =>
+        public override bool CountsAfterMissingEntries(bool isHarmless, Votes votes, MemberSet counting) =>
             isHarmless || votes.IsQuorum(counting);
     }
 
