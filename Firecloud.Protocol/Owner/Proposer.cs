@@ -9,6 +9,7 @@
 // code.
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Safety;
 
 namespace Firecloud.Protocol.Owner;
 
@@ -55,11 +56,11 @@ internal sealed class Proposer
     /// Updates the sets of reachable and suspected members. If no quorum remains, the proposer gives up all shards and
     /// immediately refuses the requests that have not written anything.
     /// </summary>
-    /// <param name="members">The reachable members, as a bit mask in which bit i represents member i.</param>
+    /// <param name="members">The reachable members.</param>
     /// <param name="suspected">
-    /// The bit mask of the reachable members that have recently stopped responding. See <see cref="Coordinator.SetReachable"/>.
+    /// The reachable members that have recently stopped responding. See <see cref="Coordinator.SetReachable"/>.
     /// </param>
-    public void SetReachable(uint members, uint suspected = 0)
+    public void SetReachable(MemberSet members, MemberSet suspected = default)
     {
         var reconnected = Reachability.Update(members, suspected);
         Outbox.Window.Clear();
@@ -67,7 +68,7 @@ internal sealed class Proposer
         if (!Reachability.HasQuorum)
             OnQuorumLost();
         Calls.HedgedReads.Hedge();
-        if (reconnected == 0)
+        if (reconnected.IsEmpty)
             return;
         Calls.Retransmit(reconnected, sentUntilMs: long.MaxValue);
         // Announce all owned shards, because a reconnected member has outdated floors, which make its retries more likely to end
@@ -129,9 +130,9 @@ internal sealed class Proposer
     /// <summary>Handles a replica's response to a batch of operations.</summary>
     public void OnResponse(ReplicaResponse response)
     {
-        if (response.Boot != Context.Boot || !Rules.IsSameEpoch(response.Epoch, Configuration.Epoch))
+        if (response.Boot != Context.Boot || !Rules.Reconfiguration.IsSameEpoch(response.Epoch, Configuration.Epoch))
             return;
-        var from = Rules.GetSender(response);
+        var from = Rules.Quorums.GetSender(response);
         var crashVector = _crashVectors.Intern(from, response.CrashVector);
         RecordLatency(from, response);
         foreach (var item in response.Items)
@@ -291,14 +292,14 @@ internal sealed class Proposer
     private void OnRead(RecordCall call)
     {
         var stored = call.GetNewest(Configuration.Votes, Rules);
-        var (newest, isKnown) = (stored.Record, Rules.IncludesValue(stored));
+        var (newest, isKnown) = (stored.Record, Rules.Reads.IncludesValue(stored));
         var owner = GetOwner(call.Shard);
-        if (owner.IsOwner && Rules.HasLostOwnership(newest.Version, owner.Ballot))
+        if (owner.IsOwner && Rules.Ballots.HasLostOwnership(newest.Version, owner.Ballot))
             owner.ObserveBallot(newest.Version.Ballot);
-        if (isKnown && Rules.ReadProvesChosen(call, Configuration.Votes, newest.Version))
+        if (isKnown && (!Rules.Reads.ReadNeedsAgreement || call.IsAcceptedByQuorum(Configuration.Votes, newest.Version, Rules)))
         {
             // Redirect the get if the value may have expired, because only the shard owner decides expirations.
-            if (Rules.GetQuorumReadResult(newest, Context.WallMs) is not { } result)
+            if (Rules.Expiration.GetQuorumReadResult(newest, Context.WallMs) is not { } result)
             {
                 RedirectToOwner(call);
                 return;
@@ -314,10 +315,10 @@ internal sealed class Proposer
         else
         {
             // Only the local replica returns large values, so no other response can supply an omitted value.
-            var usefulMembers = isKnown ? ~0u : 1u << Context.Self;
+            var usefulMembers = isKnown ? MemberSet.All : MemberSet.Of(Context.Self);
             if (isKnown)
                 Calls.HedgedReads.Hedge(call);
-            if ((Reachability.Responsive & ~call.Tally.Responded & usefulMembers) == 0)
+            if (((Reachability.Responsive - call.Tally.Responded) & usefulMembers).IsEmpty)
                 RedirectToOwner(call);
         }
     }

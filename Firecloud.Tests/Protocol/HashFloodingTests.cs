@@ -91,7 +91,7 @@ public sealed class HashFloodingTests
             new AntiEntropy(configuration, 0, empty, limits),
             new AntiEntropy(configuration, 1, full, limits)
         );
-        requester.SetReachable(3);
+        requester.SetReachable([0, 1]);
         var maxResponseBytes = 0L;
         for (var now = 1L; empty.Count < full.Count; now += 2)
         {
@@ -118,7 +118,7 @@ public sealed class HashFloodingTests
             }
         }
         Assert.InRange(maxResponseBytes, 1, 3 << 19);
-        Assert.Equal(MerkleTree.ComputeShardHash(full, 0), MerkleTree.ComputeShardHash(empty, 0));
+        Assert.Equal(AntiEntropy.ComputeShardHash(full, 0), AntiEntropy.ComputeShardHash(empty, 0));
     }
 
     [Theory, InlineData("memory"), InlineData("rocks")]

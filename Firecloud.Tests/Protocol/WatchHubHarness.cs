@@ -1,7 +1,7 @@
-using Firecloud.Protocol;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Owner;
+using Firecloud.Protocol.Safety;
 using Firecloud.Protocol.Watch;
 using Firecloud.Testing.Data;
 using Xunit;
@@ -16,7 +16,7 @@ internal sealed class WatchHubHarness
     public WatchHubHarness(Rules rules, long bytes = 1 << 20)
     {
         _hub = new WatchHub(Make.Configuration(), 3, new WatchLimits(bytes), new Random(1), rules);
-        _hub.SetReachable(15);
+        _hub.SetReachable([0, 1, 2, 3]);
     }
 
     public WatchHub Hub => _hub;
