@@ -196,7 +196,7 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
     {
         _node.Counters.RequestsSubmitted++;
         pending.ReceivedTimestamp = Stopwatch.GetTimestamp();
-        if (ValidateSize(pending.Key, pending.Operation) is { } sizeError)
+        if (Validate(pending.Key, pending.Operation, allowReservedKeys: true) is { } sizeError)
         {
             pending.Complete(OperationResult.Refused(RefusalReason.BadRequest, sizeError));
         }
@@ -219,7 +219,9 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
         }
         else
         {
-            _traces.Submit(pending, _coordinator);
+            var activity = _traces.OnSubmitting(pending);
+            _coordinator.Submit(pending);
+            _traces.OnSubmitted(pending, activity);
         }
     }
 
@@ -291,30 +293,26 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
             return;
         }
         var isTrusted = isMember || UdpTransport.FindPeer(Context.System, address) is { Client: null };
-        if (batch.Requests.Any(r => ValidateRequest(r, isMember) is not null))
+        if (batch.Requests.Any(r => Validate(r.Key, r.Operation, isMember) is not null))
         {
             batch = batch with
             {
                 Requests =
                 [
-                    .. batch.Requests.Select(r => r with { ValidationError = r.ValidationError ?? ValidateRequest(r, isMember) }),
+                    .. batch.Requests.Select(r => r with { ValidationError = r.ValidationError ?? Validate(r.Key, r.Operation, isMember) }),
                 ],
             };
         }
         _traces.StartOwnerActivities(batch);
-        _coordinator.OnRequests(batch, sender, new Requester(address, address.Host, isTrusted));
+        _coordinator.OnRequests(batch, new ReplyTarget(sender), new Requester(address, address.Host, isTrusted));
     }
 
-    // Only size limits apply to requests from members, because members write reserved keys on behalf of their clients.
-    private string? ValidateRequest(Request request, bool isMember) =>
-        isMember
-            ? ValidateSize(request.Key, request.Operation)
-            : _node.Settings.Limits.Validate(request.Key, request.Operation.Value?.Length ?? 0);
-
-    // The key that stores the membership record is exempt from the size limits. Otherwise, small limits would reject writes of
-    // that record, which would block every membership change and every restore.
-    private string? ValidateSize(Key key, Operation operation) =>
-        key == ConfigurationRecord.Key ? null : _node.Settings.Limits.Validate(key.Length, operation.Value?.Length ?? 0);
+    // Members and local callers may use reserved keys. For these senders, the key that stores the membership record is exempt
+    // from the size limits, because small limits would otherwise block every membership change and every restore.
+    private string? Validate(Key key, Operation operation, bool allowReservedKeys) =>
+        allowReservedKeys && key == ConfigurationRecord.Key
+            ? null
+            : _node.Settings.Limits.Validate(key.Span, operation.Value?.Length ?? 0, allowReservedKeys);
 
     private bool HasQuorum =>
         _membershipView is { State: not NodeState.Waiting } view && _node.Configuration.Votes.IsQuorum(view.Usable);
@@ -362,7 +360,7 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
         var frame = _node.Encode(announcements);
         foreach (var peer in _node.Others)
             peer.Coordinator.Tell(frame, ActorRefs.NoSender);
-        foreach (var gateway in _coordinator.GetRecentGateways().Cast<IActorRef>())
+        foreach (var gateway in _coordinator.GetRecentGateways().Select(target => target.GetAddress<IActorRef>()))
         {
             if (!_node.IsMember(gateway.Path.Address))
                 gateway.Tell(frame, Self);
@@ -380,18 +378,16 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
         }
         _replies.SendQueued();
         foreach (var (gateway, batch) in output.ToGateway)
-            _replies.Send((IActorRef)gateway, batch);
+            _replies.Send(gateway.GetAddress<IActorRef>(), batch);
     }
 
-    private void Send(uint members, ReplicaRequest request)
+    private void Send(MemberSet members, ReplicaRequest request)
     {
         NodeTelemetry.RecordBatch(request.Items.Count);
-        var frame = members == 1u << _node.Self ? default : _node.EncodeToSend(request);
-        for (var member = 0; member < _node.Peers.Count; member++)
+        var frame = members == MemberSet.Of(_node.Self) ? default : _node.EncodeToSend(request);
+        foreach (var member in members)
         {
-            if ((members >> member & 1) == 0)
-                continue;
-            if ((_membershipView?.Reachable >> member & 1) == 1)
+            if (_membershipView?.Reachable.Contains(member) == true)
                 _traces.StartReplicaActivities(member, _node, request);
             var replica = _node.Peers[member].Replica;
             if (member == _node.Self)

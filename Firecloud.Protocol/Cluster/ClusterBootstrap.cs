@@ -1,5 +1,4 @@
-// Bootstraps a cluster from empty nodes exactly once, and detects stale stores (see bootstrap and stale-store detection in
-// docs/internals/protocol.md).
+// Bootstraps a cluster from empty nodes exactly once (see bootstrap in docs/internals/protocol.md).
 //
 // A new cluster starts only when all configured members are reachable and empty. Member 0, the bootstrap node, makes that
 // decision alone and records the store ID of every member. A store ID is a random number that is generated when a store is
@@ -8,10 +7,8 @@
 // bootstrap, because the loss of all stores would otherwise look like a new cluster. An operator must then run the bootstrap
 // command.
 //
-// A store that already belongs to a cluster may vote when the members that form a quorum with it have responded, and none of them
-// knows a newer batch of this store or a later incarnation of this member. Otherwise the store is a stale copy that has lost
-// promises. If such evidence arrives while the member is voting, two processes are using the same store identity, and both stop
-// voting.
+// A member whose store already belongs to a cluster may vote when the members that form a quorum with it have responded, and
+// StoreFreshnessCheck has found no evidence in their responses that the store is a stale copy.
 //
 // The inputs are heartbeats, heartbeat responses and store events, which may be delayed, duplicated or lost. The class performs
 // no I/O and uses no clock or random source.
@@ -21,35 +18,6 @@ using Firecloud.Protocol.Replicas;
 
 namespace Firecloud.Protocol.Cluster;
 
-/// <summary>The state of a node with respect to cluster membership and voting.</summary>
-internal enum NodeState
-{
-    /// <summary>The store is empty, and the node does not know a cluster yet.</summary>
-    Waiting,
-
-    /// <summary>
-    /// The store is complete, and the node is checking with the other members that the store is not a stale copy.
-    /// </summary>
-    VerifyingStore,
-
-    /// <summary>
-    /// The node is an initial member and is waiting for its store to sync the cluster identity, after which the store is
-    /// complete.
-    /// </summary>
-    Joining,
-
-    /// <summary>The node is a voting member of the cluster.</summary>
-    Voting,
-
-    /// <summary>
-    /// The node has lost the state of an earlier incarnation and must not vote until it has recovered from the other members.
-    /// </summary>
-    Recovering,
-
-    /// <summary>The store has failed. Its contents are uncertain, so the node does not vote until it is restarted.</summary>
-    StoreFailed,
-}
-
 /// <summary>The state machine with which a node joins or bootstraps its cluster and verifies that its store is current.</summary>
 internal sealed class ClusterBootstrap
 {
@@ -58,10 +26,7 @@ internal sealed class ClusterBootstrap
     private readonly int _self;
     private readonly ulong _storeId;
     private readonly bool _replacesLostStore;
-    private readonly Func<ulong> _getSyncedBatch;
-    private readonly Func<CrashVector> _getCrashVector;
-    private readonly StoreWatermark[] _watermarks;
-    private ulong _batchAtStart;
+    private readonly StoreFreshnessCheck _freshness;
     private readonly ulong _fingerprint;
     private readonly int _memberCount;
     private readonly Votes _votes;
@@ -69,15 +34,14 @@ internal sealed class ClusterBootstrap
     private readonly string _emptyStoreReason;
     private readonly ulong[] _storeIds;
     private readonly bool[] _isEmpty;
-    private uint _responded;
-    private uint _membersWithLostStore;
-    private uint _voting;
-    private uint _mismatchedMembers;
-    private uint _diskFullMembers;
+    private MemberSet _responded;
+    private MemberSet _membersWithLostStore;
+    private MemberSet _voting;
+    private MemberSet _mismatchedMembers;
+    private MemberSet _diskFullMembers;
     private string? _progress;
     private string? _failure;
     private string? _staleStoreReason; // This reason applies only if the store turns out to belong to the cluster.
-    private bool _isDuplicateProcessDetected;
 
     /// <param name="self">The member index of the local node.</param>
     /// <param name="identity">The identity of the local store.</param>
@@ -102,17 +66,11 @@ internal sealed class ClusterBootstrap
         Func<CrashVector> getCrashVector
     )
     {
-        (_self, _storeId, _replacesLostStore, _getSyncedBatch, _getCrashVector) = (
-            self,
-            identity.Id,
-            identity.ReplacesLostStore,
-            getSyncedBatch,
-            getCrashVector
-        );
+        (_self, _storeId, _replacesLostStore) = (self, identity.Id, identity.ReplacesLostStore);
         (_emptyStoreReason, _fingerprint, _votes, _newClusterId) = (emptyStoreReason, fingerprint, votes, newClusterId);
         _memberCount = votes.Members;
-        _batchAtStart = getSyncedBatch();
-        (_storeIds, _isEmpty, _watermarks) = (new ulong[_memberCount], new bool[_memberCount], new StoreWatermark[_memberCount]);
+        _freshness = new StoreFreshnessCheck(self, identity.Id, _memberCount, getSyncedBatch, getCrashVector);
+        (_storeIds, _isEmpty) = (new ulong[_memberCount], new bool[_memberCount]);
         if (identity.IsComplete)
         {
             (ClusterId, InitialStoreIds, State) = (identity.ClusterId, identity.InitialStoreIds, NodeState.VerifyingStore);
@@ -126,18 +84,12 @@ internal sealed class ClusterBootstrap
 
     /// <summary>Carries over the store watermarks and the verification state from the previous epoch.</summary>
     /// <param name="previous">The local node's bootstrap state in the previous epoch.</param>
-    /// <param name="unchangedSlots">A bit mask of the member slots whose occupant has not changed. Bit i represents member i.</param>
-    public void InheritFrom(ClusterBootstrap previous, uint unchangedSlots)
+    /// <param name="unchangedSlots">The member slots whose occupant has not changed.</param>
+    public void InheritFrom(ClusterBootstrap previous, MemberSet unchangedSlots)
     {
-        for (var i = 0; i < Math.Min(_memberCount, previous._memberCount); i++)
-        {
-            if ((unchangedSlots >> i & 1) != 0)
-                _watermarks[i] = previous._watermarks[i];
-        }
+        _freshness.InheritFrom(previous._freshness, unchangedSlots);
         if (previous._storeId != _storeId)
             return;
-        _batchAtStart = previous._batchAtStart;
-        _isDuplicateProcessDetected = previous._isDuplicateProcessDetected;
         if (previous.State == NodeState.StoreFailed)
             OnStoreFailed(previous._failure!);
         else if (previous.State == NodeState.Voting && State == NodeState.VerifyingStore)
@@ -163,7 +115,7 @@ internal sealed class ClusterBootstrap
     public IReadOnlyList<ulong> InitialStoreIds { get; private set; } = [];
 
     /// <summary>Gets the highest synced batch number that this node knows for each member's store, indexed by member.</summary>
-    public IReadOnlyList<StoreWatermark> Watermarks => _watermarks;
+    public IReadOnlyList<StoreWatermark> Watermarks => _freshness.Watermarks;
 
     /// <summary>
     /// Gets the human-readable reason why the local store is a stale copy, or null if there is no such evidence. A stale store
@@ -171,22 +123,20 @@ internal sealed class ClusterBootstrap
     /// </summary>
     public string? StaleStoreReason { get; private set; }
 
-    /// <summary>
-    /// Gets a bit mask of the members that last reported that they vote, including the local node. Bit i represents member i.
-    /// </summary>
-    public uint VotingMembers => State == NodeState.Voting ? _voting | 1u << _self : _voting & ~(1u << _self);
+    /// <summary>Gets the members that last reported that they vote, including the local node.</summary>
+    public MemberSet VotingMembers => State == NodeState.Voting ? _voting.With(_self) : _voting.Without(_self);
 
     /// <summary>
-    /// Gets a bit mask of the members that belong to another cluster or are configured with different members, votes or shards.
+    /// Gets the members that belong to another cluster or are configured with different members, votes or shards.
     /// </summary>
-    public uint MismatchedMembers => _mismatchedMembers;
+    public MemberSet MismatchedMembers => _mismatchedMembers;
 
-    /// <summary>Gets a bit mask of the members that last reported a full disk, including the local node.</summary>
-    public uint DiskFullMembers => _diskFullMembers;
+    /// <summary>Gets the members that last reported a full disk, including the local node.</summary>
+    public MemberSet DiskFullMembers => _diskFullMembers;
 
     /// <summary>Records whether the local disk is too full to accept new values.</summary>
     public void SetDiskFull(bool isFull) =>
-        _diskFullMembers = isFull ? _diskFullMembers | 1u << _self : _diskFullMembers & ~(1u << _self);
+        _diskFullMembers = isFull ? _diskFullMembers.With(_self) : _diskFullMembers.Without(_self);
 
     /// <summary>Records the progress or the completion of the replica's recovery.</summary>
     /// <param name="progress">A human-readable description of the progress, or null if the recovery is complete.</param>
@@ -225,21 +175,15 @@ internal sealed class ClusterBootstrap
     }
 
     /// <summary>Creates the heartbeat to send to the other members.</summary>
-    public Heartbeat CreateHeartbeat()
-    {
-        _watermarks[_self] = new StoreWatermark(
-            _storeId,
-            _isDuplicateProcessDetected ? StoreWatermark.UsedConcurrently : ReportedBatch
-        );
-        return new Heartbeat(_self, _storeId, _fingerprint) { StoreWatermarks = [.. _watermarks] };
-    }
+    public Heartbeat CreateHeartbeat() =>
+        new(_self, _storeId, _fingerprint) { StoreWatermarks = _freshness.ReportWatermarks(State == NodeState.Voting) };
 
     public HeartbeatResponse OnHeartbeat(Heartbeat heartbeat)
     {
         if (heartbeat.Fingerprint != _fingerprint)
-            _mismatchedMembers |= 1u << heartbeat.From;
+            _mismatchedMembers = _mismatchedMembers.With(heartbeat.From);
         else
-            MergeWatermarks(heartbeat);
+            _freshness.MergeWatermarks(heartbeat);
         return new HeartbeatResponse(
             _self,
             _storeId,
@@ -248,12 +192,12 @@ internal sealed class ClusterBootstrap
             ClusterId,
             InitialStoreIds,
             State == NodeState.Voting,
-            (_diskFullMembers >> _self & 1) != 0
+            _diskFullMembers.Contains(_self)
         )
         {
             ReplacesLostStore = _replacesLostStore && ClusterId == 0,
-            NewestBatch = _watermarks[heartbeat.From].StoreId == heartbeat.StoreId ? _watermarks[heartbeat.From].Batch : 0,
-            Incarnation = _getCrashVector()[heartbeat.From],
+            NewestBatch = _freshness.GetNewestBatch(heartbeat.From, heartbeat.StoreId),
+            Incarnation = _freshness.GetIncarnation(heartbeat.From),
         };
     }
 
@@ -263,20 +207,20 @@ internal sealed class ClusterBootstrap
     {
         if (response.RequesterStoreId != _storeId || response.From == _self)
             return;
-        var member = 1u << response.From;
+        var member = response.From;
         var isCompatible =
             response.Fingerprint == _fingerprint
             && (response.ClusterId == 0 || ClusterId == 0 || response.ClusterId == ClusterId)
             && (response.ClusterId == 0 || HasMembershipChanged || response.InitialStoreIds.Count == _memberCount);
-        _mismatchedMembers = isCompatible ? _mismatchedMembers & ~member : _mismatchedMembers | member;
-        _voting = isCompatible && response.CanVote ? _voting | member : _voting & ~member;
+        _mismatchedMembers = isCompatible ? _mismatchedMembers.Without(member) : _mismatchedMembers.With(member);
+        _voting = isCompatible && response.CanVote ? _voting.With(member) : _voting.Without(member);
         if (!isCompatible)
             return;
-        _diskFullMembers = response.IsDiskFull ? _diskFullMembers | member : _diskFullMembers & ~member;
-        _storeIds[response.From] = response.StoreId;
-        _isEmpty[response.From] = response.ClusterId == 0;
-        _membersWithLostStore = response.ReplacesLostStore ? _membersWithLostStore | member : _membersWithLostStore & ~member;
-        _responded |= member;
+        _diskFullMembers = response.IsDiskFull ? _diskFullMembers.With(member) : _diskFullMembers.Without(member);
+        _storeIds[member] = response.StoreId;
+        _isEmpty[member] = response.ClusterId == 0;
+        _membersWithLostStore = response.ReplacesLostStore ? _membersWithLostStore.With(member) : _membersWithLostStore.Without(member);
+        _responded = _responded.With(member);
         CheckStoreFreshness(response);
         TryStartVoting();
         if (State != NodeState.Waiting)
@@ -307,11 +251,11 @@ internal sealed class ClusterBootstrap
         };
 
     // The indexes of the member slots that are not vacant.
-    private IEnumerable<int> OccupiedSlots => Enumerable.Range(0, _memberCount).Where(i => (_votes.AllMembers >> i & 1) != 0);
+    private IEnumerable<int> OccupiedSlots => Enumerable.Range(0, _memberCount).Where(_votes.AllMembers.Contains);
 
     private string? DescribeMismatches(Func<int, string> getMemberName)
     {
-        var mismatched = OccupiedSlots.Where(i => (_mismatchedMembers >> i & 1) != 0).Select(getMemberName).ToList();
+        var mismatched = OccupiedSlots.Where(_mismatchedMembers.Contains).Select(getMemberName).ToList();
         return mismatched.Count == 0
             ? null
             : $"{string.Join(", ", mismatched)} started with different members, votes or shards, or in a different cluster. Use the same settings on every node"
@@ -320,11 +264,11 @@ internal sealed class ClusterBootstrap
 
     private string DescribeStoreVerification(Func<int, string> getMemberName) =>
         $"This node will vote when members with {_votes.Quorum} votes, including its own, have confirmed that its store is current. "
-        + $"No response from: {string.Join(", ", OccupiedSlots.Where(i => i != _self && (_responded >> i & 1) == 0).Select(getMemberName))}.";
+        + $"No response from: {string.Join(", ", OccupiedSlots.Where(i => i != _self && !_responded.Contains(i)).Select(getMemberName))}.";
 
     private string DescribeLostStores(Func<int, string> getMemberName)
     {
-        var lost = OccupiedSlots.Where(i => i != _self && (_membersWithLostStore >> i & 1) != 0).Select(getMemberName).ToList();
+        var lost = OccupiedSlots.Where(i => i != _self && _membersWithLostStore.Contains(i)).Select(getMemberName).ToList();
         if (_replacesLostStore)
             lost.Insert(0, $"this node (it {_emptyStoreReason})");
         return $"A new cluster will not start automatically, because {string.Join(", ", lost)} lost the data of an earlier cluster. "
@@ -338,7 +282,7 @@ internal sealed class ClusterBootstrap
             return $"This node is not a member of the responding cluster ({ForeignClusterMembers}). It waits until it is added with 'firecloud member add', 'replace' or 'address'. "
                 + "Its member slot in that cluster must match the setting firecloud.node.";
         }
-        if (_replacesLostStore || _membersWithLostStore != 0)
+        if (_replacesLostStore || !_membersWithLostStore.IsEmpty)
             return DescribeLostStores(getMemberName);
         var missing = OccupiedSlots.Where(i => i != _self && !_isEmpty[i]).Select(getMemberName).ToList();
         return missing.Count > 0
@@ -351,7 +295,9 @@ internal sealed class ClusterBootstrap
     // copy holds all promises, so this node stops voting and uses its heartbeats to stop the other process too.
     private void CheckStoreFreshness(HeartbeatResponse response)
     {
-        if (State is NodeState.Recovering or NodeState.StoreFailed || GetStaleStoreReason(response) is not { } reason)
+        if (State is NodeState.Recovering or NodeState.StoreFailed)
+            return;
+        if (_freshness.GetStaleStoreReason(response, State == NodeState.Voting) is not { } reason)
             return;
         if (State != NodeState.Voting)
         {
@@ -360,54 +306,22 @@ internal sealed class ClusterBootstrap
                 (State, StaleStoreReason) = (NodeState.Recovering, _staleStoreReason);
             return;
         }
-        _isDuplicateProcessDetected = true;
+        _freshness.OnDuplicateProcessDetected();
         OnStoreFailed(
             "another process is running as this member at the same address, or this machine was rolled back while it was running. "
                 + $"The store is stale: {reason} Make sure that only one machine has this address, then restart the node there. It will recover from the other members."
         );
     }
 
-    // Until the node votes, it reports the batch number from startup, so that later writes such as a new epoch cannot hide that
-    // the store is stale.
-    private ulong ReportedBatch => State == NodeState.Voting ? _getSyncedBatch() : _batchAtStart;
-
-    // A batch number is reported only after its sync, and a synced batch is never rolled back. A store with a lower number than
-    // another member has seen is therefore stale.
-    private string? GetStaleStoreReason(HeartbeatResponse response)
-    {
-        var (synced, incarnation) = (ReportedBatch, _getCrashVector()[_self]);
-        if (response.Incarnation > incarnation)
-            return $"this member has recovered since the store was last used (the store has incarnation {incarnation}, but member {response.From} knows incarnation {response.Incarnation}).";
-        if (response.NewestBatch == StoreWatermark.UsedConcurrently)
-            return $"member {response.From} reports that two processes used the store concurrently.";
-        return response.NewestBatch > synced
-            ? $"its last batch is {synced}, but member {response.From} has seen batch {response.NewestBatch}."
-            : null;
-    }
-
     private void TryStartVoting()
     {
-        if (State == NodeState.VerifyingStore && _votes.IsQuorum(_responded | 1u << _self))
+        if (State == NodeState.VerifyingStore && _votes.IsQuorum(_responded.With(_self)))
             State = NodeState.Voting;
-    }
-
-    // Only a member's own heartbeat can replace its known store ID. A watermark relayed by another member can only fill an empty
-    // entry or raise the batch number.
-    private void MergeWatermarks(Heartbeat heartbeat)
-    {
-        for (var i = 0; i < Math.Min(heartbeat.StoreWatermarks.Count, _memberCount); i++)
-        {
-            var (known, reported) = (_watermarks[i], heartbeat.StoreWatermarks[i]);
-            if (i == _self || reported.StoreId == 0)
-                continue;
-            if (known.StoreId == reported.StoreId ? reported.Batch > known.Batch : known.StoreId == 0 || i == heartbeat.From)
-                _watermarks[i] = reported;
-        }
     }
 
     private void TryBootstrapAutomatically()
     {
-        if (_replacesLostStore || _membersWithLostStore != 0)
+        if (_replacesLostStore || !_membersWithLostStore.IsEmpty)
             return;
         for (var i = 0; i < _memberCount; i++)
         {

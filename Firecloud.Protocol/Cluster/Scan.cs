@@ -12,6 +12,7 @@
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Owner;
+using Firecloud.Protocol.Safety;
 
 namespace Firecloud.Protocol.Cluster;
 
@@ -40,7 +41,7 @@ internal sealed class Scan(Configuration configuration, Rules? rules = null, Sca
 
     private readonly Rules _rules = rules ?? Rules.Protocol;
     private readonly MemberCursor?[] _cursors = new MemberCursor?[configuration.Members.Count];
-    private uint _counted;
+    private MemberSet _counted;
     private bool _currentPagesChanged = true;
 
     /// <summary>Gets the position up to which all keys have been merged.</summary>
@@ -56,26 +57,26 @@ internal sealed class Scan(Configuration configuration, Rules? rules = null, Sca
     /// </summary>
     public Ballot Promised { get; private set; }
 
-    /// <summary>Gets a bit mask of the members that participate in the scan. Bit i represents member i.</summary>
-    public uint Members { get; private set; }
+    /// <summary>Gets the members that participate in the scan.</summary>
+    public MemberSet Members { get; private set; }
 
     /// <summary>
     /// Gets a value indicating whether the participating members form a quorum. The scan cannot advance without one.
     /// </summary>
-    public bool HasQuorum => _rules.IsQuorum(configuration.Votes, Members);
+    public bool HasQuorum => _rules.Quorums.IsQuorum(configuration.Votes, Members);
 
     /// <summary>Adds a member to the scan, starting at the current position.</summary>
     public void AddMember(int member)
     {
         _cursors[member] ??= new MemberCursor { NextPosition = Position };
-        SetMembers(Members | 1u << member);
+        SetMembers(Members.With(member));
     }
 
     /// <summary>Removes a member from the scan, because the member is unresponsive or cannot serve pages.</summary>
     public void RemoveMember(int member)
     {
         _cursors[member] = null;
-        SetMembers(Members & ~(1u << member));
+        SetMembers(Members.Without(member));
     }
 
     /// <summary>Returns true if the caller should request the page at <see cref="GetNextPosition"/> from the member.</summary>
@@ -91,7 +92,7 @@ internal sealed class Scan(Configuration configuration, Rules? rules = null, Sca
     /// <returns>False if the page is invalid, because it belongs to another epoch or its keys are out of order.</returns>
     public bool AddPage(ScanResponse page)
     {
-        if (!_rules.IsSameEpoch(page.Epoch, configuration.Epoch) || !IsInOrder(page))
+        if (!_rules.Reconfiguration.IsSameEpoch(page.Epoch, configuration.Epoch) || !IsInOrder(page))
             return false;
         if (_cursors[page.From] is not { } cursor || cursor.NextPosition != page.After)
             return true; // A late or duplicate page is ignored.
@@ -129,7 +130,7 @@ internal sealed class Scan(Configuration configuration, Rules? rules = null, Sca
         return found;
     }
 
-    private void SetMembers(uint members)
+    private void SetMembers(MemberSet members)
     {
         Members = members;
         _currentPagesChanged = true;
@@ -169,10 +170,10 @@ internal sealed class Scan(Configuration configuration, Rules? rules = null, Sca
                 tally.Add(i, cursor.CurrentPage.CrashVector);
         }
         _counted = tally.GetCountedMembers(configuration.Votes, _rules);
-        _currentPagesChanged = !_rules.IsQuorum(configuration.Votes, _counted);
+        _currentPagesChanged = !_rules.Quorums.IsQuorum(configuration.Votes, _counted);
         for (var i = 0; i < _cursors.Length && _currentPagesChanged; i++)
         {
-            if (_cursors[i] is not null && (_counted >> i & 1) == 0)
+            if (_cursors[i] is not null && !_counted.Contains(i))
                 _cursors[i] = new MemberCursor { NextPosition = Position };
         }
         return !_currentPagesChanged;
@@ -181,24 +182,24 @@ internal sealed class Scan(Configuration configuration, Rules? rules = null, Sca
     private ScannedKey? MergeKey(Key key)
     {
         var newest = default(ScanEntry);
-        var acceptedBy = 0u;
+        var acceptedBy = MemberSet.Empty;
         byte[]? value = null;
-        var consideredMembers = _rules.GetUsableResponders(_counted, Members);
+        var consideredMembers = _rules.Quorums.GetUsableResponders(_counted, Members);
         for (var i = 0; i < _cursors.Length; i++)
         {
-            if ((consideredMembers >> i & 1) == 0 || _cursors[i]?.GetEntry(key) is not { } entry)
+            if (!consideredMembers.Contains(i) || _cursors[i]?.GetEntry(key) is not { } entry)
                 continue;
             if (entry.Version > newest.Version)
-                (newest, acceptedBy, value) = (entry, 0, null);
+                (newest, acceptedBy, value) = (entry, MemberSet.Empty, null);
             if (entry.Version != newest.Version)
                 continue;
             value ??= entry.Value;
             var countsAsAccepted =
-                (_counted >> i & 1) != 0 && _rules.CountsAsAccepted(new StoredRecord(Record.None, entry.IsUnaccepted));
+                _counted.Contains(i) && _rules.Quorums.CountsAsAccepted(new StoredRecord(Record.None, entry.IsUnaccepted));
             if (countsAsAccepted)
-                acceptedBy |= 1u << i;
+                acceptedBy = acceptedBy.With(i);
         }
-        var decided = _rules.ScanProvesChosen(configuration.Votes, acceptedBy);
+        var decided = _rules.Quorums.ScanProvesChosen(configuration.Votes, acceptedBy);
         if (decided && newest.IsTombstone)
             return null;
         return new ScannedKey(key, newest.Modified, newest.ExpiresAt, value, decided) { LeaseMs = newest.LeaseMs };

@@ -7,24 +7,23 @@
 using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Safety;
 
 namespace Firecloud.Protocol.Owner;
 
 /// <summary>The messages that a coordinator needs to send after a batch of inputs.</summary>
 internal sealed class CoordinatorOutput
 {
-    /// <summary>
-    /// Gets the requests for replicas, each with the bit mask of its recipients. The recipients may include the local replica.
-    /// </summary>
-    public List<(uint Members, ReplicaRequest Request)> ToReplicas { get; } = [];
+    /// <summary>Gets the requests for replicas, each with its recipients. The recipients may include the local replica.</summary>
+    public List<(MemberSet Members, ReplicaRequest Request)> ToReplicas { get; } = [];
 
     /// <summary>Gets the request batches for the coordinators of other members.</summary>
     public List<(int Member, RequestBatch Batch)> ToCoordinator { get; } = [];
 
     /// <summary>
-    /// Gets the reply batches for remote gateways, each with the opaque reply address that was passed in with the requests.
+    /// Gets the reply batches for remote gateways, each with the reply target that was passed in with the requests.
     /// </summary>
-    public List<(object Gateway, ReplyBatch Batch)> ToGateway { get; } = [];
+    public List<(ReplyTarget Gateway, ReplyBatch Batch)> ToGateway { get; } = [];
 }
 
 /// <summary>The capacity limits and intervals of a coordinator.</summary>
@@ -54,8 +53,6 @@ internal sealed class Coordinator
     /// applies instead if it is longer.
     /// </summary>
     private const int RecentGatewayWindowMs = 1000;
-
-    private static readonly object LocalGatewayOrigin = new();
 
     private readonly CoordinatorLimits _limits;
     private readonly int _self;
@@ -132,7 +129,7 @@ internal sealed class Coordinator
         Proposer = Proposer.CreateForNextEpoch(configuration);
         (_context, _admission) = (Proposer.Context, new Admission(Proposer));
         Gateway.Adopt(configuration);
-        foreach (var lost in _forwardedRequests.TakeLost(reachable: 0))
+        foreach (var lost in _forwardedRequests.TakeLost(reachable: []))
             QueueReply(lost.Gateway, CreateUndecidedReply(lost.Request));
     }
 
@@ -141,12 +138,12 @@ internal sealed class Coordinator
 
     /// <summary>Handles a batch of requests from the gateway of another node or of a client.</summary>
     /// <param name="batch">The received batch.</param>
-    /// <param name="replyTo">The opaque address to which replies are sent.</param>
+    /// <param name="replyTo">The destination of the replies.</param>
     /// <param name="from">The authenticated identity of the sender.</param>
-    public void OnRequests(RequestBatch batch, object replyTo, Requester from = default)
+    public void OnRequests(RequestBatch batch, ReplyTarget replyTo, Requester from = default)
     {
         var peer = _gateways.GetOrAdd(batch.Gateway, from, replyTo, _context.LastSequence);
-        if (!_rules.IsInOrder(peer, batch.Serial))
+        if (!_rules.AtMostOnce.IsInOrder(peer, batch.Serial))
             return;
         peer.LastSerial = batch.Serial;
         peer.LastUsedMs = _context.NowMs;
@@ -210,27 +207,23 @@ internal sealed class Coordinator
     /// <summary>
     /// Updates the sets of reachable and suspected members. The sets are routing hints, and safety does not depend on them.
     /// </summary>
-    /// <param name="members">
-    /// The bit mask of the reachable members that can vote, including the local member if it can vote.
-    /// </param>
+    /// <param name="members">The reachable members that can vote, including the local member if it can vote.</param>
     /// <param name="suspected">
-    /// The bit mask of the members that have recently stopped responding. Requests avoid these members, but their votes still
+    /// The members that have recently stopped responding. Requests avoid these members, but their votes still
     /// count.
     /// </param>
-    public void SetReachable(uint members, uint suspected = 0)
+    public void SetReachable(MemberSet members, MemberSet suspected = default)
     {
         Proposer.SetReachable(members, suspected);
         Gateway.SetReachable(members, suspected);
         // Notify the gateways of requests that were forwarded to a lost owner. Those gateways cannot observe the owner's failure
         // and would otherwise wait for a timeout.
-        foreach (var lost in _forwardedRequests.TakeLost(members & ~suspected))
+        foreach (var lost in _forwardedRequests.TakeLost(members - suspected))
             QueueReply(lost.Gateway, CreateUndecidedReply(lost.Request));
     }
 
-    /// <summary>
-    /// Sets the bit mask of the members whose disks have no space for new values. Safety does not depend on this hint.
-    /// </summary>
-    public void SetDiskFullMembers(uint members) => _context.Reachability.DiskFullMembers = members;
+    /// <summary>Sets the members whose disks have no space for new values. Safety does not depend on this hint.</summary>
+    public void SetDiskFullMembers(MemberSet members) => _context.Reachability.DiskFullMembers = members;
 
     /// <summary>Sets the wall-clock time in Unix milliseconds. The time is used only to evaluate expirations.</summary>
     public long WallMs
@@ -265,10 +258,10 @@ internal sealed class Coordinator
     }
 
     /// <summary>
-    /// Returns the reply addresses of the recently active gateways, which receive announcements so that their floors stay
+    /// Returns the reply targets of the recently active gateways, which receive announcements so that their floors stay
     /// current.
     /// </summary>
-    public IEnumerable<object> GetRecentGateways() =>
+    public IEnumerable<ReplyTarget> GetRecentGateways() =>
         _gateways
             .GetRecent(_context.NowMs - Math.Max(RecentGatewayWindowMs, _limits.AnnounceIntervalMs), MaxAnnouncementRecipients)
             .Select(g => g.ReplyTo);
@@ -299,7 +292,7 @@ internal sealed class Coordinator
         SendToReplicas(recipients, reads);
         for (var member = 0; member < _configuration.Members.Count; member++)
         {
-            SendToReplicas(1u << member, Drain(Proposer.Outbox.ToMember[member]));
+            SendToReplicas([member], Drain(Proposer.Outbox.ToMember[member]));
             if (member == _self)
                 continue;
             foreach (var part in Batching.Split(Gateway.TakeBatch(member), _limits.FrameSize))
@@ -320,7 +313,7 @@ internal sealed class Coordinator
         _gatewaysWithReplies.Clear();
         return output;
 
-        void SendToReplicas(uint members, ReplicaItem[] items)
+        void SendToReplicas(MemberSet members, ReplicaItem[] items)
         {
             if (items.Length == 0)
                 return;
@@ -338,10 +331,10 @@ internal sealed class Coordinator
         while (requests.Count > 0 || replies.Count > 0)
         {
             foreach (var request in Drain(requests))
-                Proposer.Submit(request, LocalGatewayOrigin);
+                Proposer.Submit(request, LocalOrigin.Instance);
             foreach (var (origin, reply) in Drain(replies))
             {
-                if (ReferenceEquals(origin, LocalGatewayOrigin))
+                if (origin is LocalOrigin)
                     Gateway.OnReply(_self, reply);
                 else if (origin is ForwardableRequest forwardable)
                     ReplyOrForward(forwardable, reply);
@@ -356,7 +349,7 @@ internal sealed class Coordinator
     private void ReplyOrForward(ForwardableRequest forwardable, Reply reply)
     {
         var owner = _configuration.GetOwner(reply.Shard, reply.Ballot, _context.Reachability.Responsive);
-        if (reply.Status != ReplyStatus.Redirect || owner < 0 || (_context.Reachability.Responsive >> owner & 1) == 0)
+        if (reply.Status != ReplyStatus.Redirect || owner < 0 || !_context.Reachability.Responsive.Contains(owner))
         {
             QueueReply(forwardable.Gateway, reply);
             return;

@@ -81,7 +81,7 @@ internal sealed class OwnerHarness
     {
         if (!above.IsNone)
             Proposer.ObserveBallot(0, above);
-        Proposer.Submit(Make.Request(999_999, Make.Put(""), mode: RequestMode.MustOwn), this);
+        Proposer.Submit(Make.Request(999_999, Make.Put(""), mode: RequestMode.MustOwn), LocalOrigin.Instance);
         Flush();
         Assert.Equal(ReplyStatus.BallotMismatch, Replies[^1].Status);
         Ballot = Replies[^1].Ballot;
@@ -102,7 +102,7 @@ internal sealed class OwnerHarness
     public IReadOnlyList<ReplicaItem> Submit(params Request[] requests)
     {
         foreach (var request in requests)
-            Proposer.Submit(request, this);
+            Proposer.Submit(request, LocalOrigin.Instance);
         return Flush();
     }
 
@@ -111,7 +111,7 @@ internal sealed class OwnerHarness
         Proposer.Flush();
         var outbox = Proposer.Outbox;
         // Reads go to all members because the harness's limits disable hedging.
-        ReplicaItem[] sent = [.. outbox.ToAll, .. Proposer.Context.Calls.HedgedReads.TakeBatch(Proposer.Context.NowMs, 0).Items];
+        ReplicaItem[] sent = [.. outbox.ToAll, .. Proposer.Context.Calls.HedgedReads.TakeBatch(Proposer.Context.NowMs, []).Items];
         outbox.ToAll.Clear();
         for (var member = 0; member < _pendingItems.Length; member++)
         {

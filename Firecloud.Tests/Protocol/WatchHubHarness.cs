@@ -1,7 +1,7 @@
-using Firecloud.Protocol;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Owner;
+using Firecloud.Protocol.Safety;
 using Firecloud.Protocol.Watch;
 using Firecloud.Testing.Data;
 using Xunit;
@@ -16,7 +16,7 @@ internal sealed class WatchHubHarness
     public WatchHubHarness(Rules rules, long bytes = 1 << 20)
     {
         _hub = new WatchHub(Make.Configuration(), 3, new WatchLimits(bytes), new Random(1), rules);
-        _hub.SetReachable(15);
+        _hub.SetReachable([0, 1, 2, 3]);
     }
 
     public WatchHub Hub => _hub;
@@ -65,7 +65,7 @@ internal sealed class WatchHubHarness
 
     public object? SendAndTakeRawResponse(WatchRequest request, Requester from = default)
     {
-        _hub.OnRequest(request, this, NowMs, from);
+        _hub.OnRequest(request, new ReplyTarget(this), NowMs, from);
         var response = _hub.Responses.LastOrDefault().Response;
         _hub.Responses.Clear();
         return response;
@@ -73,7 +73,7 @@ internal sealed class WatchHubHarness
 
     public WatchResponse? Send(WatchRequest request)
     {
-        _hub.OnRequest(request, this, NowMs);
+        _hub.OnRequest(request, new ReplyTarget(this), NowMs);
         return TakeResponse();
     }
 

@@ -100,7 +100,7 @@ internal sealed class OwnerThreadBench
     {
         _ownerTime.Start();
         _owner.Wake(Environment.TickCount64);
-        _owner.OnRequests((RequestBatch)_codec.Decode(requests), this, new Requester(null, null, IsTrusted: true));
+        _owner.OnRequests((RequestBatch)_codec.Decode(requests), new ReplyTarget(this), new Requester(null, null, IsTrusted: true));
         while (_owner.Flush() is var output && output.ToReplicas.Count + output.ToGateway.Count > 0)
         {
             foreach (var (members, request) in output.ToReplicas)
@@ -117,13 +117,13 @@ internal sealed class OwnerThreadBench
         _ownerTime.Stop();
     }
 
-    private void SendToReplicas(uint members, ReplicaRequest request)
+    private void SendToReplicas(MemberSet members, ReplicaRequest request)
     {
         // The result is unused. The request is encoded only so that the encoding time is measured.
         _codec.EncodeToSpan(request);
         for (var i = 0; i < _replicas.Length; i++)
         {
-            if ((members >> i & 1) == 0)
+            if (!members.Contains(i))
                 continue;
             _ownerTime.Stop();
             if (i == 0)
