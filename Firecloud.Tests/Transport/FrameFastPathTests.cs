@@ -2,6 +2,7 @@
 // path.
 using System.Collections.Concurrent;
 using Akka.Actor;
+using Firecloud.Transport;
 using Firecloud.Transport.Remoting;
 using Xunit;
 

@@ -10,6 +10,7 @@
 // differently.
 using System.Text;
 using Akka.Actor;
+using Firecloud.Transport.Common;
 
 namespace Firecloud.Transport.Remoting;
 
@@ -154,7 +155,7 @@ internal sealed class MessageGuard(MessagePermissions permissions, Address peer)
     /// <param name="envelope">The decoded message.</param>
     public MessageError Check(in FrameEnvelope envelope)
     {
-        if (!permissions.AllowsPath(envelope.To) || !permissions.AllowsContent(FrameSerializer.SerializerId, manifest: []))
+        if (!permissions.AllowsPath(envelope.To) || !permissions.AllowsContent(TransportConstants.FrameSerializerId, manifest: []))
             return MessageError.NotAllowed;
         return envelope.HasSender ? CheckSenderPath(envelope.From) : MessageError.None;
     }
