@@ -2,7 +2,7 @@ using Akka.Actor;
 using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
-using Firecloud.Transport;
+using Firecloud.Transport.Remoting;
 
 namespace Firecloud.Client;
 
@@ -31,7 +31,7 @@ internal sealed class LocalConnection(ActorSystem system, ILocalGateway node) : 
 
     private bool ValidateOrRefuse(PendingRequest request)
     {
-        var error = node.Limits.Validate(request.Key, request.Operation.Value?.Length ?? 0);
+        var error = node.Limits.Validate(request.Key.Span, request.Operation.Value?.Length ?? 0);
         if (error is not null)
             request.Complete(OperationResult.Refused(RefusalReason.BadRequest, error));
         return error is null;

@@ -24,14 +24,7 @@ public static class FirecloudBatches
         IEnumerable<StoreKey> keys,
         TimeSpan? timeout = null,
         CancellationToken cancellationToken = default
-    ) =>
-        RunAsync(
-            client,
-            keys.Select(k => (k, FirecloudClient.GetOperation)),
-            ResultConverter.CreateEntry,
-            timeout,
-            cancellationToken
-        );
+    ) => RunAsync(client, keys.Select(k => (k, ClientOperations.Get)), ResultConverter.CreateEntry, timeout, cancellationToken);
 
     /// <summary>Sets the values of multiple keys. The writes are not atomic as a group.</summary>
     /// <param name="client">The client that executes the operations.</param>
@@ -55,7 +48,7 @@ public static class FirecloudBatches
     ) =>
         RunAsync(
             client,
-            entries.Select(e => (e.Key, FirecloudClient.CreatePut(e.Value, expires))),
+            entries.Select(e => (e.Key, ClientOperations.CreatePut(e.Value, expires))),
             r => r.Version,
             timeout,
             cancellationToken

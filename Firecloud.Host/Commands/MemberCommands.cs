@@ -3,9 +3,11 @@ using System.Diagnostics;
 using System.Text.Json.Nodes;
 using Firecloud.Client;
 using Firecloud.Host.Doctor;
+using Firecloud.Host.Shared;
 using Firecloud.Protocol.Cluster;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
+using Firecloud.Transport.Common;
 
 namespace Firecloud.Host.Commands;
 
@@ -143,7 +145,7 @@ internal static class MemberCommands
         argument.Validators.Add(result =>
         {
             var text = result.GetValueOrDefault<string>();
-            if (Transport.HostPort.ParseOrGetError(text, out _, out _) is { } error)
+            if (HostPort.ParseOrGetError(text, out _, out _) is { } error)
                 result.AddError($"'{text}': {error}");
         });
         return argument;

@@ -2,17 +2,18 @@
 // received so far.
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
+using Firecloud.Protocol.Safety;
 
 namespace Firecloud.Protocol.Owner;
 
 /// <summary>A client request that a coordinator is executing.</summary>
 /// <param name="Request">The request from the gateway.</param>
-/// <param name="Origin">The opaque destination of the reply.</param>
+/// <param name="Origin">The source of the request, which receives the reply.</param>
 /// <param name="IsFirstAttempt">
 /// True for a first attempt that executes under the ballot that it specified. Only such an attempt may be a blind write, and its
 /// failed condition does not need to be stored.
 /// </param>
-internal readonly record struct PendingOperation(Request Request, object Origin, bool IsFirstAttempt);
+internal readonly record struct PendingOperation(Request Request, IRequestOrigin Origin, bool IsFirstAttempt);
 
 /// <summary>One operation that a coordinator sends to the replicas and that completes when a quorum has responded.</summary>
 internal abstract class QuorumCall(ulong id, int shard, ShardOwner? owner, long startedMs)
@@ -31,8 +32,8 @@ internal abstract class QuorumCall(ulong id, int shard, ShardOwner? owner, long 
 
     public bool IsDone { get; set; }
 
-    /// <summary>Gets or sets the members to which the call was sent, as a bit mask in which bit i represents member i.</summary>
-    public uint Recipients { get; set; } = ~0u;
+    /// <summary>Gets or sets the members to which the call was sent.</summary>
+    public MemberSet Recipients { get; set; } = MemberSet.All;
 
     /// <summary>
     /// Gets or sets a value indicating whether the call was sent to the remaining members, because the initial quorum was late or
@@ -145,11 +146,9 @@ internal sealed class RecordCall(ulong id, int shard, ShardOwner? owner, Ballot 
     public StoredRecord GetNewest(Votes votes, Rules rules)
     {
         var newest = StoredRecord.None;
-        var usableMembers = rules.GetUsableResponders(Tally.GetCountedMembers(votes, rules), Tally.Responded);
-        for (var i = 0; i < _responses.Length; i++)
+        var usableMembers = rules.Quorums.GetUsableResponders(Tally.GetCountedMembers(votes, rules), Tally.Responded);
+        foreach (var i in usableMembers)
         {
-            if ((usableMembers >> i & 1) == 0)
-                continue;
             var order = _responses[i].Stored.Record.Version.CompareTo(newest.Record.Version);
             if (order > 0 || (order == 0 && newest.IsValueOmitted))
                 newest = _responses[i].Stored;
@@ -161,12 +160,9 @@ internal sealed class RecordCall(ulong id, int shard, ShardOwner? owner, Ballot 
     public EntryVersion PurgeWatermark(Votes votes, Rules rules)
     {
         var watermark = EntryVersion.None;
-        var usableMembers = rules.GetUsableResponders(Tally.GetCountedMembers(votes, rules), Tally.Responded);
-        for (var i = 0; i < _responses.Length; i++)
-        {
-            if ((usableMembers >> i & 1) != 0)
-                watermark = EntryVersion.Max(watermark, _responses[i].PurgeWatermark);
-        }
+        var usableMembers = rules.Quorums.GetUsableResponders(Tally.GetCountedMembers(votes, rules), Tally.Responded);
+        foreach (var i in usableMembers)
+            watermark = EntryVersion.Max(watermark, _responses[i].PurgeWatermark);
         return watermark;
     }
 
@@ -191,9 +187,9 @@ internal sealed class RecordCall(ulong id, int shard, ShardOwner? owner, Ballot 
     /// <summary>Returns the members that responded with a version older than <paramref name="newest"/>.</summary>
     public IEnumerable<int> GetStaleMembers(EntryVersion newest)
     {
-        for (var i = 0; i < _responses.Length; i++)
+        foreach (var i in Tally.Responded)
         {
-            if ((Tally.Responded >> i & 1) != 0 && _responses[i].Stored.Record.Version < newest)
+            if (_responses[i].Stored.Record.Version < newest)
                 yield return i;
         }
     }
@@ -204,13 +200,12 @@ internal sealed class RecordCall(ulong id, int shard, ShardOwner? owner, Ballot 
     /// </summary>
     public bool IsAcceptedByQuorum(Votes votes, EntryVersion version, Rules rules)
     {
-        var acceptors = 0u;
-        for (var i = 0; i < _responses.Length; i++)
+        var acceptors = MemberSet.Empty;
+        foreach (var i in Tally.Responded)
         {
-            var responded = (Tally.Responded >> i & 1) != 0;
             var stored = _responses[i].Stored;
-            if (responded && rules.CountsAsAccepted(stored) && stored.Record.Version == version)
-                acceptors |= 1u << i;
+            if (rules.Quorums.CountsAsAccepted(stored) && stored.Record.Version == version)
+                acceptors = acceptors.With(i);
         }
         return Tally.IsQuorum(votes, acceptors, rules);
     }

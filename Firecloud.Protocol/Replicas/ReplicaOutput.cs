@@ -1,6 +1,5 @@
 // The inputs and outputs of the Replica class. Only Replica.Flush fills an output. The hosting actor sends the messages, encodes
 // those that leave the node, and syncs the store.
-using Firecloud.Protocol.Cluster;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 
@@ -39,13 +38,13 @@ internal sealed record ReplicaLimits(int FrameSize, AntiEntropyLimits AntiEntrop
 
 /// <summary>A replica's view of its cluster.</summary>
 /// <param name="State">The state of the local node.</param>
-/// <param name="Reachable">A bit mask of the reachable members. Bit i represents member i.</param>
-/// <param name="Voting">A bit mask of the members that last reported that they vote.</param>
-/// <param name="DiskFull">A bit mask of the members whose disk is too full to accept new values.</param>
-internal sealed record ReplicaView(NodeState State, uint Reachable, uint Voting, uint DiskFull)
+/// <param name="Reachable">The reachable members.</param>
+/// <param name="Voting">The members that last reported that they vote.</param>
+/// <param name="DiskFull">The members whose disk is too full to accept new values.</param>
+internal sealed record ReplicaView(NodeState State, MemberSet Reachable, MemberSet Voting, MemberSet DiskFull)
 {
     /// <summary>The initial view, in which nothing is known about the cluster.</summary>
-    public static readonly ReplicaView None = new(NodeState.Waiting, 0, 0, 0);
+    public static readonly ReplicaView None = new(NodeState.Waiting, [], [], []);
 
     /// <summary>Gets the cluster ID, or 0 if the node does not belong to a cluster yet.</summary>
     public ulong ClusterId { get; init; }
@@ -55,8 +54,8 @@ internal sealed record ReplicaView(NodeState State, uint Reachable, uint Voting,
     /// </summary>
     public IReadOnlyList<ulong> InitialStoreIds { get; init; } = [];
 
-    /// <summary>Gets a bit mask of the members that are both reachable and voting.</summary>
-    public uint Usable => Reachable & Voting;
+    /// <summary>Gets the members that are both reachable and voting.</summary>
+    public MemberSet Usable => Reachable & Voting;
 }
 
 /// <summary>The kind of component that receives a message from a replica.</summary>
@@ -178,6 +177,6 @@ internal sealed record RecoveryCompleted(long Records, long Incarnation);
 internal sealed record ReplicaConfigurationInstalled(ConfigurationRecord Record);
 
 /// <summary>Delivers one page of a scan to the hosting actor.</summary>
-/// <param name="Requester">The opaque requester reference that the hosting actor passed with the request.</param>
+/// <param name="ReplyTo">The reply target that the hosting actor passed with the request.</param>
 /// <param name="Page">The page, or null if this replica does not vote.</param>
-internal sealed record ScanPageResult(object Requester, ScanResponse? Page);
+internal sealed record ScanPageResult(ReplyTarget ReplyTo, ScanResponse? Page);

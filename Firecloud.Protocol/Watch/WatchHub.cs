@@ -14,6 +14,8 @@
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Owner;
+using Firecloud.Protocol.Replicas;
+using Firecloud.Protocol.Safety;
 
 namespace Firecloud.Protocol.Watch;
 
@@ -54,8 +56,6 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
     // The delay before the next poll of a member whose last response contained only unwatched keys.
     private const long IdlePollDelayMs = 20;
 
-    // The number of reads of one key that use a short exponential backoff. Later retries run on the regular tick.
-    private const int MaxFastRetries = 8;
     private const long MinResponseIntervalMs = 5; // The minimum interval between two responses to one watcher.
 
     // The interval between responses grows by 1 ms for this many waiting watchers.
@@ -65,39 +65,31 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
     private const long StartWaitForMembersMs = 200;
     private const long StartWaitForKeysMs = 1000;
 
-    // The time for which the hub keeps polling a key that has no record, measured from the key's latest log entry.
-    private const long PollAbsentMs = 5000;
-    private const int MaxPublishedKeys = 64 * 1024;
     private const int MaxMissedKeyBytes = 1 << 20; // The maximum total size of the missed keys in one response.
 
     private readonly Rules _rules = rules ?? Rules.Protocol;
     private readonly ChangeFeed[] _feeds = [.. Enumerable.Range(0, Votes.MaxMembers).Select(_ => new ChangeFeed())];
     private readonly WatchChannels _channels = new(limits);
-    private readonly Dictionary<Key, PendingKey> _pending = [];
-    private readonly Queue<PendingKey> _readQueue = new();
-    private readonly Dictionary<Key, PublishedState> _published = [];
-    private readonly RingBuffer<Key> _publishedOrder = new();
+    private readonly ChangedKeyReader _reader = new(limits, (rules ?? Rules.Protocol).Watches);
     private Configuration _configuration = configuration;
 
     // The first watcher's resume token, which gives the start position for each log that has not been polled yet.
     private WatchToken? _firstToken;
-    private uint _reachable;
+    private MemberSet _reachable;
     private ulong _nonce;
-    private int _readsInFlight;
     private long _startedMs = -1;
-    private long? _readsFailingSinceMs; // The time since which every read has failed, or null if the last read succeeded.
 
     /// <summary>Gets the change log poll requests to send to members.</summary>
     public List<(int Member, ChangesRequest Request)> PollRequests { get; } = [];
 
     /// <summary>Gets the keys that the hosting actor must read. Each result must be passed to <see cref="OnReadCompleted"/>.</summary>
-    public List<Key> KeysToRead { get; } = [];
+    public List<Key> KeysToRead => _reader.KeysToRead;
 
     /// <summary>
     /// Gets the responses to send to watchers. Each is a <see cref="WatchResponse"/> or a rejection. Watchers at the same position
     /// share one response object.
     /// </summary>
-    public List<(object ReplyTo, object Response)> Responses => _channels.Responses;
+    public List<(ReplyTarget ReplyTo, object Response)> Responses => _channels.Responses;
 
     /// <summary>Gets a value indicating whether the node has no watchers.</summary>
     public bool IsIdle => _startedMs < 0;
@@ -106,13 +98,13 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
     /// Gets a value indicating whether work is due within milliseconds, so that the hosting actor should tick more often.
     /// </summary>
     public bool IsBusy =>
-        _pending.Values.Any(p => p.RetryCount <= MaxFastRetries)
-        || MembersWhere(f => f.NextPollMs is not null) != 0
+        _reader.IsBusy
+        || !MembersWhere(f => f.NextPollMs is not null).IsEmpty
         || _channels.All.Any(c => c.PendingStarts.Count > 0 || c.Waiting.Exists(w => w.Request.After < c.Next));
 
     private Votes Votes => _configuration.Votes;
 
-    private uint WatchQuorumMembers => MembersWhere(f => f.CountsTowardsQuorum);
+    private MemberSet WatchQuorumMembers => MembersWhere(f => f.CountsTowardsQuorum);
 
     private bool HasWatchers => _channels.All.Any(c => c.HasStartedWatchers);
 
@@ -132,12 +124,12 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
             CheckWatchQuorum(nowMs);
     }
 
-    /// <summary>Sets the bit mask of the reachable members. Bit i represents member i.</summary>
-    public void SetReachable(uint members)
+    /// <summary>Sets the reachable members.</summary>
+    public void SetReachable(MemberSet members)
     {
         for (var i = 0; i < _feeds.Length; i++)
         {
-            if (((members & ~_reachable) >> i & 1) != 0)
+            if ((members - _reachable).Contains(i))
                 // A request that was sent before the member became reachable may have been lost.
                 _feeds[i].RequestSentMs = null;
         }
@@ -145,7 +137,7 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
     }
 
     /// <summary>Handles a request that starts or continues a watch.</summary>
-    public void OnRequest(WatchRequest request, object replyTo, long nowMs, Requester from = default)
+    public void OnRequest(WatchRequest request, ReplyTarget replyTo, long nowMs, Requester from = default)
     {
         var watcher = new Watcher(replyTo, from);
         if (!_channels.TryAdmit(request, watcher, nowMs))
@@ -176,7 +168,7 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
         var knownEntries = feed.Next - response.After;
         if (feed.LogId != response.LogId || knownEntries < 0)
         {
-            feed.CountsTowardsQuorum = _rules.CountsAfterMissingEntries(
+            feed.CountsTowardsQuorum = _rules.Watches.CountsAfterMissingEntries(
                 !HasWatchers || CoversWatch(response, nowMs),
                 Votes,
                 WatchQuorumMembers
@@ -193,13 +185,8 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
             feed.NextPollMs = nowMs + IdlePollDelayMs;
         if (response.IsCaughtUp)
             feed.CaughtUpNonce = Math.Max(feed.CaughtUpNonce, response.Nonce);
-        if (_pending.Count <= limits.MaxPendingKeys)
-            return;
-        foreach (var pending in _pending.Values)
-            pending.IsSettled = true;
-        _pending.Clear();
-        _readQueue.Clear();
-        RestartWatchers(nowMs);
+        if (_reader.DiscardIfOverLimit())
+            RestartWatchers(nowMs);
     }
 
     // Returns true if a member's first log page reaches back to the time at which the watchers started. The first page can arrive
@@ -211,43 +198,8 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
     /// <summary>Handles the result of a read of a changed key, whether the read succeeded or failed.</summary>
     public void OnReadCompleted(Key key, in OperationResult result, long nowMs)
     {
-        _readsInFlight--;
-        if (!_pending.TryGetValue(key, out var pending))
-            return;
-        pending.IsReadPending = false;
-        _readsFailingSinceMs = result.Kind == ResultKind.Done ? null : _readsFailingSinceMs ?? nowMs;
-        if (result.Kind == ResultKind.Done)
-        {
-            // If a logged key has no record, either its tombstone was purged or its first write is not chosen yet. The hub cannot
-            // distinguish these cases, so it stops polling the key after PollAbsentMs. No change is lost: if the write is chosen
-            // later, another member logs it, and that entry makes the hub read the key again.
-            var isAbandoned = result.Chosen.IsNone && pending.ReadStartedMs - pending.LastEntryMs >= PollAbsentMs;
-            var isSettled = isAbandoned || _rules.IsSettled(result.Chosen, pending.NewestVersion);
-            Publish(key, _rules.GetReportedState(result, pending.NewestVersion), isAbandoned);
-            if (isSettled)
-            {
-                pending.IsSettled = true;
-                _pending.Remove(key);
-                var published = _published[key];
-                _published[key] = isAbandoned
-                    ? published with
-                    {
-                        Abandoned = pending.NewestVersion,
-                    }
-                    : published with
-                    {
-                        Chosen = result.Chosen,
-                    };
-                return;
-            }
-        }
-        if (pending.HasNewerVersion)
-        {
-            pending.HasNewerVersion = false;
-            QueueRead(pending);
-        }
-        else
-            pending.RetryAtMs = nowMs + Math.Min(500, 2L << Math.Min(pending.RetryCount++, MaxFastRetries));
+        if (_reader.OnReadCompleted(key, result, nowMs) is { } state)
+            _channels.Publish(state);
     }
 
     /// <summary>Removes idle channels and retries the reads that are due.</summary>
@@ -263,11 +215,7 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
         }
         foreach (var feed in _feeds)
             feed.RemoveSettled();
-        foreach (var pending in _pending.Values)
-        {
-            if (!pending.IsReadPending && pending.RetryAtMs <= nowMs)
-                QueueRead(pending);
-        }
+        _reader.RetryDueReads(nowMs);
     }
 
     /// <summary>Fills the output lists with the reads, poll requests and responses that are due.</summary>
@@ -275,21 +223,16 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
     {
         if (IsIdle)
             return;
-        while (_readsInFlight < limits.MaxConcurrentReads && _readQueue.TryDequeue(out var pending))
-        {
-            _readsInFlight++;
-            pending.ReadStartedMs = nowMs;
-            KeysToRead.Add(pending.Key);
-        }
+        _reader.StartReads(nowMs);
         PollMembers(nowMs);
         var responding = MembersWhere(f => nowMs - f.LastResponseMs < UnresponsiveAfterMs);
         // Watchers must restart if the responding members without missing entries are no longer a quorum. A restarted member
         // counts only for watchers that started after it, and an unresponsive member does not count at all.
-        if (Votes.IsQuorum(responding) && !_rules.CanContinueWithoutGap(Votes, WatchQuorumMembers & responding))
+        if (Votes.IsQuorum(responding) && !CanContinueWithoutGap(WatchQuorumMembers & responding))
             RestartWatchers(nowMs);
         var isUnavailable =
             (nowMs - _startedMs >= UnresponsiveAfterMs && !Votes.IsQuorum(responding))
-            || nowMs - _readsFailingSinceMs >= UnresponsiveAfterMs;
+            || nowMs - _reader.FailingSinceMs >= UnresponsiveAfterMs;
         foreach (var channel in _channels.All)
         {
             if (isUnavailable)
@@ -307,7 +250,7 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
             if (nowMs < feed.NextPollMs)
                 continue;
             feed.NextPollMs = null;
-            if ((_reachable >> i & 1) == 0 || nowMs - feed.RequestSentMs < UnresponsiveAfterMs)
+            if (!_reachable.Contains(i) || nowMs - feed.RequestSentMs < UnresponsiveAfterMs)
                 continue;
             feed.RequestSentMs = nowMs;
             var startPosition = _firstToken?.Positions.FirstOrDefault(p => p.Member == i) ?? default;
@@ -323,9 +266,11 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
     {
         foreach (var feed in _feeds)
         {
-            foreach (var (position, change) in feed.EntriesFrom(feed.Next - _rules.LookBackEntries))
+            foreach (
+                var (position, change) in feed.EntriesFrom(feed.Next - _rules.Watches.GetLookBackEntries(ChangeLog.LookBack))
+            )
             {
-                if (channel.Covers(change.Key) && change.Version > _published.GetValueOrDefault(change.Key).Abandoned)
+                if (channel.Covers(change.Key) && change.Version > _reader.GetAbandonedVersion(change.Key))
                     ProcessLogEntry(feed, position, change);
             }
         }
@@ -344,55 +289,17 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
         // log of a restarted member would only add old changes copied by anti-entropy.
         if (!feed.CountsTowardsQuorum || ReservedKeys.Contains(change.Key) || !_channels.IsWatched(change.Key))
             return;
-        if (
-            _published.TryGetValue(change.Key, out var published)
-            && _rules.ReportedUpTo(published.Chosen, published.Abandoned) >= change.Version
-        )
-            return;
-        if (!_pending.TryGetValue(change.Key, out var pending))
-            _pending[change.Key] = pending = new PendingKey(change.Key);
-        if (change.Version > pending.NewestVersion)
-            (pending.NewestVersion, pending.HasNewerVersion, pending.RetryCount) = (change.Version, pending.IsReadPending, 0);
-        pending.LastEntryMs = Math.Max(pending.LastEntryMs, feed.LastResponseMs);
-        feed.TrackUnsettled(position, pending);
-        if (!pending.IsReadPending)
-            QueueRead(pending);
+        if (_reader.OnLogEntry(change, feed.LastResponseMs) is { } pending)
+            feed.TrackUnsettled(position, pending);
     }
 
-    private void QueueRead(PendingKey pending)
-    {
-        pending.IsReadPending = true;
-        _readQueue.Enqueue(pending);
-    }
-
-    private void Publish(Key key, in OperationResult result, bool isAbandoned)
-    {
-        var exists = result.Value is not null;
-        var version = exists ? result.Version : result.Chosen;
-        var isKnown = _published.TryGetValue(key, out var published);
-        if (isKnown && published.Exists == exists && published.Version == version && !isAbandoned)
-            return;
-        if (!version.IsNone && version < published.Version)
-            return;
-        if (!isKnown)
-        {
-            _publishedOrder.Add(key);
-            if (_publishedOrder.Count > MaxPublishedKeys)
-            {
-                _published.Remove(_publishedOrder[_publishedOrder.First]);
-                _publishedOrder.RemoveFirst();
-            }
-        }
-        _published[key] = published with { Version = version, Exists = exists };
-        var value = result.Value?.Length <= WatchedState.MaxInlineValueBytes ? result.Value : null;
-        var state = new WatchedState(key, version, exists, value, result.ExpiresAt);
-        _channels.Publish(state);
-    }
+    private bool CanContinueWithoutGap(MemberSet tailedMembers) =>
+        _rules.Watches.CanContinueWithoutGap(_rules.Quorums, Votes, tailedMembers);
 
     // Restarts all watchers if the members without missing log entries no longer form a quorum.
     private void CheckWatchQuorum(long nowMs)
     {
-        if (HasWatchers && !_rules.CanContinueWithoutGap(Votes, WatchQuorumMembers))
+        if (HasWatchers && !CanContinueWithoutGap(WatchQuorumMembers))
             RestartWatchers(nowMs);
     }
 
@@ -444,14 +351,14 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
         foreach (var start in channel.PendingStarts.ToArray())
         {
             var responded = MembersWhere(f => f.CaughtUpNonce >= start.Nonce && nowMs - f.LastResponseMs < UnresponsiveAfterMs);
-            if (!_rules.CanContinueWithoutGap(Votes, responded & WatchQuorumMembers))
+            if (!CanContinueWithoutGap(responded & WatchQuorumMembers))
                 continue;
             // The hub waits briefly for all reachable members, because a token that covers more members survives more failures.
             var waitedMs = nowMs - start.ReceivedMs;
-            if ((_reachable & ~responded) != 0 && waitedMs < StartWaitForMembersMs)
+            if (!(_reachable - responded).IsEmpty && waitedMs < StartWaitForMembersMs)
                 continue;
             // Earlier writes are published before the watcher starts, so that the watcher does not mistake them for new changes.
-            start.UnsettledKeys ??= [.. _pending.Values.Where(p => channel.Covers(p.Key))];
+            start.UnsettledKeys ??= [.. _reader.PendingKeys.Where(p => channel.Covers(p.Key))];
             if (start.UnsettledKeys.Exists(p => !p.IsSettled) && waitedMs < StartWaitForKeysMs)
                 continue;
             channel.HasStartedWatchers = true;
@@ -466,20 +373,23 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
 
     // Returns the keys that may have changed since the watcher's resume token, or null if they cannot be determined. The result
     // combines the logs of a quorum with the keys published since the request arrived, which may have come from other members.
-    private List<Key>? FindMissedKeys(WatchChannel channel, PendingWatchStart start, uint responded)
+    private List<Key>? FindMissedKeys(WatchChannel channel, PendingWatchStart start, MemberSet responded)
     {
-        var (covered, keys) = (0u, channel.CanContinueFrom(channel.Id, start.After) ? channel.KeysFrom(start.After) : null);
+        var (covered, keys) = (
+            MemberSet.Empty,
+            channel.CanContinueFrom(channel.Id, start.After) ? channel.KeysFrom(start.After) : null
+        );
         if (keys is null)
             return null;
         // Unsettled keys are included, because a read that started before the watcher arrived may publish an older state than the
         // watcher has seen. The watcher can detect that only if it reads the key itself.
         keys.UnionWith(start.UnsettledKeys!.Where(p => !p.IsSettled).Select(p => p.Key));
-        foreach (var position in start.Token!.Positions.Where(p => (responded >> p.Member & 1) != 0))
+        foreach (var position in start.Token!.Positions.Where(p => responded.Contains(p.Member)))
         {
             var feed = _feeds[position.Member];
-            if (!_rules.IsSameLog(position.LogId, feed.LogId) || !feed.RetainsFrom(position.Next))
+            if (!_rules.Watches.IsSameLog(position.LogId, feed.LogId) || !feed.RetainsFrom(position.Next))
                 continue;
-            covered |= 1u << position.Member;
+            covered = covered.With(position.Member);
             foreach (var (_, change) in feed.EntriesFrom(position.Next))
             {
                 if (channel.Covers(change.Key) && !ReservedKeys.Contains(change.Key))
@@ -489,7 +399,7 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
         return Votes.IsQuorum(covered) && keys.Sum(k => k.Length + 20L) <= MaxMissedKeyBytes ? [.. keys] : null;
     }
 
-    private void RejectWatchers(WatchChannel channel, uint responding) =>
+    private void RejectWatchers(WatchChannel channel, MemberSet responding) =>
         _channels.RejectAll(
             channel,
             $"This node cannot track changes. It receives change logs from members with {Votes.CountVotes(responding)} votes ({Votes.Quorum} are required), or its reads are failing. Use another node."
@@ -501,7 +411,9 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
         for (var i = 0; i < _configuration.Members.Count; i++)
         {
             if (_feeds[i] is { CountsTowardsQuorum: true } feed)
-                positions.Add(new LogPosition(i, feed.LogId, _rules.GetTokenPosition(feed)));
+                positions.Add(
+                    new LogPosition(i, feed.LogId, _rules.Watches.GetTokenPosition(feed.FirstUnsettledPosition, feed.Next))
+                );
         }
         return new WatchToken(positions);
     }
@@ -510,29 +422,17 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
     {
         for (var i = 0; i < _feeds.Length; i++)
             _feeds[i] = new ChangeFeed();
-        _pending.Clear();
-        _readQueue.Clear();
-        _published.Clear();
-        _publishedOrder.Reset(0);
-        (_startedMs, _firstToken, _readsFailingSinceMs) = (-1, null, null);
+        _reader.Reset();
+        (_startedMs, _firstToken) = (-1, null);
     }
 
-    private uint MembersWhere(Predicate<ChangeFeed> predicate)
+    private MemberSet MembersWhere(Predicate<ChangeFeed> predicate)
     {
-        var members = 0u;
+        var members = MemberSet.Empty;
         for (var i = 0; i < _configuration.Members.Count; i++)
-            members |= predicate(_feeds[i]) ? 1u << i : 0;
+            members = predicate(_feeds[i]) ? members.With(i) : members;
         return members;
     }
 
     private ulong NewChannelId() => (ulong)random.NextInt64(1, long.MaxValue);
-
-    /// <summary>The state of a key that was last published to watchers.</summary>
-    /// <param name="Chosen">The version of the last record read. Log entries up to this version are settled.</param>
-    /// <param name="Abandoned">
-    /// The newest logged version for which the hub stopped polling. That version may still be chosen.
-    /// </param>
-    /// <param name="Version">The version of the value, or of the write that deleted the value.</param>
-    /// <param name="Exists">True if the key had a value.</param>
-    private readonly record struct PublishedState(EntryVersion Chosen, EntryVersion Abandoned, EntryVersion Version, bool Exists);
 }

@@ -17,6 +17,7 @@ using Firecloud.Actors.Settings;
 using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Model;
 using Firecloud.Transport;
+using Firecloud.Transport.Management;
 using Firecloud.Transport.Timing;
 
 namespace Firecloud.Server.Kv739;
@@ -86,7 +87,7 @@ internal sealed class Kv739Server : IAsyncDisposable
             var required = request.IsPut ? AccessLevel.Write : AccessLevel.Read;
             var error =
                 AccessPolicy.Authorize(_node.Settings.Access.TextClient, required, request.Key) == AccessDecision.Allowed
-                    ? _node.Settings.Limits.Validate(new Key(request.Key), request.Value.Length)
+                    ? _node.Settings.Limits.Validate(request.Key, request.Value.Length)
                     : "The request is not authorized.";
             var result =
                 error is not null ? OperationResult.Refused(RefusalReason.BadRequest, error)

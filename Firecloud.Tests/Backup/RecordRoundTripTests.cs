@@ -56,7 +56,7 @@ public sealed class RecordRoundTripTests : IDisposable
         Values.Select(value => Operation.Put(value)),
         Gen.Select(Values, Gen.Long[WrittenAtMs + 1, long.MaxValue], (value, at) => Operation.Put(value) with { ExpiresAt = at }),
         Gen.Select(Values, Durations, (value, ms) =>
-            FirecloudClient.CreatePut(value, Expiry.Sliding(TimeSpan.FromMilliseconds(ms)))
+            ClientOperations.CreatePut(value, Expiry.Sliding(TimeSpan.FromMilliseconds(ms)))
         ),
         Gen.Select(Values, Durations, (name, ms) => LockOperations.Acquire(name) with { ExpiresAt = ms, ExpiresFromNow = true })
     );
@@ -130,10 +130,7 @@ public sealed class RecordRoundTripTests : IDisposable
         {
             var coordinator = path == ReadPath.GetAtOwner ? owner : new OwnerHarness(replicas, self: 1);
             var reply = coordinator.Run(2, Operation.Get with { ReturnsExpiry = true });
-            return BackupRecord.From(
-                Make.Key,
-                OperationResult.FromReply(RoundTripThroughCodec(new ReplyBatch(0, [reply])).Replies[0])
-            );
+            return BackupRecord.From(Make.Key, RoundTripThroughCodec(new ReplyBatch(0, [reply])).Replies[0].ToResult());
         }
         var scan = new Scan(replicas.Configuration);
         for (var member = 0; member < replicas.Stores.Length; member++)

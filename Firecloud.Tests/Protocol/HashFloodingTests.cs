@@ -38,7 +38,7 @@ public sealed class HashFloodingTests
         );
         var (table, address) = (new GatewayTable(10_000), new CountingAddress());
         for (var i = 0; i < 4000; i++)
-            table.GetOrAdd(CollidingId(i), new Requester(address, "host", false), address, 0);
+            table.GetOrAdd(CollidingId(i), new Requester(address, "host", false), new ReplyTarget(address), 0);
         Assert.Equal(4000, table.Count);
         Assert.InRange(address.ComparisonCount, 0, 100);
 
@@ -91,7 +91,7 @@ public sealed class HashFloodingTests
             new AntiEntropy(configuration, 0, empty, limits),
             new AntiEntropy(configuration, 1, full, limits)
         );
-        requester.SetReachable(3);
+        requester.SetReachable([0, 1]);
         var maxResponseBytes = 0L;
         for (var now = 1L; empty.Count < full.Count; now += 2)
         {
@@ -118,7 +118,7 @@ public sealed class HashFloodingTests
             }
         }
         Assert.InRange(maxResponseBytes, 1, 3 << 19);
-        Assert.Equal(MerkleTree.ComputeShardHash(full, 0), MerkleTree.ComputeShardHash(empty, 0));
+        Assert.Equal(AntiEntropy.ComputeShardHash(full, 0), AntiEntropy.ComputeShardHash(empty, 0));
     }
 
     [Theory, InlineData("memory"), InlineData("rocks")]

@@ -2,6 +2,7 @@
 // RemoteEnvelope in WireFormats.proto), so that either endpoint can use Akka.Remote instead of the fast path.
 using System.Buffers;
 using System.Buffers.Binary;
+using Firecloud.Transport.Common;
 
 namespace Firecloud.Transport.Remoting;
 
@@ -28,15 +29,19 @@ internal readonly ref struct FrameEnvelope
     private const byte ContentTag = 1 << 3 | 2;
     private const byte SerializerTag = 2 << 3;
 
-    private FrameEnvelope(ReadOnlySpan<byte> to, ReadOnlySpan<byte> from, ReadOnlySpan<byte> frame)
+    private FrameEnvelope(ReadOnlySpan<byte> to, bool hasSender, ReadOnlySpan<byte> from, ReadOnlySpan<byte> frame)
     {
         To = to;
+        HasSender = hasSender;
         From = from;
         Frame = frame;
     }
 
     /// <summary>Gets the full path of the recipient actor, including its address.</summary>
     public ReadOnlySpan<byte> To { get; }
+
+    /// <summary>Gets whether the envelope has a sender field. The path in that field can still be empty.</summary>
+    public bool HasSender { get; }
 
     /// <summary>Gets the path of the sender, or an empty span if there is no sender.</summary>
     public ReadOnlySpan<byte> From { get; }
@@ -57,7 +62,7 @@ internal readonly ref struct FrameEnvelope
     /// </summary>
     public static ArraySegment<byte> Write(ReadOnlySpan<byte> to, ReadOnlySpan<byte> from, ReadOnlySpan<byte> frame)
     {
-        var serializer = SizeOfVarint(FrameSerializer.SerializerId);
+        var serializer = SizeOfVarint(TransportConstants.FrameSerializerId);
         var content = SizeOfField(frame.Length) + 1 + serializer;
         var (recipient, sender) = (SizeOfField(to.Length), from.IsEmpty ? 0 : SizeOfField(from.Length));
         var envelope = SizeOfField(recipient) + SizeOfField(content) + (from.IsEmpty ? 0 : SizeOfField(sender)) + SequenceBytes;
@@ -71,7 +76,7 @@ internal readonly ref struct FrameEnvelope
         WriteField(ref rest, PathTag, to);
         WriteTagAndVarint(ref rest, MessageTag, content);
         WriteField(ref rest, ContentTag, frame);
-        WriteTagAndVarint(ref rest, SerializerTag, FrameSerializer.SerializerId);
+        WriteTagAndVarint(ref rest, SerializerTag, TransportConstants.FrameSerializerId);
         if (!from.IsEmpty)
         {
             WriteTagAndVarint(ref rest, SenderTag, sender);
@@ -102,19 +107,17 @@ internal readonly ref struct FrameEnvelope
             return false;
         if (!TryReadVarint(ref content, out var tag) || tag != SerializerTag || !TryReadVarint(ref content, out var serializer))
             return false;
-        if (serializer != FrameSerializer.SerializerId || !content.IsEmpty)
+        if (serializer != TransportConstants.FrameSerializerId || !content.IsEmpty)
             return false;
         ReadOnlySpan<byte> from = default;
-        if (
-            TryReadField(ref envelope, SenderTag, out var sender)
-            && (!TryReadField(ref sender, PathTag, out from) || !sender.IsEmpty)
-        )
+        var hasSender = TryReadField(ref envelope, SenderTag, out var sender);
+        if (hasSender && (!TryReadField(ref sender, PathTag, out from) || !sender.IsEmpty))
             return false;
         if (envelope.Length != SequenceBytes || envelope[0] != SequenceTag)
             return false;
         if (BinaryPrimitives.ReadUInt64LittleEndian(envelope[1..]) != ulong.MaxValue)
             return false;
-        result = new FrameEnvelope(to, from, frame);
+        result = new FrameEnvelope(to, hasSender, from, frame);
         return true;
     }
 

@@ -30,8 +30,10 @@ internal static class ReadmeSummary
             + $"{table.ToMarkdown()}\nConditions: {lines[0].TrimStart('#', ' ')}.\n";
 
         string Throughput(string mix, string store) =>
-            Array.Find(lines, l => l.StartsWith($"{mix}\t64\t1\t100\t10000\t0\t0\t{store}\t", StringComparison.Ordinal)) is { } row
-                ? long.Parse(row.Split('\t')[throughputColumn], CultureInfo.InvariantCulture).ToString("n0", CultureInfo.InvariantCulture)
+            Array.Find(lines, l => l.StartsWith($"{mix}\t64\t1\t100\t10000\t0\t0\t{store}\t", StringComparison.Ordinal))
+                is { } row
+                ? long.Parse(row.Split('\t')[throughputColumn], CultureInfo.InvariantCulture)
+                    .ToString("n0", CultureInfo.InvariantCulture)
                 : "";
     }
 }

@@ -1,6 +1,6 @@
 // The list of all mutants. Tests verify that the simulator detects each mutant, and docs/internals/protocol.md describes the rule that each
 // mutant disables.
-using Firecloud.Protocol;
+using Firecloud.Protocol.Safety;
 using static Firecloud.Simulator.Simulation.MutantRules;
 
 namespace Firecloud.Simulator.Simulation;
@@ -14,67 +14,148 @@ internal sealed record Mutant(string Name, Func<Rules> CreateRules)
 {
     public static IReadOnlyList<Mutant> All { get; } =
     [
-        new("TwoVotesFormQuorum", () => new TwoVotesFormQuorum()),
-        new("HalfOfMembersFormQuorum", () => new HalfOfMembersFormQuorum()),
-        new("CountDuplicateResponses", () => new CountDuplicateResponses()),
-        new("CountStaleIncarnationVotes", () => new CountStaleIncarnationVotes()),
-        new("CountUnacceptedRecords", () => new CountUnacceptedRecords()),
-        new("UseStaleIncarnationRecords", () => new UseStaleIncarnationRecords()),
-        new("UnacceptedRecordAbovePromise", () => new UnacceptedRecordAbovePromise()),
-        new("PrepareWithoutPromise", () => new PrepareWithoutPromise()),
-        new("KeepBallotAcrossEpochs", () => new KeepBallotAcrossEpochs()),
-        new("BallotWithoutBootId", () => new BallotWithoutBootId()),
-        new("ReadUnsyncedRecord", () => new ReadUnsyncedRecord()) { PreferredSwarm = Swarm.ReadingUnsynced },
-        new("ConfirmUnsyncedPromise", () => new ConfirmUnsyncedPromise()) { PreferredSwarm = Swarm.ReadingUnsynced },
-        new("GetWithoutConfirm", () => new GetWithoutConfirm()),
-        new("GetJoinsEarlierConfirm", () => new GetJoinsEarlierConfirm()),
-        new("GetReturnsUnchosenWrite", () => new GetReturnsUnchosenWrite()),
-        new("PrepareWithoutWriteBack", () => new PrepareWithoutWriteBack()),
-        new("ReadWithoutQuorumAgreement", () => new ReadWithoutQuorumAgreement()),
-        new("TreatWithheldValueAsAbsent", () => new TreatWithheldValueAsAbsent()) { PreferredSwarm = Swarm.LargeValues },
-        new("EvictKeyWithWriteInFlight", () => new EvictKeyWithWriteInFlight()),
-        new("BlindWriteOvertakesPrepare", () => new BlindWriteOvertakesPrepare()),
-        new("ExecuteReorderedRequests", () => new ExecuteReorderedRequests()),
-        new("ExecuteDuplicateRequests", () => new ExecuteDuplicateRequests()),
-        new("IgnoreGatewayEviction", () => new IgnoreGatewayEviction()) { PreferredSwarm = Swarm.GatewayEviction },
-        new("FirstAttemptUnderAnyBallot", () => new FirstAttemptUnderAnyBallot()),
-        new("RetryBelowFirstAttemptBallot", () => new RetryBelowFirstAttemptBallot()),
-        new("IgnoreOvertakenFirstAttempt", () => new IgnoreOvertakenFirstAttempt()),
-        new("ExecuteBelowFloor", () => new ExecuteBelowFloor()),
-        new("BlindWriteOmitsDedupWatermark", () => new BlindWriteOmitsDedupWatermark()),
-        new("RetryIgnoresDedupWatermark", () => new RetryIgnoresDedupWatermark()),
-        new("TrustUnrecordedFailedCondition", () => new TrustUnrecordedFailedCondition()),
-        new("RetryDoesNotRecordFailedCondition", () => new RetryDoesNotRecordFailedCondition()),
-        new("SkipIncarnationRegistration", () => new SkipIncarnationRegistration()) { PreferredSwarm = Swarm.Recovering },
-        new("RecoverStalePurgeWatermark", () => new RecoverStalePurgeWatermark()) { PreferredSwarm = Swarm.Deleting },
-        new("PurgeTombstoneAfterQuorum", () => new PurgeTombstoneAfterQuorum()) { PreferredSwarm = Swarm.Deleting },
-        new("IgnorePurgeWatermark", () => new IgnorePurgeWatermark()) { PreferredSwarm = Swarm.Deleting },
-        new("RepairIgnoresPurgeWatermark", () => new RepairIgnoresPurgeWatermark()) { PreferredSwarm = Swarm.Deleting },
-        new("AbsentKeyOmitsDedupWatermark", () => new AbsentKeyOmitsDedupWatermark()) { PreferredSwarm = Swarm.Deleting },
-        new("RewriteRejectedRecord", () => new RewriteRejectedRecord()) { PreferredSwarm = Swarm.Deleting },
-        new("ExpireWithoutTombstone", () => new ExpireWithoutTombstone()) { PreferredSwarm = Swarm.Expiring },
-        new("ExpireByReaderClock", () => new ExpireByReaderClock()) { PreferredSwarm = Swarm.Expiring },
-        new("ReadReturnsExpiredValue", () => new ReadReturnsExpiredValue()) { PreferredSwarm = Swarm.Expiring },
-        new("ExpireTooEarly", () => new ExpireTooEarly()) { PreferredSwarm = Swarm.Expiring },
-        new("ExpireLeaseByWallClock", () => new ExpireLeaseByWallClock()) { PreferredSwarm = Swarm.Expiring },
-        new("NeverExpireValues", () => new NeverExpireValues()) { PreferredSwarm = Swarm.Expiring },
-        new("WriteUsesExpiredValue", () => new WriteUsesExpiredValue()) { PreferredSwarm = Swarm.Expiring },
-        new("RetryReturnsStateAfterExpiration", () => new RetryReturnsStateAfterExpiration()) { PreferredSwarm = Swarm.Expiring },
-        new("TrustReplicaExpirationReport", () => new TrustReplicaExpirationReport()),
-        new("RespondBeforeSync", () => new RespondBeforeSync()) { PreferredSwarm = Swarm.Crashing },
-        new("RejoinWithOldStore", () => new RejoinWithOldStore()) { PreferredSwarm = Swarm.MembershipChanges },
-        new("StateTransferAcrossEpochs", () => new StateTransferAcrossEpochs()) { PreferredSwarm = Swarm.MembershipChanges },
-        new("SettleLogEntryAfterAnyRead", () => new SettleLogEntryAfterAnyRead()) { PreferredSwarm = Swarm.Watching },
-        new("ResumeInDifferentChangeLog", () => new ResumeInDifferentChangeLog()) { PreferredSwarm = Swarm.Watching },
-        new("ResumeTokenSkipsUnsettledEntries", () => new ResumeTokenSkipsUnsettledEntries()) { PreferredSwarm = Swarm.Watching },
-        new("WatchReportsUnchosenWrite", () => new WatchReportsUnchosenWrite()) { PreferredSwarm = Swarm.Watching },
-        new("ReuseListingFromBeforeWatch", () => new ReuseListingFromBeforeWatch()) { PreferredSwarm = Swarm.Watching },
-        new("CountMemberWithMissingEntries", () => new CountMemberWithMissingEntries()) { PreferredSwarm = Swarm.Overflowing },
-        new("IgnoreLateFirstWrite", () => new IgnoreLateFirstWrite()) { PreferredSwarm = Swarm.Stalling },
-        new("CountAdoptedLeaseFromTakeover", () => new CountAdoptedLeaseFromTakeover()) { PreferredSwarm = Swarm.Leasing },
-        new("ReconfigureWithoutQuorumOverlap", () => new ReconfigureWithoutQuorumOverlap())
+        new("TwoVotesFormQuorum", () => new Rules { Quorums = new TwoVotesFormQuorum() }),
+        new("HalfOfMembersFormQuorum", () => new Rules { Quorums = new HalfOfMembersFormQuorum() }),
+        new("CountDuplicateResponses", () => new Rules { Quorums = new CountDuplicateResponses() }),
+        new("CountStaleIncarnationVotes", () => new Rules { Quorums = new CountStaleIncarnationVotes() }),
+        new("CountUnacceptedRecords", () => new Rules { Quorums = new CountUnacceptedRecords() }),
+        new("UseStaleIncarnationRecords", () => new Rules { Quorums = new UseStaleIncarnationRecords() }),
+        new("UnacceptedRecordAbovePromise", () => new Rules { Ballots = new UnacceptedRecordAbovePromise() }),
+        new("PrepareWithoutPromise", () => new Rules { Ballots = new PrepareWithoutPromise() }),
+        new("KeepBallotAcrossEpochs", () => new Rules { Reconfiguration = new KeepBallotAcrossEpochs() }),
+        new("BallotWithoutBootId", () => new Rules { Ballots = new BallotWithoutBootId() }),
+        new("ReadUnsyncedRecord", () => new Rules { Durability = new ReadUnsyncedRecord() })
         {
-            PreferredSwarm = Swarm.VoteChanges,
+            PreferredSwarm = Swarms.ReadingUnsynced,
+        },
+        new("ConfirmUnsyncedPromise", () => new Rules { Durability = new ConfirmUnsyncedPromise() })
+        {
+            PreferredSwarm = Swarms.ReadingUnsynced,
+        },
+        new("GetWithoutConfirm", () => new Rules { Reads = new GetWithoutConfirm() }),
+        new("GetJoinsEarlierConfirm", () => new Rules { Reads = new GetJoinsEarlierConfirm() }),
+        new("GetReturnsUnchosenWrite", () => new Rules { Reads = new GetReturnsUnchosenWrite() }),
+        new("PrepareWithoutWriteBack", () => new Rules { Reads = new PrepareWithoutWriteBack() }),
+        new("ReadWithoutQuorumAgreement", () => new Rules { Reads = new ReadWithoutQuorumAgreement() }),
+        new("TreatWithheldValueAsAbsent", () => new Rules { Reads = new TreatWithheldValueAsAbsent() })
+        {
+            PreferredSwarm = Swarms.LargeValues,
+        },
+        new("EvictKeyWithWriteInFlight", () => new Rules { KeyCache = new EvictKeyWithWriteInFlight() }),
+        new("BlindWriteOvertakesPrepare", () => new Rules { KeyCache = new BlindWriteOvertakesPrepare() }),
+        new("ExecuteReorderedRequests", () => new Rules { AtMostOnce = new ExecuteReorderedRequests() }),
+        new("ExecuteDuplicateRequests", () => new Rules { AtMostOnce = new ExecuteDuplicateRequests() }),
+        new("IgnoreGatewayEviction", () => new Rules { AtMostOnce = new IgnoreGatewayEviction() })
+        {
+            PreferredSwarm = Swarms.GatewayEviction,
+        },
+        new("FirstAttemptUnderAnyBallot", () => new Rules { AtMostOnce = new FirstAttemptUnderAnyBallot() }),
+        new("RetryBelowFirstAttemptBallot", () => new Rules { AtMostOnce = new RetryBelowFirstAttemptBallot() }),
+        new("IgnoreOvertakenFirstAttempt", () => new Rules { AtMostOnce = new IgnoreOvertakenFirstAttempt() }),
+        new("ExecuteBelowFloor", () => new Rules { AtMostOnce = new ExecuteBelowFloor() }),
+        new("BlindWriteOmitsDedupWatermark", () => new Rules { AtMostOnce = new BlindWriteOmitsDedupWatermark() }),
+        new("RetryIgnoresDedupWatermark", () => new Rules { AtMostOnce = new RetryIgnoresDedupWatermark() }),
+        new("TrustUnrecordedFailedCondition", () => new Rules { AtMostOnce = new TrustUnrecordedFailedCondition() }),
+        new("RetryDoesNotRecordFailedCondition", () => new Rules { AtMostOnce = new RetryDoesNotRecordFailedCondition() }),
+        new("SkipIncarnationRegistration", () => new Rules { Recovery = new SkipIncarnationRegistration() })
+        {
+            PreferredSwarm = Swarms.Recovering,
+        },
+        new("RecoverStalePurgeWatermark", () => new Rules { Recovery = new RecoverStalePurgeWatermark() })
+        {
+            PreferredSwarm = Swarms.Deleting,
+        },
+        new("PurgeTombstoneAfterQuorum", () => new Rules { Purging = new PurgeTombstoneAfterQuorum() })
+        {
+            PreferredSwarm = Swarms.Deleting,
+        },
+        new("IgnorePurgeWatermark", () => new Rules { Purging = new IgnorePurgeWatermark() })
+        {
+            PreferredSwarm = Swarms.Deleting,
+        },
+        new("RepairIgnoresPurgeWatermark", () => new Rules { Purging = new RepairIgnoresPurgeWatermark() })
+        {
+            PreferredSwarm = Swarms.Deleting,
+        },
+        new("AbsentKeyOmitsDedupWatermark", () => new Rules { Purging = new AbsentKeyOmitsDedupWatermark() })
+        {
+            PreferredSwarm = Swarms.Deleting,
+        },
+        new("RewriteRejectedRecord", () => new Rules { Purging = new RewriteRejectedRecord() })
+        {
+            PreferredSwarm = Swarms.Deleting,
+        },
+        new("ExpireWithoutTombstone", () => new Rules { Expiration = new ExpireWithoutTombstone() })
+        {
+            PreferredSwarm = Swarms.Expiring,
+        },
+        new("ExpireByReaderClock", () => new Rules { Expiration = new ExpireByReaderClock() })
+        {
+            PreferredSwarm = Swarms.Expiring,
+        },
+        new("ReadReturnsExpiredValue", () => new Rules { Expiration = new ReadReturnsExpiredValue() })
+        {
+            PreferredSwarm = Swarms.Expiring,
+        },
+        new("ExpireTooEarly", () => new Rules { Expiration = new ExpireTooEarly() }) { PreferredSwarm = Swarms.Expiring },
+        new("ExpireLeaseByWallClock", () => new Rules { Expiration = new ExpireLeaseByWallClock() })
+        {
+            PreferredSwarm = Swarms.Expiring,
+        },
+        new("NeverExpireValues", () => new Rules { Expiration = new NeverExpireValues() }) { PreferredSwarm = Swarms.Expiring },
+        new("WriteUsesExpiredValue", () => new Rules { Expiration = new WriteUsesExpiredValue() })
+        {
+            PreferredSwarm = Swarms.Expiring,
+        },
+        new("RetryReturnsStateAfterExpiration", () => new Rules { Expiration = new RetryReturnsStateAfterExpiration() })
+        {
+            PreferredSwarm = Swarms.Expiring,
+        },
+        new("TrustReplicaExpirationReport", () => new Rules { Expiration = new TrustReplicaExpirationReport() }),
+        new("RespondBeforeSync", () => new Rules { Durability = new RespondBeforeSync() }) { PreferredSwarm = Swarms.Crashing },
+        new("RejoinWithOldStore", () => new Rules { Reconfiguration = new RejoinWithOldStore() })
+        {
+            PreferredSwarm = Swarms.MembershipChanges,
+        },
+        new("StateTransferAcrossEpochs", () => new Rules { Reconfiguration = new StateTransferAcrossEpochs() })
+        {
+            PreferredSwarm = Swarms.MembershipChanges,
+        },
+        new("SettleLogEntryAfterAnyRead", () => new Rules { Watches = new SettleLogEntryAfterAnyRead() })
+        {
+            PreferredSwarm = Swarms.Watching,
+        },
+        new("ResumeInDifferentChangeLog", () => new Rules { Watches = new ResumeInDifferentChangeLog() })
+        {
+            PreferredSwarm = Swarms.Watching,
+        },
+        new("ResumeTokenSkipsUnsettledEntries", () => new Rules { Watches = new ResumeTokenSkipsUnsettledEntries() })
+        {
+            PreferredSwarm = Swarms.Watching,
+        },
+        new("WatchReportsUnchosenWrite", () => new Rules { Watches = new WatchReportsUnchosenWrite() })
+        {
+            PreferredSwarm = Swarms.Watching,
+        },
+        new("ReuseListingFromBeforeWatch", () => new Rules { Watches = new ReuseListingFromBeforeWatch() })
+        {
+            PreferredSwarm = Swarms.Watching,
+        },
+        new("CountMemberWithMissingEntries", () => new Rules { Watches = new CountMemberWithMissingEntries() })
+        {
+            PreferredSwarm = Swarms.Overflowing,
+        },
+        new("IgnoreLateFirstWrite", () => new Rules { Watches = new IgnoreLateFirstWrite() })
+        {
+            PreferredSwarm = Swarms.Stalling,
+        },
+        new("CountAdoptedLeaseFromTakeover", () => new Rules { Expiration = new CountAdoptedLeaseFromTakeover() })
+        {
+            PreferredSwarm = Swarms.Leasing,
+        },
+        new("ReconfigureWithoutQuorumOverlap", () => new Rules { Reconfiguration = new ReconfigureWithoutQuorumOverlap() })
+        {
+            PreferredSwarm = Swarms.VoteChanges,
         },
     ];
 
@@ -82,7 +163,7 @@ internal sealed record Mutant(string Name, Func<Rules> CreateRules)
     /// Gets the swarm that is most likely to detect this mutant. The broad swarm detects most mutants too, but needs more runs
     /// than the tests can afford.
     /// </summary>
-    public Swarm PreferredSwarm { get; init; } = Swarm.StaleOwners;
+    public Swarm PreferredSwarm { get; init; } = Swarms.StaleOwners;
 
     /// <summary>Runs one seed with this mutant in the swarm that is most likely to detect it.</summary>
     public SimResult RunFocused(ulong seed) => Run(seed, PreferredSwarm);

@@ -11,19 +11,12 @@ namespace Firecloud.Simulator.Simulation;
 
 internal sealed class SimNode(Simulation simulation, int id) : ISimEndpoint
 {
-    private const int MaxInputGapMs = 400;
     private static readonly object[] Addresses = [.. Enumerable.Range(0, Simulation.MaxEndpoints).Select(i => (object)i)];
     private static readonly string[] Hosts = [.. Addresses.Select(a => $"host {a}")];
 
     private SimReplica _replica = null!;
     private Reconfigurator _reconfigurator = null!;
     private ConfigurationRecord? _joinConfiguration;
-    private long _lastAnnounceMs;
-    private bool _mayAnnounce;
-    private bool _ticking;
-    private bool _flushing;
-    private long _awakeMs;
-    private long _pausedFromMs = -1;
 
     public int Id => id;
     public Simulation Simulation => simulation;
@@ -55,27 +48,29 @@ internal sealed class SimNode(Simulation simulation, int id) : ISimEndpoint
     /// </summary>
     public bool RecoversLostState { get; set; } = simulation.Options.RecoversLostState;
 
-    public uint View { get; private set; }
-    public uint Suspected { get; private set; }
+    public MemberSet View { get; private set; }
+    public MemberSet Suspected { get; private set; }
 
     /// <summary>
     /// Gets the number of times that the node has crashed. Events that were scheduled for an earlier incarnation are discarded.
     /// </summary>
     public int Incarnation { get; private set; }
 
-    public long PausedUntilMs { get; private set; }
+    public long PausedUntilMs => Scheduler.PausedUntilMs;
+
+    private SimNodeScheduler Scheduler => field ??= new SimNodeScheduler(simulation, this);
 
     /// <summary>Gets or sets the free-space status of the node's disk.</summary>
     public DiskSpaceStatus DiskSpace { get; set; } = DiskSpaceStatus.NoDisk;
 
-    /// <summary>Gets the bit mask of the members whose disks this node considers full.</summary>
-    public uint FullDiskMembers { get; private set; }
+    /// <summary>Gets the members whose disks this node considers full.</summary>
+    public MemberSet FullDiskMembers { get; private set; }
 
     /// <summary>
     /// Gets the node's monotonic clock, in milliseconds. Each node has a different offset, because only timeouts may depend on
     /// this clock.
     /// </summary>
-    private long ClockMs => simulation.NowMs + id * 100_000L;
+    public long ClockMs => simulation.NowMs + id * 100_000L;
 
     /// <summary>
     /// Gets or sets the error of the node's wall clock, in milliseconds. Runs with clock skew choose a new error at every start.
@@ -100,7 +95,10 @@ internal sealed class SimNode(Simulation simulation, int id) : ISimEndpoint
         if (Store is null || !HasCompleteState)
             CreateEmptyStore();
         // Discard a store that belongs to an earlier membership of this node, because that state must not be used for voting.
-        if (HasCompleteState && !simulation.Rules.IsStoreOf(Store!.Identity, Configuration.Members[Slot]))
+        if (
+            HasCompleteState
+            && !simulation.Rules.Reconfiguration.IsStoreOf(Store!.Identity.JoinedInEpoch, Configuration.Members[Slot])
+        )
         {
             HasCompleteState = false;
             CreateEmptyStore();
@@ -119,7 +117,7 @@ internal sealed class SimNode(Simulation simulation, int id) : ISimEndpoint
         };
         Coordinator.OnTick(ClockMs);
         _reconfigurator = new Reconfigurator(Slot, InstalledConfiguration, simulation.Rules);
-        (_ticking, _flushing, PausedUntilMs, _pausedFromMs, _awakeMs) = (false, false, 0, -1, simulation.NowMs);
+        Scheduler.OnNodeStarted();
         StartReplica();
     }
 
@@ -142,10 +140,10 @@ internal sealed class SimNode(Simulation simulation, int id) : ISimEndpoint
         && Store.Identity.JoinedInEpoch == configuration.Members[slot].JoinedInEpoch;
 
     /// <summary>Pauses the node's process for the given number of milliseconds.</summary>
-    public void Pause(long durationMs) => (_pausedFromMs, PausedUntilMs) = (simulation.NowMs, simulation.NowMs + durationMs);
+    public void Pause(long durationMs) => Scheduler.Pause(durationMs);
 
     /// <summary>Ends a process pause immediately.</summary>
-    public void Resume() => PausedUntilMs = 0;
+    public void Resume() => Scheduler.Resume();
 
     /// <summary>
     /// Simulates store corruption. The replica restarts with an empty store while the coordinator keeps running.
@@ -161,8 +159,7 @@ internal sealed class SimNode(Simulation simulation, int id) : ISimEndpoint
     {
         _replica = new SimReplica(simulation, this, Configuration);
         _replica.SetView(ClockMs);
-        if (!_ticking && IsBusy)
-            ScheduleTick();
+        Scheduler.EnsureTickingIfBusy();
     }
 
     /// <summary>Passes a chosen configuration to the node's replica, which installs it before the coordinator does.</summary>
@@ -239,8 +236,8 @@ internal sealed class SimNode(Simulation simulation, int id) : ISimEndpoint
         }
         var localEpoch = Packet.IsForReplica(message) ? _replica.Epoch : Coordinator!.Epoch;
         if (
-            !simulation.Rules.IsSameEpoch(epoch, localEpoch)
-            && !simulation.Rules.CanCrossEpochs(message)
+            !simulation.Rules.Reconfiguration.IsSameEpoch(epoch, localEpoch)
+            && !simulation.Rules.Reconfiguration.CanCrossEpochs(message)
             && message is not SimHub.GetCompleted
         )
         {
@@ -268,18 +265,17 @@ internal sealed class SimNode(Simulation simulation, int id) : ISimEndpoint
             return; // The replica is no longer a member, and the node will shut down shortly.
         if (_replica.TryHandle(message))
         {
-            if (!_ticking && IsBusy)
-                ScheduleTick();
+            Scheduler.EnsureTickingIfBusy();
             return;
         }
-        BeforeInput();
+        Scheduler.BeforeInput();
         switch (message)
         {
             case ReplicaResponse response:
                 Coordinator!.Proposer.OnResponse(response);
                 break;
             case RequestBatch batch:
-                Coordinator!.OnRequests(batch, Addresses[from], RequesterOf(from));
+                Coordinator!.OnRequests(batch, new ReplyTarget(Addresses[from]), RequesterOf(from));
                 break;
             case ReplyBatch batch:
                 Coordinator!.OnReplies(batch);
@@ -298,7 +294,7 @@ internal sealed class SimNode(Simulation simulation, int id) : ISimEndpoint
                     $"A simulated node cannot handle a message of type {message.GetType().Name}."
                 );
         }
-        AfterInput();
+        Scheduler.AfterInput();
     }
 
     // Handles a message from a different epoch, which is discarded. The node sends its configuration to a sender that is behind,
@@ -326,13 +322,13 @@ internal sealed class SimNode(Simulation simulation, int id) : ISimEndpoint
         _reconfigurator.ReReplication?.ScanRequests.Clear();
         if (_reconfigurator.Requests.Count > 0)
         {
-            BeforeInput();
+            Scheduler.BeforeInput();
             foreach (var request in _reconfigurator.Requests.ToArray())
             {
                 _reconfigurator.Requests.Remove(request);
                 Coordinator!.Submit(request);
             }
-            AfterInput();
+            Scheduler.AfterInput();
         }
         if (_reconfigurator.PendingUpdate is not { } update)
             return;
@@ -371,28 +367,28 @@ internal sealed class SimNode(Simulation simulation, int id) : ISimEndpoint
 
     public void Submit(PendingRequest call)
     {
-        BeforeInput();
+        Scheduler.BeforeInput();
         Coordinator!.Submit(call);
-        AfterInput();
+        Scheduler.AfterInput();
     }
 
     public void Cancel(SimCall call)
     {
-        BeforeInput();
+        Scheduler.BeforeInput();
         Coordinator!.Gateway.Cancel(call);
-        AfterInput();
+        Scheduler.AfterInput();
     }
 
-    public void SetView(uint view, uint suspected = 0)
+    public void SetView(MemberSet view, MemberSet suspected = default)
     {
         (View, Suspected) = (view, suspected);
-        BeforeInput();
+        Scheduler.BeforeInput();
         Coordinator!.SetReachable(view, suspected);
         _replica.SetView(ClockMs);
-        AfterInput();
+        Scheduler.AfterInput();
     }
 
-    public void SetFullDiskMembers(uint members)
+    public void SetFullDiskMembers(MemberSet members)
     {
         FullDiskMembers = members;
         Coordinator!.SetDiskFullMembers(members);
@@ -401,19 +397,17 @@ internal sealed class SimNode(Simulation simulation, int id) : ISimEndpoint
 
     public void Tick()
     {
-        ReplayIdleTicks();
+        Scheduler.ReplayIdleTicks();
         Coordinator!.WallMs = WallMs;
         Coordinator.OnTick(ClockMs);
         _replica.OnTick(ClockMs);
         if (simulation.Options.AllowsReconfiguration)
         {
-            _reconfigurator.OnTick(ClockMs, View & ~Suspected);
+            _reconfigurator.OnTick(ClockMs, View - Suspected);
             FlushReconfigurator();
         }
-        if (simulation.NowMs - _lastAnnounceMs >= simulation.Options.AnnounceIntervalMs)
+        if (Scheduler.TryStartAnnouncement())
         {
-            _lastAnnounceMs = simulation.NowMs;
-            _mayAnnounce = false;
             if (Coordinator.TakeAnnouncements() is { } update)
             {
                 for (var other = 0; other < Configuration.Members.Count; other++)
@@ -421,34 +415,33 @@ internal sealed class SimNode(Simulation simulation, int id) : ISimEndpoint
                     if (other != Slot)
                         SendTo(other, update, Coordinator.Epoch);
                 }
-                foreach (var gateway in Coordinator.GetRecentGateways().Cast<int>().Where(g => g >= simulation.NodeCount))
+                foreach (
+                    var gateway in Coordinator
+                        .GetRecentGateways()
+                        .Select(g => g.GetAddress<int>())
+                        .Where(g => g >= simulation.NodeCount)
+                )
                 {
                     simulation.Network.Send(id, gateway, update, Coordinator.Epoch);
                 }
             }
         }
-        if (HasOutput)
-            ScheduleFlush();
-        _ticking = false;
-        ScheduleTick();
+        Scheduler.AfterTick();
     }
 
     public void Flush()
     {
-        _flushing = false;
+        Scheduler.OnFlushStarted();
         var output = Coordinator!.Flush();
         foreach (var (members, request) in output.ToReplicas)
         {
-            for (var member = 0; member < Configuration.Members.Count; member++)
-            {
-                if ((members >> member & 1) != 0)
-                    SendTo(member, request, Coordinator.Epoch);
-            }
+            foreach (var member in members & MemberSet.FirstN(Configuration.Members.Count))
+                SendTo(member, request, Coordinator.Epoch);
         }
         foreach (var (member, batch) in output.ToCoordinator)
             SendTo(member, batch, Coordinator.Epoch);
         foreach (var (gateway, batch) in output.ToGateway)
-            simulation.Network.Send(id, (int)gateway, batch, Coordinator.Epoch);
+            simulation.Network.Send(id, gateway.GetAddress<int>(), batch, Coordinator.Epoch);
     }
 
     /// <summary>
@@ -480,85 +473,7 @@ internal sealed class SimNode(Simulation simulation, int id) : ISimEndpoint
     private StoreIdentity CreateCompleteIdentity() =>
         new(1) { ClusterId = SimReplica.ClusterId, JoinedInEpoch = Configuration.Members[Slot].JoinedInEpoch };
 
-    // True if the node has background work, even without client requests.
-    private bool IsBusy =>
+    /// <summary>Gets a value indicating whether the node has background work, even without client requests.</summary>
+    public bool IsBusy =>
         _replica.IsBusy || (simulation.Options.AllowsReconfiguration && InstalledConfiguration.IsChangeInProgress);
-
-    private bool HasOutput
-    {
-        get
-        {
-            var (proposer, gateway) = (Coordinator!.Proposer.Outbox, Coordinator.Gateway.Outbox);
-            if (
-                proposer.ToAll.Count > 0
-                || Coordinator.Proposer.Context.Calls.HedgedReads.HasUnsent
-                || proposer.Replies.Count > 0
-            )
-                return true;
-            for (var member = 0; member < Configuration.Members.Count; member++)
-            {
-                if (proposer.ToMember[member].Count > 0 || gateway[member].Count > 0)
-                    return true;
-            }
-            return false;
-        }
-    }
-
-    // Production ticks idle nodes too, but the simulator skips those ticks. This method replays them, so that the coordinator
-    // detects only real process pauses.
-    private void ReplayIdleTicks()
-    {
-        var awakeUntil = _pausedFromMs >= 0 ? _pausedFromMs : simulation.NowMs;
-        for (; _awakeMs < awakeUntil; _awakeMs += MaxInputGapMs)
-            Coordinator!.Wake(ClockMs - simulation.NowMs + _awakeMs);
-        Coordinator!.Wake(ClockMs - simulation.NowMs + awakeUntil);
-        Coordinator.Wake(ClockMs);
-        (_pausedFromMs, _awakeMs) = (-1, simulation.NowMs);
-    }
-
-    private void BeforeInput()
-    {
-        ReplayIdleTicks();
-        Coordinator!.WallMs = WallMs;
-        if (!_ticking)
-            Coordinator.OnTick(ClockMs);
-    }
-
-    private void AfterInput()
-    {
-        _mayAnnounce = true;
-        if (!_ticking)
-            ScheduleTick();
-        ScheduleFlush();
-    }
-
-    // An idle node is ticked only to send a pending announcement. Otherwise its next input starts with a tick.
-    private void ScheduleTick()
-    {
-        var busy =
-            Coordinator!.Gateway.PendingCount > 0
-            || Coordinator.Proposer.Context.Calls.Count > 0
-            || Coordinator.Proposer.PendingPurgeCount > 0
-            || IsBusy;
-        if (!busy && !_mayAnnounce)
-            return;
-        _ticking = true;
-        var untilAnnouncementMs = _lastAnnounceMs + simulation.Options.AnnounceIntervalMs - simulation.NowMs;
-        var delay = busy ? simulation.Options.TickIntervalMs : Math.Max(1, untilAnnouncementMs);
-        simulation.Schedule(delay, new SimEvent(EventKind.Tick, id, id, null, Incarnation));
-    }
-
-    private void ScheduleFlush()
-    {
-        if (simulation.Options.MaxFlushDelayMs == 0)
-            Flush();
-        else if (!_flushing)
-        {
-            _flushing = true;
-            simulation.Schedule(
-                simulation.Random.Next(simulation.Options.MaxFlushDelayMs),
-                new SimEvent(EventKind.Flush, id, id, null, Incarnation)
-            );
-        }
-    }
 }

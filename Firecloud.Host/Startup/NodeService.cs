@@ -1,0 +1,87 @@
+using System.Net;
+using Akka.Actor;
+using Akka.Configuration;
+using Firecloud.Actors.Node;
+using Firecloud.Actors.Settings;
+using Firecloud.Server;
+using Firecloud.Server.Resp.Connections;
+using Firecloud.Transport;
+using Microsoft.Extensions.Hosting;
+using Microsoft.Extensions.Logging;
+
+namespace Firecloud.Host.Startup;
+
+/// <summary>A hosted service that starts the node and its listeners in order, and stops them in reverse order.</summary>
+internal sealed class NodeService(Config config, NodeSettings settings, IHostApplicationLifetime host, ILoggerFactory loggers)
+    : IHostedService,
+        IAsyncDisposable
+{
+    private readonly ILogger _log = loggers.CreateLogger("node");
+    private ActorSystem? _system;
+    private FirecloudServers? _servers;
+
+    /// <summary>Gets the running node, or null if the node has not started yet.</summary>
+    public FirecloudNode? Node { get; private set; }
+
+    public async Task StartAsync(CancellationToken cancellationToken)
+    {
+        await HostNameResolution.WaitUntilResolvableAsync(settings.Address.Host, _log, cancellationToken);
+        cancellationToken.ThrowIfCancellationRequested();
+        _system = AkkaOverUdp.CreateSystem("firecloud", config);
+        Node = FirecloudNode.Start(_system);
+        _ = _system.WhenTerminated.ContinueWith(_ => host.StopApplication(), TaskScheduler.Default);
+        _servers = await FirecloudServers.StartAsync(_system, Node);
+        if (_system.WhenTerminated.IsCompleted)
+            return;
+        LogStartup(_servers.Resp, _servers.HttpEndPoint);
+        _ = WarmUp.RunAsync(Node);
+    }
+
+    public async Task StopAsync(CancellationToken cancellationToken)
+    {
+        // A coordinated shutdown notifies the other members immediately. Requests in flight are not drained, because their
+        // gateways retry them on other nodes.
+        if (_system is { WhenTerminated.IsCompleted: false })
+            await CoordinatedShutdown.Get(_system).Run(CoordinatedShutdown.ClrExitReason.Instance);
+    }
+
+    /// <summary>Stops all components that were started, even if the startup failed or was canceled.</summary>
+    public async ValueTask DisposeAsync()
+    {
+        if (_servers is not null)
+            await _servers.DisposeAsync();
+        if (_system is not null)
+            await _system.Terminate();
+    }
+
+    private void LogStartup(RespServer? resp, IPEndPoint? http)
+    {
+        _log.LogInformation(
+            321,
+            "Firecloud node {Node} started at {Address} (cluster size: {MemberCount}, storage: {Storage}).",
+            settings.Self,
+            settings.Address,
+            settings.Configuration.Members.Count,
+            settings.Storage.IsOnDisk ? $"{settings.Storage.DataDirectory}" : "memory only"
+        );
+        if (resp is not null)
+        {
+            var restriction = resp.AcceptsRemoteClients ? "" : " (local clients only)";
+            _log.LogInformation(322, "Listening for Redis clients on {Address}{Restriction}.", resp.Address, restriction);
+        }
+        if (http is not null)
+        {
+            var scheme = settings.Resp.Certificate.Length > 0 ? "https" : "http";
+            _log.LogInformation(323, "Serving the web UI, metrics and health probes at {Scheme}://{Address}.", scheme, http);
+        }
+        var isUnusable = settings.Resp.Users.Count == 0 && settings.Access.Anonymous.Level == AccessLevel.None;
+        if (isUnusable && (resp is not null || http is not null))
+        {
+            _log.LogWarning(
+                331,
+                "The Redis and HTTP listeners require authentication, but no user is configured. Only health probes will be served. {Remedy}",
+                AccessPolicy.Remedy
+            );
+        }
+    }
+}
