@@ -7,7 +7,6 @@
 //
 // The journal is loaded before the sync thread starts and is used only by that thread afterwards.
 using Firecloud.Protocol.Model;
-using Firecloud.Protocol.Wire;
 
 namespace Firecloud.Storage;
 

@@ -4,7 +4,6 @@
 // other records use the on-disk encoding of RecordCodec.
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Replicas;
-using Firecloud.Protocol.Wire;
 
 namespace Firecloud.Storage;
 

@@ -8,7 +8,6 @@ using System.Numerics;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Replicas;
-using Firecloud.Protocol.Wire;
 
 namespace Firecloud.Storage;
 

@@ -4,7 +4,6 @@
 // version, whereas stored bytes change only with a new storage format. Only the encoding of the deduplication list is shared.
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Replicas;
-using Firecloud.Protocol.Wire;
 
 namespace Firecloud.Storage;
 

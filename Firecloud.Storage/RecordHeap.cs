@@ -7,7 +7,6 @@
 using System.Buffers.Binary;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Replicas;
-using Firecloud.Protocol.Wire;
 
 namespace Firecloud.Storage;
 

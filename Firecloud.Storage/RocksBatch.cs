@@ -1,5 +1,4 @@
 using Firecloud.Protocol.Model;
-using Firecloud.Protocol.Wire;
 using RocksDbSharp;
 
 namespace Firecloud.Storage;

@@ -6,7 +6,6 @@
 using System.Diagnostics;
 using Akka.Actor;
 using Firecloud.Actors.Shared;
-using Firecloud.Protocol.Cluster;
 using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;

@@ -1,6 +1,5 @@
 using Akka.Actor;
 using Firecloud.Actors.Shared;
-using Firecloud.Protocol.Cluster;
 using Firecloud.Protocol.Model;
 
 namespace Firecloud.Actors.Node;

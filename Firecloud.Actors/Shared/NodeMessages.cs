@@ -1,4 +1,3 @@
-using Firecloud.Protocol.Cluster;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Replicas;
 using Firecloud.Storage;

@@ -3,7 +3,6 @@
 using System.Buffers.Binary;
 using System.IO.Hashing;
 using Firecloud.Protocol.Model;
-using Firecloud.Protocol.Wire;
 
 namespace Firecloud.Client.Backup;
 

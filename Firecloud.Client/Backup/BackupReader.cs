@@ -1,6 +1,5 @@
 using System.Buffers.Binary;
 using Firecloud.Protocol.Model;
-using Firecloud.Protocol.Wire;
 
 namespace Firecloud.Client.Backup;
 

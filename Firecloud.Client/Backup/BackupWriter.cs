@@ -1,6 +1,5 @@
 using System.Globalization;
 using Firecloud.Protocol.Model;
-using Firecloud.Protocol.Wire;
 
 namespace Firecloud.Client.Backup;
 

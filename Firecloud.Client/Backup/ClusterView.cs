@@ -1,7 +1,6 @@
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Wire;
-using Firecloud.Transport.Common;
 
 namespace Firecloud.Client.Backup;
 

@@ -11,7 +11,6 @@
 // Pages may be delayed, duplicated or lost.
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
-using Firecloud.Protocol.Owner;
 using Firecloud.Protocol.Safety;
 
 namespace Firecloud.Protocol.Cluster;

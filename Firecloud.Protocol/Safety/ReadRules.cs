@@ -1,4 +1,3 @@
-using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 
 namespace Firecloud.Protocol.Safety;

@@ -4,7 +4,6 @@ using Akka.Event;
 using Akka.TestKit.Xunit2;
 using Firecloud.Actors.Settings;
 using Firecloud.Actors.Shared;
-using Firecloud.Protocol.Cluster;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Replicas;
 using Firecloud.Protocol.Wire;

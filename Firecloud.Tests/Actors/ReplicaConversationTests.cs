@@ -2,7 +2,6 @@ using System.Reflection;
 using Akka.Actor;
 using Firecloud.Actors.Replica;
 using Firecloud.Actors.Shared;
-using Firecloud.Protocol.Cluster;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Replicas;

@@ -4,7 +4,6 @@ using Firecloud.Testing.Clusters;
 using Firecloud.Testing.Data;
 using Firecloud.Transport;
 using Firecloud.Transport.Sealing;
-using Firecloud.Transport.Settings;
 using Xunit;
 using Xunit.Abstractions;
 

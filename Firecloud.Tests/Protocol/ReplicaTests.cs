@@ -2,7 +2,6 @@
 // disk is full.
 //
 // The tests use the simulator's store, so writes stay unsynced until the test completes the sync.
-using Firecloud.Protocol.Cluster;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Replicas;

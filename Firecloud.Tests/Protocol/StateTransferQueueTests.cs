@@ -1,5 +1,4 @@
 // Tests that state transfers to recovering members are throttled, so that most of a node's capacity remains available to clients.
-using Firecloud.Protocol.Cluster;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Replicas;

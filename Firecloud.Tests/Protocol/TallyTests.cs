@@ -1,7 +1,6 @@
 // Tests vote counting. Each member counts once, and does not count if another response reports a later incarnation of that
 // member.
 using Firecloud.Protocol.Model;
-using Firecloud.Protocol.Owner;
 using Firecloud.Protocol.Safety;
 using Firecloud.Testing.Data;
 using Xunit;

@@ -7,7 +7,6 @@ using Akka.Configuration;
 using Firecloud.Actors.Settings;
 using Firecloud.Server.Access;
 using Firecloud.Server.Resp.Connections;
-using Firecloud.Server.Resp.Wire;
 using Firecloud.Server.Shared;
 using Firecloud.Testing.Clients;
 using Firecloud.Testing.Clusters;

@@ -6,7 +6,6 @@ using System.Security.Cryptography.X509Certificates;
 using Akka.Configuration;
 using Firecloud.Actors.Settings;
 using Firecloud.Server.Access;
-using Firecloud.Server.Resp.Connections;
 using Firecloud.Testing.Clients;
 using Firecloud.Testing.Clusters;
 using Firecloud.Testing.Processes;

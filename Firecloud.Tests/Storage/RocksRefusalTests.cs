@@ -2,7 +2,6 @@
 // descriptive error and leave the directory unmodified.
 using System.Security.Cryptography;
 using Firecloud.Protocol.Model;
-using Firecloud.Protocol.Wire;
 using Firecloud.Storage;
 using Firecloud.Testing.Data;
 using RocksDbSharp;

@@ -1,5 +1,4 @@
 // Tests that every message in GoldenMessages.cs has its pinned encoding, and that every message kind has a pinned encoding.
-using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Wire;
 using Xunit;
 

@@ -4,7 +4,6 @@
 // wire format has changed. Revert the change, or introduce a new message kind or format number and add cases for it.
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
-using Firecloud.Protocol.Wire;
 using Record = Firecloud.Protocol.Model.Record;
 
 namespace Firecloud.Tests.Wire;

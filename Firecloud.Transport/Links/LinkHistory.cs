@@ -1,4 +1,3 @@
-using Firecloud.Transport.Congestion;
 using Firecloud.Transport.Management;
 using Firecloud.Transport.Sessions;
 

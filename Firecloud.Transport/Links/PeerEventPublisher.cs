@@ -2,7 +2,6 @@
 using Akka.Actor;
 using Akka.Event;
 using Firecloud.Transport.Management;
-using Firecloud.Transport.Routing;
 using Firecloud.Transport.Settings;
 
 namespace Firecloud.Transport.Links;

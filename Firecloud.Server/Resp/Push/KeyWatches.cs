@@ -1,7 +1,6 @@
 using Firecloud.Client;
 using Firecloud.Protocol.Owner;
 using Firecloud.Protocol.Watch;
-using Firecloud.Server.Resp.Wire;
 using Firecloud.Server.Shared;
 using Firecloud.Transport.Timing;
 

@@ -1,6 +1,5 @@
 // Hosts the Replica of one simulated node, as ReplicaActor does in production, and simulates the duration of disk syncs. Output
 // is flushed after every input. Responses to requests that arrive during a sync are sent as one batch.
-using Firecloud.Protocol.Cluster;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Replicas;
