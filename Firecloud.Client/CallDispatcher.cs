@@ -88,7 +88,8 @@ internal sealed class CallDispatcher(IClusterConnection connection, FirecloudCli
         return await call.Task.ConfigureAwait(false);
     }
 
-    // Registers the call before the caller checks _closed, so that either the calling thread or AbortAll completes the call.
+    // Registers a call. The caller must check _closed afterwards, so that a call that races with closing is completed by either
+    // the caller or AbortAll.
     private ClientCall<T> RegisterCall<T>(StoreKey key, Operation operation, Func<OperationResult, T> convert, int timeoutMs)
     {
         var call = new ClientCall<T>(new Key(key.Bytes), operation, timeoutMs, convert, _inFlightCalls);

@@ -22,7 +22,7 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
 {
     private const int MaxWaiting = 16384;
     private const int UnresponsiveAfterMs = 3000;
-    private const int RoundsPerRefresh = 8; // Measured in heartbeat rounds.
+    private const int RoundsPerRefresh = 8; // The number of heartbeat rounds between two configuration refreshes.
     private static readonly TimeSpan TickInterval = TimeSpan.FromMilliseconds(50);
 
     private readonly IReadOnlyList<Member> _seeds;
@@ -232,8 +232,9 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
         SendHeartbeat(member);
     }
 
-    // Checks that the current message really comes from the given member. Any process with the client secret can send messages to
-    // this actor, so the member index in a message is checked against the sender address that the transport has authenticated.
+    // Returns true if the current message comes from the given member, according to the sender address that the transport
+    // authenticated. The member index in a message cannot be trusted, because any process with the client secret can send
+    // messages to this actor.
     private bool IsFrom(int member) => _byAddress.TryGetValue(Sender.Path.Address, out var sender) && sender == member;
 
     private bool IsFrom(ConfigurationReply reply) =>
@@ -336,8 +337,8 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
         _publish(Membership.From(MembersByHealth().Select(m => _configuration!.Members[m]), _sizeLimits));
     }
 
-    // Orders the members so that serving and unsuspected ones come first. Ties are broken by a hash of the client ID, so that
-    // different clients send their watches and scans to different members.
+    // Orders the members by health: serving members come first, and members with overdue responses come later. Ties are broken by
+    // a hash of the client ID, which spreads the watches and scans of different clients across the members.
     private IEnumerable<int> MembersByHealth() =>
         Enumerable
             .Range(0, _nodes.Length)

@@ -6,9 +6,9 @@ namespace Firecloud.Client;
 
 /// <summary>An operation that the client has submitted, together with its completion state.</summary>
 /// <remarks>
-/// Any thread may complete a call, for example when the client closes. To keep such races from producing a false Refused result,
-/// this class enforces two rules. A call that is refused before it is sent is never sent. A write that was sent is reported as
-/// Refused only if its gateway confirms that no attempt was applied; otherwise it is reported as Unknown.
+/// Any thread may complete a call, for example when the client closes. Two rules ensure that a Refused result is correct despite
+/// such races. First, a call is never sent after it has been refused. Second, a sent write is reported as Refused only if the
+/// gateway confirms that it was not applied. Without that confirmation, the write is reported as Unknown.
 /// </remarks>
 internal abstract class ClientCall(Key key, Operation operation, int timeoutMs) : PendingRequest(key, operation, timeoutMs)
 {

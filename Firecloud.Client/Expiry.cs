@@ -18,7 +18,7 @@ public readonly record struct Expiry
     /// </summary>
     public static Expiry Sliding(TimeSpan time) => After(time) with { IsLease = true };
 
-    /// <summary>Gets an expiration with which the value never expires. This is the default.</summary>
+    /// <summary>Gets an expiration that means the value never expires. This is the default.</summary>
     public static Expiry Never => default;
 
     /// <summary>Gets an expiration that makes the new value keep the expiration of the value that it replaces.</summary>

@@ -189,8 +189,8 @@ public sealed class FirecloudClient : IAsyncDisposable, IDisposable
     )
     {
         var result = await RunAsync(key, ClientOperations.Renew, timeout, cancellationToken).ConfigureAwait(false);
-        // The renewal normally returns the value. Fall back to a separate read if the renewal's result no longer includes the
-        // value because later writes replaced it, or if the renewal was refused because the disks are full.
+        // A renewal normally returns the value. Read the key separately if later writes have already replaced that value, or if
+        // the renewal was refused because the disks are full.
         if (result is not ({ Kind: ResultKind.Done, ValueKnown: false } or { Reason: RefusalReason.DiskFull }))
             return ResultConverter.ToEntry(result);
         var read = await GetAsync(key, timeout, cancellationToken).ConfigureAwait(false);

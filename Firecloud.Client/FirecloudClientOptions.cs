@@ -34,9 +34,8 @@ public sealed record FirecloudClientOptions
     } = TimeSpan.FromSeconds(5);
 
     /// <summary>
-    /// Gets the grace period, measured from the last successful operation, during which operations wait for a lost quorum to
-    /// return. After this period, operations are refused immediately while no quorum is available. The default is 1 second, and
-    /// zero disables waiting.
+    /// Gets how long operations wait for a lost quorum to return, measured from the last successful operation. After this period,
+    /// operations are refused immediately until a quorum is available. The default is 1 second, and zero disables waiting.
     /// </summary>
     /// <exception cref="ArgumentOutOfRangeException">The value is neither zero nor between 10 ms and 10 minutes.</exception>
     public TimeSpan QuorumGrace

@@ -156,7 +156,7 @@ public sealed class FirecloudLock : IAsyncDisposable
         await removed.ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
         if (removed.IsCompletedSuccessfully)
             SignalLost();
-        // Keep the slot for as long as the node retains the idle watch.
+        // Delay releasing the semaphore, because the node keeps an idle watch open until it times out.
         await Task.Delay(WatchChannels.SingleKeyIdleTimeoutMs).ConfigureAwait(false);
         _client.Watches.LockWatchSlots.Release();
     }

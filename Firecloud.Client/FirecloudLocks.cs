@@ -66,9 +66,9 @@ public static class FirecloudLocks
     /// A token that cancels waiting for the lock. The result is then Unknown if an attempt may have acquired the lock.
     /// </param>
     /// <returns>
-    /// A result that contains the lock, with at least half of its lease left, or null if the lock has another holder. If the
-    /// result is Unknown, the caller does not hold the lock, but other callers may have to wait until the client has released the
-    /// lock or the lease has ended.
+    /// A result that contains the lock, or null if another holder has it. A returned lock has at least half of its lease left. If
+    /// the result is Unknown, the caller does not hold the lock. Other callers may still be blocked until this client releases
+    /// the lock or the lease ends.
     /// </returns>
     public static async Task<FirecloudResult<FirecloudLock?>> TryLockAsync(
         this FirecloudClient client,

@@ -84,8 +84,8 @@ public static class FirecloudWatches
     // A healthy node responds within 3 s, even if no key has changed.
     private static readonly TimeSpan AttemptTimeout = TimeSpan.FromSeconds(4);
 
-    // The resume token of gap events and of the events that list existing keys. The token contains no log positions, so a caller
-    // that resumes from the middle of a listing (before the CaughtUp event) receives a gap instead of silently missing keys.
+    // The resume token for gap events and for the initial listing of keys. The token contains no log positions, so resuming from
+    // it produces a gap event. A caller that was interrupted during the listing therefore cannot silently miss keys.
     private static readonly string GapToken = WatchTokens.Format(new WatchToken([]));
 
     /// <summary>

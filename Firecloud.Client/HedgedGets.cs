@@ -44,13 +44,12 @@ internal sealed class HedgedGets(Gateway gateway)
         while (_gets.TryPeek(out var oldest) && (oldest.Get.IsCompleted || nowMs - oldest.SentMs >= HedgeDelayMs))
         {
             _gets.Dequeue();
-            // Do not hedge a get that has no target, because no member is available and the hedged request would also have to
-            // wait.
+            // Skip a read that is still waiting for an available member, because a hedged request would have to wait too.
             if (oldest.Get.IsCompleted || oldest.Get.Target < 0 || _budget < 1)
                 continue;
             var hedge = new Hedge(oldest.Get, gateway);
             gateway.Submit(hedge);
-            // The exclusion applies only to the first choice of target, so retries may use any member.
+            // Exclude the original read's member only from the first attempt. Retries may use any member.
             hedge.MembersWithoutQuorum = [];
             if (hedge.Target < 0)
             {

@@ -11,7 +11,7 @@ internal sealed class LockKey(StoreKey key, byte[] holder, TimeSpan lease)
 {
     private static readonly TimeSpan RetryDelay = TimeSpan.FromMilliseconds(200);
 
-    private bool _mayBeAcquired; // True if an attempt may have acquired the lock for this holder without confirmation.
+    private bool _mayBeAcquired; // True if an attempt acquired the lock or had an unknown outcome.
 
     public TimeSpan Lease { get; } = lease;
 
@@ -62,8 +62,8 @@ internal sealed class LockKey(StoreKey key, byte[] holder, TimeSpan lease)
                     + $"half of its lease of {Lease.TotalMilliseconds:0} ms. Try again, or use a longer lease."
             );
         }
-        // If an earlier attempt is unconfirmed, it may have acquired the lock or may still acquire it. The result is then
-        // Unknown, unless the response shows that another holder has the lock.
+        // An earlier attempt with an unknown outcome may have acquired the lock, or may still do so. In that case, report the
+        // lock as taken only if the response shows another holder. Otherwise, report Unknown.
         var hasOtherHolder = result.Value is { } value && !value.AsSpan().SequenceEqual(holder);
         return _mayBeAcquired && result.Kind == ResultKind.Done && !hasOtherHolder
             ? Unconfirmed("it is not confirmed")
@@ -113,8 +113,8 @@ internal sealed class LockKey(StoreKey key, byte[] holder, TimeSpan lease)
                 continue; // The event is a renewal by this holder.
             // Confirm the loss with a linearizable read, because the event may predate the acquisition of the lock.
             var current = await client.RunAsync(key, Operation.Get, AttemptTimeout, stop).ConfigureAwait(false);
-            // Retry the read until it succeeds. The watch reports the removal of the lock key only once, so giving up here would
-            // leave the loss of the lock undetected by the watch.
+            // Retry the read until it succeeds. The watch reports a removal only once, so there is no later event that would
+            // trigger another check.
             while (current.Kind != ResultKind.Done && client.IsOpen)
             {
                 await Task.Delay(RetryDelay, stop).ConfigureAwait(false);

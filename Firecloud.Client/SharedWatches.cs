@@ -32,8 +32,8 @@ internal sealed class SharedWatches(NodeCalls nodes)
             var response = await GetOrStartRequest(node, request, timeout, out var isInitiator)
                 .WaitAsync(stop)
                 .ConfigureAwait(false);
-            // A response that opens a new channel depends on the resume token of the watch that sent the request. Other watches
-            // cannot use that response and send their own request.
+            // A response that opens a new channel is valid only for the watch that sent the request, because it depends on that
+            // watch's resume token. Each of the other watches must send its own request.
             if (isInitiator || response is not WatchResponse { IsNewChannel: true })
                 return response;
         }

@@ -15,9 +15,9 @@ internal sealed class StallMonitor(FirecloudClient client, WatchRequest watch, A
     // 1 s to resume at the next node.
     private static readonly TimeSpan StallTimeout = TimeSpan.FromSeconds(6);
 
-    /// <summary>Waits for a step of the watch that depends on the cluster.</summary>
-    /// <param name="step">The step, which retries until it succeeds.</param>
-    /// <param name="lastError">A function that returns the reason why the last attempt of the step failed.</param>
+    /// <summary>Waits for a cluster operation of the watch, and reports a stall if the operation takes too long.</summary>
+    /// <param name="step">The operation to wait for, which retries until it succeeds.</param>
+    /// <param name="lastError">A function that returns the reason why the last attempt failed.</param>
     public async Task<T> WaitAsync<T>(Task<T> step, Func<string> lastError)
     {
         var stalls = 0;

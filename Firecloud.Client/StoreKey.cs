@@ -66,8 +66,8 @@ public readonly record struct StoreValue(byte[] Bytes)
 
     /// <summary>Converts a block of memory to an optional value by copying the bytes.</summary>
     /// <exception cref="ArgumentException">
-    /// <paramref name="bytes"/> is <c>default</c>. That value is ambiguous between "no value" and "an empty value", because C#
-    /// converts the null in <c>condition ? null : memory</c> to it.
+    /// <paramref name="bytes"/> is <c>default</c>, which could mean either "no value" or "an empty value". The ambiguity arises
+    /// because C# converts the null in <c>condition ? null : memory</c> to <c>default</c>.
     /// </exception>
     public static implicit operator StoreValue?(ReadOnlyMemory<byte> bytes) => FromUnambiguous(bytes);
 

@@ -1,9 +1,9 @@
-// The journal persists the Merkle tree leaves without writing an extra row for every record. Each batch writes all the leaves
-// that it changes into a single row of a fixed-size ring of rows.
+// The journal persists the Merkle tree leaves without writing an extra row for every record. It keeps a fixed number of rows that
+// are reused in a ring. Each batch writes all of its changed leaves into one of these rows.
 //
-// A leaf gets a dedicated row only when the last ring row that contains the leaf is overwritten. This is rare under load, because
-// the leaf has usually changed again by then. A dedicated row records the batch that wrote it and supersedes ring entries from
-// earlier batches.
+// Before a ring row is overwritten, each leaf whose latest state is in that row is saved to a dedicated row. This is rare under
+// load, because the leaf has usually changed again by then. A dedicated row records the batch that wrote it and supersedes ring
+// entries from earlier batches.
 //
 // The journal is loaded before the sync thread starts and is used only by that thread afterwards.
 using Firecloud.Protocol.Model;

@@ -8,7 +8,7 @@ using Firecloud.Protocol.Wire;
 
 namespace Firecloud.Storage;
 
-/// <summary>Encodes and decodes a record and its unaccepted flag in the compact in-memory format.</summary>
+/// <summary>Encodes and decodes a <see cref="StoredRecord"/> in the compact in-memory format.</summary>
 internal static class PackedRecord
 {
     private const byte BlindPutFlag = 0x80; // RecordCodec does not use this bit.

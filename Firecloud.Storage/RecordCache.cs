@@ -83,8 +83,8 @@ internal sealed class RecordCache(int bytes)
         return !reader.AtEnd && reader.ReadSpan().SequenceEqual(key.Span);
     }
 
-    // Returns the slot with the key's hash, or else the oldest slot in the set. The set is selected by other hash bits than the
-    // shard and the leaf, so that the keys of one leaf are spread over all sets.
+    // Returns the slot that holds the key's hash, or the oldest slot in the set if none does. The hash bits that select the set
+    // differ from those that select the shard and the leaf, so that the keys of one leaf are spread over all sets.
     private ref Slot FindSlot(Key key)
     {
         var ways = _slots.AsSpan((int)(key.Hash >> 14 & (uint)(_slots.Length / Ways - 1)) * Ways, Ways);

@@ -8,7 +8,7 @@ using Firecloud.Protocol.Wire;
 
 namespace Firecloud.Storage;
 
-/// <summary>Encodes and decodes a record and its unaccepted flag in the on-disk format.</summary>
+/// <summary>Encodes and decodes a <see cref="StoredRecord"/> in the on-disk format.</summary>
 internal static class RecordCodec
 {
     /// <summary>

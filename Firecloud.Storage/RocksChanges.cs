@@ -19,8 +19,8 @@ internal sealed class RocksChanges
     /// True if an earlier record of the key was a tombstone, so that its row in the Tombstone table may need to be deleted.
     /// </param>
     /// <param name="PreviousExpiry">
-    /// The expiration time of the value before these changes, or 0 if that value did not expire. The time identifies the row to
-    /// delete from the Expiry table.
+    /// The expiration time of the value before these changes, or 0 if that value had no expiration. The time identifies the row
+    /// to delete from the Expiry table.
     /// </param>
     public readonly record struct Entry(int Shard, StoredRecord Stored, bool WasTombstone, long PreviousExpiry);
 
@@ -66,11 +66,11 @@ internal sealed class RocksChanges
         && Configuration is null
         && Header is null;
 
-    /// <summary>Returns true if none of these changes affects the result of reading the key.</summary>
+    /// <summary>Returns true if a read of the key does not depend on any change in this set.</summary>
     public bool IsSynced(int shard, Key key) =>
         CrashVector is null && !PurgeWatermarks.ContainsKey(shard) && !Records.ContainsKey(key);
 
-    /// <summary>Returns true if none of these changes affects the promise of the shard.</summary>
+    /// <summary>Returns true if the shard's promise does not depend on any change in this set.</summary>
     public bool IsPromiseSynced(int shard) => CrashVector is null && !Promised.ContainsKey(shard);
 
     /// <summary>Adds all changes except the Merkle tree leaves to a write batch.</summary>

@@ -167,8 +167,8 @@ internal sealed class RocksDirectory : IDisposable
     }
 
     /// <summary>
-    /// Starts a flush if buffered writes have made enough data on disk obsolete and the last flush was long enough ago. This
-    /// method must not be called while a batch is being written.
+    /// Starts a flush to reclaim the disk space of deleted or replaced data. The flush starts only if enough data is obsolete and
+    /// enough time has passed since the last flush. This method must not be called while a batch is being written.
     /// </summary>
     public void FlushIdleGarbage()
     {
@@ -176,8 +176,8 @@ internal sealed class RocksDirectory : IDisposable
             Flush();
     }
 
-    // Flushes early if buffered writes have made much data obsolete. Otherwise small deletes would stay in the write buffer until
-    // it fills, and the deleted data would stay on disk.
+    // Flushes early if buffered writes have made a large amount of data obsolete. Otherwise, small deletes would stay in the
+    // write buffer until it fills, and the deleted data would stay on disk.
     private void FlushIfMuchGarbage(long writtenBytes, long garbageBytes)
     {
         _bufferedBytes += writtenBytes;
@@ -299,8 +299,8 @@ internal sealed class RocksDirectory : IDisposable
             : $"{table}{shard}, key \"{Encoding.UTF8.GetString(name)}\" ({Convert.ToHexString(name)}), in {_directory}";
     }
 
-    // Opening a database for writing rewrites its log and manifest. The format is therefore checked through a read-only handle
-    // first, so that an unsupported directory stays byte for byte as the other version of the program left it.
+    // Checks the storage format through a read-only handle, because opening a database for writing rewrites its log and manifest.
+    // A directory in an unsupported format must remain unmodified.
     private void CheckFormatBeforeOpening(RocksStoreOptions options)
     {
         if (!StoreDirectory.HasDatabase(_directory))

@@ -27,7 +27,7 @@ internal enum RocksTable : byte
 
     // Holds the ring of LeafJournal rows, each with a batch number and the leaves that the batch changed.
     Leaves = (byte)'J',
-    Record = (byte)'R', // Maps a shard, leaf and key to the record and its unaccepted flag.
+    Record = (byte)'R', // Maps a shard, leaf and key to the stored record, as encoded by RecordCodec.
     Tombstone = (byte)'T', // Maps the shard, leaf and key of each tombstone to its version.
     Expiry = (byte)'E', // Indexes expiring records by time, shard, leaf and key. The payload is empty.
 }

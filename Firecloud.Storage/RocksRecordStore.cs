@@ -29,7 +29,8 @@ internal sealed class RocksRecordStore : IOpenStore
     private readonly EntryVersion[] _purgeWatermarks;
     private readonly TombstoneCache _tombstones;
 
-    // No stored record expires before this time, so that scans can skip the deleted index rows before it.
+    // A lower bound on the expiration times of all stored records. Scans start at this time to skip the deleted rows of the
+    // expiry index.
     private long _earliestExpiryMs = long.MinValue;
     private readonly long _scrubBytesPerSecond;
     private RocksHeader _header;

@@ -49,7 +49,7 @@ internal sealed class RocksScrub : IDisposable
     public long CompletedPasses => Interlocked.Read(ref _completedPasses);
 
     /// <summary>
-    /// Stops the scrub and waits for the current step to finish. This method must not be called from the failure callback.
+    /// Stops the scrub and waits for the current chunk to be verified. This method must not be called from the failure callback.
     /// </summary>
     public void Dispose()
     {
@@ -70,7 +70,7 @@ internal sealed class RocksScrub : IDisposable
         }
     }
 
-    // Verifies the next chunk of the store and returns the delay before the following step.
+    // Verifies the next chunk of the store and returns the delay before the following chunk.
     private TimeSpan Step()
     {
         var bytes = 0L;

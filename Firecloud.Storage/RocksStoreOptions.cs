@@ -49,9 +49,9 @@ internal sealed record RocksStoreOptions
     } = 32L << 20;
 
     /// <summary>
-    /// Gets the write buffer size that this member actually uses, which is reduced by up to three eighths depending on the member
-    /// index. All members receive the same writes, so equal buffers would make them flush and compact simultaneously and slow
-    /// down every quorum.
+    /// Gets the write buffer size that this member uses, which is the configured size reduced by up to three eighths, depending
+    /// on the member index. All members receive the same writes. With equal buffers, they would flush and compact simultaneously
+    /// and slow down every quorum.
     /// </summary>
     internal long EffectiveWriteBufferBytes => WriteBufferBytes - WriteBufferBytes / 8 * (Member % 4);
 
@@ -71,7 +71,7 @@ internal sealed record RocksStoreOptions
     /// limit leaves more disk bandwidth for syncs. Writes stall if the limit is below the write rate times the write
     /// amplification.
     /// </summary>
-    /// <exception cref="ArgumentOutOfRangeException">The value is neither 0 nor at least 1 MiB.</exception>
+    /// <exception cref="ArgumentOutOfRangeException">The value is nonzero and less than 1 MiB.</exception>
     public long CompactionBytesPerSecond
     {
         get;
@@ -82,7 +82,7 @@ internal sealed record RocksStoreOptions
     /// Gets the rate at which the background scrub reads the store, in bytes per second. The value is at least 1 MiB, or 0 to
     /// disable the scrub.
     /// </summary>
-    /// <exception cref="ArgumentOutOfRangeException">The value is neither 0 nor at least 1 MiB.</exception>
+    /// <exception cref="ArgumentOutOfRangeException">The value is nonzero and less than 1 MiB.</exception>
     public long ScrubBytesPerSecond
     {
         get;

@@ -17,9 +17,9 @@ internal static partial class StoreDirectory
 
     private const string MovedAsideSuffix = ".damaged-";
 
-    // These are the only files that an interrupted store creation can leave behind, because data files are written after CURRENT.
-    // Any other file in a directory without CURRENT must be rejected, because RocksDB would create a new database and the replica
-    // would not notice that it had lost its state.
+    // The only files that an interrupted store creation can leave behind. Data files are written only after the CURRENT file, so
+    // any other file without CURRENT indicates a damaged store. Such a directory must be rejected. Otherwise, RocksDB would
+    // create a new database and the replica would not notice that it had lost its state.
     private static readonly string[] NewStoreFileNames =
     [
         "LOCK",
@@ -93,7 +93,7 @@ internal static partial class StoreDirectory
             Directory.Delete(GetIncompletePath(directory), recursive: true);
     }
 
-    /// <summary>Returns the corrupt directories that were moved aside from a data directory path and still exist.</summary>
+    /// <summary>Returns the existing directories that <see cref="MoveAside"/> created for a data directory.</summary>
     /// <param name="directory">The path of the data directory, which does not need to exist.</param>
     internal static IReadOnlyList<string> GetMovedAside(string directory)
     {

@@ -75,7 +75,8 @@ public sealed partial class LayeringTests
         );
     }
 
-    // The order alone would allow the actors of a node to use each other, so this table lists each allowed dependency.
+    // The layer order alone would allow a node's actors to depend on each other, so the document lists each allowed dependency
+    // explicitly.
     [Fact]
     public void Folders_of_Firecloud_Actors_have_exactly_the_documented_dependencies()
     {

@@ -26,8 +26,8 @@ namespace Firecloud.Actors.Coordinator;
 internal sealed class CoordinatorActor : UntypedActor, IWithTimers
 {
     /// <summary>
-    /// The tick interval of an idle coordinator, in milliseconds. The value must stay well below the gap between ticks that the
-    /// coordinator treats as a process pause.
+    /// The tick interval of an idle coordinator, in milliseconds. The coordinator treats a long gap between ticks as a process
+    /// pause, so this interval must stay well below that threshold.
     /// </summary>
     private const int IdleTickMs = 250;
 
@@ -60,8 +60,8 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
         _replies = new ReplyQueue(fastPath.HasCapacity, (gateway, batch) =>
         {
             _traces.End(batch);
-            // The sender of a request that Akka delivered is a plain actor reference. The reference must be wrapped, because the
-            // transport's backpressure check counts only frames that are sent through a wrapped reference.
+            // Wrap the plain actor reference that Akka supplies as the sender. The transport applies backpressure only to frames
+            // that are sent through a wrapped reference.
             _node.EncodeToSend(batch).SendTo(fastPath.Wrap(gateway), Self);
         });
         _ownership = new OwnershipTracker(node.Configuration.Shards);
@@ -312,8 +312,8 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
         _coordinator.OnRequests(batch, new ReplyTarget(sender), new Requester(address, address.Host, isTrusted));
     }
 
-    // Members and local callers may use reserved keys. For these senders, the key that stores the membership record is exempt
-    // from the size limits, because small limits would otherwise block every membership change and every restore.
+    // Validates the key and the value size. Members and local callers may use reserved keys. Their requests for the membership
+    // record are exempt from the size limits, because small limits would otherwise block membership changes and restores.
     private string? Validate(Key key, Operation operation, bool allowReservedKeys) =>
         allowReservedKeys && key == ConfigurationRecord.Key
             ? null
@@ -405,8 +405,8 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
         }
     }
 
-    // Schedules another flush while a hedged request may become overdue or replies are waiting for send capacity. Without the
-    // timer, neither condition would be checked until the next message arrives.
+    // Schedules a delayed flush to check whether a hedged request is due and whether queued replies can be sent. Without this
+    // timer, the checks would not run until the next message arrives.
     private void ScheduleRecheck()
     {
         if (_isRecheckScheduled || (!_coordinator.MayNeedHedging && _replies.IsEmpty))

@@ -1,6 +1,5 @@
-// The coordinator also processes the responses of other members, and a single client can send enough requests in one second to
-// keep the coordinator busy for minutes. The coordinator therefore takes only a limited number of client bytes between two
-// flushes.
+// Limits the number of client bytes that the coordinator processes between two flushes. Without a limit, a burst from one client
+// could keep the coordinator busy for minutes and delay the responses from other members.
 using Akka.Actor;
 using Firecloud.Transport.Remoting;
 

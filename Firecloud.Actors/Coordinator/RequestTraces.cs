@@ -35,8 +35,8 @@ internal sealed class RequestTraces
     /// <summary>Tracks the activity of a submitted request, or ends the activity if the request is not in flight.</summary>
     public void OnSubmitted(PendingRequest pending, Activity? activity)
     {
-        // A request is not in flight if it completed synchronously, or if it was refused for lack of capacity before it received
-        // an ID.
+        // A request is not in flight in two cases: it completed synchronously, or the gateway was full and refused it without
+        // assigning an ID.
         var isInFlight = _submitted is not null && pending.Id != default;
         _submitted = null;
         if (activity is not null && !(isInFlight && TryAdd(pending.Id, activity, pending.Key)))
@@ -136,8 +136,8 @@ internal sealed class RequestTraces
             }
             return null;
         }
-        // A call without a key confirms shard ownership for all pending reads, so the call is attributed to an arbitrary traced
-        // request.
+        // A replica call without a key checks shard ownership on behalf of all pending reads. Attribute such a call to any one of
+        // the traced requests.
         return item.Key == default ? _byKey.Values.FirstOrDefault() : _byKey.GetValueOrDefault(item.Key);
     }
 

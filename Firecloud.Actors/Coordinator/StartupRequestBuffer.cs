@@ -33,9 +33,7 @@ internal sealed class StartupRequestBuffer(long startedMs)
     }
 
     /// <summary>Removes and returns the buffered requests that must be executed or refused now.</summary>
-    /// <param name="hasQuorum">
-    /// True if the node can reach a quorum. Once the value has been true, no more requests are buffered.
-    /// </param>
+    /// <param name="hasQuorum">True if the node can reach a quorum. Passing true ends buffering permanently.</param>
     /// <param name="nowMs">The current monotonic time, in milliseconds.</param>
     public IReadOnlyList<PendingRequest> TakeDue(bool hasQuorum, long nowMs)
     {

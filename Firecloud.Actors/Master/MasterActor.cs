@@ -1,5 +1,5 @@
-// This actor runs on every node and does not make its node the master. The master is the member with the most votes, whose
-// replica breaks ties.
+// Despite its name, this actor runs on every node, not only on the master. The master is the member that has the most votes and
+// therefore breaks ties.
 using Akka.Actor;
 using Firecloud.Actors.Settings;
 using Firecloud.Actors.Shared;

@@ -1,5 +1,5 @@
-// This class hosts the Reconfigurator state machine. The class sends the Reconfigurator's reads and writes to the local gateway,
-// its scan requests to the replicas, and each chosen configuration to all members.
+// This class hosts the Reconfigurator state machine and delivers its output. Reads and writes go to the local gateway, and scan
+// requests go to the replicas. Each committed configuration is broadcast to all members.
 using Akka.Actor;
 using Firecloud.Actors.Shared;
 using Firecloud.Protocol.Cluster;
@@ -25,7 +25,7 @@ internal sealed class MembershipChangeRunner(NodeContext node, IActorRef self)
     private MemberSet _healthyMembers;
     private ConfigurationRecord? _lastBroadcast;
 
-    // Prefer the configuration that was just chosen, because the local replica may not have installed it yet.
+    // Prefer the configuration that was just committed, because the local replica may not have installed it yet.
     private ConfigurationRecord LatestRecord => _reconfigurator.PendingUpdate ?? _node.Record;
 
     private long NowMs => _node.Time.MonotonicMs();
@@ -65,7 +65,7 @@ internal sealed class MembershipChangeRunner(NodeContext node, IActorRef self)
         SendPending();
     }
 
-    /// <summary>Passes a page of keys from a member's replica to the re-replication.</summary>
+    /// <summary>Handles a page of keys that a member returned for re-replication.</summary>
     public void OnPage(ScanResponse page)
     {
         _reconfigurator.OnPage(page);
@@ -103,8 +103,8 @@ internal sealed class MembershipChangeRunner(NodeContext node, IActorRef self)
         SendPending();
     }
 
-    // Planning throws ArgumentException if the request would produce an invalid configuration. Because planning has no side
-    // effects, it is safe to catch the exception and refuse the request instead of letting the exception stop the node.
+    // Plans the change, and refuses the request if the resulting configuration would be invalid. The planner reports that case by
+    // throwing ArgumentException, which is safe to catch because planning has no side effects.
     private PlannedChange Plan(ConfigurationRecord record, MemberRequest request)
     {
         try
@@ -151,8 +151,8 @@ internal sealed class MembershipChangeRunner(NodeContext node, IActorRef self)
             Broadcast(chosen);
     }
 
-    // Sends a newly chosen configuration to the local replica, which installs it, and to all other members. A member that misses
-    // the message detects the new configuration through heartbeats.
+    // Sends a newly committed configuration to the local replica and to all other members. A member that misses the message
+    // detects the new configuration through heartbeats.
     private void Broadcast(ConfigurationRecord chosen)
     {
         if (!chosen.IsNewerThan(_lastBroadcast))

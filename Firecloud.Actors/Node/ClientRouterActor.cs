@@ -9,8 +9,8 @@ namespace Firecloud.Actors.Node;
 /// Receives all messages from remote clients and forwards each permitted message kind to the actor that handles it.
 /// </summary>
 /// <remarks>
-/// The transport's client-paths setting prevents a peer that authenticated with the client secret from reaching any other actor.
-/// Replication messages and admin commands therefore require the members' secret.
+/// This is the only actor that a peer with the client secret can reach, as enforced by the transport's client-paths setting.
+/// Replication messages and admin commands require the members' secret.
 /// </remarks>
 internal sealed class ClientRouterActor(
     IActorRef coordinator,

@@ -119,8 +119,8 @@ public sealed class FirecloudNode : IExtension, ILocalGateway
         var provider = ConfigurationFactory.ParseString(
             $"akka.actor.provider = {(settings.JoinsCluster ? "cluster" : "remote")}"
         );
-        // If the configuration sets a user list, anonymous access defaults to none. This applies to an empty list too, so that
-        // removing the last user does not open the node to anonymous clients.
+        // Anonymous access is disabled by default if a user list is configured. An empty list also disables it, so that removing
+        // the last user does not open the node to anonymous clients.
         var isAuto = SettingTypes.Find(user, "firecloud.anonymous-access")?.GetString() is null or "auto";
         if (isAuto && SettingTypes.Find(user, "firecloud.resp.users") is not null)
             user = ConfigurationFactory.ParseString("firecloud.anonymous-access = none").WithFallback(user);

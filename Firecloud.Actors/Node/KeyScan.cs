@@ -43,7 +43,10 @@ internal sealed class KeyScan(FirecloudNode node)
     /// The approximate number of keys to examine before filtering. The number may be exceeded because Merkle tree leaves are read
     /// completely.
     /// </param>
-    /// <param name="maxPages">The number of pages to request from each member before returning at the next leaf boundary.</param>
+    /// <param name="maxPages">
+    /// The number of pages to request from each member. When this limit is reached, the method returns at the next Merkle tree
+    /// leaf boundary.
+    /// </param>
     /// <param name="filter">A predicate that selects the keys to return.</param>
     /// <param name="cancellationToken">A token that cancels the scan.</param>
     /// <exception cref="KeyScanException">The members that respond do not form a quorum.</exception>
@@ -161,7 +164,7 @@ internal sealed class KeyScan(FirecloudNode node)
         }
     }
 
-    // Builds the result page. A key on which the members disagree is resolved with a regular Get operation.
+    // Builds the result page. If the members disagree about a key, a regular Get determines whether the key exists.
     private async Task<KeyPage> GetPageAsync(
         List<Key> found,
         List<Key> undecided,

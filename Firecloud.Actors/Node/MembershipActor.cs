@@ -24,8 +24,8 @@ namespace Firecloud.Actors.Node;
 internal sealed class MembershipActor : UntypedActor, IWithTimers
 {
     /// <summary>
-    /// The heartbeat interval, in milliseconds, that applies while all members are reachable and voting and no member has written
-    /// new data.
+    /// The heartbeat interval of an idle cluster, in milliseconds. The cluster is idle if all members are reachable, all can
+    /// vote, and none has written new data.
     /// </summary>
     private const int IdleHeartbeatIntervalMs = 1000;
 
@@ -138,8 +138,8 @@ internal sealed class MembershipActor : UntypedActor, IWithTimers
                 continue;
             var address = _node.Peers[i].Membership.Path.Address;
             _memberByAddress[address] = i;
-            // The transport reports each session only once. A new reachability view must therefore be initialized with the
-            // existing sessions, or a session with an unresponsive member would never be reset.
+            // Initialize the new reachability view with the existing sessions, because the transport reports each session only
+            // once. Otherwise, a session with an unresponsive member would never be reset.
             if (PeerDirectory.For(Context.System).IsReachable(address))
                 _reachability.SetLinkState(i, true);
         }
@@ -189,8 +189,8 @@ internal sealed class MembershipActor : UntypedActor, IWithTimers
         return bootstrap;
     }
 
-    // Heartbeats carry the store watermarks, which stale-store detection depends on. A watermark that has advanced is therefore
-    // sent on the next tick, even if the cluster is otherwise idle.
+    // Sends heartbeats when they are due. After the store has made progress, a heartbeat is due on the next tick even in an idle
+    // cluster, because members use the reported progress (the store watermarks) to detect a stale store.
     private void SendHeartbeatsIfDue()
     {
         var watermarks = _bootstrap.CreateHeartbeat().StoreWatermarks;
@@ -215,9 +215,8 @@ internal sealed class MembershipActor : UntypedActor, IWithTimers
         _reachability.OnRequestSent(member, NowMs);
     }
 
-    // Sends an immediate heartbeat to an unreachable member whose heartbeat has arrived, because the member may have only just
-    // installed the current epoch. This happens once per member and epoch, so that two members cannot trigger each other
-    // indefinitely.
+    // Sends a heartbeat immediately when a member that is marked unreachable sends one, because that member may have just
+    // installed the current epoch. This happens at most once per member and epoch, to prevent an endless exchange.
     private void SendImmediateHeartbeatOnce(int member)
     {
         if ((_reachability.Reachable | _immediateHeartbeatsSent).Contains(member))
@@ -400,9 +399,9 @@ internal sealed class MembershipActor : UntypedActor, IWithTimers
         }
     }
 
-    // Only the bootstrap node (member 0) may create a new Akka cluster, either during bootstrap or after all nodes have
-    // restarted. After a restart, the bootstrap node waits for a quorum and contacts the other members first, because an isolated
-    // first seed node would create a second cluster. All other nodes keep trying to join an existing cluster.
+    // Joins Akka.Cluster. Only member 0 may create the Akka cluster, either during bootstrap or after all nodes have restarted.
+    // After a restart, member 0 first waits for a quorum and contacts the other members, so that it does not create a second
+    // cluster while isolated. All other nodes keep trying to join an existing cluster.
     private void JoinAkkaCluster(MembershipViewChanged view)
     {
         if (_hasJoinedAkkaCluster)

@@ -1,5 +1,5 @@
-// The child actors have fixed names and live as long as the actor system. A child that was stopped and recreated under a name
-// that peers use would miss messages (see docs/concepts/architecture.md).
+// The child actors have fixed names and live as long as the actor system. Peers address the children by name, so a child would
+// miss messages if it were stopped and recreated (see docs/concepts/architecture.md).
 using Akka.Actor;
 using Akka.Dispatch;
 using Akka.Event;

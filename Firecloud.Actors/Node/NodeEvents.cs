@@ -37,7 +37,9 @@ public sealed record QuorumChanged(int VotesReachable, int VotesNeeded) : INodeE
 public sealed record VotingStateChanged(VotingState State) : INodeEvent;
 
 /// <summary>Indicates that the set of shards that this node owns has changed.</summary>
-/// <remarks>A deposed owner learns of its successor with a delay, so two nodes may report the same shard.</remarks>
+/// <remarks>
+/// A previous owner does not learn immediately that it has been replaced, so two nodes may report the same shard.
+/// </remarks>
 /// <param name="OwnedShards">All shards that the node owns now, in ascending order.</param>
 public sealed record ShardOwnershipChanged(IReadOnlyList<int> OwnedShards) : INodeEvent;
 

@@ -7,7 +7,8 @@ namespace Firecloud.Actors.Node;
 
 /// <summary>Converts the node's internal notifications to <see cref="INodeEvent"/>s and publishes the changes.</summary>
 /// <remarks>
-/// This actor is the only publisher, so a new subscriber misses no change between the current state and its subscription.
+/// Only this actor publishes node events, so no change can be lost between sending the current state to a new subscriber and
+/// subscribing it.
 /// </remarks>
 internal sealed class NodeEventsActor : UntypedActor
 {

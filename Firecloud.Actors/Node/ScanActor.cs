@@ -33,8 +33,8 @@ internal sealed class ScanActor(NodeContext node, IActorRef replica) : UntypedAc
             case ConfigurationInstalled installed:
                 _node = _node.WithConfiguration(installed.Record);
                 break;
-            // Match on the locally generated nonce, so that a page read before a request arrived is never used as the response to
-            // that request.
+            // Accept only the page with the current nonce. Any other page may have been read before the current request arrived,
+            // and could be stale.
             case ScanResponse page when page.Nonce == _currentNonce && _queue.Count > 0:
                 Respond(page with { Nonce = _queue.Peek().Request.Nonce });
                 break;

@@ -115,8 +115,8 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
         // An exception that reports a corrupt store is not caught here, so that the supervisor can restart the replica.
     }
 
-    // Confirm requests only read promises, which are cached in memory, and a flush only starts a sync. Both can run inline, so
-    // that a read at the shard owner needs no thread switch.
+    // Returns true for Confirm requests, which read only in-memory state, and for flushes, which only start a sync. Running these
+    // messages inline saves a thread switch for reads at the shard owner.
     private static bool CanRunWithoutDiskAccess(object message) =>
         message switch
         {
@@ -155,8 +155,8 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
                 _replica.OnConfigurationCommitted(update.Record);
                 break;
             case StaleStoreDetected stale:
-                // A stale store is treated as corrupt, because it has lost promises in the same way as a store with a truncated
-                // log.
+                // Treat a stale store, such as one restored from a snapshot, as corrupt. Like a store with a truncated log, it
+                // has lost Paxos promises.
                 if (stale.StoreId == _store.Identity.Id)
                     throw new StoreCorruptedException(
                         $"The store in {_node.Settings.Storage.DataDirectory} is stale and cannot be trusted. {stale.Reason}"
@@ -268,7 +268,7 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
         _replica.OnTick(now, _node.Time.UnixMs());
         if (_replica.CanVote)
             ReportAntiEntropy(_replica.AntiEntropy);
-        // All other periodic work has an interval longer than the idle tick, so it does not need fast ticks.
+        // Only recovery and repair need frequent ticks. The idle tick interval is short enough for the remaining periodic work.
         _ticker.IsBusy = !_replica.CanVote || _replica.AntiEntropy.MissingRecords > 0 || _replica.HasPendingStateRequests;
     }
 

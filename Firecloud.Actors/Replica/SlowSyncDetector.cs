@@ -9,8 +9,8 @@ namespace Firecloud.Actors.Replica;
 internal sealed class SlowSyncDetector
 {
     /// <summary>
-    /// The duration, in milliseconds, from which a sync counts as slow. The value is hundreds of times the sync latency of a
-    /// healthy disk and a significant part of a client's timeout.
+    /// The threshold for reporting a sync as slow, in milliseconds. The value is hundreds of times the sync latency of a healthy
+    /// disk, and a significant part of a client's timeout.
     /// </summary>
     public const long SlowThresholdMs = 100;
 

@@ -38,7 +38,7 @@ internal enum AccessDecision
     KeyForbidden,
 }
 
-/// <summary>The identity and the rights of a client of any listener.</summary>
+/// <summary>The identity and access rights of a client, regardless of the protocol that it uses.</summary>
 /// <param name="Name">The name that appears in the audit log.</param>
 /// <param name="Level">The highest level of action that the client may perform.</param>
 /// <param name="Prefixes">The prefixes of the keys that the client may access. An empty list allows all keys.</param>

@@ -128,8 +128,8 @@ public sealed class NodeSettings
     public int HeartbeatIntervalMs { get; }
 
     /// <summary>
-    /// Gets the time, in milliseconds, without a heartbeat response after which a session is reset even though datagrams still
-    /// arrive. The time is at least three heartbeat intervals.
+    /// Gets the heartbeat response timeout, in milliseconds, which is at least three heartbeat intervals. When the timeout
+    /// expires, the session is reset even if other datagrams still arrive.
     /// </summary>
     public int UnresponsiveTimeoutMs => Math.Max(2000, 3 * HeartbeatIntervalMs);
 

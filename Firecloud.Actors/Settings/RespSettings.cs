@@ -143,7 +143,8 @@ public sealed class RespSettings
     public int IdleTimeoutMs { get; }
 
     /// <summary>
-    /// Gets a value indicating whether only local clients are served when neither users nor client certificates are configured.
+    /// Gets a value indicating whether protected mode is enabled. In protected mode, a node with no users or client certificates
+    /// configured serves only local clients.
     /// </summary>
     public bool IsProtected { get; }
 

@@ -59,8 +59,8 @@ internal sealed class SharedNodeState(ILoggingAdapter log, TimeProvider time)
 
     /// <summary>Returns the actors of each member of a configuration.</summary>
     /// <remarks>
-    /// The supervisor can provide the resolver only after it has created its children, and a child may receive a message or a
-    /// timer tick before then. Such a child waits here until the supervisor has finished.
+    /// This method blocks until the supervisor has called <see cref="SetPeerResolver"/>. The supervisor makes that call after
+    /// creating its children, so a child that receives an early message may have to wait.
     /// </remarks>
     public IReadOnlyList<Peer> GetPeers(Configuration configuration) =>
         _hasPeerResolver.Wait(TimeSpan.FromMinutes(1))
@@ -187,7 +187,7 @@ internal sealed class NodeContext
     public OutgoingFrame EncodeToSend(object message) => new(_codec.EncodeToSpan(message, ClusterId));
 
     /// <summary>
-    /// Encodes a message without a cluster ID, so that nodes that belong to no cluster or to another cluster also decode it.
+    /// Encodes a message without a cluster ID, so that any node can decode it regardless of the cluster that it belongs to.
     /// </summary>
     public Frame EncodeWithoutClusterId(object message) => new(_codec.Encode(message));
 

@@ -72,7 +72,8 @@ internal sealed record ConfigurationInstalled(ConfigurationRecord Record, StoreO
 internal sealed record LocalMemberRemoved(ConfigurationRecord Record);
 
 /// <summary>
-/// Notifies the replica that its store is stale, because other members have seen a later state of the store than it now contains.
+/// Notifies the replica that its store is stale, which means that the store is older than a state that other members have already
+/// seen.
 /// </summary>
 /// <param name="StoreId">The ID of the stale store. See <see cref="StoreIdentity.Id"/>.</param>
 /// <param name="Reason">A human-readable description of the evidence that the store is stale.</param>

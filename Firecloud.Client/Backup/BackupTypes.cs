@@ -24,7 +24,7 @@ public sealed record BackupRecord(byte[] Key, byte[] Value, EntryVersion Version
     internal static BackupRecord From(Key key, in OperationResult result) =>
         new(key.Bytes, result.Value!, result.Version, result.ExpiresAt) { LeaseMs = result.LeaseMs };
 
-    /// <summary>Returns the put that recreates the record.</summary>
+    /// <summary>Returns a Put operation that recreates the record.</summary>
     internal Operation ToPut() => Operation.Put(Value).WithExpiryOf(ExpiresAt, LeaseMs);
 }
 
@@ -54,7 +54,8 @@ public sealed record BackupHeader(
 /// <param name="LongestValue">The length of the longest value, in bytes.</param>
 /// <param name="HighestEpoch">An upper bound on the epoch of every version that was assigned before the backup started.</param>
 /// <param name="HighestRound">
-/// An upper bound on the ballot round of every version in the highest epoch that was assigned before the backup started.
+/// An upper bound on the ballot round of the versions that were assigned before the backup started. The bound applies only to
+/// versions in the highest epoch.
 /// </param>
 public sealed record BackupSummary(
     string File,

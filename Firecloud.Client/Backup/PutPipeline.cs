@@ -96,8 +96,8 @@ internal sealed class PutPipeline : IAsyncDisposable
         }
     }
 
-    // Retrying after an unknown outcome is safe, because no other client is expected to write the restored keys, and the last
-    // line of a key in an import wins in any case.
+    // Writes a record and retries on failure. Retrying after an unknown outcome is safe, because no other client is expected to
+    // write these keys. If an import repeats a key, the last line still wins.
     private async Task PutAsync(BackupRecord record)
     {
         var clock = Stopwatch.StartNew();

@@ -96,9 +96,9 @@ internal sealed class RestoreEpoch(FirecloudClient client, SizeLimits limits, Da
         }
     }
 
-    // Waits until a quorum has adopted the new epoch, by completing a write whose floor (a lower bound on its version) is in that
-    // epoch. A write always gets a version above its floor (see the retry ballot rule in docs/internals/protocol.md), so its completion
-    // proves that a quorum has adopted the epoch. From then on, no shard can choose a version of an earlier epoch.
+    // Waits until a quorum has installed the new epoch. The method performs a probe write that requires a version in the new
+    // epoch, so the write can succeed only after a quorum has installed that epoch (see the retry ballot rule in
+    // docs/internals/protocol.md). From then on, no shard can commit a version of an earlier epoch.
     private async Task WaitForQuorumAsync(uint epoch, CancellationToken cancellationToken)
     {
         var floor = new EntryVersion(new Ballot(epoch, 0, 0, 0), 0);

@@ -50,7 +50,10 @@ internal sealed class ScanReader(FirecloudClient client, ClusterView cluster, bo
     /// <summary>Gets the completed fraction of the scan, from 0 to 1.</summary>
     public double Fraction => _scan.Progress;
 
-    /// <summary>Gets the number of keys that required a separate get, because the pages did not determine their value.</summary>
+    /// <summary>
+    /// Gets the number of keys that had to be read individually, because the members' scan responses were not sufficient to
+    /// determine the current value.
+    /// </summary>
     public long SeparateGetCount { get; private set; }
 
     /// <summary>
@@ -106,8 +109,8 @@ internal sealed class ScanReader(FirecloudClient client, ClusterView cluster, bo
         }
     }
 
-    // Returns the records that the pages fully determine, and starts a get for each remaining key. Only one member sends values,
-    // and the other members send only versions.
+    // Returns the records whose current value is known from the scan responses, and starts a read for each remaining key. Only
+    // one member sends values; the others send only versions.
     private List<BackupRecord> ResolveKeys(IReadOnlyList<ScannedKey> keys, CancellationToken stop)
     {
         var records = new List<BackupRecord>(keys.Count);
@@ -118,9 +121,8 @@ internal sealed class ScanReader(FirecloudClient client, ClusterView cluster, bo
             // Skip reserved keys, because they hold cluster metadata rather than user data.
             if (ReservedKeys.Contains(key.Key))
                 continue;
-            // If a key's lease appears to have expired by the local clock, read the key again from the shard's owner, which
-            // decides whether it has expired. An expired key must not enter the backup, because a restore restarts every lease
-            // and would revive the key.
+            // If a lease appears to have expired by the local clock, read the key again and let the shard owner decide. An
+            // expired key must not be backed up, because a restore restarts every lease and would revive the key.
             var isFinal = key.IsDecided && (key.LeaseMs == 0 || key.ExpiresAt > nowMs);
             if (isFinal && (key.Value is not null || !withValues))
             {
@@ -131,7 +133,7 @@ internal sealed class ScanReader(FirecloudClient client, ClusterView cluster, bo
             SeparateGetCount++;
             _gets.Add(GetAsync(key, stop));
         }
-        // Switch to another member for values if the current member lacks many of the latest values.
+        // Request values from another member if the current one is missing many of the latest values.
         if (missingValueCount > BatchSize / 2)
             _valueSource = -1 - _valueSource;
         return records;

@@ -31,8 +31,8 @@ internal enum ChangeState
 internal readonly record struct ChangeProgress(ChangeState State, string? Detail = null);
 
 /// <summary>
-/// Waits for a change that the cluster has accepted. Because the change may still complete, every failure of the wait is reported
-/// as an unknown outcome and never as a refusal.
+/// Waits for a change that the cluster has accepted. If the wait fails, the outcome is reported as unknown, because the change
+/// may still complete.
 /// </summary>
 internal static class ChangeTracker
 {
@@ -58,8 +58,8 @@ internal static class ChangeTracker
             return new ChangeProgress(ChangeState.Pending);
         var goal = MemberChange.FormatMembers(committed.Goal ?? committed.Configuration);
         var actual = string.Join(", ", status.Members.Select(m => $"{m.Address}={m.Votes}"));
-        // Skip the goal comparisons for an abort. An abort has no target membership of its own, so any goal in a later status
-        // belongs to a change that another operator started.
+        // An abort has no target membership, so there is nothing to compare. Any target in a later status belongs to a change
+        // that another operator started.
         var isAbort = request.Command == MembershipCommand.Abort;
         if (!isAbort && status.Goal == goal)
             return new ChangeProgress(ChangeState.Pending, status.Change);

@@ -21,9 +21,9 @@ internal static class CommandCancellation
 
     /// <summary>Runs a command and returns the exit code of the process.</summary>
     /// <remarks>
-    /// After a signal, the command has <see cref="CleanupTimeout"/> to report its own outcome. If the command is cancelled, is
-    /// refused or is still blocked by then, the exit code is 128 plus the signal number. That exit code does not indicate whether
-    /// writes in flight were applied.
+    /// After a signal, the command has <see cref="CleanupTimeout"/> to report its outcome. The exit code is 128 plus the signal
+    /// number if the command is then cancelled, is refused or does not finish in time. That exit code does not indicate whether
+    /// in-flight writes were applied.
     /// </remarks>
     public static async Task<int> RunAsync(Func<CancellationToken, Task<int>> command)
     {
@@ -70,8 +70,8 @@ internal static class CommandCancellation
     }
 
     /// <summary>
-    /// Arranges for SIGINT to be sent to this process group at exit. Call this if Ctrl-C reached only the child's process group,
-    /// which was in the foreground, so that the calling script is interrupted too.
+    /// Sends SIGINT to this process group at exit, so that the calling script is interrupted too. Call this method when Ctrl-C
+    /// reached only the child's process group.
     /// </summary>
     public static void PropagateCtrlCToCaller() => _callerMissedCtrlC = true;
 

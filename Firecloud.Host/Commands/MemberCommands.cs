@@ -197,8 +197,8 @@ internal static class MemberCommands
             return PrintMembers(status, json);
         request = request with { IsDryRun = parseResult.GetValue(DryRun), IsForced = parseResult.GetValue(Force) };
         var reply = await client.Nodes.ExecuteCommandAsync(status.Address, request, CommandTimeout, cancellationToken);
-        // Retry if the node refused the command because it had no quorum. This can happen briefly after a previous membership
-        // change, while the members adopt the new epoch.
+        // Retry if the node refused the command for lack of a quorum. This can happen briefly after a membership change, while
+        // the members install the new configuration.
         for (var stopwatch = Stopwatch.StartNew(); reply.IsRetryable && stopwatch.Elapsed < CommandTimeout; )
         {
             await Task.Delay(RetryInterval, cancellationToken);
@@ -239,8 +239,8 @@ internal static class MemberCommands
         }
         catch (IOException)
         {
-            // Ignore the error and keep waiting for the membership change, because exit code 6 (output failed) implies that the
-            // change completed. The error occurs again, and is reported, when the result is printed.
+            // Ignore the output error for now and keep waiting. The exit code for failed output (6) implies that the membership
+            // change completed, so the error is reported later, when printing the result fails too.
         }
     }
 

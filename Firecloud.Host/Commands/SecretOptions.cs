@@ -31,8 +31,7 @@ internal static class SecretOptions
 
     /// <param name="command">The command to add the options to.</param>
     /// <param name="isNodeCommand">
-    /// True if the command runs a node. The secret file is then not validated here, because the node's settings may specify other
-    /// secrets and are validated together.
+    /// True if the command runs a node. A node validates the secret file later, together with any other secrets in its settings.
     /// </param>
     public static void AddTo(Command command, bool isNodeCommand = false)
     {

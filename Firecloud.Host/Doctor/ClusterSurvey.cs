@@ -30,8 +30,8 @@ internal sealed record ClusterSurvey(IReadOnlyList<NodeProbeResult> Nodes, IRead
     /// <param name="seeds">The addresses of the nodes to query first.</param>
     /// <param name="timeout">The timeout for the status request to one node.</param>
     /// <param name="isSufficient">
-    /// An optional predicate. The survey ends at the first status that satisfies it, without the statuses of nodes that have
-    /// not yet responded.
+    /// An optional predicate that ends the survey early. As soon as a status satisfies the predicate, the survey returns without
+    /// waiting for the remaining nodes.
     /// </param>
     /// <param name="cancellationToken">A token that cancels the status requests.</param>
     public static async Task<ClusterSurvey> RunAsync(
@@ -63,8 +63,8 @@ internal sealed record ClusterSurvey(IReadOnlyList<NodeProbeResult> Nodes, IRead
     }
 
     /// <summary>
-    /// Creates a survey that contains the specified nodes and the current members, but omits former members that only stale nodes
-    /// list.
+    /// Creates a survey of the specified nodes and the current members. Former members that appear only in outdated member lists
+    /// are omitted.
     /// </summary>
     /// <param name="seeds">The addresses of the nodes that were queried first.</param>
     /// <param name="results">The results for all addresses that were contacted.</param>

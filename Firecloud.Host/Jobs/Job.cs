@@ -5,7 +5,7 @@ using Firecloud.Transport.Timing;
 
 namespace Firecloud.Host.Jobs;
 
-/// <summary>Describes how a job, which is a supervised command and all of its descendant processes, ended.</summary>
+/// <summary>Describes how a job ended. A job is a supervised command together with all of its descendant processes.</summary>
 /// <param name="ExitCode">The exit code of the command, or 128 + n if signal n terminated the command.</param>
 /// <param name="WasRevoked">True if the job lost its permission to run (the lock) before all of its processes had ended.</param>
 /// <param name="HadLeftoverProcesses">
@@ -71,8 +71,8 @@ internal sealed class Job(TimeSpan gracePeriod, Func<bool> mayRun, Action<string
     /// <exception cref="Win32Exception">The program cannot be executed.</exception>
     public JobResult Run(string path, string[] arguments, (string Name, string Value) variable)
     {
-        // Reset SIGCHLD to its default action, so that this class can collect the command's exit status. Otherwise the kernel
-        // would reap the command if the caller ignores SIGCHLD, and the .NET runtime would reap it when running as PID 1.
+        // Reset SIGCHLD to its default action, so that this class can collect the command's exit status. If SIGCHLD were ignored,
+        // the kernel would reap the command first. The .NET runtime would do the same when running as PID 1.
         _ = Libc.signal(Libc.SigChld, Libc.SigDefault);
         _ = Libc.prctl(SetChildSubreaper, 1, 0, 0, 0);
         // Ignore the job-control stop signals, because this process could neither renew the lock nor kill the job while it is
@@ -82,8 +82,8 @@ internal sealed class Job(TimeSpan gracePeriod, Func<bool> mayRun, Action<string
         // Record the descendants that already exist, so that they are not treated as part of the job. Examples are the watchdog
         // and the reader of a process substitution such as "> >(tee log)".
         _unrelatedProcessIds = [.. ProcessTable.GetDescendants([]).Select(p => p.Id)];
-        // Make the command the terminal's foreground group from the start only if neither input nor output is redirected.
-        // Otherwise, for example in a pipeline, the caller keeps the terminal until the command tries to use it.
+        // Give the terminal to the command at startup only if both input and output are attached to the terminal. In other cases,
+        // such as a pipeline, the caller keeps the terminal until the command tries to use it.
         _wantsTerminal = !Console.IsInputRedirected && !Console.IsOutputRedirected;
         if (!mayRun())
             return new JobResult(0, WasRevoked: true, false, false, false);
@@ -91,8 +91,8 @@ internal sealed class Job(TimeSpan gracePeriod, Func<bool> mayRun, Action<string
         watchdog?.Arm(_leaderId);
         var result = Supervise();
         watchdog?.Disarm();
-        // Move this process's group back to the terminal's foreground, but only if the current foreground group no longer exists.
-        // If that group exists, the shell has already taken the terminal back and must keep it.
+        // Take the terminal back if its foreground process group no longer exists. If the group still exists, the shell has
+        // already reclaimed the terminal and must keep it.
         if (_hadTerminal && Terminal.ForegroundGroup is > 0 and var group && !Libc.GroupExists(group))
             Terminal.ForegroundGroup = Libc.getpgrp();
         return result;

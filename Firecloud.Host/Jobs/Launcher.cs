@@ -52,8 +52,8 @@ internal static class Launcher
     /// <param name="arguments">The program name and its arguments.</param>
     /// <param name="variable">An environment variable to add or replace.</param>
     /// <param name="defaultSignals">
-    /// The signals to reset to their default action in the program, because this process ignores them although its caller did
-    /// not.
+    /// The signals to reset to their default action in the program. These are signals that this process ignores but that its
+    /// caller did not ignore.
     /// </param>
     /// <exception cref="Win32Exception">The program cannot be executed.</exception>
     public static int Start(string path, string[] arguments, (string Name, string Value) variable, int[] defaultSignals)
@@ -124,10 +124,10 @@ internal static class Launcher
         return error == 0 ? id : throw new Win32Exception(error);
     }
 
-    // Returns the soft open-file limit that this process was started with, or null if it is unknown. The .NET runtime raises the
-    // soft limit to the hard limit before any managed code runs, so the original value must come from scripts/firecloud or from
-    // the parent process. The parent's value is wrong if the limits were changed between fork and exec. A different hard limit
-    // proves such a change, so the parent's value is not used in that case.
+    // Returns the soft open-file limit that this process was started with, or null if the limit is unknown. The .NET runtime
+    // raises the soft limit before any managed code runs, so the original value must come from scripts/firecloud or from the
+    // parent process. The parent's value is used only if its hard limit equals ours. A different hard limit means that the limits
+    // were changed between fork and exec.
     private static ulong? GetCallerOpenFileLimit(ulong hard)
     {
         var passed = Environment.GetEnvironmentVariable($"{ScriptPrefix}OPEN_FILES");

@@ -15,8 +15,8 @@ internal sealed class NodeLog : AkkaLog
     private const int IdLength = 4; // The length of an event ID prefix such as "F204".
 
     /// <summary>
-    /// Gets the configuration that registers this logger. It overrides the default of the transport, and user settings override
-    /// it.
+    /// Gets the configuration that registers this logger. This configuration takes precedence over the transport's defaults, but
+    /// not over user settings.
     /// </summary>
     public static Config Config { get; } =
         ConfigurationFactory.ParseString(

@@ -25,7 +25,7 @@ internal static class ConfigFiles
             KnownSettings.Check(config);
             foreach (var name in root.Value.GetObject().Items.Keys)
             {
-                // A top-level key outside these two sections is allowed only if a substitution refers to it.
+                // A top-level key other than "firecloud" and "akka" is allowed only if a HOCON substitution refers to the key.
                 if (
                     name is "akka" or "firecloud"
                     || root.Substitutions.Any(s => $"{s.Path}.".StartsWith($"{name}.", StringComparison.Ordinal))

@@ -49,8 +49,8 @@ internal static partial class EnvironmentSettings
         ];
     }
 
-    // Rejects the name of a security variable that has the wrong case or the wrong underscores. Such a variable would otherwise
-    // be ignored, and the node would start without the protection that it configures.
+    // Rejects a security-related variable whose name has the wrong case or the wrong underscores. The variable would otherwise be
+    // ignored, and the node would start without the intended protection.
     private static void RejectMisspelledNames(List<string> names)
     {
         foreach (var expected in SecurityVariables.Except(names))

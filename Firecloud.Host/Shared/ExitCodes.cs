@@ -36,8 +36,8 @@ internal static class ExitCodes
     public const int CommandNotFound = 127;
 
     /// <summary>
-    /// The base exit code for a command that a signal interrupted, to which the signal number is added. A write in flight may
-    /// have been applied.
+    /// The base exit code for a command that was interrupted by a signal. The actual exit code is this value plus the signal
+    /// number. A write in flight may have been applied.
     /// </summary>
     public const int SignalBase = 128;
 }

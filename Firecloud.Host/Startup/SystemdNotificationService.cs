@@ -8,7 +8,8 @@ namespace Firecloud.Host.Startup;
 
 /// <summary>
 /// Sends the readiness notification (Type=notify) and periodic watchdog notifications (WatchdogSec) to systemd. If the node's
-/// actors stop responding, the notifications stop and systemd restarts the node. A node that only lacks a quorum still responds.
+/// actors stop responding, the notifications stop and systemd restarts the node. Losing the quorum does not stop the
+/// notifications.
 /// </summary>
 /// <param name="node">The node service, which the host starts before this service.</param>
 internal sealed class SystemdNotificationService(NodeService node) : BackgroundService

@@ -6,8 +6,8 @@ using Firecloud.Server.Kv739;
 namespace Firecloud.Host.Startup;
 
 /// <summary>
-/// Warms up a node by sending it one request of each kind before the node reports that it is serving. The first requests take up
-/// to 100 ms because their code runs for the first time, which exceeds the timeout of some clients.
+/// Warms up a node by sending it one request of each kind before the node reports that it is serving. The first requests run cold
+/// code and take up to 100 ms, which exceeds the timeout of some clients.
 /// </summary>
 internal static class WarmUp
 {

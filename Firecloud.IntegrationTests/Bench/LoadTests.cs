@@ -22,8 +22,8 @@ public sealed class LoadTests
         for (var i = 0; i < draws; i++)
             counts[chooser.NextRank()]++;
 
-        // The generator computes the probabilities of the first two ranks exactly. The other ranks need a larger tolerance
-        // because the generator approximates their sum with an integral.
+        // The generator computes the probabilities of the two most popular keys exactly. The other keys need a larger tolerance,
+        // because the generator approximates their probabilities with an integral.
         foreach (var (rank, tolerance) in new[] { (0, 0.03), (1, 0.05), (9, 0.25), (99, 0.25) })
         {
             var expected = draws * Math.Pow(rank + 1, -skew) / zeta;

@@ -34,7 +34,8 @@ public sealed class PackedSamples : IAsyncLifetime
             Directory.CreateDirectory(Path.GetDirectoryName(Path.Combine(Folder, path))!);
             File.Copy(file, Path.Combine(Folder, path));
         }
-        // Delete cached Firecloud packages, because those of an earlier build have the same version and NuGet would prefer them.
+        // Delete the cached Firecloud packages. Packages from an earlier build have the same version, so NuGet would use them
+        // instead of the new ones.
         var packageCache = (await RunAsync(Command.Root, "nuget", "locals", "global-packages", "--list"))
             .Output.Split(": ")[1]
             .Trim();

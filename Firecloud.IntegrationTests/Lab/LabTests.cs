@@ -64,9 +64,9 @@ public abstract class LabTests(ITestOutputHelper output, double timeScale)
     private static async Task RunIpAsync(params string[] arguments) =>
         Assert.Equal(0, (await Command.RunAsync(Command.Program("ip", arguments))).ExitCode);
 
-    // mayBeUnknown is the number of unknown outcomes allowed per client. Such outcomes come from writes that were in flight when
-    // their shard owner was killed. A later write to the key may evict the first attempt's deduplication entry before the retry
-    // checks for it, and the outcome is then correctly unknown. See the deduplication watermark rule in docs/internals/protocol.md.
+    // mayBeUnknown is the number of unknown outcomes allowed per client. They come from writes that were in flight when the shard
+    // owner was killed. Later writes to the same key can evict the deduplication entry of such a write. Its retry then cannot
+    // determine whether the first attempt was applied. See the deduplication watermark rule in docs/internals/protocol.md.
     protected async Task AssertAvailabilityAsync(string name, string served, int mayBeUnknown = 0)
     {
         var result = await RunScenarioAsync(name);

@@ -17,8 +17,8 @@ using Xunit;
 namespace Firecloud.IntegrationTests.Processes;
 
 /// <summary>
-/// Checks the outcome that a command reports when it changes the cluster: done only if the requested state was reached, refused
-/// only if nothing changed, and unknown otherwise.
+/// Checks the outcomes that commands report when they change the cluster. "Done" must mean that the requested state was reached,
+/// and "refused" that nothing changed. Any other case must be reported as unknown.
 /// </summary>
 public sealed class ChangeOutcomeTests
 {

@@ -30,7 +30,8 @@ public sealed class FailureTests(SharedCluster shared)
         var cluster = await shared.HealthyAsync();
         await cluster.PutAtAsync(2, "before", "kept");
         await cluster.Node(2).KillAsync();
-        // Without this wait, a stale status of the previous incarnation could be mistaken for the restarted node voting.
+        // Wait until the old process is reported as unreachable. Otherwise, its stale "voting" status could be mistaken for the
+        // status of the restarted node.
         await cluster.UntilUnreachableAsync(2);
         cluster.Start(2);
         foreach (var node in cluster.RunningNodes.ToArray())

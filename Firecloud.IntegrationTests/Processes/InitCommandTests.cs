@@ -66,8 +66,8 @@ public sealed class InitCommandTests : IDisposable
     [Fact]
     public async Task Init_leaves_no_files_when_a_later_directory_cannot_be_created()
     {
-        // The host name is valid, but the directory name that is derived from host and port exceeds the maximum length of a file
-        // name, so creating the third directory fails.
+        // The host name is valid, but creating the third directory fails. The directory is named after the host and port, and
+        // that name exceeds the maximum file name length.
         var host = string.Join('.', Enumerable.Repeat(new string('x', 62), 4));
         var run = await Command.RunAsync(Command.Host("init", _directory, "a:1", "a:2", $"{host}:12345"));
         Assert.True(run.ExitCode == 2 && run.Errors.Contains("too long", StringComparison.Ordinal), $"{run}");

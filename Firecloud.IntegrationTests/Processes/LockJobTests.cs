@@ -61,7 +61,8 @@ public sealed class LockJobTests(CliFixture cli) : IClassFixture<CliFixture>
     public async Task Lock_kills_the_running_program_when_the_firecloud_process_is_killed()
     {
         // The test must not kill firecloud before the watchdog is armed, which happens just after the command starts. The command
-        // therefore stops itself first. Only the supervision loop resumes it, so its output proves that the watchdog is armed.
+        // therefore suspends itself first. Firecloud resumes the command only after arming the watchdog, so any output proves
+        // that the watchdog is armed.
         using var job = cli.Start("exec $FC lock killed -- sh -c 'kill -TSTP $$; sleep 120 & echo pid $!; wait'");
         var step = await job.ReadAfterAsync("pid ");
         await job.SignalAsync("KILL");

@@ -50,8 +50,8 @@ public sealed class LogOutputTests
     [Fact]
     public async Task Node_exits_0_or_143_on_SIGTERM_during_startup()
     {
-        // The delays cover several startup phases. The signal terminates the process during .NET runtime startup, and causes a
-        // clean shutdown during Akka startup.
+        // The delays cover several startup phases. During .NET runtime startup, the signal terminates the process. During Akka
+        // startup, the signal causes a clean shutdown.
         foreach (var afterMs in new[] { 300, 600, 900 })
         {
             await using var node = ServerProcess.StartHost(["0", .. FreePorts.Udp(4).Select(p => $"127.0.0.1:{p}"), "--memory"]);

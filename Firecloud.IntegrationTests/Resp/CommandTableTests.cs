@@ -81,8 +81,8 @@ public sealed class CommandTableTests
     [Fact]
     public void CommandTable_documents_every_difference_from_Redis_in_the_scenario()
     {
-        // Skip the sections that use commands that Redis lacks, because the standard commands in those sections then also see
-        // different data.
+        // Skip the sections that use Firecloud-only commands. Redis cannot run those commands, so even the standard commands in
+        // these sections see different data.
         var sections = Scenario.Read().Where(s => !s.Title.StartsWith("Beyond Redis 7", StringComparison.Ordinal));
         foreach (var step in sections.SelectMany(s => s.Steps).Where(s => s.Expected.ContainsKey("redis")))
         {

@@ -17,7 +17,9 @@ namespace Firecloud.IntegrationTests.Resp;
 /// <param name="port">Returns a node's port, or 0 if the node is down.</param>
 /// <param name="nodes">The number of nodes.</param>
 /// <param name="seed">The seed that selects commands and keys.</param>
-/// <param name="isThrottled">Whether the clients slow down while the test waits for something other than their progress.</param>
+/// <param name="isThrottled">
+/// True to run the clients at a reduced rate, except while the test waits for them to complete batches.
+/// </param>
 internal sealed class PipelinedLoad(Func<int, int> port, int nodes, int seed, bool isThrottled = false)
 {
     private const int Clients = 64;
@@ -25,7 +27,8 @@ internal sealed class PipelinedLoad(Func<int, int> port, int nodes, int seed, bo
     private const int Keys = 300;
     private const int Counters = 30;
 
-    // The clients stay at full speed for this many batches after a wait, so that the next fault hits requests in flight.
+    // The number of batches for which the clients stay at full speed after a wait ends, so that the next fault hits requests in
+    // flight.
     private const int ExtraBatches = 200;
 
     private static readonly string[] RefusalPrefixes = ["-NOQUORUM ", "-BUSY ", "-TIMEDOUT ", "-NOTREADY "];

@@ -7,8 +7,8 @@
 // bootstrap, because the loss of all stores would otherwise look like a new cluster. An operator must then run the bootstrap
 // command.
 //
-// A member whose store already belongs to a cluster may vote when the members that form a quorum with it have responded, and
-// StoreFreshnessCheck has found no evidence in their responses that the store is a stale copy.
+// A member whose store already belongs to a cluster first waits for heartbeat responses from a quorum, counting itself. The
+// member may then vote, unless a response shows that its store is a stale copy (see StoreFreshnessCheck).
 //
 // The inputs are heartbeats, heartbeat responses and store events, which may be delayed, duplicated or lost. The class performs
 // no I/O and uses no clock or random source.
@@ -82,7 +82,10 @@ internal sealed class ClusterBootstrap
         }
     }
 
-    /// <summary>Carries over the store watermarks and the verification state from the previous epoch.</summary>
+    /// <summary>
+    /// Carries over two things from the previous epoch: the latest known synced batch of each store, and whether the local store
+    /// was verified as current.
+    /// </summary>
     /// <param name="previous">The local node's bootstrap state in the previous epoch.</param>
     /// <param name="unchangedSlots">The member slots whose occupant has not changed.</param>
     public void InheritFrom(ClusterBootstrap previous, MemberSet unchangedSlots)
@@ -97,8 +100,8 @@ internal sealed class ClusterBootstrap
     }
 
     /// <summary>
-    /// Gets or sets the member list of a responding cluster that does not include this node, or null if no such cluster has
-    /// responded.
+    /// Gets or sets the member list of another cluster that responded to this node but does not include it. Null if no such
+    /// cluster has responded.
     /// </summary>
     public string? ForeignClusterMembers { get; set; }
 
@@ -292,9 +295,9 @@ internal sealed class ClusterBootstrap
             : $"Waiting for {getMemberName(BootstrapNode)} to bootstrap the cluster.";
     }
 
-    // A stale store that is detected before the node votes is harmless, because it is moved aside and the member recovers. If the
-    // node is already voting, no restart can explain the evidence, so another process must be running as this member. Neither
-    // copy holds all promises, so this node stops voting and uses its heartbeats to stop the other process too.
+    // A stale store is harmless if it is detected before the node votes: the store is moved aside and the member recovers. If the
+    // node is already voting, another process must be running as the same member. Neither process has all of the member's
+    // promises, so this node stops voting, and its heartbeats make the other process stop too.
     private void CheckStoreFreshness(HeartbeatResponse response)
     {
         if (State is NodeState.Recovering or NodeState.StoreFailed)

@@ -1,10 +1,10 @@
 // Plans the transition from the current members and votes to the operator's target configuration, one epoch at a time (see
-// reconfiguration in docs/internals/protocol.md). Each step is planned from the current state, so the plan tolerates any failure between
-// two steps.
+// reconfiguration in docs/internals/protocol.md). Each step is planned from the current state, so the plan tolerates any failure
+// between two steps.
 //
 // A step changes one vote of one member, or the occupant of one member slot, so that the quorums of consecutive configurations
-// intersect. A step whose quorums would not intersect those of earlier unsettled configurations must wait until all keys are
-// re-replicated.
+// intersect. The new quorums must also intersect those of every earlier configuration whose keys have not been re-replicated yet.
+// Otherwise, the step waits for the re-replication.
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Safety;
 
@@ -85,8 +85,8 @@ internal static class ConfigurationPlan
         return null;
     }
 
-    // Among the possible vote changes, this method picks the one that leaves the most quorums of reachable members. The master's
-    // half of the cluster can therefore also serve in the intermediate configurations.
+    // Picks the vote change that leaves the most quorums among the reachable members. As a result, the half of the cluster that
+    // contains the master can still form a quorum in the intermediate configurations.
     private static ConfigurationRecord? PlanVoteChange(
         ConfigurationRecord record,
         in MemberSlots current,

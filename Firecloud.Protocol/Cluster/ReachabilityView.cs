@@ -76,8 +76,8 @@ internal sealed class ReachabilityView(int memberCount, int self, int timeoutMs)
     }
 
     /// <summary>
-    /// Returns the members whose link is up but that do not respond, which indicates a stale Akka association.
-    /// These members become unreachable, and the caller must reset their sessions. A member is returned again only after another
+    /// Returns the members that do not respond although their link is up, which indicates a stale Akka association. The method
+    /// marks these members as unreachable, and the caller must reset their sessions. A member is returned at most once per
     /// timeout.
     /// </summary>
     public MemberSet TakeUnresponsive(long nowMs)

@@ -1,10 +1,10 @@
-// Carries out the membership change that an operator has requested (see reconfiguration in docs/internals/protocol.md). Every node has a
-// reconfigurator, but only the one on the preferred member makes changes. If that member fails, the next preferred member
-// continues from the stored configuration record.
+// Carries out the membership change that an operator has requested (see reconfiguration in docs/internals/protocol.md). Every
+// node has a reconfigurator, but only the one on the preferred member makes changes. If that member fails, the next preferred
+// member continues from the stored configuration record.
 //
 // Each step reads the record, plans the next configuration, and replaces the record with a compare-and-set on its version, so
-// that two concurrent reconfigurators are safe. The write uses a ballot of the epoch that the step follows. Its success proves
-// that a quorum has installed that epoch, so nothing can be chosen in an earlier epoch any more.
+// that two concurrent reconfigurators are safe. The write uses a ballot of the current epoch. A successful write proves that a
+// quorum has installed that epoch, so nothing can be chosen in an earlier epoch any more.
 //
 // Only chosen records are published, that is, the result of a get or of a successful compare-and-set.
 using Firecloud.Protocol.Gateways;
@@ -136,8 +136,8 @@ internal sealed class Reconfigurator(int self, ConfigurationRecord record, Rules
         );
     }
 
-    // A newer committed record must be installed locally before the next step is planned, because each step is committed in the
-    // epoch that it follows.
+    // Install a newer committed record locally before planning the next step. The step from epoch N to epoch N + 1 must be
+    // committed in epoch N.
     private bool PublishIfNewer(ConfigurationRecord newest)
     {
         if (!newest.IsNewerThan(_record))
@@ -176,8 +176,8 @@ internal sealed class Reconfigurator(int self, ConfigurationRecord record, Rules
         reReplication.Gets.Clear();
     }
 
-    // The installed record is used if it is newer than the stored record or if none is stored. No record is stored before the
-    // first membership change, and a forced recovery starts an epoch that was never committed.
+    // Falls back to the locally installed record if the stored record is missing or older. The stored record is missing until the
+    // first membership change. It is older after a forced recovery, which starts an epoch without committing it.
     private void ReadConfiguration(Action<ConfigurationRecord?, EntryVersion> onCompleted) =>
         SubmitRequest(Operation.Get, default, result =>
         {
@@ -199,8 +199,8 @@ internal sealed class Reconfigurator(int self, ConfigurationRecord record, Rules
         Action<bool?> onCompleted
     )
     {
-        // The write must not use a ballot of an earlier epoch, because a quorum that has not installed the current epoch could
-        // then keep choosing values in the earlier epoch.
+        // The write must use a ballot of the current epoch or later. Otherwise, a quorum that has not installed the current epoch
+        // could keep choosing values in an earlier one.
         var minVersion = new EntryVersion(new Ballot(current.Configuration.Epoch, 0, 0, 0), 0);
         SubmitRequest(Operation.CompareAndSet(version, ConfigurationCodec.Encode(next)), minVersion, result =>
         {

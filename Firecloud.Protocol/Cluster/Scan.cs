@@ -1,8 +1,8 @@
 // Reads every key of a running cluster by merging pages from the members and applying the quorum read rule to each key (see reads
-// and writes in docs/internals/protocol.md). A scan is not a snapshot, because each key is read at some moment during the scan. It blocks
-// no writes, and the members keep no state between pages.
+// and writes in docs/internals/protocol.md). A scan is not a snapshot, because each key is read at some moment during the scan.
+// It blocks no writes, and the members keep no state between pages.
 //
-// A key is decided if a quorum of the counted members has accepted its newest version. That version is chosen, and no write that
+// A key is decided if the pages show that a quorum has accepted its newest version. That version is chosen, and no write that
 // completed before the scan can be newer, because any two quorums intersect.
 //
 // Any other key is undecided, for example because a write is in flight, a member is behind, or only some members have purged a
@@ -104,8 +104,8 @@ internal sealed class Scan(Configuration configuration, Rules? rules = null, Sca
     }
 
     /// <summary>
-    /// Returns the next existing or undecided keys in scan order. The result is empty if more pages are needed or the scan is
-    /// complete.
+    /// Returns the next keys in scan order, omitting keys that are known to be deleted. The result is empty if more pages are
+    /// needed or the scan is complete.
     /// </summary>
     /// <param name="maxCount">The maximum number of keys to return.</param>
     public IReadOnlyList<ScannedKey> TakeKeys(int maxCount)
@@ -157,8 +157,8 @@ internal sealed class Scan(Configuration configuration, Rules? rules = null, Sca
         return true;
     }
 
-    // A page does not count if another page reports a later incarnation of its sender. If no quorum remains, the pages that do
-    // not count are requested again.
+    // A page is outdated if another page shows that its sender has since lost its state. If the remaining pages do not form a
+    // quorum, the outdated pages are requested again.
     private bool CurrentPagesFormQuorum()
     {
         if (!_currentPagesChanged)

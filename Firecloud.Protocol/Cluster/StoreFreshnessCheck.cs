@@ -30,7 +30,7 @@ internal sealed class StoreFreshnessCheck(
     /// <summary>Gets the highest synced batch number that this node knows for each member's store, indexed by member.</summary>
     public IReadOnlyList<StoreWatermark> Watermarks => _watermarks;
 
-    /// <summary>Carries over the knowledge about all stores that are still in use from the previous epoch.</summary>
+    /// <summary>Copies from the previous epoch what this node knows about the stores that are still in use.</summary>
     /// <param name="previous">The local node's check in the previous epoch.</param>
     /// <param name="unchangedSlots">The member slots whose occupant has not changed.</param>
     public void InheritFrom(StoreFreshnessCheck previous, MemberSet unchangedSlots)
@@ -76,7 +76,9 @@ internal sealed class StoreFreshnessCheck(
     /// <summary>Returns the latest known incarnation number of a member.</summary>
     public long GetIncarnation(int member) => getCrashVector()[member];
 
-    /// <summary>Returns why a heartbeat response proves that the local store is stale, or null if it does not.</summary>
+    /// <summary>
+    /// Checks whether a heartbeat response proves that the local store is stale. Returns the reason if so, and null otherwise.
+    /// </summary>
     /// <remarks>
     /// A batch number is reported only after its sync, and a synced batch is never rolled back. A store with a lower number than
     /// another member has seen is therefore stale.
@@ -96,7 +98,7 @@ internal sealed class StoreFreshnessCheck(
     /// <summary>Marks the local store as used by two processes, so that later heartbeats stop the other process too.</summary>
     public void OnDuplicateProcessDetected() => _isDuplicateProcessDetected = true;
 
-    // Until the node votes, it reports the batch number from startup, so that later writes such as a new epoch cannot hide that
-    // the store is stale.
+    // Until the node votes, it reports the batch number that its store had at startup. Otherwise, writes after startup could
+    // raise the number and hide that the store is stale.
     private ulong GetReportedBatch(bool isVoting) => isVoting ? getSyncedBatch() : _batchAtStart;
 }

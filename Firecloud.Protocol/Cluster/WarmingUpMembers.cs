@@ -16,8 +16,8 @@ internal sealed class WarmingUpMembers
     private MemberSet _warmingUp;
 
     /// <summary>
-    /// Updates and returns the members that are warming up. A member is not included if the other members had no
-    /// quorum without it when it arrived, for example after a full cluster start.
+    /// Updates and returns the set of members that are warming up. A member skips the warm-up if it is needed for a quorum when
+    /// it becomes available, for example after a full cluster start.
     /// </summary>
     /// <param name="usable">The reachable voting members.</param>
     /// <param name="suspected">The usable members that have been silent recently.</param>

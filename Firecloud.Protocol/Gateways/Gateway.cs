@@ -116,8 +116,8 @@ internal sealed class Gateway
         var requests = Outbox[member];
         if (requests.Count == 0 || !_windows[member].IsOpen)
             return [];
-        // Only this gateway's own requests count for the batch window, because replies to forwarded requests go to the gateways
-        // that issued them.
+        // Only this gateway's own requests count towards the limit on batches in flight. Replies to forwarded requests go
+        // directly to the originating gateway, so they never arrive here.
         var firstLocalIndex = requests.FindIndex(r => r.Id.Client == _gatewayId);
         if (firstLocalIndex >= 0)
             _windows[member].OnSent(requests[firstLocalIndex].Id.Number, _nowMs);
@@ -130,11 +130,10 @@ internal sealed class Gateway
     public EntryVersion GetFloor(int shard) => _shards.GetFloor(shard);
 
     /// <summary>
-    /// Raises the floor of every shard, so that all requests submitted afterwards receive versions above
-    /// <paramref name="floor"/>.
+    /// Ensures that all requests submitted afterwards receive versions above <paramref name="floor"/>, in every shard.
     /// </summary>
     /// <param name="floor">
-    /// The new floor. Its epoch must be known to the nodes, and its ballot must not be held by any coordinator.
+    /// The exclusive lower bound for new versions. Its epoch must be known to the nodes, and no coordinator may hold its ballot.
     /// </param>
     public void RaiseFloors(EntryVersion floor) => _shards.RaiseFloors(floor);
 
@@ -199,8 +198,8 @@ internal sealed class Gateway
                 OnRedirect(pending, from, reply.Ballot);
                 break;
             case ReplyStatus.Deposed:
-                // The first attempt executes only once, so no attempt of this request can receive a lower version than the
-                // assigned one. The floor can therefore be raised to just below that version.
+                // The first attempt executes only once, so no attempt of this request can receive a version below the assigned
+                // one. Raise the request's lower version bound (its floor) to just below that version.
                 if (pending.Attempt == 1 && !reply.AssignedVersion.IsNone)
                     pending.Floor = EntryVersion.Max(pending.Floor, reply.AssignedVersion.Predecessor);
                 StartNextAttempt(pending, mayHaveRun: true, excludedMembers: []);
@@ -261,8 +260,8 @@ internal sealed class Gateway
     public void OnTick(long nowMs)
     {
         _nowMs = nowMs;
-        // Start with the grace period, because a new gateway cannot know whether the quorum was lost only briefly, for example
-        // during a membership change.
+        // A new gateway starts in the quorum grace period, because it cannot know how long the quorum has been missing. The loss
+        // may be brief, for example during a membership change.
         _quorumLostMs ??= nowMs;
         foreach (var window in _windows)
             window.OnTick(nowMs);
@@ -291,8 +290,8 @@ internal sealed class Gateway
 
     private void OnDone(PendingRequest pending, Reply reply)
     {
-        // Ignore a failed condition that is not stored in the record if the request was retried, because another attempt may
-        // still succeed (the failed condition rule).
+        // Ignore a failed condition if another attempt of the request may still succeed. This is the case if the request was
+        // retried and the failure is not stored in the record (the failed condition rule).
         var isConditionFailed = reply.Outcome != Outcome.Applied;
         if (isConditionFailed && !pending.Operation.IsGet && !_rules.AtMostOnce.IsFailedConditionFinal(reply, pending.Attempt))
             return;
@@ -408,8 +407,9 @@ internal sealed class Gateway
             Send(pending, next);
             return;
         }
-        // Keep retrying a request that may have been applied until its deadline, because a restored quorum can still determine
-        // the outcome. Also retry while members are only suspected, because they will soon either respond or become unreachable.
+        // Keep retrying until the deadline if the request may have been applied, because a restored quorum can still determine
+        // the outcome. Also keep retrying while members are only suspected, because they will soon either respond or become
+        // unreachable.
         var lastQuorumMs = Math.Max(_quorumLostMs ?? _lastDoneMs, _lastDoneMs);
         if (pending.MayHaveRun || pending.IsQuorumSuspected || canReachQuorum || _nowMs - lastQuorumMs < _limits.QuorumGraceMs)
         {

@@ -29,8 +29,8 @@ public abstract class PendingRequest(Key key, Operation operation, int timeoutMs
     public int TimeoutMs { get; } = timeoutMs;
 
     /// <summary>
-    /// Gets the ID and the original floor of a request that other gateways may already have attempted, or null for a new request.
-    /// The kv739 API uses this property. A refusal of such a request covers only the attempts of this gateway.
+    /// Gets the ID and the original version floor of a request that another gateway may already have attempted, or null for a new
+    /// request. The kv739 API uses this property. If such a request is refused, another gateway may still have applied it.
     /// </summary>
     public (RequestId Id, EntryVersion Floor)? RetryOf
     {
@@ -42,8 +42,8 @@ public abstract class PendingRequest(Key key, Operation operation, int timeoutMs
     internal string? TraceParent { get; set; }
 
     /// <summary>
-    /// Gets the minimum floor of the request. The request executes in this version's epoch or a later one, and any write receives
-    /// a higher version.
+    /// Gets a lower bound for the request's version. The request executes in this version's epoch or a later one, and any write
+    /// receives a higher version.
     /// </summary>
     internal EntryVersion MinFloor
     {
@@ -90,8 +90,8 @@ public abstract class PendingRequest(Key key, Operation operation, int timeoutMs
     internal MemberSet MembersWithoutQuorum { get; set; }
 
     /// <summary>
-    /// Gets or sets a value indicating whether a coordinator reported no quorum only because some reachable members are
-    /// suspected.
+    /// Gets or sets a value indicating whether a coordinator reported no quorum, but would have one if its suspected members
+    /// responded.
     /// </summary>
     internal bool IsQuorumSuspected { get; set; }
 

@@ -4,8 +4,8 @@ using Firecloud.Protocol.Model;
 namespace Firecloud.Protocol.Gateways;
 
 /// <summary>
-/// The floor, the owner and the coordinators' ballots that a gateway has learned for each shard. Owners and ballots may be
-/// outdated. A floor never decreases.
+/// Tracks what a gateway knows about each shard: the highest chosen version (the floor), the owner and the coordinators' ballots.
+/// Owners and ballots may be outdated. A floor never decreases.
 /// </summary>
 internal sealed class ShardKnowledge(int shards)
 {

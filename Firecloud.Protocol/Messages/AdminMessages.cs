@@ -6,7 +6,8 @@ namespace Firecloud.Protocol.Messages;
 internal enum AdminCommand : byte
 {
     /// <summary>
-    /// Completes recovery from the members that respond, even though no quorum has its state. Data may be lost.
+    /// Completes recovery from the members that respond, even though the members with intact state do not form a quorum. Data may
+    /// be lost.
     /// </summary>
     ForceRecovery = 1,
 

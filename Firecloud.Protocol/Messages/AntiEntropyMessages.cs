@@ -55,7 +55,8 @@ internal sealed record RecordsRequest(int From, ulong Nonce, IReadOnlyList<Key> 
 /// <param name="From">The member index of the responding replica.</param>
 /// <param name="Nonce">The nonce of the request.</param>
 /// <param name="Records">
-/// The requested records. The receiver marks them as unaccepted, because they did not arrive in an Accept request.
+/// The requested records. The receiver stores them as copies, which do not count towards a quorum because they did not arrive in
+/// an Accept request.
 /// </param>
 internal sealed record RecordsResponse(int From, ulong Nonce, IReadOnlyList<KeyedRecord> Records);
 
@@ -64,7 +65,8 @@ internal sealed record RecordsResponse(int From, ulong Nonce, IReadOnlyList<Keye
 /// </summary>
 /// <param name="From">The member index of the requesting replica.</param>
 /// <param name="TooOld">
-/// The keys that the replica lacks but cannot copy, because their versions are not above its purge watermark.
+/// The keys that the replica lacks but cannot copy, because their versions are no newer than a tombstone that the replica has
+/// purged.
 /// </param>
 /// <param name="Tombstones">
 /// The keys whose tombstones the replica still stores, although they are old enough to have been purged.

@@ -131,9 +131,9 @@ internal sealed record Reply
     public Ballot Ballot { get; init; }
 
     /// <summary>
-    /// Gets a chosen version of the shard, which the gateway uses to raise its floor. This is the version of the record that
-    /// produced the result, or the latest known chosen version. With <see cref="ReplyStatus.BallotMismatch"/>, it may instead be an
-    /// unused version below all versions that will be assigned later.
+    /// Gets a chosen version of the shard, which the gateway uses as a lower bound for later requests. This is the version of the
+    /// record that produced the result, or else the latest known chosen version. With <see cref="ReplyStatus.BallotMismatch"/>,
+    /// it may instead be an unused version that is lower than all future versions.
     /// </summary>
     public EntryVersion Chosen { get; init; }
 
@@ -176,8 +176,8 @@ internal sealed record Reply
     public bool IsOutcomeRecorded { get; init; }
 
     /// <summary>
-    /// Gets the version that was assigned to this attempt before the coordinator lost its ballot, or none if no version was
-    /// assigned or it is unknown. Set only if the status is <see cref="ReplyStatus.Deposed"/>.
+    /// Gets the version that the coordinator assigned to this attempt before losing its ballot, or none if no such version is
+    /// known. Set only if the status is <see cref="ReplyStatus.Deposed"/>.
     /// </summary>
     public EntryVersion AssignedVersion
     {
@@ -194,7 +194,7 @@ internal sealed record Reply
     /// <summary>Gets the human-readable error message. Set only if the status is <see cref="ReplyStatus.Invalid"/>.</summary>
     public string Reason { get; init; } = "";
 
-    /// <summary>Converts the reply to a completed operation into the operation's result.</summary>
+    /// <summary>Converts this reply into an operation result. The operation must have completed.</summary>
     public OperationResult ToResult() =>
         new(ResultKind.Done)
         {

@@ -25,8 +25,8 @@ internal sealed record Heartbeat(int From, ulong StoreId, ulong Fingerprint)
 internal readonly record struct StoreWatermark(ulong StoreId, ulong Batch)
 {
     /// <summary>
-    /// The batch number that marks a store that two processes have used concurrently. The value exceeds every real batch number,
-    /// so that both copies are detected as stale.
+    /// A special batch number, which indicates that two processes have used the store concurrently. The value exceeds every real
+    /// batch number, so both copies are detected as stale.
     /// </summary>
     public const ulong UsedConcurrently = ulong.MaxValue;
 }

@@ -4,7 +4,7 @@ using Firecloud.Protocol.Model;
 namespace Firecloud.Protocol.Messages;
 
 /// <summary>
-/// Instructs the actor that hosts a gateway to raise all floors, so that later requests receive higher versions.
+/// Instructs the actor that hosts a gateway to ensure that later requests receive versions above a given version, in every shard.
 /// </summary>
 /// <param name="Floor">The exclusive lower bound for new versions.</param>
 internal sealed record RaiseFloors(EntryVersion Floor);

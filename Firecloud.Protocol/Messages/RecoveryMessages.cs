@@ -8,7 +8,7 @@ namespace Firecloud.Protocol.Messages;
 /// <summary>A key together with its stored record.</summary>
 /// <param name="Key">The key of the record.</param>
 /// <param name="Stored">
-/// The record and the flag that marks it as unaccepted (copied rather than received in an Accept request).
+/// The record, with a flag that indicates whether the record was copied rather than received in an Accept request.
 /// </param>
 internal readonly record struct KeyedRecord(Key Key, StoredRecord Stored);
 

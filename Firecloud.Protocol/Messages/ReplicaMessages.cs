@@ -28,8 +28,8 @@ internal enum ReplicaOperation : byte
     Purge = 5,
 
     /// <summary>
-    /// Stores a record that a quorum read found missing on this replica (read repair), and marks it as unaccepted. The replica
-    /// sends no response.
+    /// Stores a record that a quorum read found missing on this replica (read repair). The copy does not count towards a quorum.
+    /// The replica sends no response.
     /// </summary>
     Repair = 6,
 }
@@ -47,8 +47,8 @@ internal enum ReplicaStatus : byte
     Refused = 3,
 
     /// <summary>
-    /// The record was rejected, because the replica does not store the key and the version is not above the shard's purge
-    /// watermark.
+    /// The record was rejected, because it could resurrect a deleted key. The replica has no record of the key and has purged a
+    /// tombstone of the same or a higher version in the shard.
     /// </summary>
     TooOld = 4,
 }
@@ -90,11 +90,15 @@ internal readonly record struct ReplicaResponseItem(ReplicaStatus Status, ulong 
     public Ballot Promised => _payload?.Promised ?? default;
 
     /// <summary>
-    /// Gets the replica's record and its unaccepted flag. Set only if the status is <see cref="ReplicaStatus.RecordReturned"/>.
+    /// Gets the replica's record, with a flag that indicates whether the record was copied rather than received in an Accept
+    /// request. Set only if the status is <see cref="ReplicaStatus.RecordReturned"/>.
     /// </summary>
     public StoredRecord Stored => _payload?.Stored ?? StoredRecord.None;
 
-    /// <summary>Gets the shard's purge watermark. Set only if the status is <see cref="ReplicaStatus.RecordReturned"/>.</summary>
+    /// <summary>
+    /// Gets the highest version of a tombstone that the replica has purged in the shard. Set only if the status is
+    /// <see cref="ReplicaStatus.RecordReturned"/>.
+    /// </summary>
     public EntryVersion PurgeWatermark => _payload?.PurgeWatermark ?? default;
 
     public static ReplicaResponseItem Refused(ulong callId, Ballot promised) =>

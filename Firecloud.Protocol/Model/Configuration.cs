@@ -21,8 +21,8 @@ public sealed record Member(string Host, int Port)
     internal bool HasSameAddress(Member other) => Host == other.Host && Port == other.Port;
 
     /// <summary>
-    /// Returns true if this member is the same as the given earlier occupant of its slot, and therefore has the same store. The
-    /// address may have changed.
+    /// Returns true if this member and the given earlier occupant of its slot are the same node with the same store. The address
+    /// may have changed.
     /// </summary>
     internal bool HasSameStore(Member previous) =>
         this != Vacant && previous != Vacant && JoinedInEpoch == previous.JoinedInEpoch;

@@ -16,8 +16,8 @@ internal sealed record ConfigurationRecord(Configuration Configuration)
     public uint Revision { get; init; }
 
     /// <summary>
-    /// Gets the vote distributions of earlier epochs that may still be the only ones under which some record is chosen. The
-    /// quorums of every later configuration must intersect their quorums until all keys have been re-replicated.
+    /// Gets the vote distributions of the earlier epochs whose keys have not all been re-replicated yet. A record may exist only
+    /// on a quorum of such an epoch, so the quorums of every new configuration must intersect those quorums.
     /// </summary>
     public IReadOnlyList<Votes> Unsettled { get; init; } = [];
 
@@ -66,8 +66,8 @@ internal sealed record ConfigurationRecord(Configuration Configuration)
         };
 
     /// <summary>
-    /// Returns true if the next epoch can safely use the given votes. Each of their quorums must intersect every quorum of the
-    /// current and the unsettled votes.
+    /// Returns true if the next epoch can safely use the given votes. Every new quorum must intersect every quorum of the current
+    /// epoch and of the earlier epochs in <see cref="Unsettled"/>.
     /// </summary>
     public bool CanTransitionTo(Votes votes) =>
         votes.QuorumsIntersect(Configuration.Votes) && Unsettled.All(votes.QuorumsIntersect);

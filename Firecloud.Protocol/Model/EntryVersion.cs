@@ -65,8 +65,8 @@ public readonly record struct EntryVersion(Ballot Ballot, ulong Sequence) : ICom
         );
 
     /// <summary>
-    /// Gets the reason why no record of any cluster can have this version, or null if the version is valid. Unknown members and
-    /// epochs are allowed, because the requester may have a newer configuration.
+    /// Gets the reason why this version is invalid in every cluster, or null if the version is valid. Unknown members and epochs
+    /// are allowed, because the requester may have a newer configuration.
     /// </summary>
     internal string? ValidationError =>
         IsNone ? null

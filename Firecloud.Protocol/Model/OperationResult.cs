@@ -52,8 +52,8 @@ public readonly record struct OperationResult(ResultKind Kind)
     public byte[]? Value { get; init; }
 
     /// <summary>
-    /// Gets a value indicating whether <see cref="Value"/> is known. False if a retry arrived after the record had discarded the
-    /// value that the operation returns.
+    /// Gets a value indicating whether <see cref="Value"/> is known. The value is unknown if the request was retried and the
+    /// record no longer held the value to return.
     /// </summary>
     public bool ValueKnown { get; init; }
 

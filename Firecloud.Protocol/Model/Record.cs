@@ -94,8 +94,8 @@ public sealed class Record
     }
 
     /// <summary>
-    /// Gets the lease duration in milliseconds, or 0 if the value has no lease. The shard owner measures the lease from a time at
-    /// which the value certainly existed, and <see cref="ExpiresAt"/> then only indicates when to check it.
+    /// Gets the lease duration in milliseconds, or 0 if the value has no lease. The shard owner measures the lease on its
+    /// monotonic clock. For a leased value, <see cref="ExpiresAt"/> only indicates when to check the lease.
     /// </summary>
     public long LeaseMs
     {
@@ -131,8 +131,8 @@ public sealed class Record
     internal PackedDedupList PackedDedupList { get; init; }
 
     /// <summary>
-    /// Gets a value indicating whether <see cref="Previous"/> holds the value before the latest request, so that a retry of that
-    /// request can return it.
+    /// Gets a value indicating whether <see cref="Previous"/> holds the value that the latest request replaced. A retry of that
+    /// request can then return the old value.
     /// </summary>
     public bool KeepsPrevious
     {
@@ -144,7 +144,9 @@ public sealed class Record
         }
     }
 
-    /// <summary>Gets the value before the latest request, or null if there was none or it is not retained.</summary>
+    /// <summary>
+    /// Gets the value that the latest request replaced, or null if the key had no value or the old value was not retained.
+    /// </summary>
     public byte[]? Previous
     {
         get => _optional?.Previous;
@@ -172,14 +174,14 @@ public sealed class Record
 
     /// <summary>
     /// Computes the hash that anti-entropy uses to compare records across replicas. The hash covers the key, version, value and
-    /// expiration, but not the unaccepted flag.
+    /// expiration. It does not depend on whether the replica accepted or copied the record.
     /// </summary>
     /// <param name="key">The key of the record.</param>
     internal ulong ComputeDigest(Key key) => MerkleTree.ComputeDigest(key, Version, Value, Value is null, ExpiresAt);
 
     /// <summary>
-    /// Returns the record of an absent key, with the purge watermark as its deduplication watermark. A purged tombstone may have
-    /// contained requests up to that version.
+    /// Returns the record that represents an absent key. Its deduplication watermark is set to the purge watermark, because
+    /// purged tombstones may have held request IDs up to that version.
     /// </summary>
     /// <param name="purgeWatermark">The highest purge watermark among the replica responses.</param>
     public static Record Absent(EntryVersion purgeWatermark) =>

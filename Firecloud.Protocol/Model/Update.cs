@@ -25,7 +25,8 @@ public enum UpdateCondition : byte
     ValueEquals = 4,
 
     /// <summary>
-    /// The key's version must equal <see cref="Operation.ExpectedVersion"/>. An absent key has the version none.
+    /// The key's version must equal <see cref="Operation.ExpectedVersion"/>. The version of an absent key is
+    /// <see cref="EntryVersion.None"/>.
     /// </summary>
     VersionEquals = 5,
 

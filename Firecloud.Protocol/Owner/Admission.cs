@@ -26,8 +26,8 @@ internal sealed class Admission(Proposer proposer)
     private readonly Dictionary<(ShardOwner, bool IsRemoteOwner), long> _lastTakeoverMs = [];
 
     /// <summary>
-    /// Admits or rejects a request. A request with an implausibly high ballot receives its reply only after a quorum has been
-    /// consulted.
+    /// Admits or rejects a request. If the request's ballot is implausibly high, the reply is delayed until the ballot has been
+    /// checked with a quorum.
     /// </summary>
     /// <param name="request">The request to check.</param>
     /// <param name="gateway">The gateway that sent the request.</param>
@@ -70,8 +70,9 @@ internal sealed class Admission(Proposer proposer)
             _context.Outbox.Reply(gateway, CreateReply(request, ReplyStatus.Busy)); // The gateway retries the same attempt.
             return false;
         }
-        // A request whose floor is above the current ballot needs no check here, because the owner first takes a higher ballot
-        // and returns it to the gateway.
+        // Check first attempts of writes that would execute under the current ballot. Skip a request whose floor (the highest
+        // version that its gateway knows to be chosen) has a higher ballot. The owner responds to such a request by taking a new
+        // ballot.
         var isFirstWrite =
             request.Attempt == 1
             && !request.Operation.IsGet
@@ -80,8 +81,8 @@ internal sealed class Admission(Proposer proposer)
             && request.Floor.Ballot <= owner.Ballot;
         if (!isFirstWrite || _context.Rules.AtMostOnce.WasSentSince(request, gateway.TrackedSinceSequence))
             return true;
-        // Return a new, unused version as the floor. The gateway immediately resends the attempt with that floor, which proves
-        // that the attempt is recent.
+        // Return a new, unused version. The gateway immediately resends the attempt with that version as its floor (its lower
+        // version bound), which proves that the attempt is recent.
         var reply = CreateReply(request, ReplyStatus.BallotMismatch) with
         {
             Ballot = owner.Ballot,
@@ -123,7 +124,8 @@ internal sealed class Admission(Proposer proposer)
     {
         if (Proposer.CanUseQuorumRead(request, owner))
             return false;
-        // An attempt that specifies the current ballot does not need a higher one, so only its floor can force a ballot change.
+        // An attempt that specifies the current ballot does not need a higher one. It forces a ballot change only if its floor
+        // (the highest version that its gateway knows to be chosen) has a higher ballot.
         var requiredBallot = request.FirstAttemptBallot == owner.Ballot ? request.Floor.Ballot : minBallot;
         var (isHigher, isRemoteOwner) = (
             requiredBallot > owner.HighestSeen,

@@ -49,8 +49,8 @@ internal sealed class Coordinator
     private const int PauseThresholdMs = 500;
 
     /// <summary>
-    /// The time after its last request for which a gateway receives announcements, in milliseconds. The announcement interval
-    /// applies instead if it is longer.
+    /// How long a gateway continues to receive announcements after its last request, in milliseconds. If the announcement
+    /// interval is longer, that interval is used instead.
     /// </summary>
     private const int RecentGatewayWindowMs = 1000;
 
@@ -171,8 +171,8 @@ internal sealed class Coordinator
     }
 
     /// <summary>
-    /// Records the ballots that the local replica has promised, indexed by shard. The coordinator must start above these ballots,
-    /// or the replica would reject its writes.
+    /// Records the ballots that the local replica has promised, indexed by shard. The coordinator must choose higher ballots, or
+    /// the replica would reject its writes.
     /// </summary>
     public void OnPromises(IReadOnlyList<Ballot> promised)
     {
@@ -258,8 +258,8 @@ internal sealed class Coordinator
     }
 
     /// <summary>
-    /// Returns the reply targets of the recently active gateways, which receive announcements so that their floors stay
-    /// current.
+    /// Returns the reply targets of the recently active gateways. These gateways receive announcements of the latest chosen
+    /// versions.
     /// </summary>
     public IEnumerable<ReplyTarget> GetRecentGateways() =>
         _gateways
@@ -272,8 +272,8 @@ internal sealed class Coordinator
     public AnnouncementBatch? TakeAnnouncements()
     {
         var announcements = Proposer.Outbox.TakeAnnouncements();
-        // Inform the local gateway too, because it otherwise learns floors only from its own requests. With an outdated floor,
-        // the retry of a request that started on another node could end as unknown.
+        // Inform the local gateway too, which otherwise learns about chosen versions only from its own requests. If that
+        // knowledge is outdated, retrying a request that started on another node could produce an unknown outcome.
         foreach (var announcement in announcements)
             Gateway.OnAnnouncement(_self, announcement);
         return announcements.Count == 0 ? null : new AnnouncementBatch(_self, announcements);
@@ -355,8 +355,8 @@ internal sealed class Coordinator
             return;
         }
         var request = forwardable.Request with { Mode = (forwardable.Request.Mode | RequestMode.AsOwner) & ~RequestMode.Forward };
-        // Clear the ballot and floor of a get, which needs neither. This node has not validated them, and the owner would trust
-        // them.
+        // A get needs neither a ballot nor a version floor, so clear both. This node has not validated them, and the owner would
+        // trust them.
         if (request.Operation.IsGet)
             request = request with { FirstAttemptBallot = Ballot.None, Floor = EntryVersion.None };
         if (owner == _self)

@@ -4,8 +4,8 @@ using Firecloud.Protocol.Model;
 namespace Firecloud.Protocol.Owner;
 
 /// <summary>
-/// Defers a shard's replies to requests that write nothing. Each reply waits until the version that it returns is chosen, and
-/// until a Confirm call that was sent after the request arrived has succeeded.
+/// Defers a shard's replies to requests that write nothing. A reply is sent when the version that it returns is chosen and a
+/// Confirm call has succeeded. The Confirm call must have been sent after the request arrived.
 /// </summary>
 internal sealed class DeferredReplyQueue(ProposerContext context, ShardOwner owner)
 {
@@ -51,7 +51,7 @@ internal sealed class DeferredReplyQueue(ProposerContext context, ShardOwner own
             SendReady(call.DeferredReplies[i].State);
     }
 
-    /// <summary>Sends those deferred replies of a key that are now both confirmed and chosen.</summary>
+    /// <summary>Sends each deferred reply of a key whose version is chosen and whose ballot has been confirmed.</summary>
     public void SendReady(KeyState state)
     {
         var remaining = 0;

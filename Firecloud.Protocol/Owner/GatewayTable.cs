@@ -21,7 +21,7 @@ internal readonly record struct Requester(object? Address, string? Host, bool Is
 /// <param name="from">The authenticated peer that runs the gateway.</param>
 /// <param name="replyTo">The destination of the replies to the gateway.</param>
 /// <param name="trackedSinceSequence">
-/// The coordinator's version sequence number when this entry was created, or 0 if no gateway had been evicted by then.
+/// The coordinator's version sequence number when this entry was created, or 0 if the table had never evicted a gateway.
 /// </param>
 internal sealed class GatewayPeer(ulong id, Requester from, ReplyTarget replyTo, ulong trackedSinceSequence)
     : IBatchSender,
@@ -32,8 +32,8 @@ internal sealed class GatewayPeer(ulong id, Requester from, ReplyTarget replyTo,
     public Requester From { get; } = from;
 
     /// <summary>
-    /// Gets the coordinator's version sequence number when this entry was created, or 0 if no gateway had been evicted by then.
-    /// Requests that the gateway sent before that point may be out of order, because an earlier entry may have been evicted.
+    /// Gets the coordinator's version sequence number when this entry was created, or 0 if the table had never evicted a gateway.
+    /// The order of earlier requests cannot be verified, because the gateway's previous entry may have been evicted.
     /// </summary>
     public ulong TrackedSinceSequence { get; } = trackedSinceSequence;
 

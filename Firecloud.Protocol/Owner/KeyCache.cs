@@ -15,7 +15,7 @@ namespace Firecloud.Protocol.Owner;
 /// </remarks>
 internal sealed class KeyCache(int maxKeys, long maxBytes)
 {
-    // The limit applies per eviction pass and is raised when the cache is far over capacity.
+    // The maximum number of keys that one eviction pass retains. The limit is raised when the cache is far over capacity.
     private const int MaxRetainedPerPass = 64;
     private const int MaxGhostEntries = 1 << 20;
 

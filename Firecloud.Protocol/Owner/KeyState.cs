@@ -69,8 +69,8 @@ internal sealed class KeyState(Key key, KeyCache cache)
     public int AccessCount { get; set; }
 
     /// <summary>
-    /// Gets a value indicating whether the key can be evicted from the cache. No call or reply may be pending, and no tombstone
-    /// may be awaiting its purge, because only an owner that knows the latest record can purge it.
+    /// Gets a value indicating whether the key has no pending call, reply or tombstone purge, and can therefore be evicted from
+    /// the cache. A purge needs the cached record to verify that the tombstone is still the latest version.
     /// </summary>
     public bool IsIdle => !HasWaitingRequests && !HasUnfinishedWrites;
 

@@ -11,8 +11,8 @@ namespace Firecloud.Protocol.Owner;
 internal sealed class NearestQuorum(Votes votes, int self)
 {
     /// <summary>
-    /// The tolerance, in milliseconds, that is added to twice the fastest quorum's latency. Members within the resulting limit
-    /// are eligible.
+    /// The latency tolerance, in milliseconds. A member can be selected if its latency is within twice the fastest quorum's
+    /// latency plus this tolerance.
     /// </summary>
     private const float LatencyToleranceMs = 2;
 

@@ -60,8 +60,8 @@ internal sealed class OwnerReplies(ProposerContext context, ShardOwner owner)
             record.Version,
             entry.Outcome,
             isOutcomeRecorded: true,
-            // A failed condition returns the version that it was evaluated against, which is no longer known once the record has
-            // changed.
+            // A failed condition returns the version that it was evaluated against. That version is no longer known once the
+            // record has changed.
             visibleVersion: isConditionFailed ? (isLatest ? record.VisibleVersion : EntryVersion.None)
                 : request.Operation.DeletesKey ? EntryVersion.None
                 : entry.Version,

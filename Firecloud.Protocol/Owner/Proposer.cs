@@ -71,8 +71,8 @@ internal sealed class Proposer
         if (reconnected.IsEmpty)
             return;
         Calls.Retransmit(reconnected, sentUntilMs: long.MaxValue);
-        // Announce all owned shards, because a reconnected member has outdated floors, which make its retries more likely to end
-        // as unknown.
+        // Announce all owned shards, because a reconnected member has missed the latest chosen versions. Without them, its
+        // retries are more likely to have an unknown outcome.
         foreach (var owner in _shards)
             if (owner is { IsOwner: true })
                 Outbox.Announce(owner);
@@ -218,8 +218,8 @@ internal sealed class Proposer
 
     private void OnResponse(int from, CrashVector crashVector, in ReplicaResponseItem item)
     {
-        // A rejection, or a response to an abandoned call, also acknowledges the batch, so that the batch window does not wait
-        // for further responses.
+        // Every response acknowledges its batch, even a rejection or a response to an abandoned call. Otherwise, the batch window
+        // would wait for further responses.
         var isKnown = Calls.TryGetValue(item.CallId, out var call);
         if (!isKnown || item.Status is ReplicaStatus.Refused or ReplicaStatus.TooOld)
             Calls.Acknowledge(item.CallId);

@@ -10,8 +10,8 @@ namespace Firecloud.Protocol.Owner;
 /// The time after which a request is retransmitted to a reachable member that has not responded, in milliseconds.
 /// </param>
 /// <param name="ReadQuorumTimeoutMs">
-/// The time that an inconclusive quorum read waits for further responses before the get is redirected to the shard owner, in
-/// milliseconds.
+/// The time that an inconclusive quorum read waits for further responses, in milliseconds. The get is then redirected to the
+/// shard owner.
 /// </param>
 /// <param name="BlindWriteDelayMs">
 /// The time after a takeover from another owner during which blind writes are disabled, in milliseconds.

@@ -35,7 +35,8 @@ internal sealed class ProposerOutbox(int members, int maxBatches)
     }
 
     /// <summary>
-    /// Removes and returns the operations for all replicas. Returns an empty array if too many batches are already in flight.
+    /// Removes and returns the queued operations that must be broadcast to every replica. Returns an empty array if too many
+    /// batches are already in flight.
     /// </summary>
     public ReplicaItem[] TakeToAll(long nowMs)
     {

@@ -10,8 +10,8 @@ namespace Firecloud.Protocol.Owner;
 /// <param name="Request">The request from the gateway.</param>
 /// <param name="Origin">The source of the request, which receives the reply.</param>
 /// <param name="IsFirstAttempt">
-/// True for a first attempt that executes under the ballot that it specified. Only such an attempt may be a blind write, and its
-/// failed condition does not need to be stored.
+/// True if this is the request's first attempt and it executes under the ballot that it specified. Only such an attempt may be a
+/// blind write or report a failed condition without storing it.
 /// </param>
 internal readonly record struct PendingOperation(Request Request, IRequestOrigin Origin, bool IsFirstAttempt);
 
@@ -140,8 +140,8 @@ internal sealed class RecordCall(ulong id, int shard, ShardOwner? owner, Ballot 
     }
 
     /// <summary>
-    /// Returns the latest record among the counted responses, even if that record is unaccepted. Among equal versions, a response
-    /// that includes the value is preferred.
+    /// Returns the latest record in the responses, ignoring responses from outdated incarnations. A record that was copied by
+    /// recovery or repair is also eligible. Among equal versions, a response that includes the value is preferred.
     /// </summary>
     public StoredRecord GetNewest(Votes votes, Rules rules)
     {
@@ -156,7 +156,7 @@ internal sealed class RecordCall(ulong id, int shard, ShardOwner? owner, Ballot 
         return newest;
     }
 
-    /// <summary>Returns the highest purge watermark among the counted responses.</summary>
+    /// <summary>Returns the highest purge watermark in the responses, ignoring responses from outdated incarnations.</summary>
     public EntryVersion PurgeWatermark(Votes votes, Rules rules)
     {
         var watermark = EntryVersion.None;
@@ -195,8 +195,8 @@ internal sealed class RecordCall(ulong id, int shard, ShardOwner? owner, Ballot 
     }
 
     /// <summary>
-    /// Returns true if the counted members that have accepted this version form a quorum, which proves that the version is
-    /// chosen. Unaccepted copies do not count.
+    /// Returns true if a quorum has accepted this version, which proves that the version is chosen. Records copied by recovery or
+    /// repair do not count, nor do responses from outdated incarnations.
     /// </summary>
     public bool IsAcceptedByQuorum(Votes votes, EntryVersion version, Rules rules)
     {

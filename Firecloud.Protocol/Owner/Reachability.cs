@@ -63,8 +63,8 @@ internal sealed class Reachability(Configuration configuration, int self)
         && DiskFullMembers.IsEmpty;
 
     /// <summary>
-    /// Returns true if a request should be redirected, because a responsive member with a better rank owns the shard or is
-    /// expected to take it. Redirecting avoids dueling proposers.
+    /// Returns true if a request should be redirected to the shard's current or expected owner. That member must be responsive
+    /// and must precede this node in the shard's order of preferred owners. Redirecting avoids dueling proposers.
     /// </summary>
     /// <param name="owner">This node's state for the shard.</param>
     /// <param name="request">The request to route.</param>

@@ -4,8 +4,9 @@ using Firecloud.Protocol.Model;
 namespace Firecloud.Protocol.Owner;
 
 /// <summary>
-/// Tracks requests whose retry reached the shard owner by another route, under the same ballot as the first attempt. If the
-/// delayed first attempt arrives afterwards, the owner treats it as a retry (see the retry ballot rule in docs/internals/protocol.md).
+/// Tracks retries that may have overtaken their first attempt by reaching the shard owner over another route. If the first
+/// attempt arrives later under the same ballot, the owner treats it as a retry (see the retry ballot rule in
+/// docs/internals/protocol.md).
 /// </summary>
 /// <remarks>
 /// Taking a higher ballot would also block the first attempt. However, retries would then depose every owner that is slower than
@@ -22,10 +23,14 @@ internal sealed class ReorderedAttempts
 
     public void Clear() => _requests.Clear();
 
-    /// <summary>Tracks a retry if doing so avoids the need for a higher ballot.</summary>
+    /// <summary>
+    /// Tracks a retry that would otherwise require a higher ballot, so that it can execute under the current ballot.
+    /// </summary>
     /// <param name="request">The attempt that has arrived.</param>
     /// <param name="currentBallot">The owner's current ballot, or none.</param>
-    /// <returns>The request, with the requirement for a strictly higher ballot removed if it is no longer needed.</returns>
+    /// <returns>
+    /// The request. If it can now execute under the current ballot, <see cref="RequestMode.RequireHigherBallot"/> is cleared.
+    /// </returns>
     public Request Track(Request request, Ballot currentBallot)
     {
         var needsHigher =

@@ -17,8 +17,8 @@ internal sealed class ShardBallot(ProposerContext context)
     public bool IsOwner { get; private set; }
 
     /// <summary>
-    /// Gets a value indicating whether blind writes are allowed. They are disabled briefly after a takeover, because they would
-    /// erase deduplication entries that retries of the previous owner's undecided requests still need.
+    /// Gets a value indicating whether blind writes are allowed. A blind write erases the key's deduplication list. Blind writes
+    /// are therefore disabled briefly after a takeover, while gateways retry the previous owner's undecided requests.
     /// </summary>
     public bool AllowsBlindWrites => context.NowMs >= _blindWritesAllowedAtMs;
 

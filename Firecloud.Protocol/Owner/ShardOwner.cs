@@ -18,8 +18,7 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
     // The time at which a quorum had promised the current ballot. No write of an earlier ballot can be chosen afterwards.
     private long? _confirmedMs;
 
-    // The last time at which this owner adopted a leased record that was written under an earlier ballot and was not known to be
-    // chosen.
+    // The last time at which this owner read a leased record from an earlier ballot without proof that it was chosen.
     private long _adoptedMs;
     private int _consecutiveReads; // The number of consecutive quorum reads that count towards reclaiming the shard.
 
@@ -37,8 +36,8 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
     public bool IsOwner => _ballot.IsOwner;
 
     /// <summary>
-    /// Gets a value indicating whether gets are served by this owner. While a reclaimed ballot is unconfirmed, gets remain quorum
-    /// reads, which do not wait for a disk sync.
+    /// Gets a value indicating whether this owner serves gets. After the shard is reclaimed, gets continue to use quorum reads
+    /// until the new ballot is confirmed, because quorum reads do not wait for a disk sync.
     /// </summary>
     public bool ServesGets => IsOwner && _reclaimCall is not { IsDone: false };
 
@@ -333,9 +332,9 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
     {
         if (record.Modified.Ballot == Ballot)
             return context.Leases.GetAssignedByMs(record.Modified.Sequence, context.NowMs);
-        // The record was written under an earlier ballot. If it is known to be chosen, a member of the promising quorum accepted
-        // it before promising this ballot, so it existed when the promises were complete. Otherwise a deposed owner may have
-        // written it just now, and the current time is the only safe bound.
+        // The record was written under an earlier ballot. A chosen record must have existed by the time a quorum promised the
+        // current ballot. If the record is not known to be chosen, a deposed owner may have written it just now, so the current
+        // time is the only safe bound.
         if (record.Version.Ballot != Ballot)
             return isDecided ? _confirmedMs!.Value : context.NowMs;
         // This owner rewrote an inherited value under its own ballot and then evicted the key. There are two upper bounds on the
@@ -376,8 +375,8 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
             context.Outbox.Reply(pendingOperation.Origin, Replies.NotExecuted(request, ReplyStatus.Unknown));
             return;
         }
-        // A write to an expired key also commits the expiration. A failed condition that is not stored needs a separate tombstone
-        // instead.
+        // Treat an expired value as absent. A write replaces the expired value. If the request writes nothing, a tombstone is
+        // written below instead.
         var effective = context.Rules.Expiration.IsExpired(latest, GetExpiryClockMs(state))
             ? context.Rules.Expiration.AsExpired(latest)
             : latest;

@@ -121,7 +121,8 @@ internal sealed class Acceptor(IRecordStore store, int self, uint epoch)
             return new ReplicaResponseItem(ReplicaStatus.TooOld, item.CallId);
         if (Rules.Ballots.IsBelowStoredBallot(item.Ballot, local.Version))
             return CreateRejection(item, local.Version.Ballot);
-        // An Accept for a version that is stored as unaccepted (copied by recovery or repair) marks that version as accepted.
+        // Store the record if it is newer. If recovery or repair has already copied this version, store it again to mark it as
+        // accepted.
         var shouldStore = local.Version < record.Version || (local.Version == record.Version && local.IsUnaccepted);
         if (shouldStore)
         {

@@ -33,7 +33,8 @@ internal sealed class AntiEntropy(
     private const int MaxShards = 16;
     private const int MaxLeaves = 1024; // The maximum number of tree leaves in one request.
 
-    // The limit for one tree leaf in one response. It holds about 10,000 keys or more and is well below the maximum frame size.
+    // The maximum number of bytes sent for one tree leaf in one response. This is enough for about 10,000 keys or more, and is
+    // well below the maximum frame size.
     private const int MaxLeafBytes = 1 << 20;
     private const int BytesPerVersion = 48; // The estimated size of one version entry, excluding the key.
     private const long TimeoutMs = 1000;
@@ -239,8 +240,8 @@ internal sealed class AntiEntropy(
     }
 
     /// <summary>
-    /// Stores a record from anti-entropy or read repair as unaccepted. The record must be newer than the local record and, for a
-    /// missing key, above the purge watermark.
+    /// Stores a record that was copied by anti-entropy or read repair, and marks it as not counting towards a quorum. The record
+    /// must be newer than the local record. If the key is not stored, the version must be above the purge watermark.
     /// </summary>
     /// <returns>True if the record was stored.</returns>
     public bool StoreUnaccepted(Key key, Record record)

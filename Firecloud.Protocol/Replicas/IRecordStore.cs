@@ -126,13 +126,13 @@ internal interface IRecordStore
     /// <param name="maxCount">The maximum number of keys to return.</param>
     IReadOnlyList<Key> GetExpiredKeys(long untilMs, int maxCount);
 
-    /// <summary>Returns true if a response that contains only this key's record does not depend on any unsynced state.</summary>
+    /// <summary>Returns true if a response that contains only this key's record can be sent without waiting for a sync.</summary>
     /// <param name="shard">The shard that contains the key.</param>
     /// <param name="key">The key to check.</param>
     bool IsSynced(int shard, Key key);
 
     /// <summary>
-    /// Returns true if a response that contains only the shard's promised ballot does not depend on any unsynced state.
+    /// Returns true if a response that contains only the shard's promised ballot can be sent without waiting for a sync.
     /// </summary>
     /// <param name="shard">The shard index.</param>
     bool IsPromiseSynced(int shard);

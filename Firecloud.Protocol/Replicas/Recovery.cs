@@ -132,7 +132,8 @@ internal sealed class Recovery
             return;
         for (var member = 0; member < _sourceIncarnations.Length; member++)
         {
-            // A member that has not responded to a retry remains silent, even if other members have taken over its shards.
+            // A member that has not responded to a retry is still considered unresponsive, even if other members have taken over
+            // its shards.
             var isUnresponsive = _lastResponseMs[member] < _lastRetryMs[member];
             if (
                 _sourceIncarnations[member] is not null
@@ -199,8 +200,7 @@ internal sealed class Recovery
             return;
         if (chunk.Position == 0 && progress.Position != 0)
         {
-            // The sender has restarted and lost its key list, so the old position is meaningless and the shard is requested from
-            // the start.
+            // The sender has restarted and lost its key list, so the old position is invalid. Request the shard from the start.
             progress = default;
         }
         else if (chunk.Position == progress.Position && shard.IsValidChunk(chunk))

@@ -396,8 +396,8 @@ internal sealed class Replica
             outbox.Add(request.From, response);
     }
 
-    // A replica with a full disk rejects new values if the other members form a quorum without it. Otherwise it accepts them,
-    // because owners then refuse new values and send only required rewrites. A replica with an exhausted disk serves only reads.
+    // If the disk is full, reject new values as long as the other members form a quorum. If they do not, accept the values,
+    // because owners then send only required rewrites. If the disk has no space for any write, serve only reads.
     private ReplicaRequest FilterByDiskSpace(ReplicaRequest request)
     {
         var othersFormQuorum = _configuration.Votes.IsQuorum(_view.Usable.Without(_self) - _view.DiskFull);

@@ -11,7 +11,7 @@ namespace Firecloud.Protocol.Replicas;
 internal sealed record ReplicaLimits(int FrameSize, AntiEntropyLimits AntiEntropy)
 {
     /// <summary>
-    /// Gets the number of keys that one scan for old tombstones or expired values returns at most. Tombstone scans can grow to a
+    /// Gets the maximum number of keys that one scan for old tombstones or expired values returns. Tombstone scans can grow to a
     /// multiple of this number.
     /// </summary>
     public int KeysPerScan { get; init; } = 300;
@@ -39,7 +39,7 @@ internal sealed record ReplicaLimits(int FrameSize, AntiEntropyLimits AntiEntrop
 /// <summary>A replica's view of its cluster.</summary>
 /// <param name="State">The state of the local node.</param>
 /// <param name="Reachable">The reachable members.</param>
-/// <param name="Voting">The members that last reported that they vote.</param>
+/// <param name="Voting">The members whose latest status report says that they are voting.</param>
 /// <param name="DiskFull">The members whose disk is too full to accept new values.</param>
 internal sealed record ReplicaView(NodeState State, MemberSet Reachable, MemberSet Voting, MemberSet DiskFull)
 {

@@ -77,7 +77,8 @@ internal sealed class ShardMerge(int shard, Configuration configuration, IRecord
     /// <summary>Merges the next chunk from a member.</summary>
     /// <param name="chunk">A chunk for which <see cref="IsValidChunk"/> has returned true.</param>
     /// <param name="canBuffer">
-    /// True if the records may be buffered. If false, they are written to the store immediately as unaccepted.
+    /// True if the records may be buffered. If false, they are written to the store immediately and marked as not counting
+    /// towards a quorum.
     /// </param>
     public void AddChunk(StateChunk chunk, bool canBuffer)
     {
@@ -152,8 +153,8 @@ internal sealed class ShardMerge(int shard, Configuration configuration, IRecord
     private void Write(Key key, in StoredRecord stored)
     {
         ClearLeafOnce(key.Leaf);
-        // The store lookup is skipped unless the leaf already has early writes. Each key is otherwise written only once, and
-        // lookups of absent keys would dominate the cost.
+        // Look up the key only if records were written to this leaf before it was complete. Otherwise, the key cannot be in the
+        // store yet, and lookups of absent keys would dominate the cost.
         var (local, version) = (_hasEarlyWrites[key.Leaf] ? store.GetMetadata(Shard, key) : default, stored.Record.Version);
         if (local.Version > version || (local.Version == version && (stored.IsUnaccepted || !local.IsUnaccepted)))
             return;

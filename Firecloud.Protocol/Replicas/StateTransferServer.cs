@@ -108,8 +108,8 @@ internal sealed class StateTransferServer(
         public List<Key> Keys { get; } = [];
 
         /// <summary>
-        /// Discards the keys before a position, which the requester has already received. Returns false if the nonce does not
-        /// match or the position is outside the window.
+        /// Discards the keys that precede the given position, because the requester has already received them. Returns false if
+        /// the nonce does not match or the position is outside the window.
         /// </summary>
         public bool TrySeek(ulong requestNonce, int position)
         {

@@ -13,16 +13,18 @@ internal class AtMostOnceRules
     public virtual bool IsInOrder(IBatchSender gateway, ulong serial) => serial > gateway.LastSerial;
 
     /// <summary>
-    /// Returns true if a request is a first attempt that executes under the ballot that it specified and before any of its
-    /// retries. Only such an attempt may be a blind write. Mutants: FirstAttemptUnderAnyBallot, IgnoreOvertakenFirstAttempt.
+    /// Returns true if a request can be treated as a first attempt. The attempt must execute under the ballot that it specified,
+    /// and no retry may have overtaken it. Only such an attempt may be a blind write. Mutants: FirstAttemptUnderAnyBallot,
+    /// IgnoreOvertakenFirstAttempt.
     /// </summary>
     public virtual bool IsFirstAttempt(Request request, Ballot currentBallot, bool isReordered) =>
         request.Attempt == 1 && request.FirstAttemptBallot == currentBallot && !isReordered;
 
     /// <summary>
-    /// Returns the lowest ballot under which a request may execute. This is the ballot of the request's floor or, for a retry,
-    /// the first attempt's ballot if that is higher. If attempts can be reordered, the maximum boot ID forces a strictly higher
-    /// ballot, because no coordinator uses that ID. Mutant: RetryBelowFirstAttemptBallot.
+    /// Returns the lowest ballot under which a request may execute. Every attempt needs at least the ballot of the highest
+    /// version that its gateway knew to be chosen. A retry also needs at least the first attempt's ballot, or a strictly higher
+    /// one if attempts can be reordered. The maximum boot ID expresses "strictly higher", because no coordinator uses that ID.
+    /// Mutant: RetryBelowFirstAttemptBallot.
     /// </summary>
     public virtual Ballot GetMinBallot(Request request)
     {

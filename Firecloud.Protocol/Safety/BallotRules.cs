@@ -13,8 +13,8 @@ internal class BallotRules
     public virtual ulong GetBallotBootId(ulong boot) => boot;
 
     /// <summary>
-    /// Returns true if the operation makes the replica promise its ballot, which applies to every operation except Read. Without
-    /// the promise, an older owner could write between a Prepare and its Accept. Mutant: PrepareWithoutPromise.
+    /// Returns true if the replica must promise the operation's ballot. This applies to every operation except Read. Without the
+    /// promise, an older owner could write between a Prepare and its Accept. Mutant: PrepareWithoutPromise.
     /// </summary>
     public virtual bool MakesPromise(ReplicaOperation operation) => operation != ReplicaOperation.Read;
 
@@ -25,8 +25,8 @@ internal class BallotRules
     public virtual bool PromisesOnCopy => true;
 
     /// <summary>
-    /// Returns true if an owner has lost its shard because it has encountered a version above its own ballot, regardless of any
-    /// promises that it received. Mutant: UnacceptedRecordAbovePromise.
+    /// Returns true if an owner has encountered a version above its own ballot. The owner has then lost the shard, regardless of
+    /// any promises that it received. Mutant: UnacceptedRecordAbovePromise.
     /// </summary>
     public virtual bool HasLostOwnership(EntryVersion newest, Ballot currentBallot) => newest.Ballot > currentBallot;
 

@@ -16,8 +16,8 @@ internal class DurabilityRules
     public virtual bool WaitsForRecordSync => true;
 
     /// <summary>
-    /// Gets a value indicating whether a response waits for the pending sync unless the same ballot is already durably promised.
-    /// A crash could revoke an unsynced promise that a quorum depends on. Mutant: ConfirmUnsyncedPromise.
+    /// Gets a value indicating whether a response waits until its ballot is durably promised. A crash could otherwise revoke an
+    /// unsynced promise that a quorum depends on. Mutant: ConfirmUnsyncedPromise.
     /// </summary>
     public virtual bool WaitsForPromiseSync => true;
 }

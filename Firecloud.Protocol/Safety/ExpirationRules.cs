@@ -20,9 +20,9 @@ internal class ExpirationRules
         record.LeaseMs == 0 ? wallMs : record.ExpiresAt - record.LeaseMs + knownForMs;
 
     /// <summary>
-    /// Gets a value indicating whether an owner measures an inherited lease that is not known to be chosen from the time of
-    /// adoption, even after the key is evicted from its cache. The time of the takeover would be too early, because a deposed
-    /// owner may have written the record long afterwards. Mutant: CountAdoptedLeaseFromTakeover.
+    /// Gets a value indicating whether an owner remembers when it read a previous owner's lease that was not known to be chosen.
+    /// The lease is measured from that time, even after the key is evicted from the cache. The time of the takeover would be too
+    /// early, because a deposed owner may have written the record long afterwards. Mutant: CountAdoptedLeaseFromTakeover.
     /// </summary>
     public virtual bool TracksAdoptedLeases => true;
 
@@ -39,7 +39,8 @@ internal class ExpirationRules
     public virtual bool WritesExpiry => true;
 
     /// <summary>
-    /// Returns the record against which a write to an expired key is evaluated, which has no value. Mutant: WriteUsesExpiredValue.
+    /// Returns a copy of an expired record without its value. A write to the expired key is evaluated against this copy. Mutant:
+    /// WriteUsesExpiredValue.
     /// </summary>
     public virtual Record AsExpired(Record record) => record.AsExpired;
 

@@ -26,8 +26,8 @@ internal class PurgingRules
     public virtual bool CanPurge(Votes votes, MemberSet accepted) => accepted == votes.AllMembers;
 
     /// <summary>
-    /// Gets a value indicating whether a record that a replica rejected as too old is rewritten only if it is still the key's
-    /// latest record. Mutant: RewriteRejectedRecord.
+    /// Gets a value indicating whether the owner rewrites only a key's latest record when a replica rejects a record as too old.
+    /// Mutant: RewriteRejectedRecord.
     /// </summary>
     public virtual bool RewritesOnlyNewest => true;
 

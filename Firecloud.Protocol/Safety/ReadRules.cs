@@ -25,14 +25,14 @@ internal class ReadRules
     public virtual bool IsChosen(Record record, EntryVersion chosenUpTo) => record.Version <= chosenUpTo;
 
     /// <summary>
-    /// Gets a value indicating whether a Prepare call proves that the latest version is chosen only if a quorum has accepted that
-    /// version. Mutant: PrepareWithoutWriteBack.
+    /// Gets a value indicating whether a quorum must have accepted the latest version before a Prepare call treats it as chosen.
+    /// Mutant: PrepareWithoutWriteBack.
     /// </summary>
     public virtual bool PrepareNeedsAgreement => true;
 
     /// <summary>
-    /// Gets a value indicating whether a quorum read proves that the latest version is chosen only if a quorum has accepted that
-    /// version. Mutant: ReadWithoutQuorumAgreement.
+    /// Gets a value indicating whether a quorum must have accepted the latest version before a quorum read treats it as chosen.
+    /// Mutant: ReadWithoutQuorumAgreement.
     /// </summary>
     public virtual bool ReadNeedsAgreement => true;
 

@@ -53,7 +53,10 @@ internal struct Tally
     public readonly bool IsQuorum(Votes votes, Rules? rules = null) =>
         (rules ?? Rules.Protocol).Quorums.IsQuorum(votes, GetCountedMembers(votes, rules));
 
-    /// <summary>Returns true if the counted responses from <paramref name="members"/> form a quorum.</summary>
+    /// <summary>
+    /// Returns true if the responses from <paramref name="members"/> form a quorum. Responses from outdated incarnations are
+    /// ignored.
+    /// </summary>
     /// <remarks>
     /// Outdated incarnations are detected using all responses, including those from members outside the given subset.
     /// </remarks>

@@ -12,17 +12,17 @@ internal class WatchRules
     public virtual bool IsSettled(EntryVersion chosen, EntryVersion accepted) => chosen >= accepted;
 
     /// <summary>
-    /// Returns true if a watch can continue without a gap event. No change is missed while the complete logs of a quorum are
-    /// tailed, because every chosen write appears in at least one of them. Mutant: SuppressGapEvent.
+    /// Returns true if a watch can continue without a gap event. This requires the node to follow the complete change logs of a
+    /// quorum. Every chosen write appears in at least one of those logs, so no change is missed. Mutant: SuppressGapEvent.
     /// </summary>
     public virtual bool CanContinueWithoutGap(QuorumRules quorums, Votes votes, MemberSet tailedMembers) =>
         quorums.IsQuorum(votes, tailedMembers);
 
     /// <summary>
-    /// Returns true if a member still counts towards the watch quorum after entries of its change log were lost. Unless the loss
-    /// is harmless, the member does not count until the watchers have received a gap event and read their keys again. The other
-    /// members' logs cannot compensate, because each of those members may accept the same write later, while it is losing entries
-    /// itself. Mutant: CountMemberWithMissingEntries.
+    /// Returns true if a member still counts towards the watch quorum after entries of its change log were lost. If a watcher may
+    /// need those entries, the member is excluded until the watchers have received a gap event and read their keys again. The
+    /// other members' logs cannot compensate, because they may lose their entries for the same write later. Mutant:
+    /// CountMemberWithMissingEntries.
     /// </summary>
     /// <param name="isHarmless">True if all lost entries are older than the start of every watcher.</param>
     /// <param name="votes">The votes of the members.</param>
@@ -30,8 +30,9 @@ internal class WatchRules
     public virtual bool CountsAfterMissingEntries(bool isHarmless, Votes votes, MemberSet counting) => isHarmless;
 
     /// <summary>
-    /// Returns the version up to which the watch hub ignores new log entries of a key. A version that the hub stopped polling for
-    /// without seeing it chosen is not ignored, because that write can still be chosen at any later time. Mutant: IgnoreLateFirstWrite.
+    /// Returns the version up to which the watch hub ignores new log entries of a key. This is the last version known to be
+    /// chosen. A later version is not ignored even if the hub has stopped polling for it, because that write can still be chosen.
+    /// Mutant: IgnoreLateFirstWrite.
     /// </summary>
     public virtual EntryVersion ReportedUpTo(EntryVersion chosen, EntryVersion abandoned) => chosen;
 
@@ -42,8 +43,8 @@ internal class WatchRules
     public virtual bool IsSameLog(ulong remote, ulong local) => remote == local;
 
     /// <summary>
-    /// Returns the log position to include in a resume token. The position covers only settled entries, because later entries
-    /// have not been reported to watchers yet. Mutant: ResumeTokenSkipsUnsettledEntries.
+    /// Returns the log position to include in a resume token. This is the position of the first entry whose write may not have
+    /// been reported to watchers yet. Mutant: ResumeTokenSkipsUnsettledEntries.
     /// </summary>
     public virtual long GetTokenPosition(long firstUnsettled, long next) => firstUnsettled;
 

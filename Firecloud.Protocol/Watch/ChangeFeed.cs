@@ -10,8 +10,8 @@ internal sealed class PendingKey(Key key)
     public Key Key { get; } = key;
 
     /// <summary>
-    /// Gets or sets the newest version that any member has logged. The key is settled once this version or a newer one has been
-    /// read.
+    /// Gets or sets the newest version that any member has logged. The key stays pending until a read returns this version or a
+    /// newer one.
     /// </summary>
     public EntryVersion NewestVersion { get; set; }
 
@@ -44,15 +44,15 @@ internal sealed class ChangeFeed
 
     private readonly RingBuffer<Change> _entries = new();
 
-    // The unsettled log entries, ordered by log position.
+    // The log entries whose version has not been read yet, ordered by log position.
     private readonly PriorityQueue<PendingKey, long> _unsettled = new();
 
     /// <summary>Gets the ID of the member's log, or 0 before the first response.</summary>
     public ulong LogId { get; private set; }
 
     /// <summary>
-    /// Gets or sets a value indicating whether the hub has missed no log entry of this member since the watchers last read all
-    /// their keys. Only such members count towards the watch quorum, which guarantees that watchers miss no change.
+    /// Gets or sets a value indicating whether the hub has received every log entry of this member since the watchers last read
+    /// all their keys. Only such members count towards the watch quorum, which guarantees that watchers miss no change.
     /// </summary>
     public bool CountsTowardsQuorum { get; set; }
 
@@ -106,11 +106,11 @@ internal sealed class ChangeFeed
         return _entries.Next - 1;
     }
 
-    /// <summary>Marks the entry at a log position as unsettled until its key has been settled.</summary>
+    /// <summary>Tracks the entry at a log position until the logged version of its key, or a newer one, has been read.</summary>
     public void TrackUnsettled(long position, PendingKey key) => _unsettled.Enqueue(key, position);
 
     /// <summary>
-    /// Removes settled entries from the queue, including those behind an entry that stays unsettled for a long time.
+    /// Removes the entries whose version has been read from the queue, even if an earlier entry is still pending.
     /// </summary>
     public void RemoveSettled()
     {

@@ -28,7 +28,7 @@ internal sealed class ChangedKeyReader(WatchLimits limits, WatchRules rules)
     /// <summary>Gets the keys to read. Each result must be passed to <see cref="OnReadCompleted"/>.</summary>
     public List<Key> KeysToRead { get; } = [];
 
-    /// <summary>Gets the keys whose logged writes are not settled yet.</summary>
+    /// <summary>Gets the keys whose newest logged version has not been read yet.</summary>
     public IEnumerable<PendingKey> PendingKeys => _pending.Values;
 
     /// <summary>Gets the time since which every read has failed, or null if the last read succeeded.</summary>
@@ -37,7 +37,10 @@ internal sealed class ChangedKeyReader(WatchLimits limits, WatchRules rules)
     /// <summary>Gets a value indicating whether a read may be due within milliseconds.</summary>
     public bool IsBusy => _pending.Values.Any(p => p.RetryCount <= MaxFastRetries);
 
-    /// <summary>Returns the newest logged version of a key for which polling has stopped, or none.</summary>
+    /// <summary>
+    /// Returns the newest version of a key that the hub has stopped polling for, or <see cref="EntryVersion.None"/> if there is
+    /// none.
+    /// </summary>
     public EntryVersion GetAbandonedVersion(Key key) => _published.GetValueOrDefault(key).Abandoned;
 
     /// <summary>Schedules a read of the key that a log entry names.</summary>
@@ -124,7 +127,10 @@ internal sealed class ChangedKeyReader(WatchLimits limits, WatchRules rules)
         }
     }
 
-    /// <summary>Discards all pending keys and returns true if there are too many. Watchers must then restart.</summary>
+    /// <summary>
+    /// Discards all pending keys if their number exceeds the limit. Returns true if the keys were discarded, in which case
+    /// watchers must restart.
+    /// </summary>
     public bool DiscardIfOverLimit()
     {
         if (_pending.Count <= limits.MaxPendingKeys)
@@ -177,7 +183,7 @@ internal sealed class ChangedKeyReader(WatchLimits limits, WatchRules rules)
     }
 
     /// <summary>The state of a key that was last published to watchers.</summary>
-    /// <param name="Chosen">The version of the last record read. Log entries up to this version are settled.</param>
+    /// <param name="Chosen">The version of the last record read. Log entries up to this version need no further read.</param>
     /// <param name="Abandoned">
     /// The newest logged version for which the hub stopped polling. That version may still be chosen.
     /// </param>

@@ -4,8 +4,9 @@ using Firecloud.Protocol.Owner;
 namespace Firecloud.Protocol.Watch;
 
 /// <summary>
-/// Divides a fixed number of slots fairly among clients, without preemption. A client gets another slot only while it holds fewer
-/// slots than are free, which limits it to half of the capacity. All clients on one machine together get at most seven eighths.
+/// Divides a fixed number of slots fairly among clients, without preemption. A client gets another slot only if it holds fewer
+/// than the number of free slots. One client can therefore hold at most half of the capacity, and the clients on one machine at
+/// most seven eighths.
 /// </summary>
 /// <param name="capacity">The total number of slots.</param>
 /// <remarks>The algorithm is the dynamic threshold scheme of Choudhury and Hahne (1998).</remarks>

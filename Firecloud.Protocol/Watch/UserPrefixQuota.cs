@@ -10,8 +10,8 @@ namespace Firecloud.Protocol.Watch;
 internal sealed class UserPrefixQuota(int capacity)
 {
     /// <summary>
-    /// The time for which a prefix still counts after it was released, in milliseconds, because the hub keeps its channel for
-    /// that long.
+    /// How long a released prefix still counts against the quota, in milliseconds. The delay covers the time for which the hub
+    /// keeps the prefix's channel.
     /// </summary>
     public const int ReleaseDelayMs = WatchChannels.EvictableAfterMs + 1000;
 

@@ -5,8 +5,8 @@ using Firecloud.Protocol.Owner;
 namespace Firecloud.Protocol.Watch;
 
 /// <summary>
-/// Buffers the recent changes of the keys with one prefix, keeping only the newest state of each key in order. A slow watcher
-/// skips intermediate states. A watcher that falls behind the buffer must restart from its resume token.
+/// Buffers the recent changes of the keys that share a prefix, in order. Only the newest state of each key is kept, so a slow
+/// watcher skips intermediate states. A watcher that falls behind the buffer must restart from its resume token.
 /// </summary>
 /// <param name="prefix">The prefix of the keys that the channel covers.</param>
 /// <param name="id">A random non-zero channel ID.</param>
@@ -157,7 +157,10 @@ internal sealed class WatchChannel(byte[] prefix, ulong id)
 /// <param name="ReceivedMs">The time at which the request arrived, in milliseconds.</param>
 internal sealed record PendingWatchStart(Watcher Watcher, WatchToken? Token, long After, ulong Nonce, long ReceivedMs)
 {
-    /// <summary>Gets or sets the keys that were unsettled when the members had responded, or null before that time.</summary>
+    /// <summary>
+    /// Gets or sets the keys whose logged writes had not been read yet when the members responded. Null until the members have
+    /// responded.
+    /// </summary>
     public List<PendingKey>? UnsettledKeys { get; set; }
 }
 

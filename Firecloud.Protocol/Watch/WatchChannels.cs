@@ -112,8 +112,8 @@ internal sealed class WatchChannels(WatchLimits limits)
         _byKey.GetValueOrDefault(state.Key.Bytes)?.Publish(state, BytesPerChannel);
     }
 
-    // Returns null if the client may open another channel, otherwise an error message. Idle channels are evicted first, so that
-    // they do not block new watches.
+    // Returns null if the client may open another channel, or an error message if the client has reached a limit. Idle channels
+    // are evicted first, so that they do not block new watches.
     private string? EnsureChannelQuota(Requester client, long nowMs)
     {
         const string resourceName = "distinct watched keys and prefixes";

@@ -4,10 +4,10 @@
 // publishes the result. Watchers therefore see only chosen values, in order for each key, regardless of which node owns the
 // shard.
 //
-// A watcher starts by reading its keys from a quorum. A write that this read did not return is logged later by each member of
-// that quorum. Quorums intersect, so the hub receives the write from any quorum of members whose logs it has polled without
-// missing entries since the read (the watch quorum). If no such quorum remains, all watchers receive a gap event and read their
-// keys again.
+// A watcher starts by reading its keys from a quorum. Each member of that quorum later logs any write that this read did not
+// return. The hub tracks the members whose logs it has received without gaps since the read (the watch quorum). Quorums
+// intersect, so at least one of these members reports the write. If these members no longer form a quorum, all watchers receive a
+// gap event and read their keys again.
 //
 // Watch requests and log pages may be delayed, duplicated or lost, but each get has exactly one result. The hosting actor drains
 // the output lists after each input.
@@ -58,7 +58,7 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
 
     private const long MinResponseIntervalMs = 5; // The minimum interval between two responses to one watcher.
 
-    // The interval between responses grows by 1 ms for this many waiting watchers.
+    // The number of waiting watchers that adds 1 ms to the interval between responses.
     private const int WatchersPerMs = 20;
 
     // The time that a starting watcher waits for all reachable members before it continues with only a quorum.
@@ -179,8 +179,8 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
         }
         foreach (var change in response.Changes.Skip((int)Math.Min(knownEntries, int.MaxValue)))
             ProcessLogEntry(feed, feed.Add(change), change);
-        // The next poll is delayed, because an idle watcher would otherwise add eight messages to every batch of unrelated
-        // writes.
+        // Delay the next poll if none of the changed keys is watched. Otherwise, an idle watcher would add eight messages to
+        // every batch of unrelated writes.
         if (response is { IsCaughtUp: true, Changes.Count: > 0 } && !response.Changes.Any(c => _channels.IsWatched(c.Key)))
             feed.NextPollMs = nowMs + IdlePollDelayMs;
         if (response.IsCaughtUp)
@@ -189,8 +189,8 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
             RestartWatchers(nowMs);
     }
 
-    // Returns true if a member's first log page reaches back to the time at which the watchers started. The first page can arrive
-    // after that time, and the member counts towards the watch quorum only if no entry in between is missing.
+    // Returns true if the first page of a member's log contains every entry since the watchers started. The page can arrive after
+    // they started, so entries may be missing. In that case, the member's log cannot be relied on to report every change.
     private bool CoversWatch(ChangesResponse page, long nowMs) =>
         (page.After == 0 && nowMs - page.AgeMs <= _startedMs)
         || _firstToken?.Positions.Contains(new LogPosition(page.From, page.LogId, page.After)) == true;
@@ -226,8 +226,8 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
         _reader.StartReads(nowMs);
         PollMembers(nowMs);
         var responding = MembersWhere(f => nowMs - f.LastResponseMs < UnresponsiveAfterMs);
-        // Watchers must restart if the responding members without missing entries are no longer a quorum. A restarted member
-        // counts only for watchers that started after it, and an unresponsive member does not count at all.
+        // Restart the watchers unless a quorum of members is still responding with complete logs. The log of a restarted member
+        // is complete only for watchers that started after the restart.
         if (Votes.IsQuorum(responding) && !CanContinueWithoutGap(WatchQuorumMembers & responding))
             RestartWatchers(nowMs);
         var isUnavailable =
@@ -285,8 +285,8 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
 
     private void ProcessLogEntry(ChangeFeed feed, long position, in Change change)
     {
-        // Entries from members outside the watch quorum are ignored. The members in the quorum together log every change, and the
-        // log of a restarted member would only add old changes copied by anti-entropy.
+        // Ignore entries from members whose logs have gaps. The remaining members form a quorum, so together they log every
+        // change. The log of a restarted member would only add old changes copied by anti-entropy.
         if (!feed.CountsTowardsQuorum || ReservedKeys.Contains(change.Key) || !_channels.IsWatched(change.Key))
             return;
         if (_reader.OnLogEntry(change, feed.LastResponseMs) is { } pending)
@@ -296,15 +296,15 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
     private bool CanContinueWithoutGap(MemberSet tailedMembers) =>
         _rules.Watches.CanContinueWithoutGap(_rules.Quorums, Votes, tailedMembers);
 
-    // Restarts all watchers if the members without missing log entries no longer form a quorum.
+    // Restarts all watchers if the members whose logs have no gaps no longer form a quorum.
     private void CheckWatchQuorum(long nowMs)
     {
         if (HasWatchers && !CanContinueWithoutGap(WatchQuorumMembers))
             RestartWatchers(nowMs);
     }
 
-    // Restarts all watchers, because changes may have been missed. Every member whose log is being polled counts towards the
-    // watch quorum again.
+    // Restarts all watchers, because changes may have been missed. Earlier gaps no longer matter after the restart, so every log
+    // that is being polled is treated as complete again.
     private void RestartWatchers(long nowMs)
     {
         _startedMs = nowMs;
@@ -371,8 +371,9 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
         }
     }
 
-    // Returns the keys that may have changed since the watcher's resume token, or null if they cannot be determined. The result
-    // combines the logs of a quorum with the keys published since the request arrived, which may have come from other members.
+    // Returns the keys that may have changed since the watcher's resume token, or null if they cannot be determined. The keys are
+    // collected from the change logs of a quorum. Keys published since the request was received are added, because members
+    // outside that quorum may have reported them.
     private List<Key>? FindMissedKeys(WatchChannel channel, PendingWatchStart start, MemberSet responded)
     {
         var (covered, keys) = (
@@ -381,8 +382,8 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
         );
         if (keys is null)
             return null;
-        // Unsettled keys are included, because a read that started before the watcher arrived may publish an older state than the
-        // watcher has seen. The watcher can detect that only if it reads the key itself.
+        // Include the keys that the hub is still reading. A read that started before the watch request may publish a state that
+        // is older than one the watcher has seen. The watcher can detect this only by reading the key itself.
         keys.UnionWith(start.UnsettledKeys!.Where(p => !p.IsSettled).Select(p => p.Key));
         foreach (var position in start.Token!.Positions.Where(p => responded.Contains(p.Member)))
         {

@@ -13,7 +13,8 @@ namespace Firecloud.Protocol.Watch;
 /// <param name="rules">The protocol rules, which tests can override. Null selects the production rules.</param>
 internal sealed class WatchReader(WatchRequest initialRequest, Rules? rules = null)
 {
-    // A read on the node times out within this time, so an older state cannot arrive later than this.
+    // The time during which the node can still publish a state that is older than the watcher's own read. Every read on the node
+    // completes or times out within this time.
     private const long RaceWindowMs = 5000;
 
     private readonly Dictionary<Key, (EntryVersion Version, long AtMs)> _recentReads = [];
@@ -23,8 +24,8 @@ internal sealed class WatchReader(WatchRequest initialRequest, Rules? rules = nu
     public WatchRequest NextRequest { get; private set; } = initialRequest;
 
     /// <summary>
-    /// Returns true if changes of unknown keys may have been missed before this response, so that all watched keys must be read
-    /// again.
+    /// Returns true if all watched keys must be read again, because changes may have been missed and the response does not list
+    /// the affected keys.
     /// </summary>
     public bool RequiresFullRead(WatchResponse response) =>
         response is { IsNewChannel: true, Missed: null }

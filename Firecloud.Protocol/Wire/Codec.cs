@@ -129,9 +129,8 @@ internal sealed class Codec(int memberCount, int shardCount, uint epoch = Config
     }
 
     /// <summary>
-    /// Returns true if messages of this kind are valid only in the sender's epoch.
-    /// See <c>ReconfigurationRules.CanCrossEpochs</c>.
-    /// Announcements are excluded, because they carry their own epochs.
+    /// Returns true if messages of this kind are valid only in the sender's epoch. Returns false for announcements, because they
+    /// carry their own epochs. See <c>ReconfigurationRules.CanCrossEpochs</c>.
     /// </summary>
     private static bool IsEpochScoped(MessageKind kind) =>
         kind

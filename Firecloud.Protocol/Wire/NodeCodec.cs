@@ -30,7 +30,8 @@ internal static class NodeCodec
         }
     }
 
-    // Any number of store watermarks is accepted, so that a node with a different member list can be reported as misconfigured.
+    // The number of store watermarks is not checked against the local member count, so that a node with a different member list
+    // can be reported as misconfigured.
     public static Heartbeat ReadHeartbeat(ref ByteReader reader)
     {
         var heartbeat = new Heartbeat(reader.ReadMember(), reader.ReadFixed64(), reader.ReadFixed64());

@@ -72,8 +72,8 @@ internal static class ReplicaCodec
     }
 
     /// <summary>
-    /// Writes a record and its unaccepted flag. If <paramref name="ballotKnown"/> is true, only the sequence number of the
-    /// record's version is written.
+    /// Writes a record and the flag that indicates whether recovery or repair copied it. If <paramref name="ballotKnown"/> is
+    /// true, the ballot is omitted from the record's version.
     /// </summary>
     public static void Write(ByteWriter writer, in StoredRecord stored, bool ballotKnown)
     {

@@ -130,7 +130,7 @@ internal static class WatchCodec
         return new WatchResponse(channel, upTo, token, (flags & IsNewChannel) != 0, missed, states);
     }
 
-    /// <summary>Writes a watch resume token in the binary form that is also the basis of its text form.</summary>
+    /// <summary>Writes a watch resume token in binary form. The text form of a token encodes the same bytes.</summary>
     public static void Write(ByteWriter writer, WatchToken token)
     {
         writer.WriteInt32(token.Positions.Count);

@@ -129,8 +129,8 @@ internal sealed class PasswordCheckQueue
         }
     }
 
-    // Frees a slot in a full queue by evicting the newest check of the address with the most queued checks. Nothing is evicted
-    // unless that address has more checks than the requesting address would have afterwards.
+    // Frees a slot in a full queue by evicting the newest check of the address with the most queued checks. For fairness, that
+    // address must have at least two more queued checks than the requesting address.
     private bool TryEvictCheck(int queuedForSource)
     {
         var largestGroup = _waiting.GroupBy(c => c.Source).MaxBy(g => g.Count())!;
@@ -170,8 +170,9 @@ internal sealed class PasswordCheckQueue
         }
     }
 
-    // Dequeues a check from the address that was served least recently. A new address is ordered after all waiting addresses but
-    // before the one that is being served, because otherwise an attacker that keeps changing its address would always be first.
+    // Dequeues a check from the address that was served least recently. A new address is ordered after the addresses that are
+    // already waiting, so that an attacker cannot always be first by changing addresses. It still precedes the next check of the
+    // address that is being served.
     private Check? DequeueNext()
     {
         lock (_lock)

@@ -48,8 +48,8 @@ internal sealed class RevocationMonitor : IAsyncDisposable
             return;
         try
         {
-            // Validation is expensive, so connections that share a certificate are validated together, and they are validated
-            // again only when the revocation lists change or cannot be read.
+            // Validation is expensive, so each distinct certificate is validated once for all of its connections. Validation is
+            // repeated only when the revocation lists change or cannot be read.
             var version = _tls!.RevocationVersion();
             var stale = _connections.Where(c => version is null || c.Value.CheckedVersion != version);
             foreach (var connections in stale.GroupBy(c => c.Value.Certificate))

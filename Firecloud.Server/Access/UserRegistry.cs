@@ -17,8 +17,8 @@ namespace Firecloud.Server.Access;
 /// <param name="User">The authenticated user, or null if the login failed.</param>
 /// <param name="Error">The error to return to the client, or null if the login succeeded.</param>
 /// <param name="WasVerified">
-/// True if the login succeeded or a new password was verified. False if the attempt was rejected without verification, for
-/// example from the cache or by throttling.
+/// True if the login succeeded, or if an incorrect password was verified for the first time. False if the attempt was rejected
+/// without verification, for example because of a cached failure or throttling.
 /// </param>
 internal readonly record struct LoginResult(Principal? User, string? Error, bool WasVerified);
 

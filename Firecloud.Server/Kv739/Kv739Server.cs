@@ -2,8 +2,8 @@
 //
 // A client address and a request ID together identify a request, regardless of which node receives it. The first node that
 // receives a PUT stores a claim, which is a reserved key that holds the latest known version of the target key's shard. Every
-// node that receives the same ID reads the claim and runs the request as a retry with that version as its floor. The request is
-// therefore applied at most once (see the deduplication watermark rule in docs/internals/protocol.md).
+// node that receives the same ID reads the claim and runs the request as a retry of a request that started at that version. The
+// request is therefore applied at most once (see the deduplication watermark rule in docs/internals/protocol.md).
 //
 // Each claim costs one additional write and expires after ten minutes. A datagram that is delayed for longer is treated as a new
 // request.
@@ -31,7 +31,7 @@ internal sealed class Kv739Server : IAsyncDisposable
     private static readonly TimeSpan CleanupInterval = TimeSpan.FromSeconds(30);
 
     /// <summary>
-    /// The update that creates a claim on a request ID. It sets an expiring value only if the key does not exist.
+    /// The update that records the first use of a request ID. It sets an expiring value only if the key does not exist.
     /// </summary>
     internal static readonly Update CreateClaim = new()
     {

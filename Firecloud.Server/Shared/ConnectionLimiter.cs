@@ -149,7 +149,7 @@ internal sealed class ConnectionLimiter(ConnectionQuota limits)
     }
 
     /// <summary>
-    /// Normalizes a client address, so that addresses that a single host can choose freely count as one. All loopback addresses
+    /// Normalizes a client address, so that a host cannot evade per-address limits by switching addresses. All loopback addresses
     /// are merged, and IPv6 addresses are reduced to their /64 prefix.
     /// </summary>
     public static IPAddress NormalizeAddress(IPAddress? address)

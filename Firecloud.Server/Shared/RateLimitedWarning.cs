@@ -4,7 +4,8 @@ using Firecloud.Transport.Timing;
 namespace Firecloud.Server.Shared;
 
 /// <summary>
-/// Logs one kind of warning that unauthenticated clients can trigger, at most every ten seconds and with the count so far.
+/// Logs a recurring warning at most once every ten seconds, together with the number of occurrences so far. This keeps
+/// unauthenticated clients from flooding the log.
 /// </summary>
 /// <param name="log">The node's log.</param>
 /// <param name="id">The log event ID of the warning.</param>

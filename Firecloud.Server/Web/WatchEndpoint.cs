@@ -18,7 +18,7 @@ namespace Firecloud.Server.Web;
 internal sealed class WatchEndpoint
 {
     private const int MaxConcurrentWatches = 64;
-    private const int MaxPrefixes = 128; // This limit also counts prefixes whose watches were closed recently.
+    private const int MaxPrefixes = 128; // Prefixes whose watches were closed recently also count toward this limit.
     private const int KeepAliveMs = 15_000;
 
     private readonly FirecloudClient _client;

@@ -153,8 +153,8 @@ internal sealed class WebAccess(NodeSettings settings, UserRegistry users, Audit
         return null;
     }
 
-    // Responds with 401 and a Basic challenge, or with 403 if no users are configured. In that case, a challenge would make the
-    // browser hide the error message and prompt for a password that does not exist.
+    // Responds with 401 and a Basic challenge. If no users are configured, responds with 403 instead, because a challenge would
+    // make the browser hide the error message and prompt for a password that does not exist.
     private Task ChallengeAsync(HttpContext context, string error)
     {
         if (!users.HasUsers)

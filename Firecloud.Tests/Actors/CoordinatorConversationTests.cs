@@ -384,7 +384,7 @@ public sealed class CoordinatorConversationTests(ITestOutputHelper output) : Con
             from
         );
 
-    // A replica responds in the epoch of the request. A Read has no ballot, so its response uses the current epoch.
+    // A response uses the epoch of the request's ballot. A Read has no ballot, so its response uses the current epoch.
     private void Respond(ReplicaItem request, ReplicaResponseItem item, int[] from)
     {
         var epoch = request.Ballot.IsNone ? Membership.Configuration.Epoch : request.Ballot.Epoch;

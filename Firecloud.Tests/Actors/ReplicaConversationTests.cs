@@ -36,7 +36,7 @@ public sealed class ReplicaConversationTests : ConversationTestKit
         Func<IOpenStore> open = () => store;
         Start<ReplicaActor>(member: 1, node => Props.Create(() => new ReplicaActor(node, open)));
 
-        // A replica that starts to vote reports its promises to the local coordinator.
+        // When a replica starts to vote, it reports the ballots that it has promised to the local coordinator.
         Coordinators[LocalMember].ExpectMsg<PromisedBallots>();
     }
 

@@ -82,8 +82,8 @@ public sealed class BackupClusterTests(ITestOutputHelper output) : IDisposable
         {
             var entry = (await restored.GetAsync($"k{i}")).Result;
             Assert.Equal(saved.TryGetValue($"k{i}", out var r) ? Encoding.UTF8.GetString(r.Value) : null, entry?.Text);
-            // The epoch must also be higher for keys that are not in the backup, so that a lock that was deleted before the
-            // backup cannot issue an old fencing token again.
+            // Keys that are not in the backup must also get a higher epoch. Otherwise, a lock that was deleted before the backup
+            // could reissue an old fencing token.
             Assert.True((await restored.PutAsync($"k{i}", "next")).Result.Ballot.Epoch > summary.HighestEpoch);
             Assert.True(entry is null || entry.Version > highest);
         }

@@ -27,7 +27,8 @@ public sealed class RequestAttackTests
 
     private static readonly EntryVersion MaxRoundVersion = new(new Ballot(1, Ballot.MaxRound, 0, 1), 1);
 
-    // Regression test. One get per node with the maximum ballot round made every node move its store aside at its next start.
+    // Regression test. A client sent each node a get with the maximum ballot round. On the next start, every node treated its
+    // store as corrupt.
     [Fact]
     public async Task Client_cannot_exhaust_the_ballot_rounds_of_a_shard()
     {
@@ -58,8 +59,8 @@ public sealed class RequestAttackTests
         Assert.Equal("3", Encoding.UTF8.GetString((await cluster.GetAsync(0, "k")).Value!));
     }
 
-    // Regression test. A gateway's ID was its node's boot ID, which is visible in every version. A client that sent this ID with
-    // the maximum serial number gave every later write through that node an unknown outcome.
+    // Regression test. A gateway used to be identified by its node's boot ID, which clients can read from any version. A client
+    // could send that ID with the maximum serial number, after which every write through the node had an unknown outcome.
     [Fact]
     public async Task Client_cannot_impersonate_the_gateway_of_a_node()
     {
@@ -213,7 +214,7 @@ public sealed class RequestAttackTests
             Assert.Equal(ResultKind.Done, (await cluster.PutAsync(1 + i % 3, $"k{i}", "v")).Kind);
     }
 
-    // Regression test. The kv739 endpoint claims each request ID in a reserved key, and an unauthenticated client could overwrite
+    // Regression test. The kv739 endpoint records each request ID in a reserved key. An unauthenticated client could overwrite
     // that key through the same endpoint.
     [Fact]
     public async Task Kv739_endpoint_rejects_reserved_keys()

@@ -120,7 +120,7 @@ public sealed class AntiEntropyTests(ITestOutputHelper output) : MultiNodeTestKi
 
     private async Task DeleteManyAsync(int keys, string settings)
     {
-        // A failover after a purge would correctly report the outcome of the deletions in flight as unknown.
+        // Failover is disabled, because a failover after a purge would leave in-flight deletions with an unknown outcome.
         await StartClusterAsync($"{NoFailover}\n{settings}");
         await PutKeysAsync(keys, LiveNodes);
         await EventuallyAsync(() => Assert.Equal(keys, Cluster.Node(0).Counters.Keys));

@@ -118,8 +118,8 @@ public sealed class LostStoreTests(ITestOutputHelper output) : MultiNodeTestKit(
         await AwaitStatusAsync(3, s => HasRecoveredIntoNewStore(s) && s.Counters["keys"] == 1);
     }
 
-    // The other members track the write batch numbers of the newer store only, so they detect the old copy by its incarnation
-    // number.
+    // After a recovery, the other members track write batch numbers only for the new store. They must therefore detect a copy of
+    // the old store by its lower incarnation number.
     [Fact]
     public async Task Node_moves_aside_a_store_that_predates_its_last_recovery()
     {

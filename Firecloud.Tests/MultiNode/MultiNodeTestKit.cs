@@ -41,7 +41,7 @@ public abstract class MultiNodeTestKit(ITestOutputHelper output, string commonSe
     /// </summary>
     protected const int RequestTimeoutMs = 5000;
 
-    /// <summary>Settings under which nodes neither suspect a silent member nor fail over during a test.</summary>
+    /// <summary>Settings that disable failure detection and failover for the duration of a test.</summary>
     protected const string NoFailover = """
         akka.remote.firecloud-udp { suspect-after = 60 s, unreachable-after = 60 s }
         firecloud { gateway.attempt-timeout = 60 s, gateway.quorum-grace = 10 s }
@@ -291,8 +291,8 @@ public abstract class MultiNodeTestKit(ITestOutputHelper output, string commonSe
     private protected CheckedLoad CreateLoad(int[] nodes, int keys = 40) =>
         CreateLoad([.. Enumerable.Range(0, 8).Select(_ => RemoteClient(nodes))], keys);
 
-    // On a busy machine a node may briefly consider healthy members unreachable and then correctly refuses requests. A refused
-    // request has had no effect, so it is safe to retry. Any other refusal and any unknown outcome fails the test.
+    // Retries a request that is refused because a busy machine made healthy members appear unreachable. The retry is safe because
+    // a refused request has no effect. Other refusals and unknown outcomes fail the test.
     private static async Task<OperationResult> ExpectDoneAsync(Func<Task<OperationResult>> send)
     {
         var clock = Stopwatch.StartNew();
@@ -308,8 +308,8 @@ public abstract class MultiNodeTestKit(ITestOutputHelper output, string commonSe
         return result;
     }
 
-    // Every attempt must be refused. A busy machine can delay an attempt or make a member appear unreachable, so the request is
-    // repeated until a refusal arrives within one second and reports the expected number of reachable votes.
+    // Repeats a request until it is refused within one second with the expected number of reachable votes. Every attempt must be
+    // refused, but a busy machine can delay an attempt or make a member appear unreachable.
     private async Task ExpectRefusalAsync(int node, Operation operation, int votesReachable)
     {
         for (var total = Stopwatch.StartNew(); ; await Task.Delay(PollInterval))

@@ -11,7 +11,8 @@ public sealed class RouteTests(ITestOutputHelper output) : MultiNodeTestKit(outp
 {
     private const int MinRoundsPerPhase = 10;
 
-    // Requests are not retried in this class. The quorum grace period covers a false suspicion on a busy machine instead.
+    // These tests do not retry requests. They rely on the quorum grace period when a busy machine makes a healthy member appear
+    // unreachable.
     private const string Settings = """
         akka.remote.firecloud-udp.hold-down = 100 ms
         firecloud.gateway.quorum-grace = 10 s
@@ -62,8 +63,8 @@ public sealed class RouteTests(ITestOutputHelper output) : MultiNodeTestKit(outp
         await change;
     }
 
-    // Every node reads all keys but writes only its own. If two nodes wrote the same key, one put could overwrite the evidence
-    // that a retry of the other put needs, and the protocol would correctly report an unknown outcome.
+    // Every node reads all keys but writes only its own. With two writers, one put could erase the deduplication entry of the
+    // other, and a retry would then have an unknown outcome.
     private Task<OperationResult> SendRandomRequestAsync(int node) =>
         _random.Next(2) == 0
             ? Cluster.RunAsync(node, $"k{node}-{_random.Next(8)}", Put("v"), TimeoutMs)

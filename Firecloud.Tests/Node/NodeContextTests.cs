@@ -8,7 +8,8 @@ namespace Firecloud.Tests.Node;
 
 public sealed class NodeContextTests
 {
-    // A node that restarted during a membership change used to crash if its master actor ran before the peers were set.
+    // Regression test. A node that restarted during a membership change crashed if its master actor ran before the supervisor had
+    // set the references to its peers.
     [Fact]
     public void Peers_are_complete_for_an_actor_that_runs_before_the_supervisor_has_set_them()
     {

@@ -53,8 +53,8 @@ public class AdmissionTests
         Assert.All(_replicas.Stores, s => Assert.Equal(ballot, s.GetPromised(0)));
     }
 
-    // If rejected requests counted towards the takeover rate limit, 1,000 such requests per second would prevent all other
-    // clients from moving a shard whose owner has failed.
+    // Rejected requests must not count towards the takeover rate limit. Otherwise, 1,000 of them per second would prevent other
+    // clients from triggering a takeover after an owner fails.
     [Fact]
     public void Rejected_takeover_request_does_not_block_a_later_takeover_request()
     {
@@ -70,8 +70,8 @@ public class AdmissionTests
         Assert.Equal(ReplyStatus.BallotMismatch, Assert.Single(RunUntilIdle(node)).Status);
     }
 
-    // The shard owner trusts requests from members, and a get that a quorum read cannot resolve is forwarded without validation.
-    // The forwarded request must therefore omit the client's ballot.
+    // When a quorum read is inconclusive, the get is forwarded to the shard owner, which does not validate requests from members.
+    // The forwarding node must therefore remove the client's ballot.
     [Fact]
     public void Coordinator_clears_the_ballot_and_floor_of_a_forwarded_get()
     {
@@ -92,8 +92,8 @@ public class AdmissionTests
         Assert.Equal((0, Ballot.None, EntryVersion.None), (to, request.FirstAttemptBallot, request.Floor));
     }
 
-    // A client may have learned a ballot from other shard owners. The coordinator accepts a ballot within the ballot jump limit
-    // without querying the replicas.
+    // A client may have learned a higher ballot from another shard owner. If that ballot is only slightly higher, the coordinator
+    // accepts it without querying the replicas.
     [Fact]
     public void Coordinator_accepts_a_client_ballot_within_the_jump_limit_without_querying_replicas()
     {
@@ -210,7 +210,7 @@ public class AdmissionTests
         Assert.Equal(ballot, GetOwnedBallot(node));
     }
 
-    // Under the evicted gateway rule, the gateway needs one extra round trip, like any new gateway that knows no ballot yet.
+    // A gateway that may have been evicted from the coordinator's table needs one extra round trip, as a new gateway does.
     // Afterwards the gateway can write to all shards.
     [Fact]
     public void Coordinator_requires_a_recent_floor_from_a_gateway_that_may_have_been_evicted()
@@ -228,8 +228,8 @@ public class AdmissionTests
         Assert.Equal(ReplyStatus.Done, Assert.Single(RunUntilIdle(node)).Status);
     }
 
-    // Regression test: after a restore, the gateway's floor (its highest known chosen version) is above the ballot in its
-    // request, and the gateway was asked to retry indefinitely.
+    // Regression test: a gateway was asked to retry indefinitely after a restore, because the highest version that it knew to be
+    // chosen was above the ballot in its request.
     [Fact]
     public void Coordinator_serves_a_possibly_evicted_gateway_after_a_restore()
     {
@@ -248,7 +248,7 @@ public class AdmissionTests
         Assert.Equal(ReplyStatus.Done, Assert.Single(RunUntilIdle(node)).Status);
     }
 
-    // The second attempt of an evicted gateway may still be waiting for a Prepare, and therefore has no version yet.
+    // A gateway can be evicted while its retry is still waiting for a Prepare response and has not been assigned a version.
     [Fact]
     public void GatewayTable_records_an_eviction_that_occurs_before_the_first_version_is_assigned()
     {

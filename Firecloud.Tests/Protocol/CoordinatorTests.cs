@@ -279,8 +279,8 @@ public class CoordinatorTests
             Assert.Null(cluster.Run(i, Operation.Get).Value);
     }
 
-    // Otherwise, a request whose ID was allocated at this node would have an unknown outcome once other gateways had written the
-    // key five times.
+    // The local gateway must learn which versions are chosen. Otherwise, a retry through this gateway would have an unknown
+    // outcome once other gateways had written the key five times.
     [Fact]
     public void Shard_owner_announces_chosen_versions_to_its_local_gateway()
     {

@@ -63,7 +63,8 @@ public class GatewayResultTests
         );
     }
 
-    // An earlier or later attempt could still be applied unless the failed condition is stored in the record. Mutant: TrustUnrecordedFailedCondition.
+    // After a retry, the gateway can trust a failed condition only if the owner stored that result in the record. Otherwise,
+    // another attempt could still be applied. Mutant: TrustUnrecordedFailedCondition.
     [Fact]
     public void Gateway_ignores_an_unrecorded_failed_condition_after_a_retry()
     {

@@ -81,7 +81,7 @@ public class MemberChangeTests
             healthyMembers
         );
         Assert.True(record is not null, message);
-        // The vote assignments that may have chosen a write since the last re-replication.
+        // The vote assignments under which a write may have been chosen since the last re-replication.
         var chosenBy = new List<Votes> { FourMembers.Configuration.Votes };
         while (record.IsChangeInProgress)
         {

@@ -32,7 +32,7 @@ public class OwnerBoundsTests
         Assert.InRange(evicted, 5, 6);
     }
 
-    // Otherwise, a single pass over many keys, such as a bulk load, would evict the frequently used keys from the owner's cache.
+    // A single pass over many keys, such as a bulk load, must not evict the frequently used keys from the owner's cache.
     [Fact]
     public void Keys_used_only_once_do_not_evict_frequently_used_keys()
     {

@@ -365,7 +365,8 @@ public class OwnerExpiryTests
         }
     }
 
-    // The failed condition of a retried request is written, which gives the lease a new version each time.
+    // When a retried request fails its condition, the owner stores that result in the record. Each such write gives the lease a
+    // new version.
     [Fact]
     public void Inherited_lease_expires_although_it_is_rewritten_and_evicted_repeatedly()
     {

@@ -32,7 +32,7 @@ internal sealed class Replicas
 
     public Acceptor[] Acceptors { get; }
 
-    /// <summary>Stores an unaccepted record on a replica without raising the promised ballot of that replica.</summary>
+    /// <summary>Stores a record on a replica as if repair had copied it, without raising the replica's promised ballot.</summary>
     public void StoreAbovePromise(Record record, int member) =>
         Stores[member]
             .Replace(0, Make.Key, Stores[member].GetMetadata(0, Make.Key), new StoredRecord(record, IsUnaccepted: true));

@@ -158,8 +158,8 @@ public class OwnerReadTests
         Assert.Equal(Make.Ballot(1), GetStored(replicas.Stores[0]).Ballot);
     }
 
-    // The owner must write the record back if the quorum depends on a replica whose copy is unaccepted (copied by recovery or
-    // repair). Mutant: CountUnacceptedRecords.
+    // A copy that was made by recovery or repair does not count as a vote. The owner must write the record back if the remaining
+    // copies are not a quorum. Mutant: CountUnacceptedRecords.
     [Theory]
     [InlineData(0)]
     [InlineData(1)]

@@ -64,8 +64,8 @@ public class OwnerRetryTests
         Assert.True(owner.ReplyTo(1)!.Ballot.Round > owner.Ballot.Round);
     }
 
-    // A first attempt that arrives after its retry is executed as a retry, so that the operation is not applied twice once its
-    // deduplication entry has been evicted. Mutant: IgnoreOvertakenFirstAttempt.
+    // A first attempt that arrives after its retry must be treated as a retry. Otherwise, the operation could be applied twice
+    // after its deduplication entry is evicted. Mutant: IgnoreOvertakenFirstAttempt.
     [Fact]
     public void Owner_keeps_its_ballot_and_treats_a_first_attempt_that_arrives_after_its_retry_as_a_retry()
     {
@@ -286,8 +286,8 @@ public class OwnerRetryTests
         Assert.Equal(ReplyStatus.Unknown, owner.ReplyTo(1)!.Status);
     }
 
-    // The failed condition of a retry is written to the record, so that a delayed earlier attempt cannot be applied later.
-    // Mutant: RetryDoesNotRecordFailedCondition.
+    // When a retry fails its condition, the owner stores that result in the record, so that a delayed earlier attempt cannot
+    // succeed. Mutant: RetryDoesNotRecordFailedCondition.
     [Fact]
     public void Failed_condition_of_a_retry_is_recorded_and_returned_to_the_next_attempt()
     {

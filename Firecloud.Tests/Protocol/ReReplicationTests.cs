@@ -24,7 +24,7 @@ public class ReReplicationTests
     [Theory]
     [InlineData("vv-", false)]
     [InlineData("v--", true)]
-    [InlineData("vhh", true)] // Unaccepted records do not count towards a quorum.
+    [InlineData("vhh", true)] // Records that were copied by repair do not count towards a quorum.
     [InlineData("t--", true)] // The key is deleted on one member, but another member may still have the value.
     [InlineData("tt-", false)]
     public void ReReplication_reads_a_key_unless_a_quorum_has_accepted_its_latest_version(string memberStates, bool expectsGet)
@@ -53,7 +53,8 @@ public class ReReplicationTests
         Assert.False(reReplication.IsDone);
     }
 
-    // Otherwise, the next reconfiguration step could lose a value that was chosen only under an earlier vote assignment.
+    // Earlier vote assignments must be kept until re-replication completes. Otherwise, the next reconfiguration step could lose a
+    // value that was chosen under one of them.
     [Fact]
     public void Reconfigurator_keeps_earlier_vote_assignments_until_re_replication_completes()
     {
@@ -82,7 +83,7 @@ public class ReReplicationTests
     }
 
     // Creates a re-replication that has received one page from each member. Each character of the state string describes one
-    // member: v is a value, h an unaccepted value, t a tombstone, and - no record.
+    // member: v is a value, h a value copied by repair, t a tombstone, and - no record.
     private static ReReplication CreateWithPages(string memberStates, uint epoch)
     {
         var reReplication = new ReReplication(ThreeMembers);

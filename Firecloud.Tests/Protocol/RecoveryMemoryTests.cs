@@ -22,8 +22,8 @@ public class RecoveryMemoryTests
         rig.Run(
             onRequests: requests =>
             {
-                // Memory use consists of in-flight chunks, records that await other members' responses, and records written since
-                // the last sync. That sync triggered the current requests.
+                // Memory is used by in-flight chunks, by records that await other members' responses, and by records that are not
+                // yet synced. Each round of requests follows a sync.
                 var inFlight = requests.OfType<StateTransferRequest>().Count() + delayedChunks.Count;
                 peakBytes = Math.Max(
                     peakBytes,

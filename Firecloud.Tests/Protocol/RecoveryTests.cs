@@ -108,7 +108,8 @@ public class RecoveryTests
         Assert.True(_rig.RecoveringStore.Get(0, partialKey).IsUnaccepted);
     }
 
-    // Otherwise, a deleted value would reappear after all other members had purged its tombstone.
+    // Records that a member sent before losing its state must be discarded. Otherwise, a deleted value could reappear after the
+    // other members had purged its tombstone.
     [Fact]
     public void Recovery_discards_records_that_a_member_sent_before_losing_its_own_state()
     {
@@ -140,9 +141,9 @@ public class RecoveryTests
         Assert.Equal(1, _rig.RecoveringStore.CrashVector[2]);
     }
 
-    // Only member 2 knows the incarnations of earlier, unfinished recoveries. The final incarnation must be registered with a
-    // quorum, because a later recovery that queries the other members would otherwise reuse the number. Responses sent before the
-    // state loss would then still count.
+    // A recovery must register its final incarnation number with a quorum. Otherwise, a later recovery could reuse the number,
+    // and responses sent before the state loss would still count as votes. In this test, only member 2 knows the numbers that
+    // earlier, unfinished recoveries used.
     [Fact]
     public void Recovery_registers_its_final_incarnation_with_a_quorum()
     {

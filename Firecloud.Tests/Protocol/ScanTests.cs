@@ -1,5 +1,5 @@
-// Tests paged scans of all keys. A scan resolves a key only if a quorum has accepted its latest version, and the caller must read
-// every other key with a get.
+// Tests paged scans of all keys. A scan returns a key's value only if a quorum has accepted its latest version. The caller must
+// read the remaining keys with a get.
 using CsCheck;
 using Firecloud.Protocol.Cluster;
 using Firecloud.Protocol.Messages;
@@ -71,7 +71,7 @@ public class ScanTests
             return Assert.Single(bench.Scan.TakeKeys(9));
         }
 
-        // The key is undecided, so the caller reads it with a get, which finds the key absent.
+        // The scan cannot determine the key's value, so the caller reads the key with a get and finds it absent.
         Assert.False(Run(Rules.Protocol).IsDecided);
         var mutantResult = Run(new Rules { Quorums = new ScanWithoutQuorumAgreement() });
         Assert.Equal((true, "v"), (mutantResult.IsDecided, Make.Text(mutantResult.Value)));
@@ -265,14 +265,14 @@ public class ScanTests
             {
                 [] => "absent",
                 [{ IsDecided: true } one] => Make.Text(one.Value)!,
-                [_] => before, // The key is undecided, so the caller would read it with a get.
+                [_] => before, // The scan could not determine the value, so the caller would use a get.
                 _ => "twice",
             };
             return now == before || concurrentValues[key].Contains(now);
         });
     }
 
-    // A mutant that treats every scanned key as decided, even without a quorum. Mutant: ReadWithoutQuorumAgreement.
+    // A mutant whose scan trusts every record, even one that no quorum has accepted. Mutant: ReadWithoutQuorumAgreement.
     private sealed class ScanWithoutQuorumAgreement : QuorumRules
     {
         public override bool ScanProvesChosen(Votes votes, MemberSet acceptors) => true;

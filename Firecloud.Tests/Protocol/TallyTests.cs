@@ -1,5 +1,5 @@
-// Tests vote counting. Each member counts once, and does not count if another response reports a later incarnation of that
-// member.
+// Tests vote counting. Each member's response counts once. A response is discarded if another response shows that its sender has
+// since lost its state.
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Owner;
 using Firecloud.Protocol.Safety;

@@ -19,8 +19,8 @@ public sealed class WatchCompletenessTests
 
     private readonly WatchHubHarness _bench = new(Rules.Protocol);
 
-    // Each member's log overflows at a different time. The hub must report a gap even if every response is marked complete,
-    // because each member may have logged the same write in the part of its log that was lost.
+    // The hub must report a gap even though every response is marked complete. The members' logs overflow at different times, so
+    // the same write may have been lost from all of them.
     [Theory]
     [InlineData(false, 5)]
     [InlineData(true, 5)]
@@ -44,8 +44,8 @@ public sealed class WatchCompletenessTests
         Assert.True(_bench.SendNext(initialResponse) is { IsNewChannel: true, Missed: null });
     }
 
-    // The first response of member 0 arrives after the watch has started, and then member 1 restarts. The hub can avoid a gap
-    // only if member 0 counts towards the watch quorum, which requires its log to reach back to the start of the watch.
+    // Member 0 first responds after the watch has started, and then member 1 restarts. The hub now needs member 0 for a quorum,
+    // so it must report a gap unless the log of member 0 covers the entire watch.
     [Theory]
     [InlineData(0, 60_000, false)]
     [InlineData(5000, 60_000, true)]
@@ -107,8 +107,8 @@ public sealed class WatchCompletenessTests
         Assert.Empty(_bench.Gets);
     }
 
-    // A repaired record must be logged, because watchers may have no other way to learn of the write: the members that accepted
-    // it may be unreachable, or their log entries may be lost.
+    // A replica must log a record that it receives by repair, because watchers may have no other way to learn of the write. The
+    // members that accepted the write may be unreachable or may have lost their log entries.
     [Fact]
     public void Replica_logs_a_record_that_it_receives_by_repair()
     {

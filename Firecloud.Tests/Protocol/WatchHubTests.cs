@@ -76,7 +76,8 @@ public sealed class WatchHubTests
         );
     }
 
-    // A write that members 0 and 1 chose before member 0 restarted appears in none of the change logs that the hub receives.
+    // Members 0 and 1 accepted a write, and then member 0 restarted. None of the change logs that the hub receives contains that
+    // write.
     [Fact]
     public void WatchHub_reports_a_gap_if_the_quorum_depends_on_a_member_with_missing_log_entries()
     {
@@ -107,7 +108,7 @@ public sealed class WatchHubTests
         Assert.Equal("v"u8.ToArray(), Assert.Single(response.States).Value);
     }
 
-    // A member may accept a write before the watch starts, and the votes of other members may choose that write afterwards.
+    // A write that one member accepted before the watch started may reach a quorum only after the watch has started.
     [Fact]
     public void ChangeLog_returns_recently_accepted_writes_to_a_new_watch()
     {
@@ -136,8 +137,8 @@ public sealed class WatchHubTests
         var next = new WatchRequest([], initialResponse.Channel, initialResponse.UpTo, initialResponse.Token);
         bench.RespondWithChanges(1, log: 11, after: 0, ageMs: 6000, new Change(Key, Version(7)));
         Assert.Null(bench.Send(next));
-        // The get still returns an older value. The hub reports that value, but the resume token does not advance past the
-        // unresolved log entry.
+        // The get still returns an older value, which the hub reports. The resume token does not advance past the log entry of
+        // the in-flight write.
         bench.CompleteGet(Key, Version(3), "old");
         var response = bench.TakeResponse()!;
         Assert.Equal(Version(3), Assert.Single(response.States).Version);

@@ -136,8 +136,7 @@ public sealed class RespLoginTests
             $"BUSY Too many failed logins from {AttackerAddress}. Retry in 200 ms.",
             (await LogInAsync("another guess", AttackerAddress)).Error
         );
-        // Even the correct password, which is cached by now, is rejected, because accepting it would let an attacker keep
-        // guessing during the backoff.
+        // During the backoff, even the correct, cached password is rejected. Otherwise, an attacker could keep guessing.
         Assert.StartsWith("BUSY ", (await LogInAsync("open sesame", AttackerAddress)).Error, StringComparison.Ordinal);
         Assert.NotNull((await LogInAsync("open sesame", LegitimateAddress)).User);
         for (var backoffMs = 200; backoffMs < 5000; backoffMs *= 2)

@@ -91,8 +91,8 @@ public sealed class RespMemoryTests
         Assert.Equal(0, parser.RetainedBytes);
     }
 
-    // Forty connections each send 4 MB of an incomplete command and stay open. The server must evict all of them except one, and
-    // a client that started to send a value earlier must be able to finish.
+    // Forty connections each send 4 MB of an incomplete command and stay open. The server must evict all but one of them. A
+    // well-behaved client that is already sending a value must be able to finish.
     [Fact]
     public async Task Server_keeps_serving_a_client_while_others_send_large_incomplete_commands()
     {

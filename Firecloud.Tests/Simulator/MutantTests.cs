@@ -66,8 +66,8 @@ public sealed class MutantTests(ITestOutputHelper output)
         }
     }
 
-    // Each of the two redundant ballot checks alone keeps these schedules linearizable, although neither is sufficient for every
-    // schedule.
+    // The protocol has two redundant ballot checks. Either check alone keeps these particular schedules linearizable, but other
+    // schedules can still fail.
     [Theory]
     [InlineData("UnacceptedRecordAbovePromise")]
     [InlineData("UnacceptedRecordAbovePromise, an increment")]

@@ -226,9 +226,9 @@ public sealed class FastPathTests
         return value;
     }
 
-    // A RecordingActorRef is a fake actor reference that records its messages. The outbound reference receives a frame only if
-    // the frame is passed to Akka. The inbound reference receives a frame only on the fast path, because Akka resolves its path
-    // to the real recorder.
+    // Checks that frames go through Akka.Remote in both directions, using two fake actor references that record their messages.
+    // The outbound reference must receive the frame, which shows that the frame was passed to Akka. The inbound reference must
+    // receive nothing, because only the fast path can reach it.
     private static async Task AssertAkkaCarriesFramesAsync(UdpSystem node)
     {
         await using var peer = UdpSystem.Start(hocon: FrameFastPathTests.FrameSerializerHocon);

@@ -89,7 +89,8 @@ public sealed class InlineWorkQueueTests
         var remote = FrameFastPath
             .For(b.System)
             .Wrap(((ExtendedActorSystem)b.System).Provider.ResolveActorRef($"{a.Address}/user/laned"));
-        // Frames are sent one at a time, because a slow pass hands its remaining work to the thread pool.
+        // Frames are sent one at a time, because the receive thread moves its remaining work to the thread pool if a batch takes
+        // too long.
         for (byte i = 0; i < 10; i++)
         {
             remote.Tell(new Frame((byte[])[i]), FrameFastPathTests.GetRecorder(b));

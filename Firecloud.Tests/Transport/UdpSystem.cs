@@ -109,7 +109,7 @@ internal sealed class UdpSystem : IAsyncDisposable
         AskUntilResponse(SelectActor(other, "echo"), "hi", limit);
 
     /// <summary>Repeats a request until a response arrives, and returns the elapsed time.</summary>
-    /// <remarks>Earlier requests stay pending, so a slow response counts too.</remarks>
+    /// <remarks>Earlier requests are not cancelled, so a late response to any of them also ends the wait.</remarks>
     public static async Task<TimeSpan> AskUntilResponse(ICanTell target, object request, TimeSpan? limit = null)
     {
         var watch = global::System.Diagnostics.Stopwatch.StartNew();

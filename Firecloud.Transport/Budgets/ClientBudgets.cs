@@ -23,7 +23,8 @@ internal sealed class ClientGroup(KeyOwner owner, uint host)
 
     private long _bytes;
 
-    // The token bucket balance in millionths of a handshake. Only the receive thread uses this field.
+    // The tokens available in the handshake rate limiter, where one handshake costs one million tokens. Only the receive thread
+    // uses this field.
     private long _microTokens;
     private long _refilledAtUs = long.MinValue;
 

@@ -29,7 +29,9 @@ internal static class HostPort
     public static bool IsHost(string text) =>
         Ascii.IsValid(text) && Uri.CheckHostName(text) is UriHostNameType.Dns or UriHostNameType.IPv4;
 
-    /// <summary>Checks that a text is a valid address in the form in which members are listed, ignoring case.</summary>
+    /// <summary>
+    /// Returns true if the text is a valid host:port address in the canonical form that the member list uses. Case is ignored.
+    /// </summary>
     public static bool IsCanonical(string text) =>
         ParseOrGetError(text, out var host, out var port) is null
         && IsHost(host)

@@ -36,7 +36,10 @@ internal sealed class CongestionWindow(long initialBytes, long maxBytes)
     /// </summary>
     public const int EarlyCheckLossCount = 10;
 
-    /// <summary>In congestion avoidance, the window grows per round trip by the maximum window divided by this value.</summary>
+    /// <summary>
+    /// The divisor that sets the growth rate during congestion avoidance. Each round trip adds the maximum window size divided by
+    /// this value.
+    /// </summary>
     private const int GrowthDivisor = 256;
 
     private long _slowStartThresholdBytes = long.MaxValue;

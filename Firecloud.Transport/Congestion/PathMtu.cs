@@ -129,8 +129,8 @@ internal sealed class PathMtu(int maxSize)
     }
 
     /// <summary>
-    /// Falls back to the base size if a black hole is detected. Call this method after reporting first the losses and then the
-    /// acknowledgements of an ACK frame.
+    /// Falls back to the base size if a black hole is detected. For each ACK frame, report the lost datagrams, then the
+    /// acknowledged datagrams, and then call this method.
     /// </summary>
     /// <returns>True if the size was reset to the base size.</returns>
     public bool DetectBlackHole()

@@ -22,7 +22,8 @@ internal enum DatagramKind : byte
     HelloAck = 3, // Accepts a Hello that carries a valid cookie.
     Data = 4, // Carries the frames of an established session.
     Reset = 5, // Reports that the session token is unknown. The packet number echoes that of the triggering packet.
-    Probe = 6, // Sent directly between members to report the members from which the sender receives datagrams.
+    // A link probe, which a member sends directly to another member to report which of its inbound links are up.
+    Probe = 6,
 }
 
 /// <summary>The reason why a received datagram is dropped.</summary>
@@ -75,10 +76,7 @@ internal readonly record struct DatagramHeader(
     public static DatagramHeader Between((ushort Origin, ushort Destination) ids, DatagramKind kind, ulong token, long number) =>
         new(kind, 0, 0, ids.Origin, ids.Destination, token, number);
 
-    /// <summary>
-    /// Returns true if the header written by <see cref="Write"/> has no origin member ID, in which case relays reject the
-    /// datagram.
-    /// </summary>
+    /// <summary>Returns true if a serialized header has no origin member ID. Relays reject such datagrams.</summary>
     public static bool HasNoOriginId(ReadOnlySpan<byte> datagram) =>
         BinaryPrimitives.ReadUInt16LittleEndian(datagram[4..]) == NoMemberId;
 

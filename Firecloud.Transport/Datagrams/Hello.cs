@@ -58,7 +58,10 @@ internal readonly record struct Hello(ulong BootId, ulong Nonce, ulong Echo, ulo
     /// </summary>
     public Bytes32 Key { get; init; }
 
-    /// <summary>The hash of the fields that stay the same during one attempt. The session keys depend on it.</summary>
+    /// <summary>
+    /// Gets the hash of the fields that stay the same during one handshake attempt. The hash is an input to the derivation of the
+    /// session keys.
+    /// </summary>
     public Bytes32 Digest { get; init; }
 
     /// <summary>Serializes the handshake fields.</summary>
@@ -123,7 +126,8 @@ internal readonly record struct Hello(ulong BootId, ulong Nonce, ulong Echo, ulo
         if (hello.Versions.Min > hello.Versions.Max)
             return false;
         var length = BinaryPrimitives.ReadUInt16LittleEndian(extension[2..]);
-        // An unsupported version may use another layout from here on. The caller needs only its range, to report the mismatch.
+        // The remaining fields may have a different layout in an unsupported version. The caller needs only the version range to
+        // report the mismatch.
         if (length < ExtensionSize || length > extension.Length)
             return VersionRange.Supported.Negotiate(hello.Versions) is null;
         hello = hello with

@@ -35,14 +35,15 @@ internal sealed class BlockingActorMailbox(Akka.Actor.Settings settings, Config 
 }
 
 /// <summary>
-/// A message queue that appears empty to an inline thread while its next message may block, so that Akka reschedules the actor.
+/// A message queue that keeps blocking messages off threads that run actors inline. If the next message may block, the queue
+/// appears empty to such a thread, and Akka reschedules the actor on the thread pool.
 /// </summary>
 internal sealed class BlockingActorQueue : IMessageQueue, IUnboundedMessageQueueSemantics
 {
     private readonly ConcurrentQueue<Envelope> _queue = new();
 
-    // The next message, which the thread that schedules or runs the actor dequeues for inspection. TryPeek is avoided because it
-    // makes ConcurrentQueue retain references to dequeued messages and grow.
+    // The next message, dequeued early so that it can be inspected. ConcurrentQueue.TryPeek is not used, because it makes the
+    // queue grow and retain references to dequeued messages.
     private Envelope _next;
     private volatile bool _hasNext;
 

@@ -4,7 +4,8 @@ using Akka.Dispatch;
 namespace Firecloud.Transport.Dispatching;
 
 /// <summary>
-/// Configures an executor that runs an actor inline on the thread that received its message, and otherwise on the thread pool.
+/// Configures an executor that runs an actor on the thread that received the actor's message. If that thread does not support
+/// inline work, the actor runs on the thread pool.
 /// </summary>
 /// <remarks>Akka instantiates this type by the name configured in akka.conf.</remarks>
 public sealed class InlineExecutorConfigurator(Config config, IDispatcherPrerequisites prerequisites)

@@ -47,7 +47,7 @@ internal sealed class InlineWorkQueue
         return true;
     }
 
-    /// <summary>Runs work on the thread pool with an inline work queue for any work that it triggers.</summary>
+    /// <summary>Queues work on the thread pool. Any further work that it triggers runs inline on the same pool thread.</summary>
     public static void QueueOnPool(IRunnable work) => ThreadPool.UnsafeQueueUserWorkItem(RunOnPool, work, preferLocal: false);
 
     /// <summary>Defers a send until the end of the current receive loop iteration.</summary>

@@ -13,7 +13,8 @@ internal sealed class SendPump(Func<int, bool> sendBatch, Action<Exception> onEr
     private const int MaxInlineDatagrams = 16;
 
     private const int Idle = 0;
-    private const int Scheduled = 1; // A work item is queued, but an inline request may take over the work.
+    // A thread pool work item is queued to send the data, but a calling thread may send the data first.
+    private const int Scheduled = 1;
     private const int Running = 2;
     private const int RunningAndRequested = 3; // A thread is sending, and another request has arrived in the meantime.
 
@@ -44,8 +45,8 @@ internal sealed class SendPump(Func<int, bool> sendBatch, Action<Exception> onEr
                     if (Interlocked.CompareExchange(ref _state, RunningAndRequested, Running) == Running)
                         return;
                     break;
-                // An inline request takes over a queued work item, so that a busy thread pool cannot delay acknowledgements and
-                // keep-alives.
+                // Send on the calling thread even if a work item is already queued, so that a busy thread pool cannot delay
+                // acknowledgements and keep-alives.
                 default:
                     var next = inline ? Running : Scheduled;
                     if (Interlocked.CompareExchange(ref _state, next, state) != state)
@@ -59,7 +60,9 @@ internal sealed class SendPump(Func<int, bool> sendBatch, Action<Exception> onEr
         }
     }
 
-    /// <summary>Sends the pending data on the thread pool, unless an inline request has already taken over the work.</summary>
+    /// <summary>
+    /// Sends the pending data on the thread pool. Does nothing if another thread has already taken over the send.
+    /// </summary>
     public void Execute()
     {
         if (Interlocked.CompareExchange(ref _state, Running, Scheduled) == Scheduled)

@@ -9,7 +9,9 @@ using Firecloud.Transport.Settings;
 
 namespace Firecloud.Transport.Links;
 
-/// <summary>Creates the Akka association handles of a link, and closes those that Akka never claims.</summary>
+/// <summary>
+/// Creates the Akka association handles of a link. A handle is closed if Akka does not register a listener for it in time.
+/// </summary>
 /// <param name="node">The local node, which provides the limits and permissions.</param>
 /// <param name="peer">The remote peer.</param>
 /// <param name="budget">The memory budget that is charged for data queued for a client.</param>

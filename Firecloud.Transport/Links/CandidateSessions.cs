@@ -88,7 +88,7 @@ internal sealed class CandidateSessions(UdpNode node, PeerLink link)
         node.Links.Register(candidate.Token, link);
     }
 
-    /// <summary>Releases a candidate to become the session, and discards all other candidates.</summary>
+    /// <summary>Removes the candidate that becomes the established session, and discards all other candidates.</summary>
     public void Promote(CandidateSession candidate)
     {
         _candidates.Remove(candidate);

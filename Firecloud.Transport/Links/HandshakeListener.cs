@@ -128,7 +128,8 @@ internal sealed class HandshakeListener(UdpNode node)
         }
         if (node.Listener is null || node.IsStopped)
             return; // The peer will retransmit its Hello.
-        // A peer without a common version also gets a Retry with the local range, so that it can log the mismatch too.
+        // Also send a Retry if the peer has no protocol version in common with this node. The Retry carries the local version
+        // range, so that the peer can log the mismatch.
         if (node.Versions.Negotiate(hello.Versions) is null || !_cookies.IsValid(hello, key, nowUs))
         {
             var retry = node.Handshakes.CreateRetry(hello, _cookies.Compute(hello, key, nowUs));

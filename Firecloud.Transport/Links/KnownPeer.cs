@@ -1,4 +1,4 @@
-// The lock of the owning link protects this class. Only the agreed member secret may be read without the lock.
+// The lock of the owning link protects this class. Only AgreedSecret may be read without the lock.
 using System.Net;
 using Akka.Actor;
 using Firecloud.Transport.Common;
@@ -70,8 +70,8 @@ internal sealed class KnownPeer(UdpNode node, ulong key, IPEndPoint remote)
         IsClient && !IsPersistent ? Secret!.Owner.Keys : node.Settings.Ring?.Members;
 
     /// <summary>
-    /// Returns true if a secret has the same owner as the secret in use. A secret of any other owner does not authenticate this
-    /// peer.
+    /// Returns true if the given secret belongs to the same client or cluster as the secret in use. Only such a secret can
+    /// authenticate this peer.
     /// </summary>
     public bool HasSameOwner(SecretKey? secret) => secret?.Owner == Secret?.Owner;
 

@@ -41,7 +41,8 @@ internal sealed class LinkHandshake(UdpNode node, PeerLink link, LinkSessions se
     public CandidateSessions Candidates { get; } = new(node, link);
 
     /// <summary>
-    /// Gets the time since which the link has had neither a session nor an outgoing handshake, in microseconds.
+    /// Gets the time at which the link became idle, in microseconds. A link is idle while it has no session and no outgoing
+    /// handshake.
     /// </summary>
     public long IdleSinceUs { get; private set; } = nowUs;
 

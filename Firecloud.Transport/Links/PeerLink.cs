@@ -23,7 +23,9 @@ namespace Firecloud.Transport.Links;
 /// <summary>Processes the datagrams received from one peer and sends the datagrams addressed to that peer.</summary>
 internal sealed class PeerLink
 {
-    /// <summary>The interval, in microseconds, between checks for unclaimed associations and idle sessions.</summary>
+    /// <summary>
+    /// The interval, in microseconds, between checks for idle sessions and for associations that have no Akka listener.
+    /// </summary>
     private const long HousekeepingIntervalUs = 500_000;
 
     private const string LinkRemovedReason =

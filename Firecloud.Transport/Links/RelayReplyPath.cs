@@ -1,6 +1,6 @@
-// Selects a relay for replies immediately after a link failure. If a relayed datagram arrives from a member whose direct link
-// appears to be up, that link has probably failed, possibly in both directions. Until the link probes detect the failure, small
-// datagrams to the member are also sent through the same relay.
+// Selects a relay for replies immediately after a link failure. A relayed datagram suggests that the direct link to its sender
+// has failed, even if the link probes have not detected a failure yet. Until they do, small datagrams to that member are also
+// sent through the same relay.
 namespace Firecloud.Transport.Links;
 
 internal struct RelayReplyPath()

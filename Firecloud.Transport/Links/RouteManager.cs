@@ -17,9 +17,7 @@ namespace Firecloud.Transport.Links;
 /// <param name="router">The router that computes the routes.</param>
 internal sealed class RouteManager(UdpNode node, MemberTable members, Router router)
 {
-    /// <summary>
-    /// The interval, in microseconds, at which the host names of members without a working direct link are resolved again.
-    /// </summary>
+    /// <summary>The interval between DNS lookups for a member whose direct link is down, in microseconds.</summary>
     private const long ResolveIntervalUs = 5_000_000;
 
     /// <summary>

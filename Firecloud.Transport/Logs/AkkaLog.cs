@@ -5,8 +5,8 @@ namespace Firecloud.Transport.Logs;
 
 /// <summary>Writes the output of Akka's default logger to standard output (akka.stdout-logger-class).</summary>
 /// <remarks>
-/// Akka's built-in implementation is not used because it throws when the output is full, which restarts the logger endlessly, or
-/// blocks, which prevents the actor system from terminating.
+/// Akka's built-in logger throws or blocks when the output is full. An exception restarts the logger endlessly, and blocking
+/// prevents the actor system from terminating.
 /// </remarks>
 /// <param name="writer">The writer that receives the log lines.</param>
 public class AkkaLog(LogWriter writer) : MinimalLogger

@@ -20,8 +20,8 @@ public sealed record PeerReachable(Address Peer);
 public sealed record PeerUnreachable(Address Peer, TimeSpan SilentFor);
 
 /// <summary>
-/// Published on the event stream when a peer becomes suspected because no round trip completes within suspect-after, and when the
-/// peer responds again. A <see cref="PeerUnreachable"/> event also ends a suspicion.
+/// Published on the event stream when a peer becomes suspected and when it responds again. A peer is suspected if no round trip
+/// completes within suspect-after. A <see cref="PeerUnreachable"/> event also ends the suspicion.
 /// </summary>
 /// <param name="Peer">The Akka address of the peer.</param>
 /// <param name="Suspected">True if the peer is now suspected, and false if the suspicion has ended.</param>

@@ -56,7 +56,7 @@ public sealed record TransportStatistics(Address LocalAddress, IReadOnlyList<Pee
     /// <summary>Gets the number of handshakes rejected because of an unsupported protocol version.</summary>
     public long WrongVersion { get; init; }
 
-    /// <summary>Gets the number of bytes that clients currently use of the client-buffers limit.</summary>
+    /// <summary>Gets the number of bytes that all clients currently hold, which count toward the client-buffers limit.</summary>
     public long ClientBytes { get; init; }
 
     /// <summary>Gets the number of datagrams dropped because their session is unknown.</summary>
@@ -137,7 +137,8 @@ public sealed record PeerStatistics(Address? Peer, string EndPoint)
     public string? Client { get; init; }
 
     /// <summary>
-    /// Gets the number of bytes that the peer's session uses of the client-buffers limit, or 0 if the peer is not a client.
+    /// Gets the number of bytes that the peer's session holds, which count toward the client-buffers limit. The value is 0 if the
+    /// peer is not a client.
     /// </summary>
     public long ReservedBytes { get; init; }
 

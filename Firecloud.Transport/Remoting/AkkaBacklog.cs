@@ -51,7 +51,9 @@ internal sealed class AkkaBacklog
         }
     }
 
-    /// <summary>Empties the backlog if a message that Akka has written contains the most recent frame.</summary>
+    /// <summary>
+    /// Records that Akka has written a message. If the message contains the most recently sent frame, the backlog becomes empty.
+    /// </summary>
     public void OnWritten(ReadOnlySpan<byte> message)
     {
         if (_last is not { IsSerialized: true } last || message.IndexOf(last.Bytes.Span) < 0)

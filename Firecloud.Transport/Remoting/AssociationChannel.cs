@@ -34,8 +34,8 @@ internal sealed class AssociationChannel(LinkBudget budget, SendPump pump, Actio
         if (!association.Session.Reachable)
             return CountDropped();
         var isQueued = association.Sender.TryWrite(message, isPooled: isFrame && message.Length <= FrameEnvelope.MaxPooledBytes);
-        // Akka would buffer a rejected message. If a client has exceeded its memory budget, drop the message instead, because its
-        // session is about to be closed.
+        // Drop the message if the client has exceeded its memory budget, because the session is about to be closed. Rejecting the
+        // write would make Akka buffer the message.
         if (!isQueued && !budget.IsExceeded)
             return false;
         pump.Request(inline: isFrame);

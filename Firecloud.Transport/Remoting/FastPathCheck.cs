@@ -20,7 +20,10 @@ internal sealed class FastPathCheck(ExtendedActorSystem system, IAkkaCodec codec
     private readonly FrameFastPath _fastPath = FrameFastPath.For(system);
     private readonly IActorRef _recipient = system.Provider.ResolveActorRef(RecipientPath);
 
-    /// <summary>Checks a system's serializer binding, and Akka's codec unless it has already passed in this process.</summary>
+    /// <summary>
+    /// Checks the serializer binding of an actor system and Akka's codec. The codec check is skipped if it has already passed in
+    /// this process.
+    /// </summary>
     /// <returns>A description of the first mismatch, or null if there is none.</returns>
     public static string? Run(ExtendedActorSystem system)
     {

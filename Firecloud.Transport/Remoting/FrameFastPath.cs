@@ -25,7 +25,8 @@ public sealed class FrameFastPath
     /// <summary>The ID of the inline dispatcher, which runs an actor on the thread that received its message.</summary>
     public const string InlineDispatcherId = "akka.actor.firecloud-inline-dispatcher";
 
-    // With the fast path disabled, this many bytes may wait inside Akka.Remote for one peer before HasRoom returns false.
+    // The maximum number of bytes that may be queued inside Akka.Remote for one peer when the fast path is disabled. Above this
+    // limit, HasCapacity returns false.
     private const int MaxBacklogBytes = 1 << 20;
 
     private static readonly ConditionalWeakTable<ActorSystem, FrameFastPath> Instances = [];
@@ -80,7 +81,10 @@ public sealed class FrameFastPath
     /// Returns true if the peer at an address has received most of the data sent to it. Further frames would otherwise
     /// wait in Akka's unbounded mailboxes.
     /// </summary>
-    /// <remarks>With the fast path enabled no backlog is allowed, because the fast path resumes only when it is empty.</remarks>
+    /// <remarks>
+    /// If the fast path is enabled, no frames may be queued inside Akka.Remote, because the fast path resumes only after that
+    /// queue is empty.
+    /// </remarks>
     internal bool HasCapacity(Address address) => FindHandle(address)?.HasCapacity(IsEnabled ? 0 : MaxBacklogBytes) ?? true;
 
     /// <summary>Gets whether frames bypass Akka.Remote.</summary>
@@ -90,7 +94,10 @@ public sealed class FrameFastPath
     /// </remarks>
     internal bool IsEnabled => _isEnabled is { Value: true };
 
-    /// <summary>Returns the reason why the fast path is unsafe, or null. Tests replace it before the first use.</summary>
+    /// <summary>
+    /// Gets or sets the self-check, which returns the reason why the fast path is unsafe, or null if it is safe. Tests replace
+    /// the check before its first use.
+    /// </summary>
     internal Func<ExtendedActorSystem, string?> SelfCheck { get; set; } = FastPathCheck.Run;
 
     /// <summary>Enables the fast path, provided that the self-check passes.</summary>

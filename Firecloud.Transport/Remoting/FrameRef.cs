@@ -14,7 +14,7 @@ internal sealed class FrameRef(FrameFastPath fastPath, IActorRef actor) : ActorR
     private readonly bool _isEnabled = fastPath.IsEnabled;
     private CachedSender? _sender;
 
-    // The backlog that took this reference's most recent frame through Akka, or null if no frame has gone through Akka.
+    // The backlog that tracks the last frame that this reference sent through Akka.Remote, or null if there was no such frame.
     private volatile AkkaBacklog? _backlog;
 
     /// <inheritdoc/>
@@ -43,8 +43,8 @@ internal sealed class FrameRef(FrameFastPath fastPath, IActorRef actor) : ActorR
         }
         if (TryWrite(frame.Bytes.Span, sender))
             return;
-        // Without an association, Akka never reports that this frame was written. The frame then goes into a new backlog that
-        // never empties, so that the next frame also goes through Akka and cannot overtake this one.
+        // If no association exists, Akka never reports that this frame was written. Track the frame in a new backlog, which never
+        // empties. The next frame then also goes through Akka and cannot overtake this one.
         var backlog = fastPath.FindHandle(actor.Path.Address)?.Backlog ?? new AkkaBacklog();
         backlog.Send(actor, new Frame(frame.Bytes), sender);
         _backlog = backlog;

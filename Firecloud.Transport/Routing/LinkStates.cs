@@ -60,7 +60,7 @@ internal sealed class LinkStates
 
     public bool IsUp(int from, int to) => _upSinceUs[(from * Count) + to] != Down;
 
-    /// <summary>Returns true if a link has been up for the hold-down time or has never failed since it was first seen.</summary>
+    /// <summary>Returns true if a link is stable: it has been up for the hold-down time, or it has never failed.</summary>
     public bool IsStable(int from, int to, long nowUs) =>
         IsUp(from, to) && nowUs - _upSinceUs[(from * Count) + to] >= _settings.HoldDownUs;
 
@@ -68,7 +68,7 @@ internal sealed class LinkStates
     public bool HasReport(int member) => _knownSinceUs[member] != Never;
 
     /// <summary>
-    /// Returns the time since which this node has continuously had an unexpired report from a member, in microseconds.
+    /// Returns the start of the current period in which this node has had an unexpired report from a member, in microseconds.
     /// </summary>
     public long KnownSinceUs(int member) => _knownSinceUs[member];
 
@@ -177,7 +177,7 @@ internal sealed class LinkStates
     // Scales the link timeout so that the same number of probes may be lost at any probe interval.
     private long GetLinkTimeoutUs(long intervalUs)
     {
-        // If the member is slowing down, its next probe interval may be 25 % longer.
+        // A member that is reducing its probe rate may wait 25 % longer before its next probe.
         var isSlowing = intervalUs > _settings.IntervalUs + (2 * _settings.JitterUs);
         var expectedIntervalUs = isSlowing ? Math.Min(intervalUs * 5 / 4, _settings.MaxIntervalUs) : _settings.IntervalUs;
         return _settings.LinkTimeoutUs * expectedIntervalUs / _settings.IntervalUs;

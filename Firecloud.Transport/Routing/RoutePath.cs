@@ -19,8 +19,8 @@ internal readonly record struct RoutePath(sbyte First, sbyte Second)
     public const byte LastRelay = 1;
 
     /// <summary>
-    /// The base of the hops values that name a second relay. The receiver relays the datagram to the member whose ID is the hops
-    /// value minus this base.
+    /// The offset that is added to the member ID of the second relay to form the hops value. The first relay subtracts the offset
+    /// to find the next hop.
     /// </summary>
     public const byte SecondRelayBase = 2;
 

@@ -168,8 +168,9 @@ internal sealed class Router
     /// <summary>Dequeues the next route change to report, and returns false if there is none.</summary>
     public bool TryTakeChange(out RouteChange change) => _changes.TryDequeue(out change);
 
-    // A received probe echoes the latest local report that its sender knows. That report may have been forwarded by other
-    // members, so it confirms the link only if the sender also lists this node as a direct inbound link.
+    // Checks whether a received probe confirms the direct link. The probe echoes the latest report of this node that the sender
+    // knows. The echo alone is not proof, because other members may have forwarded the report. The sender must also list a direct
+    // link from this node.
     private void OnReportEchoed(int from, in LinkReport localReport)
     {
         if (localReport.BootId != _bootId || localReport.Sequence <= _confirmedSequences[from])
@@ -216,8 +217,8 @@ internal sealed class Router
             return stable.IsKnown && stable.LinkCount < current.LinkCount ? stable : current;
         }
         var best = stable.IsKnown ? stable : FindShortestPath(member, nowUs, stableOnly: false, excludedFirstHop: -1);
-        // A member that has just started has not received from every node yet. Wait for the direct link to come up before using a
-        // relay.
+        // A member that has just started has not yet received a probe from every node. Wait for the direct link to come up before
+        // using a relay.
         var isStartingUp = !current.IsKnown && best.HasRelays && nowUs - _links.KnownSinceUs(member) < 2 * _settings.IntervalUs;
         return isStartingUp ? RoutePath.None : best;
     }
@@ -260,8 +261,8 @@ internal sealed class Router
     private bool IsLinkUp(int from, int to, long nowUs, bool stable) =>
         stable ? _links.IsStable(from, to, nowUs) : _links.IsUp(from, to);
 
-    // Selects the secondary path. A path that is known to work is preferred, then the most promising relay. Equally ranked relays
-    // are used in rotation.
+    // Selects the secondary path, preferring a path that is known to work. If there is none, selects the relay with the most
+    // working links to the two endpoints. Ties are broken in round-robin order.
     private RoutePath SelectSecondaryRoute(int member, out bool isUnverified)
     {
         isUnverified = false;

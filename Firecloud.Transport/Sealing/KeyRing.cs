@@ -71,8 +71,8 @@ internal sealed class KeyRing
     public const string DefaultClientName = "clients";
 
     /// <summary>
-    /// The maximum number of keys that share an ID, which bounds the cost of a forged handshake. Among 1,024 random keys, even 16
-    /// with the same ID are very unlikely.
+    /// The maximum number of keys with the same ID. The limit bounds the number of keys that are tried for a forged handshake. It
+    /// is far above the number of collisions expected among 1,024 random keys.
     /// </summary>
     private const int MaxKeysPerId = 32;
 

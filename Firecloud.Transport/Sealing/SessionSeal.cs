@@ -19,7 +19,7 @@ internal sealed class SessionSeal : ISeal, IDisposable
     public const long PacketsPerKey = 1L << 22;
 
     /// <summary>
-    /// The number of authentic packets after a forged packet for which the slower, exception-free decryption is used.
+    /// The number of authentic packets that use the slower, exception-free decryption after a forged packet is detected.
     /// </summary>
     private const int SafeOpenPacketsAfterForgery = 1_000;
 
@@ -59,7 +59,8 @@ internal sealed class SessionSeal : ISeal, IDisposable
             return DatagramError.WrongKey;
         if (!_window.IsNew(number))
             return DatagramError.Replayed;
-        // Accept any later key epoch, because many packet numbers may have been lost during a long link failure.
+        // Accept a packet from any later key epoch, because a long link failure may have dropped all packets of the epochs in
+        // between.
         var key = keys.GetKey(number / PacketsPerKey);
         var opened =
             _safeOpenPacketsLeft > 0

@@ -5,7 +5,7 @@ using Firecloud.Transport.Datagrams;
 namespace Firecloud.Transport.Sessions;
 
 /// <summary>
-/// Opens, accepts and closes the associations of one session, charges their memory and queues their control frames.
+/// Opens, accepts and closes the associations of one session, accounts for their memory and queues their control frames.
 /// </summary>
 internal sealed class AssociationTable
 {
@@ -40,7 +40,8 @@ internal sealed class AssociationTable
     public long LastUsedUs { get; private set; }
 
     /// <summary>
-    /// Gets whether the session is persistent or has associations, in which case the peer's liveness is monitored.
+    /// Gets whether the session is in use, which means that it is persistent or has associations. The peer's liveness is
+    /// monitored while the session is in use.
     /// </summary>
     public bool AreInUse => _settings.IsPersistent || _all.Count > 0;
 
@@ -94,8 +95,8 @@ internal sealed class AssociationTable
     /// <returns>False if the peer violated the protocol limits.</returns>
     public bool OnOpen(long id, long nowUs)
     {
-        // Limit the control queue, so that a peer that sends OPEN frames without acknowledging the responses cannot grow it
-        // without bound.
+        // Limit the control queue. Otherwise, a peer could grow the queue without bound by sending OPEN frames and never
+        // acknowledging the responses.
         if (_ids.IsLocal(id) || ControlFrames.Count > MaxControlFrames)
             return false;
         if (_byId.ContainsKey(id))

@@ -34,20 +34,20 @@ internal sealed class FailureDetector(SessionSettings settings, ISessionOwner ow
     private const long TimeoutHalfLifeUs = 1_000_000;
 
     /// <summary>
-    /// The half-life of a timeout that a false suspicion raised, in microseconds. The value is long because garbage collection
-    /// pauses a loaded process about every ten seconds.
+    /// The half-life of the suspicion timeout after a live peer was wrongly suspected, in microseconds. The value is long because
+    /// garbage collection pauses a loaded process about every ten seconds.
     /// </summary>
     private const long FalseSuspicionHalfLifeUs = 20_000_000;
 
     /// <summary>
-    /// The delay before the next check when a verdict is postponed, for example because the socket has unread datagrams, in
-    /// microseconds.
+    /// The delay, in microseconds, before a postponed failure check is repeated. A check is postponed, for example, while the
+    /// socket has unread datagrams.
     /// </summary>
     private const long RecheckDelayUs = 5_000;
 
     /// <summary>
-    /// The time after the last session round trip for which link probes are sufficient evidence of liveness, in microseconds. The
-    /// time is limited because the peer may have closed the session and its BYE frame may have been lost.
+    /// How long link probes count as evidence of liveness after the session's last acknowledgement, in microseconds. The time is
+    /// limited because link probes continue even if the peer has closed the session and its BYE frame was lost.
     /// </summary>
     private const long LinkProbeValidityUs = 1_000_000;
 
@@ -123,8 +123,8 @@ internal sealed class FailureDetector(SessionSettings settings, ISessionOwner ow
     /// </summary>
     public void OnPortUnreachable()
     {
-        // Act on this report only once per session. If the peer responds afterwards, a firewall caused the report, because a
-        // terminated process never resumes a session.
+        // Act on this report only once per session. A terminated process never resumes a session, so a later response from the
+        // peer shows that the report came from a firewall.
         if (!Reachable || Suspected || _awaitingAckSinceUs == Never || _sawPortUnreachable)
             return;
         Suspected = _sawPortUnreachable = true;
@@ -161,8 +161,8 @@ internal sealed class FailureDetector(SessionSettings settings, ISessionOwner ow
             return false;
         var silentUs = nowUs - LastRoundTripUs;
         var isUnreachable = silentUs >= settings.UnreachableAfterUs;
-        // A suspicion also requires repeated probe timeouts. Either verdict is postponed while unread datagrams may contain the
-        // missing acknowledgement.
+        // The peer is suspected only after repeated probe timeouts. It is not marked as suspected or unreachable while the socket
+        // has unread datagrams, which may contain the missing acknowledgement.
         var hasEvidence =
             isUnreachable || (probeTimeouts >= SuspectAfterProbeTimeouts && owner.CanSuspect(nowUs - _suspicionTimeoutUs));
         if (!hasEvidence || !owner.CanDeclareUnreachable(silentUs))

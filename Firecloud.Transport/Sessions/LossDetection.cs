@@ -28,8 +28,8 @@ internal sealed class SentPacket
     public bool IsMtuProbe { get; set; }
 
     /// <summary>
-    /// Gets or sets whether a probe timeout has already queued the frames for retransmission, so that a later loss does not queue
-    /// them again.
+    /// Gets or sets whether a probe timeout has already queued the packet's frames for retransmission. If so, the frames are not
+    /// queued again when the packet is declared lost.
     /// </summary>
     public bool IsRequeued { get; set; }
 
@@ -52,8 +52,8 @@ internal sealed class LossDetection(RttEstimator rtt, long maxAckDelayUs, long i
     private long _waitingSinceUs;
 
     /// <summary>
-    /// Gets the pool of reusable packets. The caller must finish processing acknowledged and lost packets before it builds the
-    /// next packet, because they may already be in this pool.
+    /// Gets the pool of reusable packets. Acknowledged and lost packets may already be in this pool, so the caller must finish
+    /// processing them before building the next packet.
     /// </summary>
     public Stack<SentPacket> Pool { get; } = new();
 
@@ -109,7 +109,7 @@ internal sealed class LossDetection(RttEstimator rtt, long maxAckDelayUs, long i
     /// <param name="acked">The list that receives the newly acknowledged packets.</param>
     /// <param name="lost">The list that receives the packets declared lost.</param>
     /// <returns>
-    /// The number of spurious losses: packets that were declared lost earlier and that this frame acknowledges.
+    /// The number of spurious losses, which are packets that this frame acknowledges after they were declared lost.
     /// </returns>
     public int OnAck(AckFrame ack, long nowUs, List<SentPacket> acked, List<SentPacket> lost)
     {

@@ -8,7 +8,7 @@ namespace Firecloud.Transport.Sessions;
 /// <param name="mtu">The path MTU discovery state.</param>
 internal sealed class PathState(CongestionWindow window, PathMtu mtu)
 {
-    /// <summary>The loss rate, in percent, from which random loss is worth mitigating.</summary>
+    /// <summary>The minimum loss rate, in percent, at which the session compensates for random packet loss.</summary>
     private const double MinRandomLossPercent = 1;
 
     private readonly LossRate _losses = new();

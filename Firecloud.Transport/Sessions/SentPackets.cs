@@ -22,8 +22,8 @@ internal sealed class SentPackets(
     private const int MaxIdleProbes = 20;
 
     /// <summary>
-    /// The maximum number of probe packets that are tracked while the peer is unreachable, so that their acknowledgements are
-    /// recognized.
+    /// The maximum number of probe packets that are tracked while the peer is unreachable. A probe must be tracked for its
+    /// acknowledgement to be recognized.
     /// </summary>
     private const int MaxUnreachableProbes = 8;
 

@@ -76,9 +76,8 @@ internal sealed class Session
         _sent = new SentPackets(loss, _path, _associations, owner, Counters);
         _failureDetector = new FailureDetector(settings, owner, nowUs);
         _keepalive = new Keepalive(settings.KeepaliveUs, nowUs);
-        // Members exchange link probes at about the keep-alive interval, so a link probe postpones the keep-alive by slightly
-        // more than that interval. The delay is limited so that two keep-alives still fit before the peer is declared
-        // unreachable.
+        // A link probe postpones the keep-alive by more than one keep-alive interval, because link probes arrive at about that
+        // interval. The extra delay is capped so that two keep-alives can still be sent before the peer is declared unreachable.
         _keepaliveExtraDelayUs = Math.Clamp(
             (settings.UnreachableAfterUs - settings.KeepaliveUs) / 2 - settings.KeepaliveUs,
             0,
@@ -254,8 +253,8 @@ internal sealed class Session
     public void ConfirmHandshake() => _keepalive.Trigger();
 
     /// <summary>
-    /// Postpones the keep-alive after link probes have confirmed that the link works in both directions, unless the session has
-    /// an unresolved probe timeout.
+    /// Postpones the keep-alive because link probes have confirmed that the link works in both directions. Has no effect if a
+    /// probe timeout has occurred since the last acknowledgement.
     /// </summary>
     public void OnLinkProbeConfirmed(long nowUs)
     {
@@ -269,7 +268,9 @@ internal sealed class Session
     /// <summary>Counts a duplicate packet.</summary>
     public void CountDuplicate() => Counters.Duplicates++;
 
-    /// <summary>Returns true if a packet number was sent and is higher than the largest acknowledged number.</summary>
+    /// <summary>
+    /// Returns true if a packet with the given number was sent and the number is higher than any acknowledged packet number.
+    /// </summary>
     public bool IsUnacknowledged(long number) => number > _sent.LargestAcked && number < _envelope.NextNumber;
 
     /// <summary>Extends the failure detection timeouts after a local process pause.</summary>

@@ -56,13 +56,16 @@ internal interface ISessionOwner
     void OnBlackHole();
 
     /// <summary>
-    /// Returns false if other datagrams have recently arrived from the peer, which shows that the peer is only slow or the link
-    /// is congested.
+    /// Returns true if the peer may be suspected. The result is false if other datagrams have recently arrived from the peer,
+    /// which indicates a slow peer or a congested link rather than a failure.
     /// </summary>
     /// <param name="sinceUs">The start of the period to check, in microseconds.</param>
     bool CanSuspect(long sinceUs);
 
-    /// <summary>Returns false if the socket has unread datagrams, which may contain the missing acknowledgement.</summary>
+    /// <summary>
+    /// Returns true if the peer may be declared unreachable. The result is false if the socket has unread datagrams, which may
+    /// contain the missing acknowledgement.
+    /// </summary>
     /// <param name="silentUs">The time since the last round trip, in microseconds.</param>
     bool CanDeclareUnreachable(long silentUs);
 }

@@ -132,8 +132,8 @@ internal sealed class StreamSender(long capacityBytes, long windowBytes, IByteAc
     }
 
     /// <summary>
-    /// Drops the messages of which no byte has been sent, because they would be stale when the peer becomes reachable again. The
-    /// first message of the stream is kept because it is Akka's handshake.
+    /// Drops the messages whose transmission has not started, because they would be stale when the peer becomes reachable again.
+    /// The first message of the stream is kept because it is Akka's handshake.
     /// </summary>
     /// <returns>The number of dropped messages.</returns>
     public int DropUnsent()

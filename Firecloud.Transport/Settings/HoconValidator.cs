@@ -52,8 +52,8 @@ internal static class HoconValidator
                         $"{rest[..Math.Min(rest.Length, LengthUntil(rest, "}") + 1)]} is not supported, because optional substitutions and environment "
                             + "variables are not available. Specify the value, or use ${path} to refer to another setting."
                     );
-                // Reject these characters when they appear unquoted in a list. Akka's parser does not advance past them there,
-                // and loops until it runs out of memory.
+                // Reject these characters when they appear unquoted in a list, because Akka's parser would loop on them until it
+                // runs out of memory.
                 case '$' when !rest.StartsWith("${") && open.TryPeek(out var list) && list.Closing == ']':
                 case ':'
                 or '='
@@ -92,7 +92,10 @@ internal static class HoconValidator
         ConfigurationException SyntaxError(int lineNumber, string message) => new($"{file}, line {lineNumber}: {message}");
     }
 
-    /// <summary>Rejects a substituted section that is combined with other settings, because Akka drops its content.</summary>
+    /// <summary>
+    /// Rejects a configuration that merges a substituted section (<c>${path}</c>) with other settings, because Akka would ignore
+    /// the substituted settings.
+    /// </summary>
     /// <param name="file">The name of the source, for the message.</param>
     /// <param name="parsed">The configuration as parsed, without fallbacks.</param>
     /// <exception cref="ConfigurationException">The settings of a substituted section would be ignored.</exception>

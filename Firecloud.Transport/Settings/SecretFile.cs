@@ -7,7 +7,8 @@ internal static class SecretFile
     private const UnixFileMode Others = UnixFileMode.OtherRead | UnixFileMode.OtherWrite;
 
     /// <summary>
-    /// Checks, as ssh does, whether other users can read or modify a file whose permissions this process can change.
+    /// Checks that other users cannot read or modify a file, as ssh does for private keys. The check is skipped if this process
+    /// cannot change the file's permissions.
     /// </summary>
     /// <param name="path">The path of the file or of a symbolic link to it.</param>
     /// <returns>

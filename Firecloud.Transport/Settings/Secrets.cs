@@ -43,11 +43,14 @@ internal static class Secrets
         var seen = new HashSet<byte>();
         foreach (var b in bytes[..MinBytes])
             seen.Add(b);
-        // Among 32 random bytes about 30 values are distinct, and fewer than 12 practically never occur.
+        // 32 random bytes contain about 30 distinct values. Fewer than 12 distinct values are extremely unlikely.
         return seen.Count < 12 ? "is too repetitive to be random" : null;
     }
 
-    /// <summary>Reads the secrets of a section whose types have been checked. Returns null if there are none.</summary>
+    /// <summary>
+    /// Reads the secrets from a configuration section, and returns null if there are none. The caller must have validated the
+    /// setting types.
+    /// </summary>
     /// <param name="section">The transport's configuration section.</param>
     /// <param name="acceptsDerived">True if clients may use the secrets that are derived from the members' secrets.</param>
     internal static KeyRing? Read(Config section, bool acceptsDerived)
@@ -56,8 +59,8 @@ internal static class Secrets
         var clients = ReadClientSecrets(section);
         if (acceptsDerived && clients.Count > 0)
         {
-            // Reject the combination, so that a secret is never accepted as a side effect of removing an entry from
-            // client-secrets.
+            // Reject derived secrets together with client-secrets. Otherwise, a client that was removed from client-secrets could
+            // still be accepted with the derived secret.
             throw new ConfigurationException(
                 $"{UdpSettings.Section}.derived-client-secret = on cannot be combined with client-secrets. Set it to off. "
                     + "If clients still use the derived secret, add the output of firecloud client-secret to client-secrets."

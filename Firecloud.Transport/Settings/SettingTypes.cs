@@ -49,7 +49,9 @@ internal static class SettingTypes
             ? []
             : [.. GetElements(list).OfType<HoconArray>().SelectMany(a => a).Where(v => GetShape(v) != Shape.Missing)];
 
-    /// <summary>Returns the items of a list that has passed <see cref="Check(Config, Config, string)"/> as strings.</summary>
+    /// <summary>
+    /// Returns the items of a list as strings. The list must have been validated by <see cref="Check(Config, Config, string)"/>.
+    /// </summary>
     public static List<string> GetStrings(Config config, string path) =>
         [.. GetItems(Find(config, path)).Select(v => v.GetString())];
 

@@ -11,7 +11,8 @@ namespace Firecloud.Transport.Sockets;
 internal sealed class KernelDrops(IPEndPoint local, string file = "/proc/net/udp")
 {
     /// <summary>
-    /// The interval between reads of the socket table, in microseconds. A read takes about 10 microseconds plus 1 per socket.
+    /// The interval between reads of the socket table, in microseconds. A read takes about 10 microseconds, plus 1 microsecond
+    /// per socket.
     /// </summary>
     public const long PollIntervalUs = 10_000_000;
 

@@ -4,7 +4,7 @@ namespace Firecloud.Transport.Timing;
 /// <summary>Wakes the timer thread at the earliest deadline that was set since the thread last woke.</summary>
 internal sealed class Alarm
 {
-    /// <summary>A wake-up that is later than this many microseconds is treated as a process pause.</summary>
+    /// <summary>The wake-up delay, in microseconds, above which the process is assumed to have been paused.</summary>
     private const long PauseThresholdUs = 50_000;
 
     private const long MaxSleepUs = 1_000_000;

@@ -6,8 +6,8 @@ namespace Firecloud.Transport.Timing;
 internal static class Clocks
 {
     /// <summary>
-    /// Returns the clock that drives the timers of an actor system. A system with a scheduler other than
-    /// <see cref="SleepingScheduler"/> uses the system clock.
+    /// Returns the clock that drives the timers of an actor system. If the scheduler is not a <see cref="SleepingScheduler"/>,
+    /// the result is the system clock.
     /// </summary>
     public static TimeProvider Time(this ActorSystem system) =>
         (system.Scheduler as SleepingScheduler)?.Time ?? TimeProvider.System;

@@ -69,9 +69,8 @@ public static class FirecloudHosting
     /// </exception>
     public static FirecloudClient Firecloud(this ActorSystem system) => SystemClient.Get(system).Client;
 
-    // Throws if secrets are configured outside WithFirecloudNode, where they would be ignored. The node's configuration includes
-    // the default value (no secrets) and takes precedence over the application's other HOCON, so the node would otherwise start
-    // without the secrets.
+    // Throws if secrets are configured outside WithFirecloudNode, because the node would silently start without them. The node's
+    // configuration defaults to no secrets and overrides the application's other HOCON.
     private static void RejectHiddenSecrets(Config config)
     {
         const string Path = $"{UdpSettings.Section}.secrets";

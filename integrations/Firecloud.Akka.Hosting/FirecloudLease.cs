@@ -106,8 +106,8 @@ public sealed class FirecloudLease : Lease, IDisposable
         await _operationLock.WaitAsync().ConfigureAwait(false);
         try
         {
-            // Release any lease that an unconfirmed attempt may have acquired, and discard that attempt's holder name. The next
-            // attempt generates a new name, so that a delayed release request cannot remove the lease that it acquires.
+            // An earlier attempt with an unknown outcome may have acquired the lease, so release it and discard the holder name.
+            // The next attempt uses a new name, so a delayed release request cannot affect that attempt.
             _pendingKey?.ReleaseIfUnconfirmed(_client);
             _pendingKey = null;
             if (Interlocked.Exchange(ref _heldLock, null) is { } heldLock)

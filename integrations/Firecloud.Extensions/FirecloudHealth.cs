@@ -5,7 +5,10 @@ using Microsoft.Extensions.Diagnostics.HealthChecks;
 
 namespace Firecloud.Extensions;
 
-/// <summary>Checks that a quorum can read a key, and that no watch of the client or the configuration is stalled.</summary>
+/// <summary>
+/// A health check that verifies that a key can be read from a quorum. It also reports stalled watches, both of the client and of
+/// Firecloud configuration sources.
+/// </summary>
 internal sealed class FirecloudHealth(FirecloudClient client, IConfiguration? configuration) : IHealthCheck
 {
     private static readonly TimeSpan ReadTimeout = TimeSpan.FromSeconds(2);

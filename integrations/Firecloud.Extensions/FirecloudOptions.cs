@@ -37,7 +37,10 @@ public sealed partial class FirecloudOptions
             }
         );
 
-    /// <summary>Rejects a single value in place of a list and vice versa, which the configuration binder may ignore.</summary>
+    /// <summary>
+    /// Rejects a single value where a list is expected, and a list where a single value is expected. The configuration binder may
+    /// silently ignore such settings.
+    /// </summary>
     /// <exception cref="InvalidOperationException">A setting has the wrong type.</exception>
     internal static void CheckTypes(IConfigurationSection section)
     {

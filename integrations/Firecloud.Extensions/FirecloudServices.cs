@@ -117,8 +117,8 @@ public static class FirecloudServices
         ));
 
     /// <summary>
-    /// Adds a health check that is unhealthy if no quorum can read a key, and degraded while a watch of the client or of the
-    /// application's configuration is stalled.
+    /// Adds a health check for Firecloud. The check reports Unhealthy if a key cannot be read from a quorum. It reports Degraded
+    /// while a watch is stalled, either in the client or in a Firecloud configuration source.
     /// </summary>
     /// <param name="builder">The builder to add the health check to.</param>
     /// <param name="name">The name of the health check.</param>

@@ -41,8 +41,8 @@ internal sealed class Channel : IDisposable
 
     public void Send(int length, ServerEndpoint server)
     {
-        // Pad requests to remote servers with zeros, which servers ignore. A server's response to another machine is never larger
-        // than the request.
+        // Pad requests to remote servers, because a server never sends another machine a response that is larger than the
+        // request. Servers ignore the trailing zeros.
         if (!IPAddress.IsLoopback(server.EndPoint.Address) && length < TextCodec.MaxResponseLength)
         {
             Request.AsSpan(length, TextCodec.MaxResponseLength - length).Clear();

@@ -29,8 +29,8 @@ internal sealed class TextClient : IDisposable
     private TextClient(ServerEndpoint[] servers) => _servers = servers;
 
     /// <summary>
-    /// Gets or sets the total time for which a call retries, in milliseconds. The default of 5 s is long enough to receive the FL
-    /// (failure) response that a node sends after 3 s without a result.
+    /// Gets or sets the total time for which a call retries, in milliseconds. The default of 5 s exceeds the 3 s after which a
+    /// node gives up on a request and responds with FL (failure).
     /// </summary>
     public int TimeoutMs { get; set; } = 5000;
 

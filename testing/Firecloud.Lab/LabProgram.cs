@@ -183,7 +183,8 @@ internal static class LabProgram
         return results.Any(r => r.MissedTargets.Count > 0) ? ExitTargetMissed : 0;
     }
 
-    // The slowest sync is reported with a missed target, because a slow disk can explain a gap of the same length.
+    // Describes the slowest disk sync for the report of a missed target, because a slow sync can cause an availability gap of the
+    // same length.
     private static string DescribeSlowestSync(ScenarioResult result) =>
         result.SlowestSyncMs is { } sync
             ? string.Create(CultureInfo.InvariantCulture, $"; the slowest disk sync took {sync:0} ms")

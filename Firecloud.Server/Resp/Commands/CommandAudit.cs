@@ -12,9 +12,8 @@ internal static class CommandAudit
     /// <param name="error">The first error in the command's response, or null if the command succeeded.</param>
     public static void Log(CommandCall call, string? error)
     {
-        // If EXEC ended without individual results for its queued commands, audit each of them with the outcome of EXEC. If EXEC
-        // returned no error in that case, it returned null because the watched key changed, so the commands are audited as
-        // aborted.
+        // EXEC ended without running its queued commands individually, so audit each command with the outcome of EXEC. A missing
+        // error means that the watched key changed, which is audited as an abort.
         if (call.Session.Executing is { } commands)
         {
             call.Session.Executing = null;

@@ -70,7 +70,7 @@ internal sealed record CommandCall(RespConnection Connection, CommandSpec Spec, 
     }
 
     /// <summary>
-    /// Runs a single operation outside the connection's batch. Commands that consist of several steps use this method.
+    /// Runs a single operation outside the connection's batch. Commands that run several operations in sequence use this method.
     /// </summary>
     public Task<OperationResult> RunAsync(Key key, Operation operation)
     {

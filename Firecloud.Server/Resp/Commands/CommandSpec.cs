@@ -140,7 +140,7 @@ internal sealed record CommandSpec(string Name, int Arity, CommandFlags Flags)
 
     /// <summary>
     /// The handler of a command that runs exclusively, after all earlier commands of the connection have completed. Commands that
-    /// modify the session or need several steps use this handler.
+    /// modify the session or run several operations in sequence use this handler.
     /// </summary>
     public Func<CommandCall, Task<ResponseWriter>>? Run { get; init; }
 

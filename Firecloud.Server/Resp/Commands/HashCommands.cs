@@ -311,8 +311,8 @@ internal static class HashCommands
         var previousIndex = 0;
         foreach (var i in Enumerable.Range(2, call.Count - 2).OrderBy(i => call[i], HashValue.ByName))
         {
-            // Reject duplicate fields in a transaction, because EXEC limits its response size by the size of the values that its
-            // commands read.
+            // Reject duplicate fields in a transaction. EXEC assumes that a response is no larger than the value that was read,
+            // and repeating a field would break that assumption.
             if (call.TransactionRequests is not null && previousIndex > 0 && call[previousIndex].AsSpan().SequenceEqual(call[i]))
             {
                 writer.Error("ERR HMGET cannot request the same field twice inside a transaction.");

@@ -14,8 +14,8 @@ internal static class KeyCommands
     private const CommandFlags Read = CommandFlags.ReadOnly;
     private const CommandFlags Fast = CommandFlags.Fast;
 
-    // This delete reports whether the key existed without returning its value, because many large values could exceed the
-    // client's memory limit.
+    // Deletes a key and reports whether the key existed. The old value is not returned, because many large values could exceed
+    // the client's memory limit.
     private static readonly Operation DeleteIfExists = Operation.FromUpdate(new Update { Change = UpdateChange.Delete });
 
     public static readonly CommandSpec[] All =

@@ -189,8 +189,8 @@ internal static class PushCommands
         return OkOrError(await ApplyAsync(call, [text], () => call.Connection.Notifications.Watch(text)));
     }
 
-    // Applies a change to the connection's subscriptions or tracking only after the watches that the change needs are
-    // established. If a watch cannot be established, the command is refused and changes nothing.
+    // Establishes the required watches, and then changes the connection's subscriptions or tracking. If a watch cannot be
+    // established, the command is refused and changes nothing.
     private static async Task<string?> ApplyAsync(CommandCall call, HashSet<string> requiredPrefixes, Action change)
     {
         var (watches, pushes) = (call.Server.Watches, call.Connection.Notifications);
@@ -210,8 +210,8 @@ internal static class PushCommands
         : call.Session.User?.CanSeeAnyKeyWithPrefix(prefix) != true ? NoPermission
         : null;
 
-    // Returns the common prefix of the keys that a channel or channel pattern can report on, or null if it can never receive a
-    // message.
+    // Returns the common prefix of the keys that a channel or channel pattern covers. Returns null if no key notification can
+    // match the channel or pattern.
     private static byte[]? GetKeyPrefix(byte[] channel, bool isPattern)
     {
         var text = Encoding.Latin1.GetString(channel);

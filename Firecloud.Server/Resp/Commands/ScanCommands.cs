@@ -229,12 +229,10 @@ internal static class ScanCommands
         }
     }
 
-    /// <summary>
-    /// Returns the error reply for FLUSHALL or FLUSHDB, or null if every operation of the command's last step completed.
-    /// </summary>
+    /// <summary>Returns the error reply for FLUSHALL or FLUSHDB, or null if all of the given operations completed.</summary>
     /// <param name="command">The name of the command.</param>
     /// <param name="deleted">The number of keys that the command has deleted so far.</param>
-    /// <param name="results">The results of the last step.</param>
+    /// <param name="results">The results of the most recent batch of deletes, or the result of a failed scan.</param>
     internal static string? FlushError(string command, long deleted, OperationResult[] results)
     {
         var failures = Array.FindAll(results, r => r.Kind != ResultKind.Done);

@@ -89,7 +89,8 @@ internal static class ScriptCommands
         var set = time.ApplyTo(CreateUpdate(UpdateCondition.Absent, UpdateChange.Set, holder));
         while (true)
         {
-            // Each step is atomic. The step that ends the loop has the same effect as running the whole script at that instant.
+            // The script remains atomic, because only the last operation of this loop can change the key. That operation has the
+            // same effect as running the whole script at that instant.
             var renewed = await call.RunAsync(key, renew);
             if (script == KnownScript.ExpireIfEqual || renewed is not { Kind: ResultKind.Done, Outcome: Outcome.NotMatched })
                 return RespondWithApplied(call, renewed);

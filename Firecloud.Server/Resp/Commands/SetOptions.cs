@@ -46,12 +46,15 @@ internal sealed class SetOptions
         return error.Length == 0 ? options : null;
     }
 
-    /// <summary>True if a satisfied condition already determines the previous value, as with NX and IFEQ.</summary>
+    /// <summary>
+    /// True if the previous value is known whenever the condition holds. With NX there was no value, and with IFEQ the value was
+    /// the expected one.
+    /// </summary>
     public bool ConditionImpliesPreviousValue => Condition is UpdateCondition.Absent or UpdateCondition.ValueEquals;
 
     /// <summary>
-    /// Creates the single operation that implements the SET command. The operation requests the previous value only if the
-    /// condition does not already determine it.
+    /// Creates the single operation that implements the SET command. The operation does not request the previous value if that
+    /// value can be inferred from the condition.
     /// </summary>
     /// <param name="value">The value to set.</param>
     public Operation ToOperation(byte[] value)

@@ -259,8 +259,8 @@ internal static class StringCommands
                 writer.Null();
         };
 
-    // Creates the response to SET with GET. If the write was applied, the condition implies the previous value. Otherwise, the
-    // response is the current value.
+    // Creates the response to SET with the GET option. If the write was applied, the previous value is inferred from the
+    // condition. Otherwise, the response is the current value.
     private static ResponseWriter RespondWithPreviousValue(RespRequest request, SetOptions options) =>
         writer =>
         {

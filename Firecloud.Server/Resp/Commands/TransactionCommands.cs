@@ -11,7 +11,7 @@ namespace Firecloud.Server.Resp.Commands;
 /// <summary>A key that a client has watched with the Redis WATCH command. EXEC aborts if the key has changed.</summary>
 /// <param name="Key">The watched key.</param>
 /// <param name="Version">
-/// The version that WATCH read. It is the "none" version if the key did not exist, and null if WATCH failed.
+/// The version that WATCH read. The value is <see cref="EntryVersion.None"/> if the key did not exist, or null if WATCH failed.
 /// </param>
 internal sealed record WatchedKey(Key Key, EntryVersion? Version);
 

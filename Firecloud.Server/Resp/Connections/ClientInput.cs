@@ -21,7 +21,8 @@ internal sealed class ClientInput(PipeReader pipe)
 
     private long _consumedBytes; // The number of bytes that the parser consumed while the client was unauthenticated.
 
-    // The number of unconsumed bytes examined by read-ahead. The pipe requires later calls to report them as examined.
+    // The number of buffered bytes that read-ahead has examined but the parser has not consumed. Later calls to AdvanceTo must
+    // also report these bytes as examined.
     private long _examinedBytes;
 
     /// <summary>

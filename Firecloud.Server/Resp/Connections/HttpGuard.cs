@@ -11,8 +11,8 @@ namespace Firecloud.Server.Resp.Connections;
 internal static class HttpGuard
 {
     /// <summary>
-    /// Returns true if the command looks like a line of an HTTP request: <c>POST …</c>, <c>Host: …</c>, or a <c>METHOD path
-    /// HTTP/1.1</c> line that is not also a valid command.
+    /// Returns true if the command looks like a line of an HTTP request: <c>POST …</c>, <c>Host: …</c> or <c>METHOD path
+    /// HTTP/1.1</c>. The last form is ignored if the line is also a valid Redis command.
     /// </summary>
     /// <param name="arguments">The command name followed by its arguments.</param>
     public static bool IsHttp(byte[][] arguments)

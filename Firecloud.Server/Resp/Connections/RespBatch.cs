@@ -57,8 +57,8 @@ internal sealed class RespRequest : PendingRequest
     /// </summary>
     public string? Error => Failure ?? (HasWrongType ? RespErrors.WrongType : null);
 
-    // The owner reports a write to a value of the wrong type as NotANumber. Increments get the same outcome if the value has the
-    // right type but is not numeric, so the two cases must be distinguished.
+    // The key's owner reports a write to a value of the wrong type as NotANumber. An increment of a non-numeric value has the
+    // same outcome, so increments also need a check of the value's type.
     private bool HasWrongType
     {
         get
@@ -165,8 +165,8 @@ internal sealed class RespRequest : PendingRequest
         _batch.SendAdditional(next!, count);
     }
 
-    // Returns true if both increments have the same sign and their sum does not overflow. Then no intermediate value can overflow
-    // unless the final value does.
+    // Returns true if both increments have the same sign and their sum does not overflow. With equal signs, every intermediate
+    // value lies between the initial value and the final value.
     private static bool CanSumSafely(long delta, long other) =>
         (delta >= 0) == (other >= 0) && (unchecked(delta + other) >= 0) == (delta >= 0);
 }
@@ -262,7 +262,7 @@ internal sealed class RespBatch(FirecloudNode node, long maxBytes, ClientMemoryA
 
     internal void Send(RespRequest request) => node.Submit(request);
 
-    /// <summary>Sends a chain of additional requests that are not yet included in the pending count.</summary>
+    /// <summary>Sends a chain of additional requests, and adds them to the number of requests that the batch waits for.</summary>
     /// <param name="first">The first request of the chain. The others are sent in order as each one completes.</param>
     /// <param name="count">The number of additional requests.</param>
     internal void SendAdditional(RespRequest first, int count)

@@ -85,9 +85,7 @@ internal sealed class RespConnection
         Batch.Abandon(); // Ends any wait for the node.
     }
 
-    /// <summary>
-    /// Charges the client for the memory that an exclusively running command retains until its response is written.
-    /// </summary>
+    /// <summary>Charges the client for the memory that a non-pipelined command holds until its response is written.</summary>
     /// <param name="bytes">The total number of bytes that the command retains.</param>
     /// <returns>False if the client has been evicted, in which case the command must stop.</returns>
     public bool ChargeRetainedBytes(long bytes) => MemoryAccount.SetUsage(ref _retainedBytes, bytes);
@@ -161,8 +159,8 @@ internal sealed class RespConnection
         }
     }
 
-    // Called on another thread when the client is evicted. It cancels every wait of the connection, which then notices the
-    // eviction.
+    // Cancels all pending waits, so that the connection notices that its client was evicted. This method is called on another
+    // thread.
     private void OnEvicted()
     {
         _eviction.Cancel();

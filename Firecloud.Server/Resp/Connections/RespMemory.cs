@@ -1,6 +1,7 @@
-// When the clients together exceed the memory limit, connections are evicted until the usage is within the limit again. The
-// victim is the largest connection, at the address with the highest usage, of the user with the highest usage. A user who
-// exhausts the memory therefore harms only their own connections, and gains nothing by opening more of them.
+// When the clients together exceed the memory limit, connections are evicted until the usage is within the limit again. Eviction
+// selects the user with the highest usage, then that user's address with the highest usage, and then the largest connection from
+// that address. A user who exhausts the memory therefore harms only their own connections, and gains nothing by opening more of
+// them.
 //
 // Each kind of usage (buffered input, values for pending responses, unread output) is counted in multiples of 64 KiB, rounded
 // down. A client that stays below 64 KiB never accesses the shared state.

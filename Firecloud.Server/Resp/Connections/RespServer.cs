@@ -201,7 +201,8 @@ internal sealed class RespServer : IAsyncDisposable
     }
 
     /// <summary>
-    /// Moves a client that has logged out to an unauthenticated slot, which may evict another unauthenticated connection.
+    /// Counts a client that has logged out as unauthenticated again. If the limit for unauthenticated connections has been
+    /// reached, another such connection is closed.
     /// </summary>
     public void LogOut(ConnectionSlot slot)
     {

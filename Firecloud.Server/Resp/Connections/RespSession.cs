@@ -7,7 +7,8 @@ using Firecloud.Transport.Timing;
 namespace Firecloud.Server.Resp.Connections;
 
 /// <summary>
-/// The state of one client connection. Only that client's commands change it, so CLIENT LIST may read stale values.
+/// The state of one client connection. Only that client's commands modify the state. CLIENT LIST reads it from other connections
+/// and may see stale values.
 /// </summary>
 /// <param name="time">The clock of the server.</param>
 internal sealed class RespSession(TimeProvider time)

@@ -48,7 +48,7 @@ internal sealed class KeyWatches(Func<FirecloudClient> client, TimeProvider time
     private readonly Lock _lock = new();
     private readonly Dictionary<string, KeyWatch> _byPrefix = [];
 
-    // For each subscriber, maps each of its prefixes to the requester whose quota the prefix counts against.
+    // Maps each subscriber and prefix to the requester whose quota is charged for the watch.
     private readonly Dictionary<IKeySubscriber, Dictionary<string, Requester>> _prefixesBySubscriber = [];
     private readonly UserPrefixQuota _quota = new(MaxPrefixes);
     private readonly CancellationTokenSource _stopping = new();
@@ -59,7 +59,10 @@ internal sealed class KeyWatches(Func<FirecloudClient> client, TimeProvider time
     /// </summary>
     /// <param name="subscriber">The subscriber that receives the events.</param>
     /// <param name="prefixes">The key prefixes to add.</param>
-    /// <returns>The error for the client, or null if every later change or a gap will be reported.</returns>
+    /// <returns>
+    /// The error for the client, or null on success. After success, the subscriber receives every later change, or a gap event if
+    /// changes were missed.
+    /// </returns>
     public async Task<string?> SubscribeAsync(IKeySubscriber subscriber, IReadOnlySet<string> prefixes)
     {
         Task<string?>[] established;
@@ -135,7 +138,10 @@ internal sealed class KeyWatches(Func<FirecloudClient> client, TimeProvider time
             _ = RunAsync(client, prefix, warn, _cancellation.Token);
         }
 
-        /// <summary>Completes with null when the current attempt has established the watch, or with its error.</summary>
+        /// <summary>
+        /// Gets a task that completes when the current attempt to establish the watch ends. The result is null on success, or an
+        /// error message on failure.
+        /// </summary>
         public Task<string?> Established => _attempt.Task;
 
         public void Add(IKeySubscriber subscriber) => _subscribers = [.. _subscribers, subscriber];

@@ -37,9 +37,7 @@ internal static class RespErrors
 
     public const string NotAFloat = "ERR value is not a valid float";
 
-    /// <summary>
-    /// The error for a command that an earlier internal attempt completed, but whose return value is no longer available.
-    /// </summary>
+    /// <summary>The error for a command that took effect but whose return value was lost during an internal retry.</summary>
     public const string ResultUnavailable =
         "UNKNOWN The command completed in an earlier internal attempt, but its return value is no longer available because the key has been "
         + "written since. Read the key before you retry the write.";

@@ -133,7 +133,8 @@ public sealed class RouterTests(ITestOutputHelper output)
             mesh.SetLink(3, 0, true);
             mesh.Run(period);
         }
-        // The route switches to a relay at most once per direction. With the shortest period it never switches.
+        // The route switches to a relay at most once per direction. If the link flaps at the shortest tested period, the route
+        // never switches.
         Assert.True(mesh.Changes.Count <= 2, string.Join("\n", mesh.Changes));
         mesh.Run(2 * RouterMesh.Settings.HoldDownUs);
         Assert.All(mesh.Pairs, p => Assert.Equal(RoutePath.Direct, mesh.Routers[p.From].Table.Routes[p.To]));
@@ -169,8 +170,8 @@ public sealed class RouterTests(ITestOutputHelper output)
         Assert.InRange(idle, busy / 5, busy * 2 / 7);
         Assert.Empty(mesh.Changes);
         Assert.Null(mesh.FindRouteError());
-        // Idle members detect a link failure after the same number of probes, which takes four times as long. Busy members return
-        // to the normal detection time.
+        // Idle members probe a quarter as often, so they take four times as long to detect a link failure. The detection time
+        // returns to normal when the members become busy.
         mesh.Loss = 0;
         mesh.FailLink(0, 3);
         var failedAtUs = mesh.Now;
@@ -313,8 +314,8 @@ public sealed class RouterTests(ITestOutputHelper output)
         Assert.Null(MemberTable.TryCreate(["a:1"], "b:2"));
     }
 
-    // A node can serve requests if the node and the members that it can exchange datagrams with in both directions hold a quorum
-    // of votes.
+    // Returns true if a node has a quorum of votes, counting its own votes and those of the members that it can reach in both
+    // directions.
     private static bool CanServe(RouterMesh mesh, int node) =>
         Votes[node]
             + Enumerable

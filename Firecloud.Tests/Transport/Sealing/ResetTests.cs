@@ -93,7 +93,7 @@ public class ResetTests(ITestOutputHelper output)
         output.WriteLine($"The restarted peer responded after {elapsed.TotalMilliseconds:0} ms");
     }
 
-    // The peer keeps its boot ID, but has closed the session, and its Bye frame was lost.
+    // The peer has closed the session without restarting, so its boot ID is unchanged. Its Bye frame was lost.
     [Fact]
     public async Task Transport_replaces_a_session_that_the_peer_closed_when_the_Bye_frame_was_lost()
     {

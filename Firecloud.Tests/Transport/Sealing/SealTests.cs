@@ -327,7 +327,7 @@ public class SealTests
 
     internal static SessionSeal CreateSessionSeal(KeyRing ring, KeyAgreement agreement) => new(ring.Members[0], agreement);
 
-    // Each seal needs its own instance, because disposing a seal clears the shared value.
+    // Creates a new key agreement. Seals cannot share one, because disposing a seal erases the agreement's shared secret.
     internal static KeyAgreement NewAgreement(ulong boot = 1, ulong number = 2, ulong peerBoot = 3, ulong peerNumber = 4) =>
         new(
             [.. Enumerable.Repeat((byte)7, Bytes32.Size)],

@@ -113,7 +113,8 @@ public class FailureDetectorTests
         _detector.OnRoundTrip(hasUnackedPackets: false, StartUs + 1_000); // An acknowledgement shows that the peer is running.
         Assert.False(_detector.Suspected);
         _detector.OnAckElicitingSent(StartUs + 2_000);
-        _detector.OnPortUnreachable(); // The previous port-unreachable error was false, so the detector ignores this error.
+        // The peer responded after the previous port-unreachable error, so the detector no longer trusts these errors.
+        _detector.OnPortUnreachable();
         Assert.False(_detector.Suspected);
     }
 

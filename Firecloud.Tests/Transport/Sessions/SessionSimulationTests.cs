@@ -303,8 +303,8 @@ public class SessionSimulationTests
         {
             if (reachable)
                 return;
-            // The session drops messages whose transmission has not started when the peer becomes unreachable. All other messages
-            // must still arrive.
+            // When the peer becomes unreachable, the session drops the messages that it has not started to send. All other
+            // messages must still arrive.
             foreach (var association in _open)
             {
                 if (_written.TryGetValue(association.Id, out var list))

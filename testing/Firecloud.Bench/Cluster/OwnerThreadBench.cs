@@ -1,7 +1,7 @@
-// Measures the maximum throughput of a shard owner's single dispatcher thread, a limit that additional cores do not raise.
+// Measures the maximum throughput of a shard owner's single dispatcher thread. Additional cores do not raise this limit.
 //
-// The state machines and codecs of one client and four nodes run on one thread, without sockets, encryption or disks. The time of
-// the coordinator and of its local replica is measured separately.
+// The state machines and codecs of one client and four nodes run on one thread, without sockets, encryption or disks. The time
+// spent in the coordinator and in its local replica is measured separately.
 using System.CommandLine;
 using System.Diagnostics;
 using Akka.Configuration;

@@ -73,8 +73,8 @@ internal static class WatchBench
         Console.WriteLine(table.ToMarkdown());
     }
 
-    // Runs a watched and an unwatched cluster concurrently, with the same number of clients. The control cluster is needed
-    // because idle CPU usage varies from minute to minute by more than the watchers add.
+    // Runs a cluster with watches and a control cluster without watches concurrently, with the same number of clients. The
+    // control cluster is needed because the fluctuation in idle CPU usage is larger than the cost of the watches.
     private static async Task MeasureIdleAsync(int watchers, int clients)
     {
         using var directory = new WorkDirectory();

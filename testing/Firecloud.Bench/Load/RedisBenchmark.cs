@@ -21,8 +21,8 @@ internal sealed class RedisBenchmark(string command, int clients)
     /// <returns>The throughput, in commands per second.</returns>
     public async Task<double> RunAsync(int[] ports, TimeSpan time)
     {
-        // Preload before every run, because a shard owner that was paused while other stores were measured must run Prepare once
-        // for each key.
+        // Preload before every run. The nodes are paused while other stores are measured, and after a pause the first write to
+        // each key needs an extra Prepare round.
         await FillAsync(ports[0]);
         if (_perSecond == 0)
             _perSecond = await RunAsync(ports, 100 * clients);

@@ -54,8 +54,8 @@ internal static class ComparisonRunner
             for (var i = 0; i < contenders.Length; i++)
             {
                 var contender = contenders[(round + i) % contenders.Length];
-                // Preload before every turn, so that all turns start in the same state. After a pause, a Firecloud shard owner
-                // must run Prepare again for each key.
+                // Preload each time a store is resumed, so that its measurements always start in the same state. After a pause,
+                // Firecloud needs an extra Prepare round for each key.
                 if (!contender.StopsAfterEachRun)
                     await FillAsync(await stores.ActivateAsync(contender), contender, cases);
                 foreach (var (workload, _) in cases.Where(e => e.Contenders.Contains(contender)))

@@ -81,8 +81,8 @@ internal sealed class MetricRunner(StoreManager stores)
         if (due.Count == 0)
             return;
         var peer = await stores.ActivateAsync(contender);
-        // Preload first, because a shard owner that was paused must run Prepare again for each key. Otherwise every round would
-        // measure failover performance.
+        // Preload first, so that the round does not measure failover performance. After a pause, a shard owner must run Prepare
+        // again for each key.
         if (!contender.StopsAfterEachRun)
             await FillAsync(peer);
         foreach (var (metric, runs) in due)

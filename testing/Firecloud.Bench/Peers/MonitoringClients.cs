@@ -44,8 +44,9 @@ internal sealed class MonitoringClients : IAsyncDisposable
         ];
 
     /// <summary>
-    /// Warms up the metrics endpoints and starts the monitoring. Call this method after the nodes are serving. Tiered JIT
-    /// compilation needs thirty calls, which would take minutes at the normal scrape interval and would distort the runs.
+    /// Warms up the metrics endpoints and starts the monitoring. Call this method after the nodes are serving. The warm-up is
+    /// needed because the JIT compiler optimizes a method only after 30 calls, which would take minutes at the normal scrape
+    /// interval.
     /// </summary>
     public async Task StartAsync()
     {

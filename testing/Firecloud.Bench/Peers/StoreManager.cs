@@ -125,7 +125,8 @@ internal sealed record Contender(string Id, string Title, bool Durable)
 /// </summary>
 internal sealed class StoreManager : IAsyncDisposable
 {
-    // Resumed nodes need time to reconnect. Firecloud stops relaying around an apparently failed link after one second.
+    // Resumed nodes need time to reconnect. Firecloud treats the links of a paused node as failed, and takes one second to switch
+    // from relays back to direct links.
     private static readonly TimeSpan SettleTime = TimeSpan.FromSeconds(1);
 
     private readonly WorkDirectory _directory = new();

@@ -138,7 +138,7 @@ internal static class PerformanceTargets
         {
             Baseline = Metric.PerSecond(Contender.RedisAsync, PipelinedGets),
         },
-        // The baseline takes two round trips, and the target allows the time of three.
+        // The baseline takes two round trips, so a ratio of 1.5 allows a put to take as long as three round trips.
         new("idle-put", "in-memory put latency relative to plain datagrams on the same path", 1.5, InMemoryPut)
         {
             Baseline = Metric.P50(Contender.Plain, new Workload()),

@@ -10,8 +10,8 @@ internal sealed class EtcdEndpoint : IDisposable
 
     public EtcdEndpoint(string url)
     {
-        // A channel that manages its own sockets waits a second or more before it reconnects, which the tests would count as etcd
-        // downtime. A channel that is given an HttpClient connects on every request that finds no open connection.
+        // Give the channel an HttpClient, so that any request reconnects immediately if no connection is open. By default, a
+        // channel waits at least a second before reconnecting, which the tests would count as etcd downtime.
         var http = new HttpClient(new SocketsHttpHandler { ConnectTimeout = TimeSpan.FromSeconds(1) })
         {
             Timeout = Timeout.InfiniteTimeSpan,

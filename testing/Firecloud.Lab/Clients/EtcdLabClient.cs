@@ -9,7 +9,10 @@ using Grpc.Core;
 
 namespace Firecloud.Lab.Clients;
 
-/// <summary>Sends each operation once, to one member. After an error, the next operation goes to the next of the URLs.</summary>
+/// <summary>
+/// An etcd client that sends each operation to one member, without retries. After an error, the client switches to the next
+/// member.
+/// </summary>
 internal sealed class EtcdLabClient(IReadOnlyList<string> urls) : ILabClient
 {
     private readonly EtcdEndpoint[] _endpoints = [.. urls.Select(url => new EtcdEndpoint(url))];

@@ -141,8 +141,8 @@ internal sealed class LabLoad(IReadOnlyList<ILabClient> clients, bool supportsIn
         };
     }
 
-    // Remembers the version that the next compare-and-set on the key will expect. A put that returns no version leaves a stale
-    // entry, which exercises failed conditions too.
+    // Remembers the version that the next compare-and-set on the key will expect. If a put returns no version, the old version is
+    // kept, so the load also includes compare-and-sets that fail.
     private static void RememberVersion(Dictionary<string, HistoryVersion?> knownVersions, Operation operation, Response result)
     {
         if (result.Version is not null || operation.Kind == OperationKind.Get)

@@ -1,10 +1,10 @@
-// Computes when each client must be served, based on the votes and the injected faults.
+// Computes the intervals in which each client's operations are expected to succeed, based on the votes and the injected faults.
 //
-// A node's client must be served while the node is running and can exchange messages with a quorum of votes, directly or through
-// other running nodes. The library client, which can use any node, must be served whenever any node's client must be served.
+// A single-node client must be served while its node is running and can reach a quorum, directly or through other running nodes.
+// The library client can use any node, so it must be served whenever any other client must.
 //
-// While a fault is being applied, a client must be served only if it must be served both before and after the fault. A restarted
-// node counts as running from the first successful operation of its own client.
+// Applying a fault takes time. During that time, success is required only if it is required both before and after the fault. A
+// restarted node counts as running once its own client has completed an operation.
 namespace Firecloud.Lab.Runs;
 
 /// <summary>The intervals in which each client must be served.</summary>

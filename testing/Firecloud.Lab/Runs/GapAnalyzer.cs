@@ -3,7 +3,10 @@ namespace Firecloud.Lab.Runs;
 /// <summary>The availability and the errors that one client observed during a scenario.</summary>
 internal sealed record ClientResult
 {
-    /// <summary>Gets the client name: M, a, b or c for a single-node client, or "all" for the library client.</summary>
+    /// <summary>
+    /// Gets the client name. A single-node client has the name of its node (M for the master, or a, b or c), and the library
+    /// client is named "all".
+    /// </summary>
     public required string Client { get; init; }
 
     /// <summary>Gets the number of successful operations.</summary>
@@ -21,14 +24,14 @@ internal sealed record ClientResult
     public double? HealedGapMs { get; init; }
 
     /// <summary>
-    /// Gets the longest time from the moment the client's node could serve again to the first successful operation, in
-    /// milliseconds. The value is null if the node could always serve.
+    /// Gets the longest time that the client waited for a successful operation after its node regained a quorum, in milliseconds.
+    /// Null if the node was never unavailable.
     /// </summary>
     public double? RecoveryMs { get; init; }
 
     /// <summary>
-    /// Gets the longest response time of an operation that started while the node was running but could not serve, in
-    /// milliseconds. The value is null if there was no such operation.
+    /// Gets the longest response time, in milliseconds, among operations sent to a running node that had no quorum. Null if there
+    /// was no such operation.
     /// </summary>
     public double? SlowestRejectionMs { get; init; }
 
@@ -133,8 +136,8 @@ internal static class GapAnalyzer
         yield return new Interval(last, toUs);
     }
 
-    // Returns the longest response time while the node was running but could not serve. Operations that started earlier are
-    // excluded, because they may have been applied and must wait for their outcome.
+    // Returns the longest response time of a running node that had no quorum. Operations that started before the quorum was lost
+    // are excluded, because they may have been applied and cannot be rejected immediately.
     private static double? SlowestRejection(
         int client,
         int members,

@@ -87,10 +87,10 @@ internal sealed record Step(long AtMs, Fault Fault);
 /// <param name="Name">The name of the scenario file, without its extension.</param>
 /// <param name="Description">A one-sentence description of the scenario.</param>
 /// <param name="TargetMs">
-/// The target for the longest time without a successful operation while a client's node can reach a quorum, in milliseconds.
+/// The maximum acceptable time between successful operations while a client's node can reach a quorum, in milliseconds.
 /// </param>
 /// <param name="RecoveryTargetMs">
-/// The target for the time to the first successful operation after a client's node regains a quorum, in milliseconds.
+/// The maximum acceptable time until the first successful operation after a client's node regains a quorum, in milliseconds.
 /// </param>
 /// <param name="EndMs">The duration of the scenario, in milliseconds.</param>
 /// <param name="Steps">The faults, in chronological order.</param>
@@ -123,7 +123,8 @@ internal sealed record Scenario(
         };
 
     /// <summary>
-    /// Returns a copy of the scenario without the nodes that a smaller cluster lacks, or null if no faults remain.
+    /// Returns a copy of the scenario for a cluster of the given size, omitting faults on nodes that do not exist. Returns null
+    /// if no faults remain.
     /// </summary>
     /// <param name="members">The cluster size, 3 or 4.</param>
     public Scenario? ForClusterSize(int members)

@@ -114,8 +114,8 @@ internal sealed class Canonicalizer(Step step, Messages messages, GatewaySteps g
         _after.ClearRetryState(call);
     }
 
-    // Promised ballots and versions only increase, unless a replica loses its state. A message can therefore be discarded when no
-    // replica can accept it any more and no coordinator waits for its responses.
+    // A message is obsolete when every replica would reject it and no coordinator is waiting for its responses. Rejection is
+    // permanent, because promised ballots and versions only increase unless a replica loses its state.
     private bool IsObsolete(int message, bool canLoseState)
     {
         var (record, flags) = (_after.Message(message), _after.Flags(message));

@@ -123,8 +123,9 @@ internal sealed class GatewaySteps(
         step.End();
     }
 
-    // The first attempt names the coordinator's current ballot, which the coordinator acquires first if necessary. The request's
-    // floor (the highest version that the gateway knows to be chosen) can be any owner's latest chosen version, or none.
+    // The first attempt carries the coordinator's current ballot, which the coordinator acquires first if necessary. It also
+    // carries a floor, the highest version that the gateway knows to be chosen. The model tries each owner's latest chosen
+    // version as the floor, and also no floor.
     private void SendWithBallot(int call, int coordinator, int ballot)
     {
         for (var c = -1; c < _scope.Coordinators; c++)
@@ -149,8 +150,9 @@ internal sealed class GatewaySteps(
         }
     }
 
-    // An owner that left the first attempt undecided may have reported the version that it assigned. In that case the gateway
-    // raises the request's floor to just below that version, so both cases are generated.
+    // The owner may have reported the version that it assigned to the first attempt. If so, the gateway raises the request's
+    // floor (the version that its write must exceed) to just below that version. The model generates the retry both with and
+    // without this report.
     private void Retry(int call, int coordinator, int attempt)
     {
         var (first, floor) = (call * _scope.Attempts, _before.Call(call, CallField.Floor));

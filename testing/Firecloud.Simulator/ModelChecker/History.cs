@@ -23,8 +23,8 @@ internal sealed class History(Step step)
         _after.Attempt(attemptIndex, AttemptField.State) = AttemptState.Finished;
         if (step.LosesReplies || _after.Call(call, CallField.State) != CallState.InFlight)
             return;
-        // The gateway accepts a failed compare-and-set that no record stores only if it has not sent a retry, because the retry
-        // could still succeed.
+        // A failed compare-and-set is not always stored in the deduplication list. The gateway trusts such an unrecorded failure
+        // only if it has sent no retry, because a retry could still succeed.
         var isUnrecordedFailure = result == 0 && !isRecorded && _scope.Calls[call].Kind == CallKind.CompareAndSet;
         if (isUnrecordedFailure && !AcceptsFailedCondition(attempt, (int)_after.Call(call, CallField.Attempt)))
             return;
@@ -68,8 +68,8 @@ internal sealed class History(Step step)
 
     private static long ClearPendingResult(long linearization, int call) => linearization & ~(15L << 4 + 4 * call);
 
-    // In the mutant that does not record a retry's failed condition, the gateway trusts the failure of its latest attempt as if
-    // it had been recorded. Mutant: RetryDoesNotRecordFailedCondition.
+    // With this mutant, the gateway trusts a failed condition from its latest attempt even though the failure was never recorded.
+    // Mutant: RetryDoesNotRecordFailedCondition.
     private bool AcceptsFailedCondition(int attempt, int attempts)
     {
         if (!step.Rules.ValidatesFailedConditions)

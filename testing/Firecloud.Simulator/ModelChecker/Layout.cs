@@ -21,8 +21,8 @@ internal static class ReplicaField
     public const int Confirms = 4;
 
     /// <summary>
-    /// The replica's responses to quorum reads, 13 bits per call: the version, the value, the unaccepted flag and a presence
-    /// flag.
+    /// The replica's responses to quorum reads, 13 bits per call: the version, the value, a flag for records copied by repair or
+    /// recovery, and a presence flag.
     /// </summary>
     public const int Reads = 5;
 
@@ -76,8 +76,8 @@ internal static class OwnerField
     public const int Waiting = 8;
 
     /// <summary>
-    /// The highest version of any ballot that the coordinator knows to be chosen. Gateways use this version as the floor of a
-    /// request.
+    /// The highest version of any ballot that the coordinator knows to be chosen. Gateways use it as the lower bound for the
+    /// version of a new write.
     /// </summary>
     public const int LatestChosen = 9;
 
@@ -154,7 +154,10 @@ internal static class GlobalField
     /// <summary>The zero-based index of the latest epoch whose configuration is chosen.</summary>
     public const int Epoch = 8;
 
-    /// <summary>The earliest epoch whose quorum may be the only quorum that stores a chosen value.</summary>
+    /// <summary>
+    /// The oldest epoch whose quorums may still be needed to find a chosen value. It advances when the value is re-replicated in
+    /// a later epoch.
+    /// </summary>
     public const int ReReplicatedEpoch = 9;
 
     public const int Size = 10;

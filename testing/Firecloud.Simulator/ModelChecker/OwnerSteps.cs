@@ -17,7 +17,7 @@ internal sealed class OwnerSteps(
     private readonly State _after = step.After;
     private readonly int _prepareResponsesOffset = step.Layout.PrepareResponses;
 
-    /// <summary>Returns true if the coordinator has no write or Prepare in flight and no attempt is waiting at it.</summary>
+    /// <summary>Returns true if the coordinator has no pending writes, Prepare requests or client attempts.</summary>
     public static bool IsIdle(State state, int coordinator, int totalAttempts)
     {
         if (state.Owner(coordinator, OwnerField.PrepareInitiator) != 0)

@@ -78,8 +78,8 @@ internal sealed class Quorums
     }
 
     /// <summary>
-    /// Returns true if the responses form a quorum that would be lost by removing one particular response. A coordinator acts
-    /// when such a quorum is first reached.
+    /// Returns true if the responses form a quorum and at least one of them is essential to it. This models a coordinator that
+    /// acts as soon as it has a quorum.
     /// </summary>
     public bool IsJustReached(State state, int responses, int field, int shift)
     {

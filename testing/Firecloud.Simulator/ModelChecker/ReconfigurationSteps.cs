@@ -61,8 +61,8 @@ internal sealed class ReconfigurationSteps(Step step, IReadOnlyList<Quorums> quo
     }
 
     /// <summary>
-    /// Records that a get completed in the given epoch, which means that the value chosen in earlier epochs is now stored by a
-    /// quorum of this epoch.
+    /// Records that a get completed in the given epoch. A quorum of this epoch then stores the value that was chosen in earlier
+    /// epochs.
     /// </summary>
     public void MarkReReplicated(int epoch)
     {

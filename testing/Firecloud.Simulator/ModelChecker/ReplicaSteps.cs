@@ -115,8 +115,8 @@ internal sealed class ReplicaSteps(Step step, Messages messages, RequestExecutor
         var (awaited, responded) = (IsAwaited(record), (_before.Replica(replica, ReplicaField.AcceptAcks) >> message & 1) != 0);
         if (!storesRecord && (responded || !awaited))
             return;
-        // A repeated acknowledgement can carry a newer crash vector. One step is generated in which it is lost and one in which
-        // it arrives.
+        // A resent acknowledgement can carry a newer crash vector, so generate both cases: the acknowledgement is lost, or it is
+        // delivered.
         for (var resend = 0; resend <= (_scope.CanLoseState && responded ? 1 : 0); resend++)
         {
             step.Begin(

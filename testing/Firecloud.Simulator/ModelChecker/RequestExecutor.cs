@@ -133,8 +133,8 @@ internal sealed class RequestExecutor(Step step, Messages messages)
         }
     }
 
-    // If another attempt of the same call has a write in flight at this coordinator, the retry waits for that write and returns
-    // its result, even if later writes have followed.
+    // A retry does not write again if this coordinator already has a write in flight for the same call. The retry waits for that
+    // write and returns its result, even if later writes have followed.
     private bool TryJoinInFlightWrite(int coordinator, int attemptIndex, int call)
     {
         for (var other = call * _scope.Attempts; other < (call + 1) * _scope.Attempts; other++)
@@ -158,8 +158,8 @@ internal sealed class RequestExecutor(Step step, Messages messages)
     }
 
     /// <summary>
-    /// Sends a record to all replicas and caches it as the key's latest record. The given attempt, if not -1, completes when the
-    /// record is chosen.
+    /// Sends a record to all replicas and caches it as the key's latest record. The given attempt completes when the record is
+    /// chosen. Pass -1 if no attempt is waiting.
     /// </summary>
     public void Accept(int coordinator, long record, int attemptIndex, int result)
     {

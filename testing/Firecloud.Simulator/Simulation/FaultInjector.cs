@@ -200,9 +200,9 @@ internal sealed class FaultInjector
         }
         if (!_simulation.Options.VerifiesEveryEndpoint)
             return;
-        // These operations start after shard ownership has stabilized. The first put may legitimately return "unknown", because
-        // that put may be how an old owner learns that it was deposed, and a restarted gateway knows no version that is certainly
-        // older than its write.
+        // These operations start after shard ownership has stabilized. The first put may still return "unknown". A former owner
+        // may discover only through this put that it has lost the shard, and a restarted gateway has no earlier version from
+        // which to determine the outcome.
         var delay = 3000;
         foreach (var endpoint in _simulation.Endpoints)
         {
@@ -289,8 +289,8 @@ internal sealed class FaultInjector
         _simulation.Schedule(1 + _random.Next(500), new SimEvent(EventKind.UpdateView, endpoint.Id, endpoint.Id, null, -1));
     }
 
-    // Cuts off a node without its knowledge, while the other nodes detect the failure immediately. The node can then still act as
-    // shard owner for the clients that reach it.
+    // Disconnects a node that does not notice the failure, although the other nodes detect it immediately. The node keeps acting
+    // as shard owner for the clients that can reach it.
     private void CutUndetected(SimNode node)
     {
         foreach (var other in _simulation.Nodes)

@@ -81,8 +81,8 @@ internal static class MutantRules
     }
 
     /// <summary>
-    /// Allows an unaccepted record above the promised ballot, and keeps only the redundant check in which the owner steps down
-    /// when it sees a higher version.
+    /// Lets repair store a record without raising the promised ballot. Of the two fallback checks, only the owner's remains: it
+    /// steps down when it sees a higher version.
     /// </summary>
     internal sealed class OnlyOwnerChecksRecordBallot : BallotRules
     {
@@ -92,8 +92,8 @@ internal static class MutantRules
     }
 
     /// <summary>
-    /// Allows an unaccepted record above the promised ballot, and keeps only the redundant check in which the replica rejects an
-    /// Accept below its record's ballot.
+    /// Lets repair store a record without raising the promised ballot. Of the two fallback checks, only the replica's remains: it
+    /// rejects an Accept below its record's ballot.
     /// </summary>
     internal sealed class OnlyReplicaChecksRecordBallot : BallotRules
     {

@@ -13,9 +13,9 @@ internal readonly record struct MemberResponse(int Member, CrashVector CrashVect
 internal static class QuorumOracle
 {
     /// <summary>
-    /// Returns true if some subset of the responses forms a quorum, with one response per member and no response from an
-    /// incarnation that another selected response shows to be stale. Any subset is sufficient, because responses can be lost or
-    /// reordered.
+    /// Returns true if some subset of the responses forms a quorum. The subset may contain only one response per member, and none
+    /// of its crash vectors may show that another of its responses is stale. Any subset is sufficient, because responses can be
+    /// lost or reordered.
     /// </summary>
     /// <param name="responses">All responses that were sent.</param>
     /// <param name="votes">The votes of the members.</param>

@@ -59,7 +59,9 @@ internal sealed class Script
     /// <summary>Sends a get that the coordinator serves with a quorum read.</summary>
     public ClientOperation Read(int node, int key = 0) => Submit(node, Operation.Get, key, RequestMode.Any);
 
-    /// <summary>Sends the first attempt of an operation with an explicit ballot and floor.</summary>
+    /// <summary>
+    /// Sends the first attempt of an operation with an explicit ballot and floor (the version that the write must exceed).
+    /// </summary>
     public ClientOperation CallWithBallot(
         int node,
         Operation operation,

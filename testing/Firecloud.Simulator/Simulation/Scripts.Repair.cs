@@ -26,8 +26,8 @@ internal static partial class Scripts
         WriteAtTheOldOwner(s, Operation.Increment(1));
     }
 
-    // Node 2 copies a newer owner's write during recovery. It receives node 3's promised ballots before that write, and node 3's
-    // records after it.
+    // Node 2 copies a newer owner's write during recovery. Node 3 sends its promised ballots before the write happens and its
+    // records afterwards, so node 2 receives the record without the matching promise.
     private static void RecordRecoveredBeforePut(Script s)
     {
         MakeNode0Owner(s);

@@ -23,8 +23,8 @@ internal static partial class Scripts
         s.DeliverAll();
     }
 
-    // A put and a compare-and-set reach only one replica. The retry of the compare-and-set does not see them and fails, but the
-    // next owner does see them.
+    // A put and a compare-and-set reach only one replica. The retry of the compare-and-set misses both writes and fails its
+    // condition, but the next owner finds both.
     private static void FailedConditionOnRetry(Script s)
     {
         s.Call(3, GetAndPut(101));
@@ -90,8 +90,8 @@ internal static partial class Scripts
         s.DeliverAll();
     }
 
-    // The first attempt of a put arrives after the retry, and after so many other gateways have connected that the coordinator
-    // has evicted this gateway's sequence number.
+    // The first attempt of a put arrives after the retry. In between, so many other gateways connect that the coordinator forgets
+    // this gateway's sequence number.
     private static void RequestOvertakenAfterGatewayEviction(Script s)
     {
         s.Call(3, GetAndPut(101));

@@ -11,8 +11,8 @@ namespace Firecloud.Simulator.Simulation;
 internal static partial class Scripts
 {
     /// <summary>
-    /// Gets the scripts by name. A script's name is the name of the mutant that it detects, followed by a comma and a variant if
-    /// the mutant has several scripts.
+    /// Gets the scripts by name. Each script is named after the mutant that it detects. If a mutant has several scripts, a comma
+    /// and a variant name are appended.
     /// </summary>
     public static IReadOnlyDictionary<string, Action<Script>> ByName { get; } =
         new Dictionary<string, Action<Script>>
@@ -134,9 +134,9 @@ internal static partial class Scripts
         s.DeliverAll();
     }
 
-    // An increment specifies a ballot below its gateway's floor, which a write to another key has raised. If the increment runs
-    // under that ballot, its deduplication entry is evicted with a version below the floor, and the retry wrongly concludes that
-    // it was never applied.
+    // A write to another key raises the gateway's floor (the highest version known to be chosen). An increment then specifies a
+    // ballot below that floor. If the increment is executed and its deduplication entry is evicted, the retry wrongly concludes
+    // that the increment was never applied.
     private static void AttemptBelowItsFloor(Script s)
     {
         s.Call(3, Put(101));

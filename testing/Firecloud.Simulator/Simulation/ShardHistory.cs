@@ -13,7 +13,7 @@ internal sealed class ShardHistory(int members)
     public Dictionary<EntryVersion, WrittenRecord> Written { get; } = [];
 
     /// <summary>
-    /// Gets the versions that were returned as a floor without having been written. No record may use these versions.
+    /// Gets the versions that a coordinator gave to a gateway as a lower bound but never wrote. No record may use these versions.
     /// </summary>
     public HashSet<EntryVersion> ReservedVersions { get; } = [];
 

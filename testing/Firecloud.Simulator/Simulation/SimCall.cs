@@ -21,8 +21,8 @@ internal sealed class ClientOperation(int number, int endpoint, Key key, Operati
     public EntryVersion Floor { get; set; }
 
     /// <summary>
-    /// Gets or sets the request ID and floor that the client reuses when it submits the operation at several nodes. Null if the
-    /// client submits it once.
+    /// Gets or sets the request ID and lower version bound that the client reuses when it submits the operation at several nodes.
+    /// Null if the operation is submitted only once.
     /// </summary>
     public (RequestId Id, EntryVersion Floor)? SharedRequest { get; set; }
 

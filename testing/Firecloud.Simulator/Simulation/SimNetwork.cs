@@ -24,8 +24,8 @@ internal sealed record Packet(int From, int To, object Message, uint Epoch)
     public const int AnyIncarnation = -1;
 
     /// <summary>
-    /// Returns true if the message's epoch must be compared with the replica's epoch, or false if it must be compared with the
-    /// coordinator's epoch.
+    /// Returns true if the message is addressed to the replica, or false if it is addressed to the coordinator. The message's
+    /// epoch is checked against that component's epoch.
     /// </summary>
     public static bool IsForReplica(object message) =>
         message
@@ -110,8 +110,8 @@ internal sealed class SimNetwork(Simulation simulation, SimOptions options, int 
     }
 
     /// <summary>
-    /// Returns true if the message registers a recovery that a later recovery of the same node has superseded. The real transport
-    /// discards such a message, because it belongs to an old session.
+    /// Returns true if the message belongs to an earlier recovery of a node that has since started a new one. The real transport
+    /// discards such messages, because their session has ended.
     /// </summary>
     public bool IsFromOldSession(int from, object? message) =>
         message is RegisterIncarnation registration

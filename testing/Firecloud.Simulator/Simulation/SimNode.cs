@@ -354,8 +354,8 @@ internal sealed class SimNode(Simulation simulation, int id) : ISimEndpoint
             simulation.Network.Send(id, node, message, epoch);
     }
 
-    // Members are trusted. Clients are trusted in runs with restores, because a restore uses the cluster secret, and in scripts,
-    // which must bypass the takeover rate limit.
+    // Members are always trusted. Clients are trusted in two cases: in runs with restores, which use the cluster secret, and in
+    // scripts, which must bypass the rate limit on ownership changes.
     private Requester RequesterOf(int endpoint) =>
         new(
             Addresses[endpoint],

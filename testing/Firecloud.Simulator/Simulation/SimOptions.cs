@@ -50,7 +50,8 @@ internal enum Faults
     Stall = 16384,
 
     /// <summary>
-    /// Partitions the latest owner of shard 0 from all other nodes without that owner detecting it, and restores all other links.
+    /// Partitions the latest owner of shard 0 from the other nodes and restores all other links. The owner does not detect the
+    /// partition.
     /// </summary>
     IsolateOwner = 32768,
 }

@@ -54,8 +54,8 @@ internal sealed record SimResult(Simulation Simulation, FailureKind Failure, str
                 or FailureKind.WatchViolation;
 
     /// <summary>
-    /// Gets a value indicating whether a mutant was detected without the cluster-wide state invariants, through a wrong client
-    /// result or an assertion in the production code.
+    /// Gets a value indicating whether a wrong client result or a production assertion detected the mutant. Violations of
+    /// cluster-wide state invariants do not count.
     /// </summary>
     public bool ClientsDetectMutant => DetectsMutant && Failure != FailureKind.StateInvariantViolated;
 

@@ -80,7 +80,8 @@ internal static class SimulationProgram
     }
 
     /// <summary>
-    /// Prints, for each mutant, after how many seeds it is detected by a wrong client result and by a violated state invariant.
+    /// Prints how many seeds are needed to detect each mutant, separately for wrong client results and for violated state
+    /// invariants.
     /// </summary>
     private static int Measure(Mutant selected, ulong maxSeeds)
     {

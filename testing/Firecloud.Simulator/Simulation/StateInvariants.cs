@@ -32,7 +32,10 @@ internal sealed class StateInvariants(Func<uint, Configuration> configurationOf)
     private int _violatedMask;
     private long _outputBatch;
 
-    /// <summary>Returns true if a request is for a lease that, measured from when the client sent it, has not ended.</summary>
+    /// <summary>
+    /// Gets a predicate that returns true if the lease of a request is still running. The lease is measured from the time the
+    /// client sent the request.
+    /// </summary>
     public Predicate<RequestId> IsLeaseRunning { get; init; } = _ => false;
 
     /// <summary>Gets the first invariant that was violated, or null if all invariants hold.</summary>
@@ -352,8 +355,8 @@ internal sealed class StateInvariants(Func<uint, Configuration> configurationOf)
         );
     }
 
-    // A coordinator may give an unknown gateway a floor version that no record has. That version must never be assigned to a
-    // record later (see the evicted gateway rule in docs/internals/protocol.md).
+    // A coordinator may give a new or evicted gateway an unused version as the lower bound for its writes. No record may receive
+    // that version later (see the evicted gateway rule in docs/internals/protocol.md).
     private void OnReply(Reply reply)
     {
         var shard = Shard(reply.Shard);

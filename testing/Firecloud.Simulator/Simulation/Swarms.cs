@@ -253,10 +253,10 @@ internal static class Swarms
                 Fifo =
                     true, Weights = [3, 3, 1, 3, 1, 1, 1, 1], EndpointAffinity = r.Pick(0, 0.9), Operations = 30, MeanCallIntervalMs = r.Pick(1, 5, 20), MeanTimeoutMs = 0, ResubmitRate = 0, MaxLocalDelayMs = 0, MaxFlushDelayMs = 0, MaxSyncTimeMs = 0, TickIntervalMs = 5, AntiEntropyIntervalMs = r.Pick(0, 60), Faults = 0, MeanFaultIntervalMs = 0, Proposer = options.Proposer with { MaxBatches = r.Pick(1, 2, int.MaxValue), RetransmitAfterMs = 100, ReadQuorumTimeoutMs = 5 }, Gateway = options.Gateway with { MaxBatches = r.Pick(1, 2, int.MaxValue), AttemptTimeoutMs = 150 } });
 
-    /// <summary>Gets the swarm that replaces, adds and removes members and moves votes while other faults occur.</summary>
+    /// <summary>Gets the swarm that changes members and votes while other faults occur.</summary>
     /// <remarks>
     /// Idle periods are kept short, because nodes generate events continuously during a membership change. Gateways get a grace
-    /// period, because no quorum shares one epoch for a moment while a new configuration propagates.
+    /// period, because the cluster briefly has no quorum while a new configuration propagates.
     /// </remarks>
     public static Swarm MembershipChanges { get; } =
         new("reconfiguration", (options, r) =>

@@ -25,7 +25,7 @@ internal sealed class Workload(Simulation simulation)
     private ulong _sharedRequestCount;
     private ulong _highestRound;
 
-    // The floor that the latest restore set at each endpoint.
+    // For each endpoint, the version that new writes must exceed after the latest restore.
     private readonly EntryVersion[] _floors = new EntryVersion[Simulation.MaxEndpoints];
     private long _time;
 
@@ -166,9 +166,9 @@ internal sealed class Workload(Simulation simulation)
             throw new InvariantViolationException(
                 $"{clientOperation}: the write received version {result.Version}, which is not above its floor {clientOperation.Floor}."
             );
-        // Reissue the operation, because both results are legitimate even after the cluster has healed. If attempts time out
-        // faster than a sync completes, their deduplication entries can be evicted, which makes the result unknown. Earlier
-        // requests can also still fill a small admission limit.
+        // Reissue the operation, because it can legitimately be unknown or refused even after the cluster has healed. It is
+        // unknown if attempts time out faster than a sync completes and their deduplication entries are evicted. It is refused if
+        // earlier requests still fill a small admission limit.
         if (
             clientOperation is { MustSucceed: true, TriesLeft: > 0 }
             && (result.Kind == ResultKind.Unknown || result.Reason == RefusalReason.Busy)

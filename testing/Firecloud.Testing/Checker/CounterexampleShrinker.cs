@@ -149,8 +149,8 @@ internal sealed class CounterexampleShrinker(IEnumerable<Operation> operations, 
 
     private static Operation AsIndeterminate(Operation o) => o with { Return = Operation.Never, Response = Response.Unknown };
 
-    // An indeterminate operation is useful only if an observing operation, or another useful indeterminate operation, can accept
-    // its result (the dependency rule of KeySearch). Each observing operation needs at most one of several equivalent operations.
+    // Keeps an indeterminate operation only if another operation could have observed its result, directly or through other
+    // indeterminate operations (the dependency rule of KeySearch). Among equivalent operations, each observer needs at most one.
     private static List<Operation> RemoveUnobservable(List<Operation> history)
     {
         var observers = history.Where(o => o.IsCertain && ObservesValue(o)).ToList();

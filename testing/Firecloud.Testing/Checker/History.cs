@@ -61,8 +61,8 @@ public enum OperationKind
     SetRange,
 
     /// <summary>
-    /// The store's removal of an expired value. The value must be <c>Expected</c> or an increment of it, or can be any value if
-    /// <c>Expected</c> is null.
+    /// The store removes an expired value. If <c>Expected</c> is set, the removed value must be <c>Expected</c> or the result of
+    /// incrementing it.
     /// </summary>
     Expire,
 }

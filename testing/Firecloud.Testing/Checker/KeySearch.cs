@@ -152,7 +152,7 @@ internal sealed class KeySearch
     }
 
     /// <summary>
-    /// Returns true unless the previous step was an indeterminate operation that this operation could do equally well without.
+    /// Returns false if the previous step placed an indeterminate operation that this operation does not depend on.
     /// </summary>
     private bool DependsOnPending(Operation o, RegisterState next)
     {

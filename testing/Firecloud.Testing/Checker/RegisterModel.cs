@@ -38,7 +38,8 @@ internal readonly record struct RegisterState(string? Value, HistoryVersion MinV
 internal sealed class RegisterModel(bool useVersions)
 {
     /// <summary>
-    /// In tests with expiration, the increments of a written value stay below the next multiple of this number.
+    /// The spacing between written values in tests with expiration. Incrementing a value never reaches the next multiple of this
+    /// number.
     /// </summary>
     public const long CounterRange = 1000;
 
@@ -176,7 +177,7 @@ internal sealed class RegisterModel(bool useVersions)
             next = new RegisterState(value, version, IsStrictlyAbove: false);
             return wrote ? version > state.MinVersion : state.CanBeAt(version);
         }
-        // The bound is not made strict before any version has been reported, which keeps the number of distinct states small.
+        // Leave the bound unchanged until a version has been reported. This keeps the number of distinct states small.
         if (wrote && state.MinVersion != default)
             next = next with { IsStrictlyAbove = true };
         return true;

@@ -9,9 +9,10 @@ namespace Firecloud.Testing.Checker;
 internal sealed class VersionRanks
 {
     private const int Unranked = -1;
-    private readonly int[] _rank; // The rank of each operation.
-    private readonly int[] _unplacedCounts; // For each rank, the number of operations that are not placed yet.
-    private int _lowestOpenRank; // The lowest rank that has unplaced operations.
+    private readonly int[] _rank; // The position of each operation in version order (its rank).
+    // For each position in version order, the number of operations that are not linearized yet.
+    private readonly int[] _unplacedCounts;
+    private int _lowestOpenRank; // The lowest position in version order that still has operations to linearize.
 
     public VersionRanks(IReadOnlyList<Operation> operations, bool enabled)
     {

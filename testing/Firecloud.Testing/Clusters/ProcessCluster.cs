@@ -89,7 +89,7 @@ internal sealed partial class ProcessCluster : IAsyncDisposable
     }
 
     /// <summary>Starts four nodes with the positional arguments of the original program instead of configuration files.</summary>
-    /// <param name="order">For each member, the rank of its port among the four ports.</param>
+    /// <param name="order">For each member, the position of its port when the four ports are sorted.</param>
     public static Task<ProcessCluster> StartWithLegacyArgumentsAsync(params int[] order)
     {
         int[] ports = [.. FreePorts.Udp(order.Length).Order()];
