@@ -1,5 +1,5 @@
-// A remote client acts as its own gateway (see "At-most-once execution" in docs/internals/protocol.md). The client keeps the ID, attempt
-// number and ballots of each request, so that a request can be retried at another node without being applied twice.
+// A remote client acts as its own gateway (see "At-most-once execution" in docs/internals/protocol.md). The client keeps the ID,
+// attempt number and ballots of each request, so that a request can be retried at another node without being applied twice.
 //
 // This actor hosts the Gateway and ReachabilityView state machines, which on a node are hosted by the coordinator actors and the
 // MembershipActor.

@@ -49,7 +49,9 @@ public static class ClientTelemetry
     /// <summary>Waits for the result of an operation, and records the duration and the outcome.</summary>
     /// <param name="call">The operation to measure.</param>
     /// <param name="resultTask">The task that completes with the result of the operation.</param>
-    /// <param name="activity">The activity returned by <see cref="StartActivity"/>, or null if the operation is not traced.</param>
+    /// <param name="activity">
+    /// The activity returned by <see cref="StartActivity"/>, or null if the operation is not traced.
+    /// </param>
     internal static async Task<T> RecordAsync<T>(ClientCall<T> call, Task<T> resultTask, Activity? activity)
     {
         var name = $"{call.Operation.Kind}";

@@ -1,5 +1,5 @@
-// A lock is a key with a lease, and its value identifies the holder (see "Expiration" in docs/internals/protocol.md). The lock expires
-// automatically unless the holder renews it.
+// A lock is a key with a lease, and its value identifies the holder (see "Expiration" in docs/internals/protocol.md). The lock
+// expires automatically unless the holder renews it.
 //
 // The holder measures the lease on a monotonic clock, starting before it sent the request, and treats the lock as lost after 90%
 // of the lease. The shard owner starts measuring later, when it processes the request. The holder therefore detects the loss

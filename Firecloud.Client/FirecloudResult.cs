@@ -110,7 +110,9 @@ public sealed record Entry(ReadOnlyMemory<byte> Value, EntryVersion Version)
 }
 
 /// <summary>The result of a put or delete that returns the previous value of the key.</summary>
-/// <param name="PreviousValue">The value before the write, or null if the key did not exist or the previous value is unknown.</param>
+/// <param name="PreviousValue">
+/// The value before the write, or null if the key did not exist or the previous value is unknown.
+/// </param>
 /// <param name="IsPreviousValueKnown">
 /// True if the previous value is known. False if a retry found that the write had already been applied, but the cluster no longer
 /// retains the previous value.

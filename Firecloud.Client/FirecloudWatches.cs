@@ -53,8 +53,8 @@ public sealed record WatchOptions
     public bool OnlyChanges { get; init; }
 
     /// <summary>
-    /// Gets the <see cref="WatchEvent.ResumeToken"/> from which to resume, or null to start a new watch. A resumed watch delivers the
-    /// changes since that event, or a <see cref="WatchEventKind.Gap"/> if those changes are no longer available.
+    /// Gets the <see cref="WatchEvent.ResumeToken"/> from which to resume, or null to start a new watch. A resumed watch delivers
+    /// the changes since that event, or a <see cref="WatchEventKind.Gap"/> if those changes are no longer available.
     /// </summary>
     public string? ResumeAfter { get; init; }
 

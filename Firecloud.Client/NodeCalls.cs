@@ -23,8 +23,8 @@ internal sealed class NodeCalls(IClusterConnection connection, FirecloudClientOp
     public IReadOnlyList<string> Contacts => connection.Membership.Nodes;
 
     /// <summary>
-    /// Gets or sets the address (host:port) of the node that <see cref="NodeFailover"/> tries first, so that all watches of the client
-    /// use the same node. This property is thread-safe.
+    /// Gets or sets the address (host:port) of the node that <see cref="NodeFailover"/> tries first, so that all watches of the
+    /// client use the same node. This property is thread-safe.
     /// </summary>
     public string? PreferredNode { get; set; }
 

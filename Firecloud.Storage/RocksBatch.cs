@@ -37,7 +37,9 @@ internal sealed class RocksBatch(int members, int shards) : IDisposable
             _value = new ByteWriter(members, shards);
     }
 
-    /// <summary>Starts an entry. The caller writes the payload to the returned writer and then calls <see cref="EndEntry"/>.</summary>
+    /// <summary>
+    /// Starts an entry. The caller writes the payload to the returned writer and then calls <see cref="EndEntry"/>.
+    /// </summary>
     public ByteWriter BeginEntry(RocksTable table, int shard, int leaf, ReadOnlySpan<byte> key)
     {
         _keyLength = RocksLayout.PrefixLength + key.Length;

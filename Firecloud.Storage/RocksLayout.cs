@@ -5,8 +5,8 @@
 // inverted).
 //
 // A value is a 64-bit XXH3 checksum (8 bytes, little-endian) followed by the payload, which uses the primitives in
-// docs/internals/wire-format.md. The checksum is seeded with the hash of the key, so that a value found under the wrong key fails the
-// check.
+// docs/internals/wire-format.md. The checksum is seeded with the hash of the key, so that a value found under the wrong key fails
+// the check.
 using System.Buffers.Binary;
 using System.IO.Hashing;
 using Firecloud.Protocol.Model;

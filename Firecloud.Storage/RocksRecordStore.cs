@@ -317,7 +317,8 @@ internal sealed class RocksRecordStore : IOpenStore
     /// <exception cref="StoreFailedException">
     /// The batch could not be written. All further operations on the store fail.
     /// </exception>
-    /// <exception cref="StoreCorruptedException">RocksDB detected corruption. All further operations on the store fail.</exception>
+    /// <exception cref="StoreCorruptedException">RocksDB detected corruption. All further operations on the store
+    /// fail.</exception>
     public ValueTask SyncAsync()
     {
         if (EnsureUsable(_pending).IsEmpty)
@@ -331,8 +332,9 @@ internal sealed class RocksRecordStore : IOpenStore
 
     /// <inheritdoc/>
     /// <remarks>
-    /// The scrub runs at the configured rate and is disabled if that rate is 0. The <paramref name="onFailure"/> callback receives
-    /// the first <see cref="StoreCorruptedException"/> or <see cref="StoreFailedException"/> and must not dispose of the store.
+    /// The scrub runs at the configured rate and is disabled if that rate is 0. The <paramref name="onFailure"/> callback
+    /// receives the first <see cref="StoreCorruptedException"/> or <see cref="StoreFailedException"/> and must not dispose of the
+    /// store.
     /// </remarks>
     public void StartScrub(Action<Exception> onFailure) => StartScrub(onFailure, passInterval: null);
 

@@ -21,8 +21,8 @@ internal sealed record RocksStoreOptions
     public required int Shards { get; init; }
 
     /// <summary>
-    /// Gets the text that a new store reports as <see cref="IOpenStore.EmptyReason"/>, or null to report that the data directory was
-    /// empty.
+    /// Gets the text that a new store reports as <see cref="IOpenStore.EmptyReason"/>, or null to report that the data directory
+    /// was empty.
     /// </summary>
     internal string? EmptyReason { get; init; }
 

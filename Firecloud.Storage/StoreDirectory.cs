@@ -121,8 +121,8 @@ internal static partial class StoreDirectory
     private static string GetIncompletePath(string directory) => Path.TrimEndingDirectorySeparator(directory) + ".unfinished";
 
     /// <summary>
-    /// Marks a data directory as corrupt, so that every later attempt to open it throws <see cref="StoreCorruptedException"/>. The
-    /// store may still be open.
+    /// Marks a data directory as corrupt, so that every later attempt to open it throws <see cref="StoreCorruptedException"/>.
+    /// The store may still be open.
     /// </summary>
     /// <param name="directory">The path of the data directory.</param>
     /// <param name="reason">A description of the corruption.</param>

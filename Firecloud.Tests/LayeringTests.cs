@@ -119,6 +119,8 @@ public sealed partial class LayeringTests
             from type in new ArchLoader().LoadAssembly(project.LoadAssembly()).Build().Types
             let source = FindFolder(type.Namespace?.FullName) ?? RootFolder
             from used in type.Dependencies.Select(d => d.Target)
+            // ArchUnitNET attributes every "T[]" to the first generic method that declares such a type parameter.
+            where !used.IsGenericParameter && !used.FullName.Contains("+<", StringComparison.Ordinal)
             let target = FindFolder(used.Namespace?.FullName)
             where target is not null && target != source
             select new FolderDependency(source, target, $"{type.FullName} uses {used.FullName}");

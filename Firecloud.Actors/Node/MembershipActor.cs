@@ -43,7 +43,9 @@ internal sealed class MembershipActor : UntypedActor, IWithTimers
 
     // These are the store watermarks that were sent with the previous heartbeat.
     private IReadOnlyList<StoreWatermark> _lastSentWatermarks = [];
-    private Firecloud.Protocol.Messages.Heartbeat?[] _lastHeartbeats; // Holds the most recent heartbeat from each member, by member index.
+
+    // Holds the most recent heartbeat from each member, by member index.
+    private Firecloud.Protocol.Messages.Heartbeat?[] _lastHeartbeats;
     private MembershipViewChanged? _lastView;
 
     // False if the view must be published again because the local actors have discarded their copy.
@@ -217,7 +219,7 @@ internal sealed class MembershipActor : UntypedActor, IWithTimers
 
     // Sends a heartbeat immediately when a member that is marked unreachable sends one, because that member may have just
     // installed the current epoch. This happens at most once per member and epoch, to prevent an endless exchange.
-    private void SendImmediateHeartbeatOnce(int member)
+    private void SendFirstImmediateHeartbeat(int member)
     {
         if ((_reachability.Reachable | _immediateHeartbeatsSent).Contains(member))
             return;
@@ -273,7 +275,7 @@ internal sealed class MembershipActor : UntypedActor, IWithTimers
                 break;
             case Firecloud.Protocol.Messages.Heartbeat heartbeat when heartbeat.From != _node.Self:
                 RespondToHeartbeat(heartbeat);
-                SendImmediateHeartbeatOnce(heartbeat.From);
+                SendFirstImmediateHeartbeat(heartbeat.From);
                 break;
             case HeartbeatResponse response when response.From != _node.Self:
                 _reachability.OnResponseReceived(response.From);

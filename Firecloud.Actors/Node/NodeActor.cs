@@ -43,7 +43,9 @@ internal sealed class NodeActor : UntypedActor
     /// The open store. The caller opens the store so that a failure to open it is reported synchronously at startup.
     /// </param>
     /// <param name="reopenStore">A function that opens a new store after a corrupt store has been abandoned.</param>
-    /// <param name="onContextChanged">A callback that receives the new node context whenever a cluster configuration is installed.</param>
+    /// <param name="onContextChanged">
+    /// A callback that receives the new node context whenever a cluster configuration is installed.
+    /// </param>
     /// <param name="coordinatorCreated">The source that this actor completes with the coordinator's reference.</param>
     public NodeActor(
         NodeContext node,

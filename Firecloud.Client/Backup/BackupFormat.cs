@@ -1,5 +1,5 @@
-// The binary format of a backup file. The format is specified in docs/reference/backup-format.md, which must be updated together with this
-// file.
+// The binary format of a backup file. The format is specified in docs/reference/backup-format.md, which must be updated together
+// with this file.
 using System.Buffers.Binary;
 using System.IO.Hashing;
 using Firecloud.Protocol.Model;

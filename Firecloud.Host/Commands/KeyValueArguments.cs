@@ -41,7 +41,9 @@ internal static class KeyValueArguments
     /// </summary>
     /// <param name="command">The command to add the option to.</param>
     /// <param name="value">The VALUE argument of the command.</param>
-    /// <param name="noValueOption">An option that replaces the value, such as <c>--delete</c>, or null if a value is required.</param>
+    /// <param name="noValueOption">
+    /// An option that replaces the value, such as <c>--delete</c>, or null if a value is required.
+    /// </param>
     public static void AddValueOptions(Command command, Argument<string?> value, Option<bool>? noValueOption = null)
     {
         command.Options.Add(StdinOption);

@@ -6,7 +6,8 @@ using Firecloud.Server.Resp.Commands;
 namespace Firecloud.Host.Commands;
 
 /// <summary>
-/// Defines the <c>hash-password</c> command and the hidden <c>commands-md</c> command, which generates docs/reference/redis-commands.md.
+/// Defines the <c>hash-password</c> command and the hidden <c>commands-md</c> command, which generates
+/// docs/reference/redis-commands.md.
 /// </summary>
 internal static class RespTools
 {

@@ -60,7 +60,7 @@ public sealed class LoadTests
     }
 
     [Fact]
-    public async Task PacedCallers_record_a_delay_for_every_call_scheduled_during_a_store_pause()
+    public async Task PacedCallers_record_a_delay_for_every_call_that_is_due_while_the_store_is_paused()
     {
         // One client starts a call every millisecond, and the store responds immediately except for one pause of 200 ms. In a
         // closed loop, only one call would observe the pause. At a fixed rate, the pause delays every call that was scheduled

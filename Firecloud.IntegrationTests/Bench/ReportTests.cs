@@ -23,7 +23,7 @@ public sealed class ReportTests
     }
 
     [Fact]
-    public void RatioTable_divides_Firecloud_by_the_other_store_and_leaves_unmeasured_cells_empty()
+    public void RatioTable_shows_Firecloud_relative_to_the_other_store_and_leaves_unmeasured_cells_empty()
     {
         var (puts, gets) = (new Workload { Clients = 64 }, new Workload { ReadFraction = 1, Clients = 64 });
         Result[] results =

@@ -39,7 +39,7 @@ public sealed class DeployFilesTests
     }
 
     [Fact]
-    public void Kubernetes_selectors_probes_and_volume_mounts_refer_to_existing_objects()
+    public void Kubernetes_manifest_refers_only_to_objects_that_it_defines()
     {
         var labels = $"{StatefulSetSpec["template"]["metadata"]["labels"]}";
         foreach (var resource in _objects)

@@ -7,7 +7,8 @@ using Xunit.Abstractions;
 namespace Firecloud.IntegrationTests.Docs;
 
 /// <summary>
-/// Runs the membership commands in docs/operations/deployment.md as written, with the addresses replaced by those of a test cluster.
+/// Runs the membership commands in docs/operations/deployment.md as written, with the addresses replaced by those of a test
+/// cluster.
 /// </summary>
 public sealed partial class MembershipDocsTests(ITestOutputHelper output)
 {

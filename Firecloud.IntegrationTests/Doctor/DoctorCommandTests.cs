@@ -36,7 +36,7 @@ public sealed class DoctorCommandTests
     }
 
     [LabFact]
-    public async Task Doctor_reports_network_permission_and_disk_problems_of_the_machine()
+    public async Task Doctor_reports_problems_with_the_machine_setup()
     {
         // This script runs the doctor as a user that does not own the data files, with an MTU that is too small and a configured
         // receive buffer that exceeds the kernel's limit.

@@ -48,7 +48,7 @@ public sealed class StartupChecksTests : IDisposable
     }
 
     [Fact]
-    public async Task Doctor_creates_no_directory_and_finds_two_listeners_on_one_port()
+    public async Task Doctor_reports_a_port_conflict_between_listeners_without_creating_a_directory()
     {
         var port = FreePorts.Tcp(1)[0];
         var run = await DoctorAsync(

@@ -53,7 +53,7 @@ public sealed class EtcdLabClientTests
     }
 
     [Fact]
-    public async Task Client_of_all_members_moves_to_the_next_member_only_after_it_reported_an_error()
+    public async Task Client_switches_to_the_next_member_only_after_an_error()
     {
         using var down = Bind();
         using var up = Bind();

@@ -47,7 +47,7 @@ public class ExpectationsTests
     }
 
     [Fact]
-    public void Node_that_is_down_paused_or_starting_is_not_expected_to_serve_or_vote()
+    public void Node_that_is_not_fully_running_is_not_expected_to_serve_or_vote()
     {
         var situation = FaultState.Healthy(4).With(CreateFault(FaultKind.Kill, 0)).With(CreateFault(FaultKind.Pause, 1));
         Assert.Equal("", ServingNodeNames(situation));
@@ -61,7 +61,7 @@ public class ExpectationsTests
     }
 
     [Fact]
-    public void Node_must_serve_during_fault_injection_only_if_it_serves_both_before_and_after()
+    public void Node_must_serve_during_a_fault_transition_only_if_it_serves_in_both_states()
     {
         var changes = new[] { new AppliedFault(1000, 1100, Split()), new AppliedFault(5000, 5200, Heal()) };
         var expected = ExpectedAvailability.Compute(WeightedVotes, changes, [], -500, 9000);

@@ -37,7 +37,7 @@ public abstract class LabTests(ITestOutputHelper output, double timeScale)
         AssertAvailabilityAsync("chain-end", served: "Mabc");
 
     [LabFact]
-    public async Task Watchers_miss_no_change_during_a_partition_a_node_kill_and_a_master_move() =>
+    public async Task Watchers_miss_no_change_during_a_sequence_of_faults() =>
         Assert.True((await RunScenarioAsync("watch")).WatchEvents > 0);
 
     [LabFact]

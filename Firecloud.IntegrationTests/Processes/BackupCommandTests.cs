@@ -12,7 +12,7 @@ public sealed class BackupCommandTests(InProcessNode node) : IClassFixture<InPro
     public void Dispose() => Directory.Delete(_directory, recursive: true);
 
     [Fact]
-    public async Task Backup_restore_export_and_import_round_trip_all_keys()
+    public async Task Backup_and_export_files_round_trip_all_keys()
     {
         for (var i = 0; i < 50; i++)
             Assert.True((await node.Client.PutAsync($"key {i}", $"välue {i}")).IsDone);
@@ -56,7 +56,7 @@ public sealed class BackupCommandTests(InProcessNode node) : IClassFixture<InPro
     }
 
     [Fact]
-    public async Task Backup_restore_and_import_reject_unusable_files_with_an_error_message()
+    public async Task Backup_commands_reject_unusable_files_with_an_error_message()
     {
         var client = node.Client;
         Assert.True((await client.PutAsync("stays", "as it is")).IsDone);

@@ -79,7 +79,7 @@ public sealed class CliOutputTests(CliFixture cli) : IClassFixture<CliFixture>
     }
 
     [Fact]
-    public async Task Put_stores_slash_h_as_a_value_and_rejects_dash_h_instead_of_showing_help()
+    public async Task Put_does_not_treat_a_value_as_a_help_option()
     {
         var result = await cli.RunAsync("$FC put help /h; $FC put help -h; echo $?");
         Assert.Equal("done\n2\n", result.Output);

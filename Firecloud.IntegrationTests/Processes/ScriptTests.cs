@@ -37,7 +37,7 @@ public sealed class ScriptTests : IAsyncLifetime
     }
 
     [Fact]
-    public async Task Scripts_launch_query_restart_and_stop_a_four_node_cluster()
+    public async Task Scripts_manage_the_lifecycle_of_a_four_node_cluster()
     {
         var launch = await RunAsync("launch.sh");
         AssertOutput(0, "4 servers are running", launch);
@@ -73,7 +73,7 @@ public sealed class ScriptTests : IAsyncLifetime
     }
 
     [Fact]
-    public async Task Scripts_report_an_unknown_server_a_port_in_use_and_ignore_a_stale_PID_file()
+    public async Task Scripts_report_usage_errors_and_ignore_a_stale_PID_file()
     {
         AssertOutput(1, "There is no server 7. Specify an index from 0 to 3, or one of", await RunAsync("launch.sh", "7"));
         AssertOutput(1, "There is no server x", await RunAsync("kill.sh", "x"));

@@ -69,7 +69,7 @@ public sealed class ServingTests(SharedCluster shared) : IAsyncLifetime
     public Task DisposeAsync() => Task.CompletedTask;
 
     [Fact]
-    public async Task Cli_get_at_every_node_returns_the_value_put_at_one_node()
+    public async Task Cli_reads_a_value_from_every_node_after_writing_it_to_one_node()
     {
         var put = await _cluster.RunAsync("put", "cli", "höllo", "--node", _cluster.Addresses[1]);
         Assert.True(put is { ExitCode: 0, Output: "done\n", Errors: "" }, $"{put}");

@@ -60,7 +60,11 @@ public sealed class StartFailsClosedTests : IDisposable
     [InlineData(HoconAddMode.Prepend, true, true)]
     [InlineData(HoconAddMode.Append, false, true)]
     [InlineData(HoconAddMode.Prepend, false, false)]
-    public async Task WithFirecloudNode_never_ignores_a_secret_in_other_HOCON(HoconAddMode mode, bool isFirst, bool fails)
+    public async Task WithFirecloudNode_never_ignores_a_secret_from_another_configuration_source(
+        HoconAddMode mode,
+        bool isFirst,
+        bool fails
+    )
     {
         const string Secret = $"akka.remote.firecloud-udp.secrets = [\"{TestSecrets.Members}\"]";
         var node =

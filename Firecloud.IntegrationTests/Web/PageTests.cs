@@ -39,7 +39,7 @@ public sealed class PageTests : IAsyncLifetime
     public Task DisposeAsync() => _nodes.DisposeAsync();
 
     [ChromiumFact]
-    public async Task Web_UI_edits_keys_and_shows_link_failures_node_failures_and_quorum_loss()
+    public async Task Web_UI_edits_keys_and_shows_cluster_failures()
     {
         using var playwright = await Playwright.CreateAsync();
         await using var browser = await playwright.Chromium.LaunchAsync(

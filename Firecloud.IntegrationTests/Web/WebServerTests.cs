@@ -63,7 +63,7 @@ public sealed partial class WebServerTests(WebNodes nodes) : IClassFixture<WebNo
     [InlineData("plain")]
     [InlineData("a/b c+d%&?#")]
     [InlineData("schlüssel")]
-    public async Task Key_endpoints_put_get_list_update_and_delete_a_key(string key)
+    public async Task Key_endpoints_support_the_full_lifecycle_of_a_key(string key)
     {
         var path = $"/api/v1/keys/{Uri.EscapeDataString(key)}";
         var version = await PutAsync(path, "one");
@@ -81,7 +81,7 @@ public sealed partial class WebServerTests(WebNodes nodes) : IClassFixture<WebNo
     }
 
     [Fact]
-    public async Task Put_with_expiresMs_keep_preserves_a_sliding_expiration()
+    public async Task Put_preserves_a_sliding_expiration_when_expiresMs_is_set_to_keep()
     {
         await using var client = FirecloudClient.For(_cluster.System(0));
         var version = (await client.PutAsync("sliding", "one", Expiry.Sliding(TimeSpan.FromMinutes(10)))).Result;
@@ -127,7 +127,7 @@ public sealed partial class WebServerTests(WebNodes nodes) : IClassFixture<WebNo
     }
 
     [Fact]
-    public async Task Api_returns_403_for_a_write_without_the_CSRF_header_or_a_foreign_Host_header()
+    public async Task Api_returns_403_for_a_missing_CSRF_header_or_a_foreign_Host_header()
     {
         using var plainClient = new HttpClient { BaseAddress = _http.BaseAddress };
         Assert.Equal(HttpStatusCode.Forbidden, (await plainClient.PutAsync("/api/v1/keys/k", new StringContent("v"))).StatusCode);
@@ -153,7 +153,7 @@ public sealed partial class WebServerTests(WebNodes nodes) : IClassFixture<WebNo
     }
 
     [Fact]
-    public async Task Metrics_and_alerts_pass_promtool_and_the_alerts_and_dashboard_use_only_existing_metrics()
+    public async Task Monitoring_files_pass_promtool_and_use_only_exported_metrics()
     {
         await PutAsync("/api/v1/keys/k", "v");
         var metrics = (await GetAsync("/metrics")).Text;

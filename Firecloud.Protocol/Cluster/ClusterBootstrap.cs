@@ -53,8 +53,12 @@ internal sealed class ClusterBootstrap
     /// <param name="newClusterId">
     /// A random non-zero number that becomes the cluster ID if this node bootstraps the cluster.
     /// </param>
-    /// <param name="getSyncedBatch">A function that returns the number of the newest batch that the local store has synced.</param>
-    /// <param name="getCrashVector">A function that returns the local crash vector. See <see cref="IRecordStore.CrashVector"/>.</param>
+    /// <param name="getSyncedBatch">
+    /// A function that returns the number of the newest batch that the local store has synced.
+    /// </param>
+    /// <param name="getCrashVector">
+    /// A function that returns the local crash vector. See <see cref="IRecordStore.CrashVector"/>.
+    /// </param>
     public ClusterBootstrap(
         int self,
         StoreIdentity identity,

@@ -1,7 +1,7 @@
 // Copies every value that was chosen in an earlier epoch to a quorum of the current epoch (see reconfiguration in
-// docs/internals/protocol.md). The keys of all voting members are scanned without their values. If no quorum has accepted the newest
-// version of a key, the key is read from its owner. That read is sufficient, because an owner completes a get only after a quorum
-// of the current epoch has accepted the newest version.
+// docs/internals/protocol.md). The keys of all voting members are scanned without their values. If no quorum has accepted the
+// newest version of a key, the key is read from its owner. That read is sufficient, because an owner completes a get only after a
+// quorum of the current epoch has accepted the newest version.
 //
 // Pages and responses may be delayed, duplicated or lost, so OnTick retries requests. Pages from another epoch are ignored,
 // because a member that has not installed the current epoch may still accept writes of the previous one.

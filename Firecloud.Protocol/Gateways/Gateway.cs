@@ -50,7 +50,9 @@ internal sealed class Gateway
     /// <param name="self">
     /// The index of the member whose coordinator runs in the same actor, or -1 if the gateway belongs to a client.
     /// </param>
-    /// <param name="gatewayId">A random ID that is unique among all gateways. The ID is the first part of each request ID.</param>
+    /// <param name="gatewayId">
+    /// A random ID that is unique among all gateways. The ID is the first part of each request ID.
+    /// </param>
     /// <param name="limits">The capacity limits and timeouts.</param>
     /// <param name="jitter">The random number generator for retry jitter.</param>
     /// <param name="rules">The protocol rules, or null for the standard rules. Tests pass mutants here.</param>

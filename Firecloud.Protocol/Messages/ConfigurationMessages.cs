@@ -1,5 +1,5 @@
-// Messages that distribute a new cluster configuration (see "Reconfiguration" in docs/internals/protocol.md). Unlike most messages between
-// members, they are accepted in any epoch.
+// Messages that distribute a new cluster configuration (see "Reconfiguration" in docs/internals/protocol.md). Unlike most
+// messages between members, they are accepted in any epoch.
 //
 // The encoders are in Wire/. Fields may only be appended, to keep the wire format compatible.
 using Firecloud.Protocol.Model;

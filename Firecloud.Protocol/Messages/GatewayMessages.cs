@@ -12,7 +12,9 @@ namespace Firecloud.Protocol.Messages;
 /// <param name="Attempt">
 /// The attempt number, starting at 1. A request that another gateway may already have attempted starts at 2.
 /// </param>
-/// <param name="FirstAttemptBallot">The ballot under which the first attempt was last sent, or none if the gateway knew no ballot.</param>
+/// <param name="FirstAttemptBallot">
+/// The ballot under which the first attempt was last sent, or none if the gateway knew no ballot.
+/// </param>
 /// <param name="Floor">The highest version of the shard that the gateway knew to be chosen before the first attempt.</param>
 /// <param name="Mode">The flags that control how the coordinator may handle the request.</param>
 internal sealed record Request(

@@ -54,7 +54,8 @@ internal sealed record HeartbeatResponse(
 )
 {
     /// <summary>
-    /// Gets the latest batch number of the store <see cref="RequesterStoreId"/> that the responder knows of, or 0 if it knows of none.
+    /// Gets the latest batch number of the store <see cref="RequesterStoreId"/> that the responder knows of, or 0 if it knows of
+    /// none.
     /// </summary>
     public ulong NewestBatch { get; init; }
 

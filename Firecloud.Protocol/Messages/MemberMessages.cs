@@ -1,5 +1,5 @@
-// Messages with which an operator changes the cluster membership (see "Reconfiguration" in docs/internals/protocol.md). Fields and enum
-// values may only be appended, because they are part of the wire format.
+// Messages with which an operator changes the cluster membership (see "Reconfiguration" in docs/internals/protocol.md). Fields
+// and enum values may only be appended, because they are part of the wire format.
 namespace Firecloud.Protocol.Messages;
 
 /// <summary>Specifies a kind of membership change.</summary>

@@ -1,4 +1,5 @@
-// Messages with which a replica that has lost its state recovers it from the other replicas (see "Recovery" in docs/internals/protocol.md).
+// Messages with which a replica that has lost its state recovers it from the other replicas (see "Recovery" in
+// docs/internals/protocol.md).
 //
 // The encoders are in Wire/. Fields may only be appended, to keep the wire format compatible.
 using Firecloud.Protocol.Model;
@@ -20,7 +21,9 @@ internal sealed record IncarnationRequest(int From, ulong Nonce);
 /// <summary>The response to a <see cref="IncarnationRequest"/>.</summary>
 /// <param name="From">The member index of the responding replica.</param>
 /// <param name="Nonce">The nonce of the request.</param>
-/// <param name="CrashVector">The responder's crash vector, which contains the latest known incarnation number of each member.</param>
+/// <param name="CrashVector">
+/// The responder's crash vector, which contains the latest known incarnation number of each member.
+/// </param>
 internal sealed record IncarnationResponse(int From, ulong Nonce, CrashVector CrashVector);
 
 /// <summary>Asks another member to durably store the new incarnation number of a recovering replica.</summary>
@@ -60,7 +63,9 @@ internal sealed record StateTransferRequest(int From, ulong Nonce, int Shard, in
 /// <param name="Position">The position from the request, or 0 if the responder had to restart the transfer of the shard.</param>
 /// <param name="Next">The position of the next chunk, or -1 if this is the last chunk of the shard.</param>
 /// <param name="Records">The records in this chunk.</param>
-/// <param name="PurgeWatermark">The shard's purge watermark (the highest version of a purged tombstone), read after the records.</param>
+/// <param name="PurgeWatermark">
+/// The shard's purge watermark (the highest version of a purged tombstone), read after the records.
+/// </param>
 internal sealed record StateChunk(
     int From,
     ulong Nonce,

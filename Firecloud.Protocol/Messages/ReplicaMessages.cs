@@ -1,5 +1,5 @@
-// Messages between coordinators and replicas (see "Replica operations" in docs/internals/protocol.md). Each message is a batch that can
-// cover many keys and shards.
+// Messages between coordinators and replicas (see "Replica operations" in docs/internals/protocol.md). Each message is a batch
+// that can cover many keys and shards.
 //
 // The encoders are in Wire/. Fields and enum values may only be appended, because they are part of the wire format.
 using Firecloud.Protocol.Model;
@@ -117,7 +117,9 @@ internal readonly record struct ReplicaResponseItem(ReplicaStatus Status, ulong 
 /// <param name="From">The replica's member index.</param>
 /// <param name="Epoch">The epoch of the replica's configuration.</param>
 /// <param name="Boot">The coordinator's boot ID from the request.</param>
-/// <param name="CrashVector">The replica's crash vector, which contains the latest known incarnation number of each member.</param>
+/// <param name="CrashVector">
+/// The replica's crash vector, which contains the latest known incarnation number of each member.
+/// </param>
 /// <param name="Items">The responses to the individual operations.</param>
 internal sealed record ReplicaResponse(
     int From,

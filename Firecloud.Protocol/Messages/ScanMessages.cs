@@ -62,7 +62,9 @@ internal sealed record ScanRequest(uint Epoch, ulong Nonce, ScanPosition After, 
 /// <param name="From">The index of the responding member.</param>
 /// <param name="Epoch">The epoch of the responder's configuration.</param>
 /// <param name="Nonce">The nonce of the request.</param>
-/// <param name="CrashVector">The responder's crash vector, which contains the latest known incarnation number of each member.</param>
+/// <param name="CrashVector">
+/// The responder's crash vector, which contains the latest known incarnation number of each member.
+/// </param>
 /// <param name="After">The exclusive start position of the page, copied from the request.</param>
 /// <param name="UpTo">
 /// The inclusive end position of the page. A key within the range that is absent from the page is not stored on the member.

@@ -15,7 +15,8 @@ namespace Firecloud.Protocol.Model;
 /// A random ID that a coordinator generates at every start, so that a restarted node never reuses a ballot.
 /// </param>
 /// <remarks>
-/// Ballots are used as in CASPaxos (Rystsov 2018), a variant of Paxos without a log. See "Replica state" in docs/internals/protocol.md.
+/// Ballots are used as in CASPaxos (Rystsov 2018), a variant of Paxos without a log. See "Replica state" in
+/// docs/internals/protocol.md.
 /// </remarks>
 // Automatic layout avoids padding, which matters because each record contains several ballots.
 [StructLayout(LayoutKind.Auto)]

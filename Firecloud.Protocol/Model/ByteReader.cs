@@ -115,8 +115,8 @@ internal ref struct ByteReader(ReadOnlySpan<byte> bytes, int memberCount, int sh
     public string ReadString() => Encoding.UTF8.GetString(ReadBytes());
 
     /// <summary>
-    /// Reads an item count and checks that the remaining input can hold that many items of at least <paramref name="minItemBytes"/> bytes
-    /// each.
+    /// Reads an item count and checks that the remaining input can hold that many items of at least
+    /// <paramref name="minItemBytes"/> bytes each.
     /// </summary>
     public int ReadCount(int minItemBytes)
     {

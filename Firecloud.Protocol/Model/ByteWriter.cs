@@ -5,8 +5,8 @@ using System.Text;
 namespace Firecloud.Protocol.Model;
 
 /// <summary>
-/// Writes the primitive encodings of docs/internals/wire-format.md, which are LEB128 varints, little-endian fixed-size numbers and
-/// length-prefixed byte sequences.
+/// Writes the primitive encodings of docs/internals/wire-format.md, which are LEB128 varints, little-endian fixed-size numbers
+/// and length-prefixed byte sequences.
 /// </summary>
 /// <remarks>
 /// The writer enforces the same bounds as <see cref="ByteReader"/>, so that it never produces data that cannot be read back.

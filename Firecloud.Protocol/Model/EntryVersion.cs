@@ -11,7 +11,8 @@ namespace Firecloud.Protocol.Model;
 /// in the predecessor of a coordinator's first version.
 /// </param>
 /// <remarks>
-/// The versions of a key only increase, even if the key is deleted and created again. See "Replica state" in docs/internals/protocol.md.
+/// The versions of a key only increase, even if the key is deleted and created again. See "Replica state" in
+/// docs/internals/protocol.md.
 /// </remarks>
 public readonly record struct EntryVersion(Ballot Ballot, ulong Sequence) : IComparable<EntryVersion>
 {

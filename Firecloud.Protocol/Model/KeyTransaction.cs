@@ -20,8 +20,8 @@ internal sealed class KeyTransaction
     private Operation _expiryOperation = Operation.Get;
 
     /// <param name="initial">
-    /// The current state of the key, including its value and expiration. This is the result of a get or of a <see cref="CommitOperation"/>
-    /// whose condition failed.
+    /// The current state of the key, including its value and expiration. This is the result of a get or of a
+    /// <see cref="CommitOperation"/> whose condition failed.
     /// </param>
     public KeyTransaction(in OperationResult initial)
     {

@@ -1,8 +1,8 @@
 // The encoded deduplication list of a record, which identifies the last requests that wrote the key (see the deduplication list
 // rule in docs/internals/protocol.md). Only shard owners decode the list. Replicas validate the bytes once and then copy them.
 //
-// The encoding is part of both docs/internals/wire-format.md and docs/internals/storage-format.md, so any change requires a new version of both
-// formats.
+// The encoding is part of both docs/internals/wire-format.md and docs/internals/storage-format.md, so any change requires a new
+// version of both formats.
 
 namespace Firecloud.Protocol.Model;
 

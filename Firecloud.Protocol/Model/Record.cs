@@ -108,8 +108,8 @@ public sealed class Record
     }
 
     /// <summary>
-    /// Gets the deduplication list, which contains up to <see cref="MaxRecentRequests"/> of the most recently decided requests, oldest
-    /// first.
+    /// Gets the deduplication list, which contains up to <see cref="MaxRecentRequests"/> of the most recently decided requests,
+    /// oldest first.
     /// </summary>
     public IReadOnlyList<DedupEntry> RecentRequests
     {

@@ -17,7 +17,9 @@ internal sealed class RingBuffer<T>
 
     public int Count => (int)(Next - First);
 
-    /// <param name="position">The entry's position, from <see cref="First"/> (inclusive) to <see cref="Next"/> (exclusive).</param>
+    /// <param name="position">
+    /// The entry's position, from <see cref="First"/> (inclusive) to <see cref="Next"/> (exclusive).
+    /// </param>
     public ref readonly T this[long position] => ref _items[position & _items.Length - 1];
 
     public void Add(in T item)

@@ -1,6 +1,6 @@
 // The proposer routes each request to a shard owner or to a quorum read, and processes replica responses (see "Reads and writes"
-// in docs/internals/protocol.md). ShardOwner contains the per-shard logic, QuorumCallTable tracks the in-flight calls, and ProposerContext
-// holds their shared state.
+// in docs/internals/protocol.md). ShardOwner contains the per-shard logic, QuorumCallTable tracks the in-flight calls, and
+// ProposerContext holds their shared state.
 //
 // Responses may arrive late, twice or never, and the decoder has already checked their ranges. Outgoing messages accumulate in
 // the outbox until the hosting actor flushes them after a batch of inputs.

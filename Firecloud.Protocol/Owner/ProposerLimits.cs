@@ -16,7 +16,9 @@ namespace Firecloud.Protocol.Owner;
 /// <param name="BlindWriteDelayMs">
 /// The time after a takeover from another owner during which blind writes are disabled, in milliseconds.
 /// </param>
-/// <param name="TombstonePurgeDelayMs">The delay before a tombstone that every member has accepted is purged, in milliseconds.</param>
+/// <param name="TombstonePurgeDelayMs">
+/// The delay before a tombstone that every member has accepted is purged, in milliseconds.
+/// </param>
 public sealed record ProposerLimits(
     int MaxInFlightCalls,
     int MaxCachedKeys,

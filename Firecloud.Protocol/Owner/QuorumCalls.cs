@@ -47,7 +47,8 @@ internal abstract class QuorumCall(ulong id, int shard, ShardOwner? owner, long 
     public long SizeInBytes { get; set; }
 
     /// <summary>
-    /// Gets or sets the adjacent call in the linked list of the same owner's calls, which <see cref="QuorumCallTable"/> maintains.
+    /// Gets or sets the adjacent call in the linked list of the same owner's calls, which <see cref="QuorumCallTable"/>
+    /// maintains.
     /// </summary>
     public QuorumCall? Previous { get; set; }
 

@@ -1,5 +1,5 @@
-// Implements the replica operations in docs/internals/protocol.md without any I/O. Writes go to the store, and the Replica class releases
-// each response only after the store has synced. The output is a deterministic function of the store and the request.
+// Implements the replica operations in docs/internals/protocol.md without any I/O. Writes go to the store, and the Replica class
+// releases each response only after the store has synced. The output is a deterministic function of the store and the request.
 //
 // Requests come from coordinators and may be delayed, duplicated or lost. The codec has already checked that shards and members
 // are in range.
@@ -25,7 +25,9 @@ internal sealed class Acceptor(IRecordStore store, int self, uint epoch)
 
     internal Rules Rules { get; init; } = Rules.Protocol;
 
-    /// <summary>Gets the callback that stores a record received through read repair. See <see cref="AntiEntropy.StoreUnaccepted"/>.</summary>
+    /// <summary>
+    /// Gets the callback that stores a record received through read repair. See <see cref="AntiEntropy.StoreUnaccepted"/>.
+    /// </summary>
     internal Func<Key, Record, bool>? StoreUnaccepted { get; init; }
 
     /// <summary>Gets the callback that is invoked for each newly accepted record. See <see cref="ChangeLog.Add"/>.</summary>

@@ -1,6 +1,6 @@
-// Copies missed writes from other replicas (see anti-entropy in docs/internals/protocol.md). Merkle trees identify the differing keys by
-// narrowing down from shards to leaves, versions and records. A replica only pulls records, because every other replica runs its
-// own comparisons.
+// Copies missed writes from other replicas (see anti-entropy in docs/internals/protocol.md). Merkle trees identify the differing
+// keys by narrowing down from shards to leaves, versions and records. A replica only pulls records, because every other replica
+// runs its own comparisons.
 //
 // The replica compares with one member at a time in round-robin order. It repeats the comparison soon if records were copied, and
 // otherwise pauses. Every response is bounded in size, so that anti-entropy neither floods a link nor delays voting for long.

@@ -42,7 +42,8 @@ internal interface IRecordStore
     /// <param name="shard">The shard that contains the key.</param>
     /// <param name="key">The key to write.</param>
     /// <param name="before">
-    /// The key's current metadata from <see cref="GetMetadata"/>. The caller passes it in so that the store does not read it again.
+    /// The key's current metadata from <see cref="GetMetadata"/>. The caller passes it in so that the store does not read it
+    /// again.
     /// </param>
     /// <param name="after">
     /// The new record, or <see cref="StoredRecord.None"/> to purge a tombstone. The record's ballot must not exceed the shard's

@@ -1,4 +1,5 @@
-// Restores the state of a replica that has lost its store, so that the replica can vote again (see recovery in docs/internals/protocol.md).
+// Restores the state of a replica that has lost its store, so that the replica can vote again (see recovery in
+// docs/internals/protocol.md).
 //
 // 1. The replica requests its last known incarnation number from the other members. When a quorum has responded, it uses the
 // highest number plus one.
@@ -45,7 +46,9 @@ internal sealed class Recovery
     private readonly IRecordStore _store;
     private readonly Rules _rules;
     private readonly long _maxBufferedBytes;
-    private readonly CrashVector?[] _incarnationResponses; // The crash vector that each member returned for the incarnation request.
+
+    // The crash vector that each member returned for the incarnation request.
+    private readonly CrashVector?[] _incarnationResponses;
 
     // For each member that serves as a source of state, the incarnation to which that state belongs.
     private readonly long?[] _sourceIncarnations;

@@ -128,7 +128,8 @@ internal sealed class Replica
     /// <summary>Handles a batch of operations from the local coordinator or from another member's coordinator.</summary>
     public void OnRequest(ReplicaRequest request)
     {
-        // A replica that cannot vote must not respond, because it may have lost its promises. See recovery in docs/internals/protocol.md.
+        // A replica that cannot vote must not respond, because it may have lost its promises. See recovery in
+        // docs/internals/protocol.md.
         if (!CanVote)
             return;
         _hadRequestsSinceTick = true;
@@ -206,7 +207,9 @@ internal sealed class Replica
     /// <summary>Handles a change log poll from a node that has watchers. The node can be the local node.</summary>
     public void OnChangesRequest(ChangesRequest request) => _changeLog.OnRequest(request);
 
-    /// <summary>Handles a request for one page of a scan. The result is delivered as a <see cref="ScanPageResult"/> message.</summary>
+    /// <summary>
+    /// Handles a request for one page of a scan. The result is delivered as a <see cref="ScanPageResult"/> message.
+    /// </summary>
     /// <param name="request">The scan request, which specifies the start position.</param>
     /// <param name="replyTo">The destination of the page, which is returned with the result.</param>
     public void OnScanRequest(ScanRequest request, ReplyTarget replyTo)

@@ -46,7 +46,8 @@ internal class ExpirationRules
 
     /// <summary>
     /// Returns the record that a quorum read may return, or null if the get must be redirected to the owner. If the value has
-    /// expired by the local clock, a non-owner must report neither the value nor its absence. Mutants: ExpireByReaderClock, ReadReturnsExpiredValue.
+    /// expired by the local clock, a non-owner must report neither the value nor its absence. Mutants: ExpireByReaderClock,
+    /// ReadReturnsExpiredValue.
     /// </summary>
     public virtual Record? GetQuorumReadResult(Record newest, long wallMs) => IsExpired(newest, wallMs) ? null : newest;
 

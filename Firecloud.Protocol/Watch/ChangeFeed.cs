@@ -31,7 +31,9 @@ internal sealed class PendingKey(Key key)
 
     public bool IsSettled { get; set; }
 
-    /// <summary>Gets or sets the number of reads that failed or returned a version older than <see cref="NewestVersion"/>.</summary>
+    /// <summary>
+    /// Gets or sets the number of reads that failed or returned a version older than <see cref="NewestVersion"/>.
+    /// </summary>
     public int RetryCount { get; set; }
 
     public long RetryAtMs { get; set; }

@@ -82,12 +82,14 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
     /// <summary>Gets the change log poll requests to send to members.</summary>
     public List<(int Member, ChangesRequest Request)> PollRequests { get; } = [];
 
-    /// <summary>Gets the keys that the hosting actor must read. Each result must be passed to <see cref="OnReadCompleted"/>.</summary>
+    /// <summary>
+    /// Gets the keys that the hosting actor must read. Each result must be passed to <see cref="OnReadCompleted"/>.
+    /// </summary>
     public List<Key> KeysToRead => _reader.KeysToRead;
 
     /// <summary>
-    /// Gets the responses to send to watchers. Each is a <see cref="WatchResponse"/> or a rejection. Watchers at the same position
-    /// share one response object.
+    /// Gets the responses to send to watchers. Each is a <see cref="WatchResponse"/> or a rejection. Watchers at the same
+    /// position share one response object.
     /// </summary>
     public List<(ReplyTarget ReplyTo, object Response)> Responses => _channels.Responses;
 

@@ -1,6 +1,6 @@
-// Encodes and decodes all messages between nodes and clients. The layouts are specified in docs/internals/wire-format.md, which must be
-// updated with every change in this directory. Message kinds and flags may be added but never reused, and golden-byte tests
-// enforce this.
+// Encodes and decodes all messages between nodes and clients. The layouts are specified in docs/internals/wire-format.md, which
+// must be updated with every change in this directory. Message kinds and flags may be added but never reused, and golden-byte
+// tests enforce this.
 //
 // A frame consists of the format (1 byte), the message kind (1 byte), the cluster ID (8 bytes, 0 for none) and the body. Decoding
 // validates every length, member index, shard and kind, and rejects trailing bytes.

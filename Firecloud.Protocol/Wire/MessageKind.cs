@@ -8,10 +8,14 @@ namespace Firecloud.Protocol.Wire;
 /// </summary>
 internal enum MessageKind : byte
 {
-    /// <summary>A batch of operations from a coordinator to a replica. See <see cref="Firecloud.Protocol.Messages.ReplicaRequest"/>.</summary>
+    /// <summary>
+    /// A batch of operations from a coordinator to a replica. See <see cref="Firecloud.Protocol.Messages.ReplicaRequest"/>.
+    /// </summary>
     ReplicaRequest = 1,
 
-    /// <summary>A replica's results for a batch of operations. See <see cref="Firecloud.Protocol.Messages.ReplicaResponse"/>.</summary>
+    /// <summary>
+    /// A replica's results for a batch of operations. See <see cref="Firecloud.Protocol.Messages.ReplicaResponse"/>.
+    /// </summary>
     ReplicaResponse = 2,
 
     /// <summary>A batch of client requests from a gateway to a coordinator. See <see cref="RequestBatch"/>.</summary>
@@ -38,55 +42,73 @@ internal enum MessageKind : byte
     ConfigurationReply = 11,
 
     /// <summary>
-    /// A recovering replica's request for its last known incarnation number. See <see cref="Firecloud.Protocol.Messages.IncarnationRequest"/>.
+    /// A recovering replica's request for its last known incarnation number. See
+    /// <see cref="Firecloud.Protocol.Messages.IncarnationRequest"/>.
     /// </summary>
     IncarnationRequest = 12,
 
     /// <summary>
-    /// A member's known incarnation numbers, sent to a recovering replica. See <see cref="Firecloud.Protocol.Messages.IncarnationResponse"/>.
+    /// A member's known incarnation numbers, sent to a recovering replica. See
+    /// <see cref="Firecloud.Protocol.Messages.IncarnationResponse"/>.
     /// </summary>
     IncarnationResponse = 13,
 
     /// <summary>
-    /// A recovering replica's request to register its new incarnation. See <see cref="Firecloud.Protocol.Messages.RegisterIncarnation"/>.
+    /// A recovering replica's request to register its new incarnation. See
+    /// <see cref="Firecloud.Protocol.Messages.RegisterIncarnation"/>.
     /// </summary>
     RegisterIncarnation = 14,
 
     /// <summary>
-    /// The acknowledgement that a member has registered a new incarnation. See <see cref="Firecloud.Protocol.Messages.RegisterIncarnationAck"/>.
+    /// The acknowledgement that a member has registered a new incarnation. See
+    /// <see cref="Firecloud.Protocol.Messages.RegisterIncarnationAck"/>.
     /// </summary>
     RegisterIncarnationAck = 15,
 
-    /// <summary>A recovering replica's request for the next chunk of a shard. See <see cref="Firecloud.Protocol.Messages.StateTransferRequest"/>.</summary>
+    /// <summary>
+    /// A recovering replica's request for the next chunk of a shard. See
+    /// <see cref="Firecloud.Protocol.Messages.StateTransferRequest"/>.
+    /// </summary>
     StateTransferRequest = 16,
 
-    /// <summary>A chunk of a shard's records, sent to a recovering replica. See <see cref="Firecloud.Protocol.Messages.StateChunk"/>.</summary>
+    /// <summary>
+    /// A chunk of a shard's records, sent to a recovering replica. See <see cref="Firecloud.Protocol.Messages.StateChunk"/>.
+    /// </summary>
     StateChunk = 17,
 
     /// <summary>
-    /// An anti-entropy request that contains the root hash of each shard. See <see cref="Firecloud.Protocol.Messages.TreeRequest"/>.
+    /// An anti-entropy request that contains the root hash of each shard. See
+    /// <see cref="Firecloud.Protocol.Messages.TreeRequest"/>.
     /// </summary>
     TreeRequest = 18,
 
     /// <summary>
-    /// An anti-entropy response that contains the leaf hashes of differing shards. See <see cref="Firecloud.Protocol.Messages.TreeResponse"/>.
+    /// An anti-entropy response that contains the leaf hashes of differing shards. See
+    /// <see cref="Firecloud.Protocol.Messages.TreeResponse"/>.
     /// </summary>
     TreeResponse = 19,
 
     /// <summary>
-    /// An anti-entropy request for the key versions in differing tree leaves. See <see cref="Firecloud.Protocol.Messages.VersionsRequest"/>.
+    /// An anti-entropy request for the key versions in differing tree leaves. See
+    /// <see cref="Firecloud.Protocol.Messages.VersionsRequest"/>.
     /// </summary>
     VersionsRequest = 20,
 
     /// <summary>
-    /// An anti-entropy response that contains keys and their versions. See <see cref="Firecloud.Protocol.Messages.VersionsResponse"/>.
+    /// An anti-entropy response that contains keys and their versions. See
+    /// <see cref="Firecloud.Protocol.Messages.VersionsResponse"/>.
     /// </summary>
     VersionsResponse = 21,
 
-    /// <summary>An anti-entropy request for the records of specific keys. See <see cref="Firecloud.Protocol.Messages.RecordsRequest"/>.</summary>
+    /// <summary>
+    /// An anti-entropy request for the records of specific keys. See <see cref="Firecloud.Protocol.Messages.RecordsRequest"/>.
+    /// </summary>
     RecordsRequest = 22,
 
-    /// <summary>An anti-entropy response that contains the requested records. See <see cref="Firecloud.Protocol.Messages.RecordsResponse"/>.</summary>
+    /// <summary>
+    /// An anti-entropy response that contains the requested records. See
+    /// <see cref="Firecloud.Protocol.Messages.RecordsResponse"/>.
+    /// </summary>
     RecordsResponse = 23,
 
     /// <summary>An operator's admin command. See <see cref="AdminRequest"/>.</summary>
@@ -95,14 +117,17 @@ internal enum MessageKind : byte
     /// <summary>The result of an admin command, or the rejection of another request. See <see cref="AdminReply"/>.</summary>
     AdminReply = 26,
 
-    /// <summary>A request for one page of a replica's records. See <see cref="Firecloud.Protocol.Messages.ScanRequest"/>.</summary>
+    /// <summary>
+    /// A request for one page of a replica's records. See <see cref="Firecloud.Protocol.Messages.ScanRequest"/>.
+    /// </summary>
     ScanRequest = 27,
 
     /// <summary>One page of a replica's records. See <see cref="Firecloud.Protocol.Messages.ScanResponse"/>.</summary>
     ScanResponse = 28,
 
     /// <summary>
-    /// A replica's request that a shard owner rewrite, purge or expire keys. See <see cref="Firecloud.Protocol.Messages.RefreshRequest"/>.
+    /// A replica's request that a shard owner rewrite, purge or expire keys. See
+    /// <see cref="Firecloud.Protocol.Messages.RefreshRequest"/>.
     /// </summary>
     RefreshRequest = 29,
 
@@ -112,18 +137,23 @@ internal enum MessageKind : byte
     /// <summary>A member's response to a heartbeat. See <see cref="Firecloud.Protocol.Messages.HeartbeatResponse"/>.</summary>
     HeartbeatResponse = 31,
 
-    /// <summary>A committed configuration record, sent to other nodes. See <see cref="Firecloud.Protocol.Messages.ConfigurationUpdate"/>.</summary>
+    /// <summary>
+    /// A committed configuration record, sent to other nodes. See <see cref="Firecloud.Protocol.Messages.ConfigurationUpdate"/>.
+    /// </summary>
     ConfigurationUpdate = 32,
 
     /// <summary>
-    /// A request for a newer configuration record than the sender has. See <see cref="Firecloud.Protocol.Messages.ConfigurationUpdateRequest"/>.
+    /// A request for a newer configuration record than the sender has. See
+    /// <see cref="Firecloud.Protocol.Messages.ConfigurationUpdateRequest"/>.
     /// </summary>
     ConfigurationUpdateRequest = 33,
 
     /// <summary>An operator's membership command. See <see cref="MemberRequest"/>.</summary>
     MemberRequest = 34,
 
-    /// <summary>A request for one page of the keys with a prefix. See <see cref="Firecloud.Protocol.Messages.KeysRequest"/>.</summary>
+    /// <summary>
+    /// A request for one page of the keys with a prefix. See <see cref="Firecloud.Protocol.Messages.KeysRequest"/>.
+    /// </summary>
     KeysRequest = 35,
 
     /// <summary>One page of the keys with a prefix. See <see cref="Firecloud.Protocol.Messages.KeysResponse"/>.</summary>
@@ -135,9 +165,13 @@ internal enum MessageKind : byte
     /// <summary>One page of a member's change log. See <see cref="Firecloud.Protocol.Messages.ChangesResponse"/>.</summary>
     ChangesResponse = 38,
 
-    /// <summary>A watcher's request for changes of a key or prefix. See <see cref="Firecloud.Protocol.Messages.WatchRequest"/>.</summary>
+    /// <summary>
+    /// A watcher's request for changes of a key or prefix. See <see cref="Firecloud.Protocol.Messages.WatchRequest"/>.
+    /// </summary>
     WatchRequest = 39,
 
-    /// <summary>The changes that a node reports to a watcher. See <see cref="Firecloud.Protocol.Messages.WatchResponse"/>.</summary>
+    /// <summary>
+    /// The changes that a node reports to a watcher. See <see cref="Firecloud.Protocol.Messages.WatchResponse"/>.
+    /// </summary>
     WatchResponse = 40,
 }

@@ -102,7 +102,8 @@ internal static class ReplicaCodec
     }
 
     /// <summary>
-    /// Reads a record. <paramref name="knownBallot"/> supplies the ballot of the record's version if the encoding omits the ballot.
+    /// Reads a record. <paramref name="knownBallot"/> supplies the ballot of the record's version if the encoding omits the
+    /// ballot.
     /// </summary>
     public static StoredRecord ReadRecord(ref ByteReader reader, Ballot knownBallot, bool allowWithheldValue = false)
     {

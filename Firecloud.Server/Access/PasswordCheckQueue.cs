@@ -39,8 +39,8 @@ internal sealed class LoginSource(IPAddress address)
     public long GetRemainingDelayMs(long nowMs) => _throttledUntilMs - nowMs;
 
     /// <summary>
-    /// Records a failed login. After <see cref="FailuresBeforeThrottling"/> failures, each further failure doubles the delay, up to 5
-    /// seconds.
+    /// Records a failed login. After <see cref="FailuresBeforeThrottling"/> failures, each further failure doubles the delay, up
+    /// to 5 seconds.
     /// </summary>
     public void RecordFailure(long nowMs)
     {

@@ -11,7 +11,8 @@ using Xunit.Abstractions;
 namespace Firecloud.Tests.Actors;
 
 /// <summary>
-/// Tests the messages that the master actor exchanges during a membership change (see reconfiguration in docs/internals/protocol.md).
+/// Tests the messages that the master actor exchanges during a membership change (see reconfiguration in
+/// docs/internals/protocol.md).
 /// </summary>
 /// <remarks>
 /// The membership is the value of a reserved key. The actor reads and writes that key through the local coordinator, so every
@@ -38,7 +39,7 @@ public sealed class MasterConversationTests(ITestOutputHelper output) : Conversa
     }
 
     [Fact]
-    public void Membership_change_commits_the_target_membership_then_the_next_epoch_then_its_completion()
+    public void Membership_change_is_committed_in_three_steps()
     {
         StartMasterActor(Master);
 

@@ -15,7 +15,8 @@ using Record = Firecloud.Protocol.Model.Record;
 namespace Firecloud.Tests.Actors;
 
 /// <summary>
-/// Tests the messages that the replica of member 1 exchanges with coordinators (see replica operations in docs/internals/protocol.md).
+/// Tests the messages that the replica of member 1 exchanges with coordinators (see replica operations in
+/// docs/internals/protocol.md).
 /// </summary>
 public sealed class ReplicaConversationTests : ConversationTestKit
 {

@@ -1,5 +1,5 @@
-// Tests the backup file format (docs/reference/backup-format.md). The reader must return exactly the records that were written, and must
-// reject corrupt files.
+// Tests the backup file format (docs/reference/backup-format.md). The reader must return exactly the records that were written,
+// and must reject corrupt files.
 using System.Buffers.Binary;
 using CsCheck;
 using Firecloud.Client.Backup;
@@ -99,7 +99,7 @@ public sealed class BackupFileTests : IDisposable
     }
 
     [Fact]
-    public void Verify_reports_an_unsupported_format_a_file_of_another_type_and_a_missing_file()
+    public void Verify_reports_why_a_file_cannot_be_read_as_a_backup()
     {
         var newer = File.ReadAllBytes(WriteBackup([]));
         newer[8] = 3;
@@ -165,7 +165,7 @@ public sealed class BackupFileTests : IDisposable
     }
 
     [Fact]
-    public void BackupWriter_deletes_abandoned_partial_files_and_keeps_locked_recent_and_unrelated_files()
+    public void BackupWriter_cleanup_deletes_only_abandoned_partial_files()
     {
         string[] names = ["firecloud-killed.partial", "firecloud-locked.partial", "firecloud-new.partial", "mine.partial"];
         var paths = names.Select(n => Path.Combine(_directory, n)).ToArray();

@@ -53,7 +53,7 @@ public class BruteForceAgreementTests(ITestOutputHelper output)
     }
 
     [Fact]
-    public void Counterexample_is_not_linearizable_and_contains_no_unnecessary_read()
+    public void Counterexample_is_a_non_linearizable_history_without_redundant_reads()
     {
         var found = 0;
         for (var seed = Seed; found < 400; seed++)

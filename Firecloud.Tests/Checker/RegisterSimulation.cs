@@ -197,8 +197,8 @@ internal sealed class RegisterSimulation(SimulationOptions options)
     }
 
     /// <summary>
-    /// Applies an operation and returns its result. <paramref name="session"/> is the session that receives the result, or null if the
-    /// result is discarded.
+    /// Applies an operation and returns its result. <paramref name="session"/> is the session that receives the result, or null
+    /// if the result is discarded.
     /// </summary>
     private Response Apply(Operation o, Session? session)
     {

@@ -15,7 +15,7 @@ public sealed partial class ClientFeatureTests(ClientFixture fixture) : IClassFi
     private readonly FirecloudClient _client = fixture.Remote;
 
     [Fact]
-    public async Task Client_reads_changes_preserves_and_removes_the_expiration_of_a_key()
+    public async Task Client_can_read_and_modify_the_expiration_of_a_key()
     {
         await _client.PutAsync("expiry", "v", Expiry.After(TimeSpan.FromHours(1)));
         var entry = (await _client.GetAsync("expiry")).Result!;
@@ -178,7 +178,7 @@ public sealed partial class ClientFeatureTests(ClientFixture fixture) : IClassFi
     }
 
     [Fact]
-    public async Task Trace_links_the_spans_of_the_caller_the_client_and_the_shard_owner()
+    public async Task Trace_context_propagates_from_the_caller_to_the_shard_owner()
     {
         var activities = new ConcurrentBag<Activity>();
         using var listener = new ActivityListener

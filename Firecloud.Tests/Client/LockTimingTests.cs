@@ -27,7 +27,7 @@ public sealed class LockTimingTests : IAsyncLifetime
     [Theory]
     [InlineData(6)]
     [InlineData(9.5)]
-    public async Task TryLock_renews_a_late_grant_before_it_returns_the_lock(double seconds)
+    public async Task TryLock_renews_the_lease_before_returning_when_the_acquire_response_is_late(double seconds)
     {
         var locking = _node.Client.TryLockAsync("k", NoWait);
         await _node.RespondAsync(Applied(), seconds);

@@ -15,7 +15,7 @@ public class CorruptionTests(ITestOutputHelper output)
     private const int Keys = 200;
 
     [Fact]
-    public async Task Node_with_a_corrupt_byte_in_any_file_recovers_or_refuses_to_start_and_serves_no_wrong_value()
+    public async Task Node_never_serves_a_wrong_value_when_any_of_its_files_is_corrupt()
     {
         var seed = Random.Shared.Next();
         output.WriteLine($"seed {seed}");

@@ -10,7 +10,7 @@ namespace Firecloud.Tests.Kv739;
 public sealed class ClaimTests
 {
     [Fact]
-    public async Task Kv739Server_stores_a_request_claim_with_a_ten_minute_expiration()
+    public async Task Kv739Server_records_a_request_ID_with_a_ten_minute_expiration()
     {
         await using var cluster = await InProcessCluster.StartAsync([2, 1]);
         await using var server = await Kv739Server.StartAsync(cluster.System(1), cluster.Node(1));

@@ -4,7 +4,9 @@ using Xunit;
 
 namespace Firecloud.Tests.Logs;
 
-/// <summary>Verifies that every log message has an event ID and that docs/operations/runbook.md documents every event ID.</summary>
+/// <summary>
+/// Verifies that every log message has an event ID and that docs/operations/runbook.md documents every event ID.
+/// </summary>
 public sealed partial class LogEventIdTests
 {
     [Fact]

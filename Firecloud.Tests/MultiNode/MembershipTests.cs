@@ -19,7 +19,7 @@ public sealed class MembershipTests(ITestOutputHelper output) : MultiNodeTestKit
         """;
 
     [Fact]
-    public async Task Clients_are_served_while_members_are_replaced_added_and_removed_and_the_master_moves()
+    public async Task Clients_are_served_during_a_series_of_membership_changes()
     {
         await StartClusterAsync(WithAkkaCluster, spares: 2);
         var load = CreateLoad([0, 1]);

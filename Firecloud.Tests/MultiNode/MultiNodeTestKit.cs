@@ -222,7 +222,9 @@ public abstract class MultiNodeTestKit(ITestOutputHelper output, string commonSe
         }
     }
 
-    /// <summary>Asserts that the nodes promptly refuse all kinds of operations on the key "refused" for lack of a quorum.</summary>
+    /// <summary>
+    /// Asserts that the nodes promptly refuse all kinds of operations on the key "refused" for lack of a quorum.
+    /// </summary>
     protected async Task ExpectRefusingAsync(int votesReachable, params int[] nodes)
     {
         await AwaitVotesAsync(votesReachable, nodes);

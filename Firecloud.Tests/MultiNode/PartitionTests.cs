@@ -39,7 +39,7 @@ public sealed class PartitionTests(ITestOutputHelper output) : MultiNodeTestKit(
     }
 
     [Fact]
-    public async Task The_result_of_a_write_that_is_in_flight_when_the_quorum_is_lost_matches_its_effect()
+    public async Task In_flight_write_reports_an_accurate_outcome_when_the_quorum_is_lost()
     {
         await StartClusterAsync();
         for (var i = 0; i < 3; i++)

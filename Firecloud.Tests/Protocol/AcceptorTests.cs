@@ -129,7 +129,7 @@ public class AcceptorTests
     }
 
     [Fact]
-    public void Prepare_and_Read_return_the_record_its_unaccepted_flag_and_the_purge_watermark()
+    public void Prepare_and_Read_return_the_record_with_its_metadata()
     {
         StoreUnaccepted(Make.Version(1, 2));
         _store.RaisePurgeWatermark(0, Make.Version(1, 1));

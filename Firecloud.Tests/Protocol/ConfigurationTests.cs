@@ -1,4 +1,5 @@
-// Tests the validation of a configuration and the order in which members are preferred as shard owners (see docs/internals/protocol.md).
+// Tests the validation of a configuration and the order in which members are preferred as shard owners (see
+// docs/internals/protocol.md).
 using Firecloud.Protocol.Model;
 using Firecloud.Testing.Data;
 using Xunit;
@@ -30,7 +31,7 @@ public class ConfigurationTests
     }
 
     [Fact]
-    public void Preferred_returns_the_best_ranked_member_of_any_subset()
+    public void Preferred_returns_the_highest_priority_member_of_any_subset()
     {
         var configuration = Make.Configuration(7);
         for (var shard = 0; shard < 7; shard++)

@@ -12,7 +12,7 @@ public class EpochsTests
     private static readonly Gen<uint> AnyEpoch = Gen.OneOf(Gen.UInt[1, 100], Gen.UInt[1, uint.MaxValue]);
 
     [Fact]
-    public void AfterRestore_skips_more_epochs_than_255_forced_recoveries_and_1023_membership_steps_for_any_clock() =>
+    public void AfterRestore_skips_the_documented_number_of_epochs_regardless_of_the_clock() =>
         Gen.Select(AnyEpoch, Gen.DateTimeOffset, Gen.DateTimeOffset)
             .Sample(
                 (epoch, savedAt, now) => AfterRestore(epoch, savedAt, now) > epoch + (255L * Epochs.ForcedRecoveryJump) + 1023

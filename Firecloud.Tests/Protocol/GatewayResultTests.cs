@@ -1,4 +1,5 @@
-// Tests which result a gateway returns for an operation: done, refused (definitely not applied) or unknown. See docs/internals/protocol.md.
+// Tests which result a gateway returns for an operation: done, refused (definitely not applied) or unknown. See
+// docs/internals/protocol.md.
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Testing.Data;

@@ -239,7 +239,7 @@ public class OwnerBoundsTests
     }
 
     [Fact]
-    public void Proposer_acquires_no_ballot_and_steps_down_if_the_unsuspected_members_are_not_a_quorum()
+    public void Proposer_gives_up_ownership_if_too_many_members_are_suspected_to_form_a_quorum()
     {
         var other = new OwnerHarness(self: 1);
         other.Proposer.SetReachable([0, 1, 2, 3], suspected: [0, 2]);

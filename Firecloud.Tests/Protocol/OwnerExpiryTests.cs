@@ -328,7 +328,7 @@ public class OwnerExpiryTests
     // A deposed owner writes a lease 9 s after the takeover, and the new owner finds it on only one replica. The new owner must
     // not expire the lease early, even if it evicts the key from its cache.
     [Theory, InlineData(1), InlineData(1000)]
-    public void Owner_keeps_an_adopted_lease_for_its_full_duration_after_cache_eviction(int cachedKeys)
+    public void Owner_keeps_a_lease_from_the_previous_owner_for_its_full_duration_after_cache_eviction(int cachedKeys)
     {
         var replicas = new Replicas();
         var old = new OwnerHarness(replicas, self: 3).BecomeOwner();

@@ -1,4 +1,5 @@
-// Tests gets on the shard owner and on other coordinators. Every read-related mutant in docs/internals/protocol.md has a test here.
+// Tests gets on the shard owner and on other coordinators. Every read-related mutant in docs/internals/protocol.md has a test
+// here.
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Testing.Data;
@@ -89,7 +90,8 @@ public class OwnerReadTests
         Assert.All(_owner.Replicas.Stores, s => Assert.Equal(0, s.Count));
     }
 
-    // An earlier owner left a write on fewer replicas than a quorum. Mutants: ReadWithoutQuorumAgreement, PrepareWithoutWriteBack, GetReturnsUnchosenWrite.
+    // An earlier owner left a write on fewer replicas than a quorum. Mutants: ReadWithoutQuorumAgreement,
+    // PrepareWithoutWriteBack, GetReturnsUnchosenWrite.
     [Fact]
     public void Owner_writes_back_the_latest_version_before_returning_it_if_no_quorum_accepted_it()
     {
@@ -163,7 +165,7 @@ public class OwnerReadTests
     [Theory]
     [InlineData(0)]
     [InlineData(1)]
-    public void Unaccepted_record_can_be_the_latest_version_but_does_not_count_towards_a_quorum(int unacceptedMember)
+    public void Record_copied_by_repair_can_be_the_latest_version_but_does_not_count_towards_a_quorum(int unacceptedMember)
     {
         var replicas = new Replicas();
         var record = Make.BlindWriteRecord(Make.Version(1, 1), "v");
@@ -266,7 +268,7 @@ public class OwnerReadTests
     }
 
     [Fact]
-    public void Quorum_read_redirects_to_the_owner_if_all_records_are_unaccepted()
+    public void Quorum_read_redirects_to_the_owner_if_all_records_were_copied_by_repair()
     {
         var replicas = new Replicas();
         replicas.StoreUnaccepted(Make.BlindWriteRecord(Make.Version(1, 1), "v"), 0, 1, 2, 3);

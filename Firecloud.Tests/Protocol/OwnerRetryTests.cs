@@ -53,7 +53,7 @@ public class OwnerRetryTests
     }
 
     [Fact]
-    public void Retry_that_may_be_reordered_runs_under_a_strictly_higher_ballot_than_that_of_another_owner()
+    public void Retry_that_may_arrive_out_of_order_uses_a_higher_ballot_than_the_previous_owner()
     {
         var owner = new OwnerHarness(_replicas).BecomeOwner();
         owner.Submit(
@@ -250,7 +250,7 @@ public class OwnerRetryTests
     }
 
     [Fact]
-    public void Retry_without_a_deduplication_entry_is_executed_if_the_watermark_does_not_exceed_its_floor()
+    public void Retry_is_executed_if_the_deduplication_list_proves_that_it_was_not_applied()
     {
         var owner = new OwnerHarness(_replicas).BecomeOwner();
         var floor = owner.Run(1, Make.Put("v")).VisibleVersion;
@@ -262,7 +262,7 @@ public class OwnerRetryTests
     // A blind put from another client has erased the deduplication list, so the outcome of the earlier attempt cannot be
     // determined. Mutant: RetryIgnoresDedupWatermark.
     [Fact]
-    public void Retry_without_a_deduplication_entry_returns_Unknown_if_the_watermark_exceeds_its_floor()
+    public void Retry_returns_Unknown_if_its_deduplication_entry_may_have_been_erased()
     {
         var owner = new OwnerHarness(_replicas).BecomeOwner();
         owner.Run(1, Make.Put("v"));

@@ -138,7 +138,7 @@ public class OwnerWriteTests
     }
 
     [Fact]
-    public void Rejected_owner_steps_down_replies_Deposed_to_in_flight_writes_and_redirects_waiting_requests()
+    public void Owner_steps_down_and_releases_its_pending_requests_when_its_ballot_is_rejected()
     {
         _owner.Submit(1, Make.Put("a"));
         _owner.Submit(2, Operation.Get);

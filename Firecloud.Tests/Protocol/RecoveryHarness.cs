@@ -15,7 +15,9 @@ namespace Firecloud.Tests.Protocol;
 /// <param name="configuration">The cluster configuration, which must have four members.</param>
 /// <param name="keys">The number of keys that the other members store.</param>
 /// <param name="chunkSize">The target size of one state transfer response, in bytes.</param>
-/// <param name="maxBufferedBytes">The maximum number of bytes that the recovery buffers. See <see cref="Recovery.MaxBufferedBytes"/>.</param>
+/// <param name="maxBufferedBytes">
+/// The maximum number of bytes that the recovery buffers. See <see cref="Recovery.MaxBufferedBytes"/>.
+/// </param>
 /// <param name="valueLength">The length of each value, in bytes.</param>
 internal sealed class RecoveryHarness(
     Configuration configuration,

@@ -93,7 +93,7 @@ public class ReplicaTests
     }
 
     [Fact]
-    public void Replica_accepts_values_on_a_full_disk_only_if_needed_for_a_quorum_and_only_reads_when_exhausted()
+    public void Replica_restricts_writes_as_its_disk_fills_up()
     {
         _replica.DiskSpace = Full;
         Send(0, ReplicaOperation.Accept);

@@ -45,7 +45,7 @@ public class ScanTests
     }
 
     [Fact]
-    public void Scan_does_not_count_unaccepted_records_towards_a_quorum()
+    public void Scan_does_not_count_records_copied_by_repair_towards_a_quorum()
     {
         var bench = new ScanHarness();
         bench.StoreAccepted("k", Make.Version(1, 1), "v", 0);

@@ -109,7 +109,7 @@ public class StateLossTests
     }
 
     [Fact]
-    public void Two_processes_with_the_same_store_ID_both_stop_even_if_no_member_is_contacted_by_both()
+    public void Two_processes_with_the_same_store_ID_both_stop_even_if_they_contact_different_members()
     {
         ExchangeAllHeartbeats();
         var synced = 100ul;

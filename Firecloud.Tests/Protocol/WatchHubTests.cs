@@ -170,7 +170,7 @@ public sealed class WatchHubTests
     }
 
     [Fact]
-    public void WatchHub_reports_a_change_larger_than_its_buffer_to_a_waiting_watcher_as_a_missed_key()
+    public void WatchHub_reports_a_key_as_missed_when_its_change_exceeds_the_buffer_size()
     {
         var bench = new WatchHubHarness(Rules.Protocol, bytes: 1000);
         var initialResponse = bench.StartWatch();

@@ -18,7 +18,7 @@ public sealed class NotificationLossTests
     private static readonly TimeSpan Timeout = TimeSpan.FromSeconds(25);
 
     [Fact]
-    public async Task Notification_channels_deliver_the_change_or_signal_a_gap_or_close_when_their_node_is_partitioned()
+    public async Task Notification_channels_never_lose_a_change_silently_during_a_partition()
     {
         await using var cluster = await InProcessCluster.StartWithRespAsync("", Http, [1, 1, 1]);
         var web = await cluster.StartWebServerAsync(1);

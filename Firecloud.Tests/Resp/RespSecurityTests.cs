@@ -152,7 +152,7 @@ public sealed class RespSecurityTests
     [InlineData("keepalive = 3 h", "firecloud.resp.keepalive = 10800000 ms", "allowed range is 0 ms to 7200000 ms")]
     [InlineData("protected-mode = perhaps", "firecloud.resp.protected-mode = perhaps", "Expected on or off")]
     [InlineData("max-client = 1", "firecloud.resp.max-client is not a Firecloud setting", "firecloud.resp.max-clients")]
-    public void RespSettings_rejects_an_invalid_value_with_the_key_value_limit_and_remedy(
+    public void RespSettings_rejects_an_invalid_value_with_an_actionable_error(
         string setting,
         string expectedProblem,
         string remedy

@@ -151,7 +151,7 @@ public class NodeSettingsTests
     )]
     [InlineData("firecloud.frame-size = 2 MiB", "firecloud.frame-size = 2097152 B", "allowed range is 1024 B to 1048576 B")]
     [InlineData("firecloud.kv739 = perhaps", "firecloud.kv739 = perhaps", "Expected on or off")]
-    public void NodeSettings_rejects_an_invalid_setting_and_reports_the_key_value_limit_and_remedy(
+    public void NodeSettings_rejects_an_invalid_setting_with_an_actionable_error(
         string setting,
         string expectedProblem,
         string remedy

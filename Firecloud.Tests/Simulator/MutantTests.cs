@@ -72,7 +72,7 @@ public sealed class MutantTests(ITestOutputHelper output)
     [InlineData("UnacceptedRecordAbovePromise")]
     [InlineData("UnacceptedRecordAbovePromise, an increment")]
     [InlineData("UnacceptedRecordAbovePromise, in a recovery")]
-    public void Each_redundant_ballot_check_hides_an_unaccepted_record_above_the_promise_from_clients(string script)
+    public void Either_ballot_check_protects_clients_from_a_record_above_the_promised_ballot(string script)
     {
         foreach (
             var redundantCheck in (Rules[])

@@ -44,7 +44,7 @@ public sealed class SimulationTests
     }
 
     [Fact]
-    public void Simulation_covers_unknown_outcomes_recoveries_unaccepted_records_and_expiration()
+    public void Simulation_exercises_the_failure_and_expiration_paths()
     {
         var (done, unknown, issuedAfterFaults, recovered, unaccepted, expired) = (0, 0, 0, 0, 0, 0);
         for (var seed = 0ul; seed < 400; seed++)

@@ -1,4 +1,5 @@
-// Pins the on-disk bytes of a row from every table, including a record with all optional fields (see docs/internals/storage-format.md).
+// Pins the on-disk bytes of a row from every table, including a record with all optional fields (see
+// docs/internals/storage-format.md).
 //
 // A failure means that the storage format has changed and that data directories written by earlier versions can no longer be
 // read. Either revert the change, or assign a new format number and support reading both formats.

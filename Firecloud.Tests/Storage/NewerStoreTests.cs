@@ -23,7 +23,7 @@ public sealed class NewerStoreTests : IDisposable
         InlineData('H', "Header"),
         InlineData('N', "Batch")
     ]
-    public async Task Store_refuses_to_open_but_keeps_the_directory_when_a_row_with_a_valid_checksum_cannot_be_decoded(
+    public async Task Store_refuses_to_open_and_keeps_its_files_when_an_intact_row_has_an_unknown_format(
         char table,
         string tableName
     )

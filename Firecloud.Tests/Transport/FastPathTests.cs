@@ -142,7 +142,7 @@ public sealed class FastPathTests
     }
 
     [Fact]
-    public void Backlog_empties_when_its_last_frame_is_written_whichever_thread_serialized_it()
+    public void AkkaBacklog_empties_after_its_last_frame_is_written_regardless_of_the_serializing_thread()
     {
         var (backlog, first, last) = (new AkkaBacklog(), new Frame("first"u8.ToArray()), new Frame("last"u8.ToArray()));
         backlog.Send(ActorRefs.Nobody, first, null);

@@ -20,7 +20,7 @@ public sealed class FrameFastPathTests
         """;
 
     [Fact]
-    public async Task Fast_path_delivers_a_frame_sent_by_Akka_directly_to_a_registered_actor()
+    public async Task Fast_path_receives_an_Akka_encoded_frame_and_delivers_it_to_the_registered_actor()
     {
         await using var a = UdpSystem.Start(hocon: FrameSerializerHocon);
         await using var b = UdpSystem.Start(hocon: FrameSerializerHocon);

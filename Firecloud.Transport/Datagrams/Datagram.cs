@@ -22,6 +22,7 @@ internal enum DatagramKind : byte
     HelloAck = 3, // Accepts a Hello that carries a valid cookie.
     Data = 4, // Carries the frames of an established session.
     Reset = 5, // Reports that the session token is unknown. The packet number echoes that of the triggering packet.
+
     // A link probe, which a member sends directly to another member to report which of its inbound links are up.
     Probe = 6,
 }

@@ -28,7 +28,9 @@ internal sealed class InlineWorkQueue
     private readonly Queue<IRunnable> _work = new();
     private readonly List<SendPump> _pumps = [];
 
-    /// <summary>Gets the time limit for inline work. Tests use this property to override <see cref="DefaultTimeLimit"/>.</summary>
+    /// <summary>
+    /// Gets the time limit for inline work. Tests use this property to override <see cref="DefaultTimeLimit"/>.
+    /// </summary>
     public TimeSpan TimeLimit { get; init; } = DefaultTimeLimit;
 
     /// <summary>Gets whether the calling thread runs actors inline and therefore must not block.</summary>

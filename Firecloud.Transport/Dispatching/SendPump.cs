@@ -13,6 +13,7 @@ internal sealed class SendPump(Func<int, bool> sendBatch, Action<Exception> onEr
     private const int MaxInlineDatagrams = 16;
 
     private const int Idle = 0;
+
     // A thread pool work item is queued to send the data, but a calling thread may send the data first.
     private const int Scheduled = 1;
     private const int Running = 2;

@@ -12,7 +12,9 @@ internal sealed class HandshakeAttempt : IDisposable
     /// <param name="handshakes">The source of the local handshake fields.</param>
     /// <param name="tokenToVerify">The token of the existing session to verify, or 0 for none.</param>
     /// <param name="secret">The secret to try first, or null if no secret is configured.</param>
-    /// <param name="deadlineUs">The time at which the attempt expires if the peer is not a cluster member, in microseconds.</param>
+    /// <param name="deadlineUs">
+    /// The time at which the attempt expires if the peer is not a cluster member, in microseconds.
+    /// </param>
     public HandshakeAttempt(HandshakeDatagrams handshakes, ulong tokenToVerify, SecretKey? secret, long deadlineUs)
     {
         (TokenToVerify, Secret, DeadlineUs) = (tokenToVerify, secret, deadlineUs);

@@ -58,7 +58,8 @@ internal readonly ref struct FrameEnvelope
     }
 
     /// <summary>
-    /// Encodes a frame in an envelope. The array is rented from the shared pool if the size is at most <see cref="MaxPooledBytes"/>.
+    /// Encodes a frame in an envelope. The array is rented from the shared pool if the size is at most
+    /// <see cref="MaxPooledBytes"/>.
     /// </summary>
     public static ArraySegment<byte> Write(ReadOnlySpan<byte> to, ReadOnlySpan<byte> from, ReadOnlySpan<byte> frame)
     {

@@ -177,8 +177,8 @@ internal sealed class LossDetection(RttEstimator rtt, long maxAckDelayUs, long i
     }
 
     /// <summary>
-    /// Declares the oldest packets lost until at most <paramref name="maxInFlight"/> remain in flight, which bounds the memory used by a
-    /// dead link.
+    /// Declares the oldest packets lost until at most <paramref name="maxInFlight"/> remain in flight, which bounds the memory
+    /// used by a dead link.
     /// </summary>
     public void AbandonOldest(int maxInFlight, List<SentPacket> lost)
     {

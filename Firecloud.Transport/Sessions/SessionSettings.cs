@@ -8,8 +8,8 @@ namespace Firecloud.Transport.Sessions;
 internal sealed record SessionSettings
 {
     /// <summary>
-    /// Gets the largest datagram size that path MTU discovery probes. A value of <see cref="Congestion.PathMtu.BaseSize"/> or less disables the
-    /// discovery.
+    /// Gets the largest datagram size that path MTU discovery probes. A value of <see cref="Congestion.PathMtu.BaseSize"/> or
+    /// less disables the discovery.
     /// </summary>
     public required int MaxDatagramBytes { get; init; }
     public required long InitialWindowBytes { get; init; }

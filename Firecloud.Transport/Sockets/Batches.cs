@@ -46,7 +46,9 @@ internal sealed class ReceiveBatch
 
     private readonly DatagramTable _table;
 
-    /// <param name="maxDatagrams">The maximum number of datagrams per system call, from 1 to <see cref="SendBatch.MaxDatagrams"/>.</param>
+    /// <param name="maxDatagrams">
+    /// The maximum number of datagrams per system call, from 1 to <see cref="SendBatch.MaxDatagrams"/>.
+    /// </param>
     public ReceiveBatch(int maxDatagrams)
     {
         MaxDatagrams = maxDatagrams;

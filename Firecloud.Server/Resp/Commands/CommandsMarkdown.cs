@@ -4,7 +4,8 @@ using Firecloud.Server.Resp.Wire;
 namespace Firecloud.Server.Resp.Commands;
 
 /// <summary>
-/// Generates the command reference docs/reference/redis-commands.md from the command table, so that the documentation matches the implementation.
+/// Generates the command reference docs/reference/redis-commands.md from the command table, so that the documentation matches the
+/// implementation.
 /// </summary>
 internal static class CommandsMarkdown
 {

@@ -40,7 +40,9 @@ internal sealed class ClientInput(PipeReader pipe)
     /// <param name="hasMore">
     /// True if the remainder may contain complete commands. If false, the next read waits for new input.
     /// </param>
-    /// <param name="isUnauthenticated">True if the client is unauthenticated, so that the consumed bytes count toward its limit.</param>
+    /// <param name="isUnauthenticated">
+    /// True if the client is unauthenticated, so that the consumed bytes count toward its limit.
+    /// </param>
     public void Advance(
         in ReadOnlySequence<byte> buffer,
         in ReadOnlySequence<byte> remaining,

@@ -23,12 +23,16 @@ internal sealed class RespMemory(long limit)
     private readonly Dictionary<(string User, IPAddress Address), MemoryAccountGroup> _groups = [];
     private long _bytes;
 
-    /// <summary>Gets the total number of bytes charged to clients, which is a multiple of <see cref="GranularityBytes"/>.</summary>
+    /// <summary>
+    /// Gets the total number of bytes charged to clients, which is a multiple of <see cref="GranularityBytes"/>.
+    /// </summary>
     public long Bytes => Interlocked.Read(ref _bytes);
 
     /// <summary>Adjusts a client's memory usage, and evicts clients if the total then exceeds the limit.</summary>
     /// <param name="account">The client's memory account.</param>
-    /// <param name="bytes">The change in bytes, which is a positive or negative multiple of <see cref="GranularityBytes"/>.</param>
+    /// <param name="bytes">
+    /// The change in bytes, which is a positive or negative multiple of <see cref="GranularityBytes"/>.
+    /// </param>
     internal void Adjust(ClientMemoryAccount account, long bytes)
     {
         lock (_lock)
@@ -115,7 +119,9 @@ internal sealed class MemoryAccountGroup((string User, IPAddress Address) name)
 /// <param name="memory">The shared memory limit that this account is charged against.</param>
 /// <param name="address">The client address, as normalized by <see cref="Shared.ConnectionLimiter.NormalizeAddress"/>.</param>
 /// <param name="user">A function that returns the name of the client's current user.</param>
-/// <param name="onEvicted">A callback that closes the connection when the client is evicted. It runs on a thread pool thread.</param>
+/// <param name="onEvicted">
+/// A callback that closes the connection when the client is evicted. It runs on a thread pool thread.
+/// </param>
 internal sealed class ClientMemoryAccount(RespMemory memory, IPAddress address, Func<string> user, Action onEvicted)
 {
     // Cleared on disconnect, because the node may reference this account after the connection has closed.

@@ -43,8 +43,8 @@ internal sealed class BottleneckNetwork
     public double LossProbability { get; set; }
 
     /// <summary>
-    /// Gets or sets the probability that a datagram is delayed by up to <see cref="MaxReorderDelayUs"/> microseconds, so that later
-    /// datagrams overtake it.
+    /// Gets or sets the probability that a datagram is delayed by up to <see cref="MaxReorderDelayUs"/> microseconds, so that
+    /// later datagrams overtake it.
     /// </summary>
     public double ReorderProbability { get; set; }
 

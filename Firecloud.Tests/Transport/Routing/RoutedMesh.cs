@@ -53,7 +53,8 @@ internal sealed class RoutedMesh
     public void ResetMaxLatency() => (MaxLatencyUs, SlowestRequest) = (0, "");
 
     /// <summary>
-    /// Runs the simulation. If <paramref name="sendRequests"/> is true, every member sends a request to every other member every 5 ms.
+    /// Runs the simulation. If <paramref name="sendRequests"/> is true, every member sends a request to every other member every
+    /// 5 ms.
     /// </summary>
     public void Run(long durationUs, bool sendRequests, Func<bool>? until = null)
     {

@@ -7,12 +7,12 @@ namespace Firecloud.Tests.Transport.Routing;
 public sealed class RoutedMeshTests(ITestOutputHelper output)
 {
     [Theory, MemberData(nameof(RouteFaultTests.FailureTopologies), MemberType = typeof(RouteFaultTests))]
-    public void Link_failures_delay_responses_only_briefly_and_lose_none(string name, string failedLinks) =>
+    public void Session_delivers_every_response_with_only_a_brief_delay_when_links_fail(string name, string failedLinks) =>
         Run(name, failedLinks, seeds: 1);
 
     [Theory, MemberData(nameof(RouteFaultTests.FailureTopologies), MemberType = typeof(RouteFaultTests))]
     [Trait("Category", "Soak")]
-    public void Link_failures_lose_no_response_for_several_seeds(string name, string failedLinks) =>
+    public void Session_delivers_every_response_despite_link_failures_for_several_seeds(string name, string failedLinks) =>
         Run(name, failedLinks, seeds: 5);
 
     private void Run(string name, string failedLinks, int seeds)

@@ -15,7 +15,7 @@ public class SealCostTests(ITestOutputHelper output)
     [InlineData(64)]
     [InlineData(1_024)]
     [InlineData(16_384)]
-    public void Seals_open_every_datagram_of_a_series(int payload) => Measure(payload, count: 200);
+    public void Seals_round_trip_a_series_of_datagrams(int payload) => Measure(payload, count: 200);
 
     [Theory]
     [Trait("Category", "Soak")]

@@ -45,7 +45,7 @@ public class SealTests
     [InlineData(SessionSeal.PacketsPerKey - 1)]
     [InlineData(SessionSeal.PacketsPerKey)]
     [InlineData(3 * SessionSeal.PacketsPerKey)]
-    public void SessionSeal_uses_AES_GCM_with_a_key_derived_from_the_secret_the_key_exchange_and_both_digests(long number)
+    public void SessionSeal_uses_AES_GCM_with_a_key_derived_from_the_secret_and_the_handshake(long number)
     {
         byte[] Bytes(int from) => [.. Enumerable.Range(from, 32).Select(i => (byte)i)];
         var agreement = new KeyAgreement(Bytes(1), Bytes32.From(Bytes(50)), Bytes32.From(Bytes(100)));

@@ -119,7 +119,7 @@ public class FailureDetectorTests
     }
 
     [Fact]
-    public void FailureDetector_counts_link_probes_only_while_the_session_also_responds()
+    public void FailureDetector_treats_link_probes_as_a_sign_of_life_only_while_the_session_responds()
     {
         Assert.True(_detector.OnLinkProbeConfirmed(StartUs + 900_000));
         Assert.Equal(StartUs + 900_000, _detector.LastRoundTripUs);

@@ -15,7 +15,9 @@ internal sealed record ExternalProgram(string Program, string Package, bool From
     /// Filters out the benchmarks whose required programs are missing, and prints the commands that install those programs.
     /// </summary>
     /// <param name="all">The requested benchmarks.</param>
-    /// <param name="getRequirements">A function that returns the programs that a benchmark requires. Null entries are ignored.</param>
+    /// <param name="getRequirements">
+    /// A function that returns the programs that a benchmark requires. Null entries are ignored.
+    /// </param>
     /// <exception cref="SetupException">None of the benchmarks can run.</exception>
     public static T[] FilterRunnable<T>(IReadOnlyCollection<T> all, Func<T, IEnumerable<ExternalProgram?>> getRequirements)
     {

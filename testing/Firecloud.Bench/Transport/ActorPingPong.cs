@@ -23,7 +23,8 @@ internal sealed class ActorPingPong : IPingPong
 
     /// <summary>Starts both actor systems and the message exchange of every pair.</summary>
     /// <param name="transport">
-    /// The transport to use: <see cref="Udp"/>, <see cref="UdpUnbatched"/> (one system call per datagram) or <see cref="DotNetty"/>.
+    /// The transport to use: <see cref="Udp"/>, <see cref="UdpUnbatched"/> (one system call per datagram) or
+    /// <see cref="DotNetty"/>.
     /// </param>
     /// <param name="size">The message size, in bytes.</param>
     /// <param name="load">The number of pairs, the messages in flight per pair and the maximum datagram size.</param>

@@ -1,4 +1,5 @@
-// A scenario is a timed sequence of faults. ScenarioFile parses scenarios, and docs/internals/fault-injection.md describes the format.
+// A scenario is a timed sequence of faults. ScenarioFile parses scenarios, and docs/internals/fault-injection.md describes the
+// format.
 //
 // Nodes are named by role and numbered from 0 to 3. M is the master (for etcd, the leader at the start of the scenario), and a, b
 // and c are the other nodes. Links are directed: the arc (from, to) carries datagrams in one direction.

@@ -1,6 +1,6 @@
 // A scenario file consists of the lines "about TEXT", "target N ms", "back N ms", "at SECONDS FAULT …" and "end SECONDS", and #
-// starts a comment (see docs/internals/fault-injection.md). The parser validates names and times, and checks that each fault is possible in the state
-// at that time.
+// starts a comment (see docs/internals/fault-injection.md). The parser validates names and times, and checks that each fault is
+// possible in the state at that time.
 using System.Globalization;
 
 namespace Firecloud.Lab.Runs;

@@ -35,7 +35,9 @@ internal enum CallKind
 /// <param name="Kind">The kind of operation.</param>
 /// <param name="Expected">The value that a compare-and-set expects, or 0 if the key must be absent.</param>
 /// <param name="Coordinator">The index of the coordinator that receives the first attempt, or -1 for any coordinator.</param>
-/// <param name="PrecedingCall">The zero-based index of the call that must complete before this call starts, or -1 for none.</param>
+/// <param name="PrecedingCall">
+/// The zero-based index of the call that must complete before this call starts, or -1 for none.
+/// </param>
 /// <param name="IsTriedOnce">
 /// True if the call is never retried, even if the scope allows retries. This reduces the number of states.
 /// </param>

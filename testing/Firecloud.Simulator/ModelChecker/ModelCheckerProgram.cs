@@ -1,5 +1,5 @@
-// The entry point of "scripts/sim.sh --model-check". Runs the model checker on predefined scopes (bounded models) or on a scope that
-// command-line options define.
+// The entry point of "scripts/sim.sh --model-check". Runs the model checker on predefined scopes (bounded models) or on a scope
+// that command-line options define.
 using System.Globalization;
 
 namespace Firecloud.Simulator.ModelChecker;

@@ -51,15 +51,16 @@ internal sealed class Step
     public bool ExceededMessageLimit { get; set; }
 
     /// <summary>
-    /// Gets or sets a value indicating whether steps are described in <see cref="Description"/>. Descriptions are needed only to print a
-    /// counterexample.
+    /// Gets or sets a value indicating whether steps are described in <see cref="Description"/>. Descriptions are needed only to
+    /// print a counterexample.
     /// </summary>
     public bool IsTracing { get; set; }
 
     public string Description { get; set; } = "";
 
     /// <summary>
-    /// Gets the original number of each replica for use in <see cref="Description"/>, because symmetry reduction reorders the replicas.
+    /// Gets the original number of each replica for use in <see cref="Description"/>, because symmetry reduction reorders the
+    /// replicas.
     /// </summary>
     public int[] Names { get; }
 

@@ -1,5 +1,5 @@
-// The list of all mutants. Tests verify that the simulator detects each mutant, and docs/internals/protocol.md describes the rule that each
-// mutant disables.
+// The list of all mutants. Tests verify that the simulator detects each mutant, and docs/internals/protocol.md describes the rule
+// that each mutant disables.
 using Firecloud.Protocol.Safety;
 using static Firecloud.Simulator.Simulation.MutantRules;
 

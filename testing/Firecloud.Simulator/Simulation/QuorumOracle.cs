@@ -6,7 +6,9 @@ namespace Firecloud.Simulator.Simulation;
 
 /// <summary>A response that one member sent to a coordinator.</summary>
 /// <param name="Member">The index of the member that sent the response.</param>
-/// <param name="CrashVector">The crash vector in the response. Vectors are interned, so equal vectors are the same object.</param>
+/// <param name="CrashVector">
+/// The crash vector in the response. Vectors are interned, so equal vectors are the same object.
+/// </param>
 /// <param name="Version">The version that the member stored for the key, if the request asked for it.</param>
 internal readonly record struct MemberResponse(int Member, CrashVector CrashVector, EntryVersion Version);
 

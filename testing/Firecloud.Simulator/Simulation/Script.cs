@@ -71,7 +71,8 @@ internal sealed class Script
     ) => Submit(node, operation, key, RequestMode.MustOwn, firstAttemptBallot, floor);
 
     /// <summary>
-    /// Starts an operation whose first attempt is delayed in the network. Call <see cref="DeliverAttempt"/> to deliver an attempt.
+    /// Starts an operation whose first attempt is delayed in the network. Call <see cref="DeliverAttempt"/> to deliver an
+    /// attempt.
     /// </summary>
     public ClientOperation StartDelayedCall(Operation operation, int key = 0) => CreateOperation(Client, operation, key);
 

@@ -147,7 +147,9 @@ internal sealed record SimOptions
     /// </summary>
     public int LargeValueThreshold { get; init; } = 4096;
 
-    /// <summary>Gets the maximum number of record bytes that a recovery buffers. See <see cref="Recovery.MaxBufferedBytes"/>.</summary>
+    /// <summary>
+    /// Gets the maximum number of record bytes that a recovery buffers. See <see cref="Recovery.MaxBufferedBytes"/>.
+    /// </summary>
     public long MaxRecoveryBufferBytes { get; init; } = Recovery.MaxBufferedBytes;
 
     /// <summary>

@@ -248,10 +248,35 @@ internal static class Swarms
         });
 
     /// <summary>Gets the fault-free swarm, in which every call must complete within a few round trips.</summary>
-    public static Swarm Healthy { get; } = new("healthy", (options, r) => options with { FaultFreeLatencyLimitMs = 60,
-                // Without FIFO delivery, a batch could overtake the previous batch, which would then be discarded.
-                Fifo =
-                    true, Weights = [3, 3, 1, 3, 1, 1, 1, 1], EndpointAffinity = r.Pick(0, 0.9), Operations = 30, MeanCallIntervalMs = r.Pick(1, 5, 20), MeanTimeoutMs = 0, ResubmitRate = 0, MaxLocalDelayMs = 0, MaxFlushDelayMs = 0, MaxSyncTimeMs = 0, TickIntervalMs = 5, AntiEntropyIntervalMs = r.Pick(0, 60), Faults = 0, MeanFaultIntervalMs = 0, Proposer = options.Proposer with { MaxBatches = r.Pick(1, 2, int.MaxValue), RetransmitAfterMs = 100, ReadQuorumTimeoutMs = 5 }, Gateway = options.Gateway with { MaxBatches = r.Pick(1, 2, int.MaxValue), AttemptTimeoutMs = 150 } });
+    /// <remarks>Delivery is FIFO, because a batch that is overtaken by a later batch would be discarded.</remarks>
+    public static Swarm Healthy { get; } =
+        new("healthy", (options, r) =>
+            options with
+            {
+                FaultFreeLatencyLimitMs = 60,
+                Fifo = true,
+                Weights = [3, 3, 1, 3, 1, 1, 1, 1],
+                EndpointAffinity = r.Pick(0, 0.9),
+                Operations = 30,
+                MeanCallIntervalMs = r.Pick(1, 5, 20),
+                MeanTimeoutMs = 0,
+                ResubmitRate = 0,
+                MaxLocalDelayMs = 0,
+                MaxFlushDelayMs = 0,
+                MaxSyncTimeMs = 0,
+                TickIntervalMs = 5,
+                AntiEntropyIntervalMs = r.Pick(0, 60),
+                Faults = 0,
+                MeanFaultIntervalMs = 0,
+                Proposer = options.Proposer with
+                {
+                    MaxBatches = r.Pick(1, 2, int.MaxValue),
+                    RetransmitAfterMs = 100,
+                    ReadQuorumTimeoutMs = 5,
+                },
+                Gateway = options.Gateway with { MaxBatches = r.Pick(1, 2, int.MaxValue), AttemptTimeoutMs = 150 },
+            }
+        );
 
     /// <summary>Gets the swarm that changes members and votes while other faults occur.</summary>
     /// <remarks>
@@ -275,8 +300,8 @@ internal static class Swarms
         );
 
     /// <summary>
-    /// Gets a variant of <see cref="MembershipChanges"/> with longer runs and frequent partitions, so that votes change several times
-    /// while some members are unreachable.
+    /// Gets a variant of <see cref="MembershipChanges"/> with longer runs and frequent partitions, so that votes change several
+    /// times while some members are unreachable.
     /// </summary>
     public static Swarm VoteChanges { get; } =
         new("vote-changes", (options, r) =>

@@ -8,8 +8,8 @@ namespace Firecloud.Testing.Checker;
 internal static class EquivalentOperations
 {
     /// <returns>
-    /// For each operation in <paramref name="indeterminate"/>, the index of the previous equivalent operation in call order, or -1 if
-    /// there is none.
+    /// For each operation in <paramref name="indeterminate"/>, the index of the previous equivalent operation in call order, or
+    /// -1 if there is none.
     /// </returns>
     public static int[] Find(IReadOnlyList<Operation> all, IReadOnlyList<Operation> indeterminate)
     {

@@ -20,7 +20,9 @@ using System.Globalization;
 namespace Firecloud.Testing.Checker;
 
 /// <param name="Value">The key's value, or null if the key is absent.</param>
-/// <param name="MinVersion">The lower bound of the key's version, or the default value if no version has been reported yet.</param>
+/// <param name="MinVersion">
+/// The lower bound of the key's version, or the default value if no version has been reported yet.
+/// </param>
 /// <param name="IsStrictlyAbove">True if the version is strictly greater than <paramref name="MinVersion"/>.</param>
 internal readonly record struct RegisterState(string? Value, HistoryVersion MinVersion, bool IsStrictlyAbove)
 {

@@ -1,5 +1,5 @@
-// Checks the events that one watcher received against the history of the writers (see watches in docs/internals/protocol.md). There are
-// three checks.
+// Checks the events that one watcher received against the history of the writers (see watches in docs/internals/protocol.md).
+// There are three checks.
 //
 // 1. Every reported value must be chosen. Each value is added to the history as a get that ended at the time of the event, and
 // that history must be linearizable.

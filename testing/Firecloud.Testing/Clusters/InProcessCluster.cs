@@ -176,8 +176,8 @@ internal sealed partial class InProcessCluster : IAsyncDisposable
         UdpTransport.Manage(System(node), new SetLinkFault(AddressOf(peer), fault));
 
     /// <summary>
-    /// Waits until a node's status meets a condition. If <paramref name="remainingWork"/> is given, the timeout restarts whenever that
-    /// measure of remaining work decreases.
+    /// Waits until a node's status meets a condition. If <paramref name="remainingWork"/> is given, the timeout restarts whenever
+    /// that measure of remaining work decreases.
     /// </summary>
     public async Task UntilAsync(int node, Func<NodeStatus, bool> condition, Func<NodeStatus, long>? remainingWork = null)
     {
