@@ -62,7 +62,7 @@ public sealed class DurabilityTests(ITestOutputHelper output) : MultiNodeTestKit
         await AwaitVotesAsync(3, wiped);
         await ExpectKeysAsync(Keys, wiped);
 
-        // There is no quorum for a second recovery, so the member must restart from the records that its first recovery copied.
+        // A second recovery would lack a quorum, so the member must restart from the records that its first recovery copied.
         await CrashAsync(wiped);
         Start(wiped);
         await AwaitVotesAsync(3, wiped);

@@ -123,31 +123,31 @@ internal sealed record Mutant(string Name, Func<Rules> CreateRules)
         },
         new("SettleLogEntryAfterAnyRead", () => new Rules { Watches = new SettleLogEntryAfterAnyRead() })
         {
-            PreferredSwarm = Swarms.Watching,
+            PreferredSwarm = WatchSwarms.Watching,
         },
         new("ResumeInDifferentChangeLog", () => new Rules { Watches = new ResumeInDifferentChangeLog() })
         {
-            PreferredSwarm = Swarms.Watching,
+            PreferredSwarm = WatchSwarms.Watching,
         },
         new("ResumeTokenSkipsUnsettledEntries", () => new Rules { Watches = new ResumeTokenSkipsUnsettledEntries() })
         {
-            PreferredSwarm = Swarms.Watching,
+            PreferredSwarm = WatchSwarms.Watching,
         },
         new("WatchReportsUnchosenWrite", () => new Rules { Watches = new WatchReportsUnchosenWrite() })
         {
-            PreferredSwarm = Swarms.Watching,
+            PreferredSwarm = WatchSwarms.Watching,
         },
         new("ReuseListingFromBeforeWatch", () => new Rules { Watches = new ReuseListingFromBeforeWatch() })
         {
-            PreferredSwarm = Swarms.Watching,
+            PreferredSwarm = WatchSwarms.Watching,
         },
         new("CountMemberWithMissingEntries", () => new Rules { Watches = new CountMemberWithMissingEntries() })
         {
-            PreferredSwarm = Swarms.Overflowing,
+            PreferredSwarm = WatchSwarms.Overflowing,
         },
         new("IgnoreLateFirstWrite", () => new Rules { Watches = new IgnoreLateFirstWrite() })
         {
-            PreferredSwarm = Swarms.Stalling,
+            PreferredSwarm = WatchSwarms.Stalling,
         },
         new("CountAdoptedLeaseFromTakeover", () => new Rules { Expiration = new CountAdoptedLeaseFromTakeover() })
         {
