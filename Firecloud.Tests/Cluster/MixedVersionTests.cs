@@ -81,7 +81,7 @@ public sealed class MixedVersionTests
 
         await AwaitLogAsync(
             clusterLog,
-            $"F111 No session with {cluster.GetEndpoint(Rejected)}: the peer supports protocol versions 6 to 7, "
+            $"F111 Cannot establish a session with {cluster.GetEndpoint(Rejected)}: the peer supports protocol versions 6 to 7, "
                 + "but this process supports versions 4 to 5. Upgrade this process so that the ranges overlap"
         );
         await AwaitLogAsync(
