@@ -15,15 +15,15 @@ internal sealed class CallDispatcher(IClusterConnection connection, FirecloudCli
     private readonly ConcurrentDictionary<PendingRequest, bool> _inFlightCalls = [];
     private volatile bool _closed;
 
-    /// <summary>Gets a value indicating whether new calls are accepted.</summary>
+    /// <summary>Gets a value indicating whether new calls can be submitted.</summary>
     public bool IsOpen => !_closed;
 
-    /// <summary>Refuses all later calls. Calls in flight continue.</summary>
+    /// <summary>Refuses new calls from now on. Calls in flight continue.</summary>
     public void Close() => _closed = true;
 
     /// <summary>
-    /// Refuses all later calls and all calls in flight. <see cref="ClientCall"/> converts the result to Unknown for writes that
-    /// were already sent.
+    /// Refuses new calls and aborts all calls in flight. An aborted call completes as Refused, or as Unknown if it is a write
+    /// that was already sent.
     /// </summary>
     public void AbortAll()
     {
@@ -88,8 +88,8 @@ internal sealed class CallDispatcher(IClusterConnection connection, FirecloudCli
         return await call.Task.ConfigureAwait(false);
     }
 
-    // Registers a call. The caller must check _closed afterwards, so that a call that races with closing is completed by either
-    // the caller or AbortAll.
+    // Adds a call to the set of in-flight calls. The caller must check whether the dispatcher is closed only after this method
+    // returns. A call that races with closing is then completed by either the caller or AbortAll.
     private ClientCall<T> RegisterCall<T>(StoreKey key, Operation operation, Func<OperationResult, T> convert, int timeoutMs)
     {
         var call = new ClientCall<T>(new Key(key.Bytes), operation, timeoutMs, convert, _inFlightCalls);

@@ -45,7 +45,7 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
     private readonly WarmingUpMembers _warmingUpMembers = new();
     private MemberSet _voting; // The members whose last heartbeat response reported that they can vote.
 
-    // The members that are still warming up, which the gateway avoids if possible.
+    // The members that have recently become available. The gateway prefers other members while these warm up.
     private MemberSet _warmingUp;
     private ulong _serial;
     private long _lastHeartbeatMs = long.MinValue / 2;
@@ -222,8 +222,8 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
         }
     }
 
-    // Requests the current configuration if a ballot belongs to a newer epoch, because the membership has then changed since the
-    // client last received it.
+    // Requests the current configuration if the ballot's epoch is higher than the epoch of the client's configuration. A higher
+    // epoch means that the client has missed a membership change.
     private void RefreshIfNewerEpoch(Ballot ballot, int member)
     {
         if (ballot.Epoch <= _configuration!.Epoch || ballot.Epoch <= _requestedEpoch)
@@ -280,7 +280,8 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
             if (configuration.Members[i] == Member.Vacant)
                 continue;
             _byAddress[_nodes[i].Path.Address] = i;
-            // The transport reports each session only once, so the new view must be initialized with the existing sessions.
+            // The transport reports a session only when its state changes, so copy the existing sessions into the new
+            // reachability view.
             if (PeerDirectory.For(Context.System).IsReachable(_nodes[i].Path.Address))
                 _reachability.SetLinkState(i, true);
             // Carry over the reachability and voting state of each reachable member that keeps its slot in the new configuration.
@@ -337,8 +338,8 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
         _publish(Membership.From(MembersByHealth().Select(m => _configuration!.Members[m]), _sizeLimits));
     }
 
-    // Orders the members by health: serving members come first, and members with overdue responses come later. Ties are broken by
-    // a hash of the client ID, which spreads the watches and scans of different clients across the members.
+    // Orders the members by health. Reachable voting members come first, and within each group, suspected members come last. A
+    // hash of the client ID breaks ties, so that different clients send their watches and scans to different members.
     private IEnumerable<int> MembersByHealth() =>
         Enumerable
             .Range(0, _nodes.Length)
@@ -372,8 +373,8 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
         // periodic heartbeat to one member at a time, so that an idle client also discovers added members.
         if (isDue)
             SendHeartbeat(_nodes[_heartbeatRounds / RoundsPerRefresh % _nodes.Length]);
-        // While any member is not serving, periodically send a heartbeat to all members. That member may have been removed from
-        // the cluster, and only the other members can report the removal.
+        // While any member is unreachable or cannot vote, periodically send a heartbeat to all members. The unavailable member
+        // may have been removed from the cluster, which only the remaining members can report.
         var isAnyMemberDown = ServingMembers != _configuration!.Votes.AllMembers && isDue;
         var needsRefresh = isAnyMemberDown || _requestedEpoch > _configuration.Epoch;
         for (var member = 0; member < _nodes.Length; member++)

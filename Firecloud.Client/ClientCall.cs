@@ -30,7 +30,7 @@ internal abstract class ClientCall(Key key, Operation operation, int timeoutMs) 
     /// <summary>Gets the refusal reason. The value is valid only if the call was refused.</summary>
     public RefusalReason Reason { get; private set; }
 
-    /// <summary>Completes the call with the first result. Later results are ignored.</summary>
+    /// <summary>Completes the call. If the call is already complete, the new result is ignored.</summary>
     public sealed override void Complete(in OperationResult result)
     {
         var previousState = Interlocked.Exchange(ref _state, State.Completed);

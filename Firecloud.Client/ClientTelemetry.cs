@@ -38,8 +38,8 @@ public static class ClientTelemetry
     {
         var caller = Activity.Current;
         var activity = Source.StartActivity($"{call.Operation.Kind}", ActivityKind.Client);
-        // Restore the caller's activity, or clear the current activity if the caller's has stopped. A stopped activity cannot be
-        // made current. This case occurs when a background task outlives its request.
+        // Restore the caller's activity. If that activity has stopped, for example because a background task outlived its
+        // request, it cannot be made current again, so clear the current activity instead.
         Activity.Current = caller is { IsStopped: true } ? null : caller;
         if ((activity ?? caller) is { IdFormat: ActivityIdFormat.W3C } parent)
             call.TraceParent = parent.Id;

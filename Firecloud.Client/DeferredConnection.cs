@@ -68,7 +68,7 @@ internal sealed class DeferredConnection : IClusterConnection
         _connection?.Cancel(request);
     }
 
-    // Callers wait for the connection first, so the field is not null.
+    // The connection is not null here, because callers first wait until the client is connected.
     public void RaiseFloors(EntryVersion floor) => _connection!.RaiseFloors(floor);
 
     public async Task WaitUntilConnectedAsync(TimeSpan timeout, CancellationToken cancellationToken)
@@ -104,7 +104,8 @@ internal sealed class DeferredConnection : IClusterConnection
     private async Task<ActorSystem> GetSystemAsync() =>
         await (await _connectionSource.Task.ConfigureAwait(false)).SystemTask.ConfigureAwait(false);
 
-    // Returns the connection if it has become ready in the meantime. Otherwise, queues or refuses the request and returns null.
+    // Returns the connection if it is ready. Otherwise, returns null after queuing the request, or after refusing it if the queue
+    // is full or the connection has failed.
     private RemoteConnection? GetConnectionOrEnqueue(PendingRequest request)
     {
         lock (_gate)

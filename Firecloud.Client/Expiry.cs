@@ -5,7 +5,8 @@ namespace Firecloud.Client;
 /// <summary>Specifies when a value expires.</summary>
 public readonly record struct Expiry
 {
-    // Milliseconds since the Unix epoch, or a duration if IsFromNow is true. 0 means no expiration.
+    // The expiration time in milliseconds since the Unix epoch, or a duration in milliseconds for a relative expiration. The
+    // value 0 means no expiration.
     private readonly long _ms;
 
     private Expiry(long ms, bool isFromNow, bool keepsExisting) =>
@@ -31,8 +32,8 @@ public readonly record struct Expiry
     private bool IsLease { get; init; }
 
     /// <summary>
-    /// Creates an expiration relative to the time at which the node that owns the key processes the write. The duration has
-    /// millisecond precision. With a duration below 1 ms, the value expires immediately.
+    /// Creates an expiration that is a duration after the write, measured from when the key's owner node processes the write. The
+    /// duration has millisecond precision. With a duration below 1 ms, the value expires immediately.
     /// </summary>
     public static Expiry After(TimeSpan time) =>
         time.TotalMilliseconds < 1

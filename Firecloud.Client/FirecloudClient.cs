@@ -35,8 +35,7 @@ public sealed class FirecloudClient : IAsyncDisposable, IDisposable
     public static Config ActorSystemConfig => AkkaOverUdp.Config;
 
     /// <summary>
-    /// Gets a value indicating whether the client is usable, which is false after the client was disposed or its actor system
-    /// terminated.
+    /// Gets a value indicating whether the client is usable: it is not disposed and its actor system is running.
     /// </summary>
     internal bool IsOpen => _calls.IsOpen;
 
@@ -189,8 +188,8 @@ public sealed class FirecloudClient : IAsyncDisposable, IDisposable
     )
     {
         var result = await RunAsync(key, ClientOperations.Renew, timeout, cancellationToken).ConfigureAwait(false);
-        // A renewal normally returns the value. Read the key separately if later writes have already replaced that value, or if
-        // the renewal was refused because the disks are full.
+        // A renewal normally returns the value. Read the key separately if another write has replaced the value since the
+        // renewal, or if the renewal was refused because the disks are full.
         if (result is not ({ Kind: ResultKind.Done, ValueKnown: false } or { Reason: RefusalReason.DiskFull }))
             return ResultConverter.ToEntry(result);
         var read = await GetAsync(key, timeout, cancellationToken).ConfigureAwait(false);
@@ -433,7 +432,7 @@ public sealed class FirecloudClient : IAsyncDisposable, IDisposable
     /// <exception cref="FirecloudException">The node did not respond in time.</exception>
     public Task<NodeStatus> StatusAsync(string node, TimeSpan timeout) => Nodes.StatusAsync(node, timeout);
 
-    /// <summary>Ensures that all later writes of this client get versions higher than the given version.</summary>
+    /// <summary>Ensures that all subsequent writes of this client get versions higher than <paramref name="floor"/>.</summary>
     internal async Task RaiseFloorsAsync(EntryVersion floor, CancellationToken cancellationToken)
     {
         await _connection.WaitUntilConnectedAsync(_options.ConnectTimeout, cancellationToken).ConfigureAwait(false);
@@ -461,7 +460,7 @@ public sealed class FirecloudClient : IAsyncDisposable, IDisposable
     /// </summary>
     public void Dispose() => _ = DisposeAsync().AsTask();
 
-    /// <summary>Executes an operation and returns the gateway's unconverted result.</summary>
+    /// <summary>Executes an operation and returns its result without converting it to a public result type.</summary>
     internal Task<OperationResult> RunAsync(
         StoreKey key,
         Operation operation,

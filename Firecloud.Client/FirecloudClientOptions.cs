@@ -34,8 +34,9 @@ public sealed record FirecloudClientOptions
     } = TimeSpan.FromSeconds(5);
 
     /// <summary>
-    /// Gets how long operations wait for a lost quorum to return, measured from the last successful operation. After this period,
-    /// operations are refused immediately until a quorum is available. The default is 1 second, and zero disables waiting.
+    /// Gets how long operations wait for a quorum when none is available. The period starts at the last successful operation.
+    /// When it ends, operations are refused immediately until a quorum is available again. The default is 1 second, and zero
+    /// disables waiting.
     /// </summary>
     /// <exception cref="ArgumentOutOfRangeException">The value is neither zero nor between 10 ms and 10 minutes.</exception>
     public TimeSpan QuorumGrace

@@ -54,7 +54,7 @@ public sealed record LockOptions
 /// </summary>
 public sealed class FirecloudLock : IAsyncDisposable
 {
-    // The watch starts after a delay, because most locks are released sooner and then need no watch.
+    // The delay before the lock's key is watched. Most locks are released within this time and never need a watch.
     private static readonly TimeSpan WatchDelay = TimeSpan.FromMilliseconds(250);
 
     private readonly FirecloudClient _client;
@@ -64,12 +64,12 @@ public sealed class FirecloudLock : IAsyncDisposable
     private readonly CancellationTokenSource _released = new();
     private readonly ITimer _expiryTimer;
     private readonly Task _renewalTask;
-    private long _heldUntil; // The timestamp of _time until which the lock is considered held.
+    private long _heldUntil; // The monotonic clock timestamp until which the lock is considered held.
 
     /// <param name="client">The client that renews and releases the lock.</param>
     /// <param name="key">The key and holder name of the acquired lock.</param>
     /// <param name="version">The version of the write that acquired the lock, which becomes the fencing token.</param>
-    /// <param name="sentAt">The timestamp of <c>time</c> taken just before the acquiring write was sent.</param>
+    /// <param name="sentAt">The monotonic clock timestamp taken just before the write that acquired the lock was sent.</param>
     /// <param name="time">The provider of the monotonic clock that measures the lease.</param>
     internal FirecloudLock(FirecloudClient client, LockKey key, EntryVersion version, long sentAt, TimeProvider time)
     {
@@ -82,8 +82,8 @@ public sealed class FirecloudLock : IAsyncDisposable
     }
 
     /// <summary>
-    /// Gets a token that is cancelled when the lock is lost, before any other process can acquire the expired lock. Releasing the
-    /// lock does not cancel the token.
+    /// Gets a token that is cancelled when the lock is lost. If the lease expires, the token is cancelled before another process
+    /// can acquire the lock. Releasing the lock does not cancel the token.
     /// </summary>
     public CancellationToken Lost { get; }
 
@@ -156,13 +156,14 @@ public sealed class FirecloudLock : IAsyncDisposable
         await removed.ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
         if (removed.IsCompletedSuccessfully)
             SignalLost();
-        // Delay releasing the semaphore, because the node keeps an idle watch open until it times out.
+        // The semaphore limits the number of open watches. The node keeps this watch open until its idle timeout, so wait that
+        // long before releasing the semaphore.
         await Task.Delay(WatchChannels.SingleKeyIdleTimeoutMs).ConfigureAwait(false);
         _client.Watches.LockWatchSlots.Release();
     }
 
-    // Renews the lock periodically. The client measures the lease from the time at which it sent the last request, so each
-    // renewal is scheduled from that time rather than from the arrival of the response.
+    // Renews the lock periodically. Each renewal is scheduled relative to when the previous request was sent, because the client
+    // measures the lease from that time.
     private async Task RenewAsync(long sentAt)
     {
         var interval = _key.RenewalInterval;

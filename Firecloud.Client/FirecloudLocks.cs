@@ -48,8 +48,7 @@ public static class FirecloudLocks
     )
     {
         var result = await client.TryLockAsync(name, options, cancellationToken).ConfigureAwait(false);
-        // Return an acquired lock even after cancellation, because otherwise the lock would keep being renewed and no caller
-        // could release it.
+        // If the lock was acquired, return it even if the call was cancelled. Throwing would leak a lock that is renewed forever.
         if (result is not Done<FirecloudLock?>({ }))
             cancellationToken.ThrowIfCancellationRequested();
         return result;
@@ -67,8 +66,8 @@ public static class FirecloudLocks
     /// </param>
     /// <returns>
     /// A result that contains the lock, or null if another holder has it. A returned lock has at least half of its lease left. If
-    /// the result is Unknown, the caller does not hold the lock. Other callers may still be blocked until this client releases
-    /// the lock or the lease ends.
+    /// the result is Unknown, the caller does not hold the lock, but the lock's key may have been written. That key blocks other
+    /// callers until this client deletes it or its lease ends.
     /// </returns>
     public static async Task<FirecloudResult<FirecloudLock?>> TryLockAsync(
         this FirecloudClient client,
@@ -95,8 +94,8 @@ public static class FirecloudLocks
         }
     }
 
-    // Returns true if a later attempt may succeed, because the lock has another holder, the outcome is unknown, or the refusal is
-    // transient.
+    // Returns true if a retry may succeed. This is the case if the lock has another holder, the outcome is unknown, or the
+    // refusal is transient.
     private static bool IsRetryable(FirecloudResult<FirecloudLock?> result) =>
         result is not Refused<FirecloudLock?> refused
         || refused.Reason

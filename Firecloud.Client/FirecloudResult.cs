@@ -114,8 +114,8 @@ public sealed record Entry(ReadOnlyMemory<byte> Value, EntryVersion Version)
 /// The value before the write, or null if the key did not exist or the previous value is unknown.
 /// </param>
 /// <param name="IsPreviousValueKnown">
-/// True if the previous value is known. False if a retry found that the write had already been applied, but the cluster no longer
-/// retains the previous value.
+/// True if the previous value is known. The value can be unknown after an internal retry, if the first attempt applied the write
+/// and the cluster has since discarded the previous value.
 /// </param>
 /// <param name="Version">The version of the new value, or <see cref="EntryVersion.None"/> after a delete.</param>
 public sealed record ReplaceResult(ReadOnlyMemory<byte>? PreviousValue, bool IsPreviousValueKnown, EntryVersion Version);
@@ -126,7 +126,7 @@ public sealed record ReplaceResult(ReadOnlyMemory<byte>? PreviousValue, bool IsP
 /// The version of the new value if the write was applied; otherwise <see cref="EntryVersion.None"/>.
 /// </param>
 /// <param name="Current">
-/// The entry that failed the condition. Null if the write was applied, the key does not exist, or the cluster no longer retains
-/// that entry.
+/// The entry that the key had when the comparison failed. Null if the write was applied, the key does not exist, or the cluster
+/// no longer retains that entry.
 /// </param>
 public sealed record CompareAndSetResult(bool Swapped, EntryVersion Version, Entry? Current);

@@ -12,7 +12,7 @@ namespace Firecloud.Client;
 public enum WatchEventKind
 {
     /// <summary>
-    /// A key has a value, which the event contains. The key may have changed again since the event was produced.
+    /// A key has been set to the value in the event. The key may have changed again since the event was produced.
     /// </summary>
     Set = 1,
 
@@ -58,10 +58,16 @@ public sealed record WatchOptions
     /// </summary>
     public string? ResumeAfter { get; init; }
 
-    /// <summary>Called with an error message every 6 s while the watch is stalled. An exception ends the watch.</summary>
+    /// <summary>
+    /// Gets a callback that receives an error message every 6 s while no node serves the watch. If the callback throws, the watch
+    /// ends.
+    /// </summary>
     internal Action<string>? OnStall { get; init; }
 
-    /// <summary>Called after each response from a node, which arrives at least every 3 s even if no key has changed.</summary>
+    /// <summary>
+    /// Gets a callback that is invoked after each response from a node. A response arrives at least every 3 s, even if no key has
+    /// changed.
+    /// </summary>
     internal Func<Task>? OnProgress { get; init; }
 
     /// <summary>An <see cref="OnStall"/> handler that ends the watch with a <see cref="FirecloudException"/>.</summary>
@@ -84,8 +90,8 @@ public static class FirecloudWatches
     // A healthy node responds within 3 s, even if no key has changed.
     private static readonly TimeSpan AttemptTimeout = TimeSpan.FromSeconds(4);
 
-    // The resume token for gap events and for the initial listing of keys. The token contains no log positions, so resuming from
-    // it produces a gap event. A caller that was interrupted during the listing therefore cannot silently miss keys.
+    // The resume token of gap events and of the events that list existing keys. Resuming from this token always produces a gap
+    // event, so a caller that was interrupted during the listing cannot silently miss keys.
     private static readonly string GapToken = WatchTokens.Format(new WatchToken([]));
 
     /// <summary>

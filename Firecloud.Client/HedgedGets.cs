@@ -44,12 +44,14 @@ internal sealed class HedgedGets(Gateway gateway)
         while (_gets.TryPeek(out var oldest) && (oldest.Get.IsCompleted || nowMs - oldest.SentMs >= HedgeDelayMs))
         {
             _gets.Dequeue();
-            // Skip a read that is still waiting for an available member, because a hedged request would have to wait too.
+            // Do not hedge a get that is still waiting for an available member, because the hedged request would have to wait
+            // too.
             if (oldest.Get.IsCompleted || oldest.Get.Target < 0 || _budget < 1)
                 continue;
             var hedge = new Hedge(oldest.Get, gateway);
             gateway.Submit(hedge);
-            // Exclude the original read's member only from the first attempt. Retries may use any member.
+            // Clear the exclusion, so that retries of the hedged request may use any member. Only the first attempt must avoid
+            // the member that received the original get.
             hedge.MembersWithoutQuorum = [];
             if (hedge.Target < 0)
             {

@@ -33,8 +33,8 @@ internal sealed class LockKey(StoreKey key, byte[] holder, TimeSpan lease)
         };
 
     /// <summary>
-    /// Tries once to acquire the lock. If the outcome is unknown or the response is late, the method confirms the lock by
-    /// renewing it. A returned lock therefore always has enough time left for its next renewal.
+    /// Makes one attempt to acquire the lock. If the outcome is unknown or the response takes half of the lease or more, the
+    /// method renews the lock to confirm that it is held. A returned lock therefore has enough time left for its next renewal.
     /// </summary>
     /// <returns>The lock, or a Done result whose value is null if the lock has another holder.</returns>
     public async Task<FirecloudResult<FirecloudLock?>> TryAcquireAsync(
@@ -62,8 +62,8 @@ internal sealed class LockKey(StoreKey key, byte[] holder, TimeSpan lease)
                     + $"half of its lease of {Lease.TotalMilliseconds:0} ms. Try again, or use a longer lease."
             );
         }
-        // An earlier attempt with an unknown outcome may have acquired the lock, or may still do so. In that case, report the
-        // lock as taken only if the response shows another holder. Otherwise, report Unknown.
+        // An attempt with an unknown outcome may still hold or acquire the lock. After such an attempt, report that another
+        // holder has the lock only if the response names that holder. Otherwise, report Unknown.
         var hasOtherHolder = result.Value is { } value && !value.AsSpan().SequenceEqual(holder);
         return _mayBeAcquired && result.Kind == ResultKind.Done && !hasOtherHolder
             ? Unconfirmed("it is not confirmed")
@@ -74,7 +74,10 @@ internal sealed class LockKey(StoreKey key, byte[] holder, TimeSpan lease)
         bool IsUsable() => IsGranted() && client.Time.GetElapsedTime(sentAt) < Lease / 2;
     }
 
-    /// <summary>Converts the result of the last attempt into the result of all attempts.</summary>
+    /// <summary>
+    /// Returns the final result of the acquisition. A refusal of the last attempt becomes Unknown if any attempt may have
+    /// acquired the lock.
+    /// </summary>
     public FirecloudResult<FirecloudLock?> GetOverallResult(FirecloudResult<FirecloudLock?> last) =>
         _mayBeAcquired && last is Refused<FirecloudLock?> refused
             ? Unconfirmed($"the last attempt failed ({refused.Reason})")
@@ -85,7 +88,7 @@ internal sealed class LockKey(StoreKey key, byte[] holder, TimeSpan lease)
         client.RunAsync(key, WithLease(LockOperations.Renew(holder)), timeout ?? AttemptTimeout, cancellationToken);
 
     /// <summary>
-    /// Abandons the acquisition. If an unconfirmed attempt may have acquired the lock, the lock is released in the background.
+    /// Cleans up after a failed acquisition. If any attempt may have acquired the lock, the lock is released in the background.
     /// </summary>
     public void ReleaseIfUnconfirmed(FirecloudClient client)
     {

@@ -2,7 +2,10 @@ using Firecloud.Protocol.Model;
 
 namespace Firecloud.Client;
 
-/// <summary>The nodes that a client knows: the seeds until a node has responded, then the current members.</summary>
+/// <summary>
+/// A snapshot of the nodes that a client knows. These are the seed nodes at first, and the cluster's members after a node has
+/// responded.
+/// </summary>
 /// <param name="Nodes">The addresses as host:port, in the order in which to try them. The list is never empty.</param>
 /// <param name="Limits">The maximum key and value sizes, or null until a node has responded.</param>
 internal sealed record Membership(IReadOnlyList<string> Nodes, SizeLimits? Limits)

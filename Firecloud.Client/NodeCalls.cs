@@ -73,8 +73,8 @@ internal sealed class NodeCalls(IClusterConnection connection, FirecloudClientOp
     /// <exception cref="OperationCanceledException">The call was cancelled before the command was sent.</exception>
     private async Task<AdminReply> SendCommandAsync(string node, object command, TimeSpan timeout, CancellationToken stop)
     {
-        // Send a read-only request first to detect a dead node or a missing permission. Once the command has been sent, both
-        // failures look the same as a lost response.
+        // Send a read-only request first to detect a dead node or a missing permission. If the command itself timed out, neither
+        // failure could be distinguished from a lost response.
         await RequestAsync(node, AdminActor, new ConfigurationRequest(), timeout, stop).ConfigureAwait(false);
         var changesState = command is not MemberRequest { IsDryRun: true };
         object response;

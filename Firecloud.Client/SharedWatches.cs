@@ -13,8 +13,8 @@ internal sealed class SharedWatches(NodeCalls nodes)
     private readonly Dictionary<(string Node, ulong Channel, long After), Task<object>> _inFlightRequests = [];
 
     /// <summary>
-    /// Gets the semaphore that limits the number of watched locks, because a client may hold more locks than a node allows it to
-    /// watch.
+    /// Gets the semaphore that limits how many locks the client watches at a time. The limit is needed because a node allows only
+    /// a limited number of watches.
     /// </summary>
     public SemaphoreSlim LockWatchSlots { get; } = new(MaxWatchedLocks);
 
@@ -22,7 +22,8 @@ internal sealed class SharedWatches(NodeCalls nodes)
     public ConcurrentDictionary<StallMonitor, string> Stalled { get; } = [];
 
     /// <summary>
-    /// Sends a watch request to a node. Watches that are at the same position of the same channel on that node share one request.
+    /// Sends a watch request to a node. If another watch is already waiting for the same changes from that node, both watches
+    /// share one request.
     /// </summary>
     /// <inheritdoc cref="NodeCalls.RequestAsync"/>
     public async Task<object> RequestAsync(string node, WatchRequest request, TimeSpan timeout, CancellationToken stop)
@@ -32,8 +33,8 @@ internal sealed class SharedWatches(NodeCalls nodes)
             var response = await GetOrStartRequest(node, request, timeout, out var isInitiator)
                 .WaitAsync(stop)
                 .ConfigureAwait(false);
-            // A response that opens a new channel is valid only for the watch that sent the request, because it depends on that
-            // watch's resume token. Each of the other watches must send its own request.
+            // A response that opens a new watch channel depends on the sender's resume token, so it cannot be shared. In that
+            // case, every watch except the sender falls through and sends its own request.
             if (isInitiator || response is not WatchResponse { IsNewChannel: true })
                 return response;
         }

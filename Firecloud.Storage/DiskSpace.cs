@@ -41,7 +41,8 @@ internal sealed class DiskSpace
         File.Delete(_temporaryPath);
         if (new FileInfo(_path) is { Exists: true } existing && existing.Length != _reserveBytes)
             existing.Delete();
-        // The refresh below clears this flag if there is enough space to create the reserve.
+        // Without a reserve file, the disk starts out as full. Refresh clears the flag if there is enough space to create the
+        // file.
         _isFull = !File.Exists(_path);
         Refresh(0);
     }
@@ -50,8 +51,8 @@ internal sealed class DiskSpace
     public long FreeBytes => Interlocked.Read(ref _freeBytes);
 
     /// <summary>
-    /// Gets a value indicating whether the disk is full, which means that the reserve has been released and new values are
-    /// refused.
+    /// Gets a value indicating whether the disk is nearly full. In this state, the file that reserves disk space has been
+    /// deleted, and new values are refused.
     /// </summary>
     public bool IsFull => _isFull;
 
@@ -62,7 +63,10 @@ internal sealed class DiskSpace
 
     private long LowThresholdBytes => 3 * _writeBufferBytes;
 
-    /// <summary>Checks the free space and releases or recreates the reserve as needed. This method is thread-safe.</summary>
+    /// <summary>
+    /// Checks the free space. Deletes the reserve file if space is low, and recreates it when enough space is free again. This
+    /// method is thread-safe.
+    /// </summary>
     /// <param name="pendingBytes">The number of bytes that are about to be written.</param>
     public void Refresh(long pendingBytes)
     {

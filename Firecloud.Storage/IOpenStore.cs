@@ -3,20 +3,20 @@ using Firecloud.Protocol.Replicas;
 namespace Firecloud.Storage;
 
 /// <summary>
-/// Represents an open store from the perspective of the actor that owns it. State machines only read and write records, while the
-/// owner also syncs the store, monitors the disk and disposes of the store.
+/// The store interface for the actor that owns a store. It extends record access with methods that sync the store, monitor the
+/// disk and close the store.
 /// </summary>
 internal interface IOpenStore : IRecordStore, IDisposable
 {
     /// <summary>
-    /// Gets a human-readable reason why the store has no data from an earlier run. The text is a clause that follows the words
-    /// "this node".
+    /// Gets a human-readable reason why the store has no data from a previous run. Messages insert the text after the words "this
+    /// node".
     /// </summary>
     string EmptyReason { get; }
 
     /// <summary>
-    /// Gets the number of the most recently synced batch, or 0 if the store is not durable. The value never decreases and can be
-    /// read from any thread.
+    /// Gets the sequence number of the last write batch that was synced to disk, or 0 if the store is not durable. The value
+    /// never decreases and can be read from any thread.
     /// </summary>
     ulong SyncedBatch => 0;
 

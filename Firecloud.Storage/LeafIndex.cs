@@ -14,7 +14,8 @@ namespace Firecloud.Storage;
 /// </remarks>
 internal sealed class LeafIndex(RecordHeap heap)
 {
-    // The upper 24 bits of a slot hold part of the key's hash, which avoids most key comparisons.
+    // The number of low bits of a slot that hold the record's address. The remaining 24 bits hold part of the key's hash, which
+    // avoids most key comparisons.
     private const int AddressBits = 40;
 
     private ulong[] _slots = new ulong[4]; // The value 0 marks an empty slot.
@@ -56,8 +57,8 @@ internal sealed class LeafIndex(RecordHeap heap)
     }
 
     /// <summary>
-    /// Removes the entry in a slot and shifts later entries back, so that no probe sequence ends early at the gap (Knuth's
-    /// Algorithm R).
+    /// Removes the entry in a slot. The following entries are shifted back as needed, so that a lookup does not stop early at the
+    /// emptied slot (Knuth's Algorithm R).
     /// </summary>
     public void RemoveAt(int slot)
     {

@@ -24,10 +24,12 @@ internal sealed class LeafJournal
     private readonly int _maxLeavesPerRow;
     private readonly LeafState[] _leaves; // Holds the state of each leaf after the most recent batch.
 
-    // For each leaf, the batch whose ring row holds the leaf's latest state, or 0 if no ring row does.
+    // For each leaf, the number of the write batch whose row in the ring holds the leaf's latest state, or 0 if that state is not
+    // in the ring.
     private readonly ulong[] _ringBatchByLeaf;
 
-    // For each leaf, the batch that wrote the leaf's dedicated row, or 0 if there is no such row.
+    // For each leaf, the number of the write batch that last saved the leaf to its own row outside the ring, or 0 if the leaf has
+    // no such row.
     private readonly ulong[] _dedicatedBatchByLeaf;
     private readonly (ulong Batch, int[] LeafIndexes)[] _ring;
 
@@ -35,8 +37,8 @@ internal sealed class LeafJournal
     /// <param name="shards">The number of shards in the cluster.</param>
     /// <param name="rows">The number of rows in the ring. The number must never decrease for an existing store.</param>
     /// <param name="maxLeavesPerRow">
-    /// The maximum number of leaves in a ring row. A batch that changes more leaves writes dedicated rows instead, which bounds
-    /// the size of the ring.
+    /// The maximum number of leaves in one row of the ring, which bounds the ring's size. A batch that changes more leaves writes
+    /// a separate row for each leaf instead.
     /// </param>
     public LeafJournal(int shards, int rows, int maxLeavesPerRow)
     {

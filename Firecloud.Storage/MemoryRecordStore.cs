@@ -34,8 +34,8 @@ internal sealed class MemoryRecordStore : IOpenStore
     }
 
     /// <summary>
-    /// Gets a value indicating whether a record's ballot may exceed its shard's promise. Tests set this property to exercise the
-    /// redundant checks of that invariant.
+    /// Gets a value indicating whether the store allows a record whose ballot is higher than the shard's promised ballot. Tests
+    /// set this property to reach other code that guards against such records.
     /// </summary>
     internal bool AllowsBallotAbovePromise { get; init; }
 

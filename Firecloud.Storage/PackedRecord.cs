@@ -10,7 +10,8 @@ namespace Firecloud.Storage;
 /// <summary>Encodes and decodes a <see cref="StoredRecord"/> in the compact in-memory format.</summary>
 internal static class PackedRecord
 {
-    private const byte BlindPutFlag = 0x80; // RecordCodec does not use this bit.
+    // Marks a record in the compact encoding for plain puts. RecordCodec never sets this bit.
+    private const byte BlindPutFlag = 0x80;
 
     /// <param name="writer">The writer that receives the encoded record.</param>
     /// <param name="stored">The record to encode, which must exist and include its value.</param>
@@ -47,7 +48,7 @@ internal static class PackedRecord
         return reader.ReadVersion();
     }
 
-    /// <summary>Decodes only the metadata of a record, which every write needs.</summary>
+    /// <summary>Decodes only the metadata of a record. Every write reads the metadata of the record that it replaces.</summary>
     public static RecordMetadata ReadMetadata(ref ByteReader reader, Key key)
     {
         if (reader.NextByte < BlindPutFlag)

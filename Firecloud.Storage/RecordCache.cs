@@ -13,20 +13,22 @@ namespace Firecloud.Storage;
 
 /// <summary>Caches the latest record of recently used keys, including the fact that a key has no record.</summary>
 /// <param name="bytes">
-/// The size of the record log in bytes, at least 4096. The size is rounded down to a power of two, and the index adds one eighth.
+/// The size in bytes of the buffer that holds the cached records. The size must be at least 4096 and is rounded down to a power
+/// of two. The index uses an additional eighth of this size.
 /// </param>
 internal sealed class RecordCache(int bytes)
 {
     private const int Ways = 4;
     private const int BytesPerSlot = 128;
 
-    // The header holds the length of the entry, which consists of the key and, if one exists, the record.
+    // The size of an entry's header, which stores the combined length of the key and the record.
     private const int HeaderBytes = 4;
 
-    // Entries are padded to this size, so that a record that grows slightly can be updated in place.
+    // Entries are padded to a multiple of this size, so that a record that grows slightly can be updated in place.
     private const int UnitBytes = 32;
 
-    // The log must fit this many records, so that one large record cannot evict many others.
+    // Limits a cached record to 1/512 of the cache (or 1 KiB if that is larger), so that one large record cannot evict many
+    // others.
     private const int MinRecordsInLog = 512;
 
     private readonly byte[] _log = GC.AllocateUninitializedArray<byte>(1 << BitOperations.Log2((uint)bytes), pinned: true);
@@ -82,8 +84,8 @@ internal sealed class RecordCache(int bytes)
         return !reader.AtEnd && reader.ReadSpan().SequenceEqual(key.Span);
     }
 
-    // Returns the slot that holds the key's hash, or the oldest slot in the set if none does. The hash bits that select the set
-    // differ from those that select the shard and the leaf, so that the keys of one leaf are spread over all sets.
+    // Returns the slot that holds the key's hash, or the oldest slot of the key's set if there is no match. The set is selected
+    // by hash bits that are not used for the shard or Merkle tree leaf, so that the keys of one leaf spread over all sets.
     private ref Slot FindSlot(Key key)
     {
         var ways = _slots.AsSpan((int)(key.Hash >> 14 & (uint)(_slots.Length / Ways - 1)) * Ways, Ways);

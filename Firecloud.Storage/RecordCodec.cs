@@ -11,8 +11,8 @@ namespace Firecloud.Storage;
 internal static class RecordCodec
 {
     /// <summary>
-    /// The bit in the leading flags byte that marks a record as unaccepted, which means that recovery or repair copied the
-    /// record.
+    /// The bit in the flags byte that marks a record that was copied by recovery or repair instead of being stored by an Accept
+    /// request.
     /// </summary>
     public const byte UnacceptedFlag = (byte)RecordFlags.Unaccepted;
 

@@ -17,17 +17,18 @@ namespace Firecloud.Storage;
 internal sealed class RecordHeap
 {
     /// <summary>
-    /// The maximum combined size of key and values, in bytes, for a record to be serialized into a block. Larger records are kept
-    /// as objects, because copying them would cost more than it saves.
+    /// The size limit in bytes for serializing a record into a block, counting the key, the value and any previous value. Larger
+    /// records are kept as objects, because copying them would cost more than it saves.
     /// </summary>
     internal const int MaxPackedBytes = 4096;
 
     private const int UnitBytes = 8;
 
-    // The low bits of an address are the offset within a segment, which holds 32,768 units (256 KiB).
+    // The number of low address bits that hold the offset within a segment. A segment has up to 32,768 units of 8 bytes (256
+    // KiB).
     private const int SegmentBits = 15;
     private const int MinSegmentBytes = 2 * MaxPackedBytes; // This size fits the largest block, including its metadata.
-    private const int HeaderBytes = 2; // The header holds the length of the block in units.
+    private const int HeaderBytes = 2; // The size of a block's header, which stores the block length in 8-byte units.
     private const long ObjectBit = 1L << 39;
 
     // Segment 0 is never used, so that no valid address is 0.
@@ -223,7 +224,7 @@ internal sealed class RecordHeap
         return address;
     }
 
-    // Starts a new segment. The first segments are small, because most stores in tests hold little data.
+    // Starts a new segment. Segments start small and grow with the heap, because most stores in tests hold little data.
     private void StartSegment()
     {
         var bytes = (int)Math.Clamp(_allocatedUnits * UnitBytes, MinSegmentBytes, UnitBytes << SegmentBits);
@@ -232,8 +233,8 @@ internal sealed class RecordHeap
             _currentSegment = _segments.Count;
             _segments.Add(null!);
         }
-        // Full-size segments are allocated on the pinned object heap, so that the garbage collector neither moves them nor
-        // increases its allocation budget because of them.
+        // Allocate full-size segments on the pinned object heap. The garbage collector then does not move them, and they do not
+        // increase its allocation budget.
         var isFullSize = bytes == UnitBytes << SegmentBits;
         var buffer = _spareArray?.Length == bytes ? _spareArray : GC.AllocateUninitializedArray<byte>(bytes, pinned: isFullSize);
         (_segments[_currentSegment], _spareArray) = (new Segment(buffer), null);
@@ -243,10 +244,10 @@ internal sealed class RecordHeap
     {
         public byte[] Bytes { get; } = bytes;
 
-        /// <summary>Gets or sets the number of units that have been allocated from the start of the segment.</summary>
+        /// <summary>Gets or sets the number of 8-byte units that have been allocated from the start of the segment.</summary>
         public int AllocatedUnits { get; set; }
 
-        /// <summary>Gets or sets the number of allocated units that belong to live records.</summary>
+        /// <summary>Gets or sets the number of 8-byte units that are occupied by live records.</summary>
         public int LiveUnits { get; set; }
     }
 }

@@ -16,7 +16,8 @@ internal sealed class RocksChanges
     /// <param name="Shard">The shard that contains the key.</param>
     /// <param name="Stored">The new record. If the record does not exist, the key is deleted from the store.</param>
     /// <param name="WasTombstone">
-    /// True if an earlier record of the key was a tombstone, so that its row in the Tombstone table may need to be deleted.
+    /// True if this change or another pending change replaced a tombstone. The key's row in the Tombstone table may then need to
+    /// be deleted.
     /// </param>
     /// <param name="PreviousExpiry">
     /// The expiration time of the value before these changes, or 0 if that value had no expiration. The time identifies the row
@@ -26,7 +27,7 @@ internal sealed class RocksChanges
 
     public Dictionary<Key, Entry> Records { get; private init; } = [];
 
-    /// <summary>Gets the changed Merkle tree leaves, by the leaf index that <see cref="LeafJournal"/> defines.</summary>
+    /// <summary>Gets the new state of each changed Merkle tree leaf, keyed by its <see cref="LeafJournal"/> index.</summary>
     public Dictionary<int, LeafState> Leaves { get; private init; } = [];
 
     public Dictionary<int, Ballot> Promised { get; } = [];
@@ -66,11 +67,13 @@ internal sealed class RocksChanges
         && Configuration is null
         && Header is null;
 
-    /// <summary>Returns true if a read of the key does not depend on any change in this set.</summary>
+    /// <summary>
+    /// Returns true if this set contains no change to the key's record, the shard's purge watermark or the crash vector.
+    /// </summary>
     public bool IsSynced(int shard, Key key) =>
         CrashVector is null && !PurgeWatermarks.ContainsKey(shard) && !Records.ContainsKey(key);
 
-    /// <summary>Returns true if the shard's promise does not depend on any change in this set.</summary>
+    /// <summary>Returns true if this set contains no change to the shard's promise or the crash vector.</summary>
     public bool IsPromiseSynced(int shard) => CrashVector is null && !Promised.ContainsKey(shard);
 
     /// <summary>Adds all changes except the Merkle tree leaves to a write batch.</summary>

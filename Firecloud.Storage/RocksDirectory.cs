@@ -65,8 +65,8 @@ internal sealed class RocksDirectory : IDisposable
     }
 
     /// <summary>
-    /// Opens a data directory. If the store's recovery was interrupted, the store is replaced with an empty one, because it may
-    /// contain keys whose tombstones the other members have since purged.
+    /// Opens a data directory. A store whose recovery was interrupted is replaced with an empty store, because it may still
+    /// contain keys that the other members have since deleted and purged.
     /// </summary>
     public static RocksDirectory OpenDiscardingIncomplete(RocksStoreOptions options)
     {
@@ -167,8 +167,9 @@ internal sealed class RocksDirectory : IDisposable
     }
 
     /// <summary>
-    /// Starts a flush to reclaim the disk space of deleted or replaced data. The flush starts only if enough data is obsolete and
-    /// enough time has passed since the last flush. This method must not be called while a batch is being written.
+    /// Starts a flush to reclaim the disk space of deleted or replaced data. The flush starts only if the obsolete data amounts
+    /// to an eighth of the write buffer and the idle flush delay has passed since the last flush. Do not call this method while a
+    /// batch is being written.
     /// </summary>
     public void FlushIdleGarbage()
     {
@@ -314,8 +315,8 @@ internal sealed class RocksDirectory : IDisposable
         }
         catch (Exception e) when (e is RocksDbException or MalformedBytesException)
         {
-            // Leave the error to the read-write open. A read-only handle does not take the directory lock, so it cannot
-            // distinguish corruption from concurrent writes by another process.
+            // Ignore the error; the read-write open that follows reports any real problem. A read-only handle does not take the
+            // directory lock, so concurrent writes by another process can look like corruption.
         }
     }
 
@@ -401,7 +402,8 @@ internal sealed class RocksDirectory : IDisposable
             throw Mismatch(
                 $"has {stored.Shards} shards, but {expected.Shards} are configured. The number of shards cannot be changed."
             );
-        // After a membership change, the stored configuration takes precedence over the votes in the settings.
+        // Compare the configured votes only if the membership has never changed. After a change, the stored configuration takes
+        // precedence.
         var hasChanged = _db.Get(RocksLayout.KeyOf(RocksTable.Configuration)) is not null;
         if (!hasChanged && !stored.Votes.SequenceEqual(expected.Votes))
         {

@@ -25,7 +25,7 @@ internal enum RocksTable : byte
     PurgeWatermark = (byte)'D', // Maps a shard to its tombstone purge watermark.
     Leaf = (byte)'F', // Maps a shard and leaf to the leaf's hash, its key count and the batch that wrote the row.
 
-    // Holds the ring of LeafJournal rows, each with a batch number and the leaves that the batch changed.
+    // Holds the LeafJournal's ring buffer. Each row contains a batch number and the Merkle tree leaves that the batch changed.
     Leaves = (byte)'J',
     Record = (byte)'R', // Maps a shard, leaf and key to the stored record, as encoded by RecordCodec.
     Tombstone = (byte)'T', // Maps the shard, leaf and key of each tombstone to its version.
@@ -37,7 +37,7 @@ internal sealed record RocksHeader(ulong Format, int Member, int Shards, IReadOn
 
 internal static class RocksLayout
 {
-    /// <summary>The storage format. A data directory of any other format is refused.</summary>
+    /// <summary>The version number of the storage format. A data directory with a different version cannot be opened.</summary>
     public const ulong Format = 5;
 
     public const int PrefixLength = 6;
@@ -47,7 +47,8 @@ internal static class RocksLayout
     private const byte IsRecovering = 1;
     private const byte ReplacesLost = 2;
 
-    // The member joined after the first epoch, and the header ends with the epoch in which it joined.
+    // A header flag that is set if the member joined after the cluster was created. The header then ends with the epoch in which
+    // the member joined.
     private const byte JoinedLater = 4;
 
     public static byte[] KeyOf(RocksTable table) => [(byte)table];

@@ -121,8 +121,8 @@ internal sealed class RocksRecordStore : IOpenStore
     public bool IsDirty => !EnsureUsable(_pending).IsEmpty;
 
     /// <summary>
-    /// Gets a value indicating whether the disk is too full to accept new values. The store itself still performs all writes.
-    /// This property can be read from any thread.
+    /// Gets a value indicating whether the disk is too full for new values. The caller must refuse such writes, because the store
+    /// does not. This property can be read from any thread.
     /// </summary>
     public bool IsFull => _directory.Space.IsFull;
 
@@ -291,8 +291,8 @@ internal sealed class RocksRecordStore : IOpenStore
     public DiskSpaceStatus Poll()
     {
         EnsureUsable(_directory).Space.Refresh(0);
-        // After a flush fails for lack of space, RocksDB blocks all writes until it has retried the flush. The store therefore
-        // stays exhausted until no flush is pending.
+        // After a flush fails for lack of space, RocksDB blocks all writes until it has retried the flush. Keep reporting that
+        // the disk is out of space until no flush is pending.
         _isExhausted = _directory.Space.IsExhausted || (_isExhausted && _directory.IsFlushPending);
         if (_syncTask.IsCompleted && !_isExhausted)
             _directory.FlushIdleGarbage();

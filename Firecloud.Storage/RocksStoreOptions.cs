@@ -21,7 +21,7 @@ internal sealed record RocksStoreOptions
     public required int Shards { get; init; }
 
     /// <summary>
-    /// Gets the text that a new store reports as <see cref="IOpenStore.EmptyReason"/>, or null to report that the data directory
+    /// Gets the value of <see cref="IOpenStore.EmptyReason"/> for a new store. If null, the store reports that its data directory
     /// was empty.
     /// </summary>
     internal string? EmptyReason { get; init; }
@@ -49,16 +49,16 @@ internal sealed record RocksStoreOptions
     } = 32L << 20;
 
     /// <summary>
-    /// Gets the write buffer size that this member uses, which is the configured size reduced by up to three eighths, depending
-    /// on the member index. All members receive the same writes. With equal buffers, they would flush and compact simultaneously
-    /// and slow down every quorum.
+    /// Gets the write buffer size that this member uses: the configured size, reduced by up to three eighths depending on the
+    /// member index. Different sizes keep the members from flushing and compacting at the same time, which would slow down every
+    /// quorum.
     /// </summary>
     internal long EffectiveWriteBufferBytes => WriteBufferBytes - WriteBufferBytes / 8 * (Member % 4);
 
     /// <summary>
     /// Gets the size in bytes of the file that reserves disk space for essential writes when the disk fills up. A larger reserve
-    /// lets deletes continue for longer. The minimum is three write buffers: two that await a flush and the log of a third. The
-    /// default is 128 MiB or that minimum, whichever is larger.
+    /// lets deletes continue for longer. The minimum is three times the write buffer size, which covers two buffers that await a
+    /// flush and the log of a third. The default is 128 MiB or the minimum, whichever is larger.
     /// </summary>
     public long ReserveBytes
     {
@@ -67,8 +67,8 @@ internal sealed record RocksStoreOptions
     }
 
     /// <summary>
-    /// Gets the rate limit for flushes and compactions in bytes per second, which is at least 1 MiB, or 0 for no limit. A lower
-    /// limit leaves more disk bandwidth for syncs. Writes stall if the limit is below the write rate times the write
+    /// Gets the rate limit for flushes and compactions, in bytes per second. The value is at least 1 MiB, or 0 for no limit.
+    /// Lowering the limit leaves more disk bandwidth for syncs. Writes stall if the limit is below the write rate times the write
     /// amplification.
     /// </summary>
     /// <exception cref="ArgumentOutOfRangeException">The value is nonzero and less than 1 MiB.</exception>
@@ -105,7 +105,7 @@ internal sealed record RocksStoreOptions
     internal int LeavesPerRow { get; init; } = 512;
 
     /// <summary>
-    /// Gets the time since the last flush after which buffered deletes are flushed, even if the write buffer is not full.
+    /// Gets how long the store waits after a flush before it flushes buffered deletes, even if the write buffer is not full.
     /// </summary>
     internal TimeSpan IdleFlushDelay { get; init; } = TimeSpan.FromMinutes(1);
 

@@ -6,12 +6,12 @@ namespace Firecloud.Storage;
 internal static class RocksTuning
 {
     // A table file is compacted if any window of 1024 consecutive keys contains at least 512 deletions. The compaction reclaims
-    // space and saves scans from skipping deletion markers.
+    // space and removes deletion markers that would slow down scans.
     private const int DeletionWindow = 1024;
     private const int DeletionTrigger = 512;
 
-    // RocksDB splits a 64 MiB cache into 64 shards by default and does not cache a block that is larger than a shard, such as a
-    // block with a large value. Four shards are enough because few threads use the cache.
+    // Split the block cache into four shards instead of RocksDB's default of 64. A block larger than a shard is never cached, so
+    // small shards would exclude large values. Four shards are enough, because few threads use the cache.
     private const int CacheShardBits = 2;
     private const int TwoLevelIndexType = 2;
     private const ulong MetadataBlockBytes = 4096;
@@ -29,8 +29,8 @@ internal static class RocksTuning
             .SetPinL0FilterAndIndexBlocksInCache(true)
             .SetFilterPolicy(BloomFilterPolicy.Create(10, false));
         var native = Native.Instance;
-        // Use partitioned indexes and filters. Unpartitioned ones grow to several megabytes and had to be read again for every
-        // record.
+        // Use partitioned indexes and filters. Without partitioning, they grow to several megabytes and have to be read again for
+        // every record lookup.
         native.rocksdb_block_based_options_set_index_type(tables.Handle, TwoLevelIndexType);
         native.rocksdb_block_based_options_set_partition_filters(tables.Handle, 1);
         native.rocksdb_block_based_options_set_pin_top_level_index_and_filter(tables.Handle, 1);
@@ -63,8 +63,8 @@ internal static class RocksTuning
             .SetMaxOpenFiles(OpenFiles.StoreLimit)
             .SetMaxLogFileSize(1 << 20)
             .SetKeepLogFileNum(4);
-        // Enable a memtable Bloom filter, because most keys are not in the write buffer and unsuccessful searches took a quarter
-        // of the read time.
+        // Enable a Bloom filter for the write buffer (memtable). Most keys are not in the buffer, and without the filter,
+        // searching for them takes a quarter of the read time.
         native.rocksdb_options_set_memtable_prefix_bloom_size_ratio(database.Handle, MemtableBloomRatio);
         native.rocksdb_options_set_memtable_whole_key_filtering(database.Handle, 1);
         native.rocksdb_options_set_avoid_flush_during_recovery(database.Handle, 0);

@@ -17,9 +17,9 @@ internal static partial class StoreDirectory
 
     private const string MovedAsideSuffix = ".damaged-";
 
-    // The only files that an interrupted store creation can leave behind. Data files are written only after the CURRENT file, so
-    // any other file without CURRENT indicates a damaged store. Such a directory must be rejected. Otherwise, RocksDB would
-    // create a new database and the replica would not notice that it had lost its state.
+    // The files that can exist if store creation was interrupted before RocksDB wrote its CURRENT file. A directory that has any
+    // other file but no CURRENT file must be rejected. Otherwise, RocksDB would create a new database, and the replica would not
+    // notice that it had lost its state.
     private static readonly string[] NewStoreFileNames =
     [
         "LOCK",
@@ -75,8 +75,8 @@ internal static partial class StoreDirectory
     }
 
     /// <summary>
-    /// Renames a closed store whose recovery never completed. The renamed directory is kept until the new store has been created,
-    /// as evidence that the member had an earlier store.
+    /// Renames the directory of a closed store whose recovery never completed. The directory is kept until the new store has been
+    /// created, as evidence that the member has lost its state.
     /// </summary>
     internal static void MoveIncompleteAside(string directory)
     {
@@ -110,8 +110,8 @@ internal static partial class StoreDirectory
     }
 
     /// <summary>
-    /// Returns the remaining directories of this member's earlier stores. A non-empty result means that the member has lost its
-    /// state before.
+    /// Returns the directories of this member's previous stores that still exist on disk. A non-empty result means that the
+    /// member has lost its state before.
     /// </summary>
     internal static IReadOnlyList<string> GetPreviousStores(string directory) =>
         Directory.Exists(GetIncompletePath(directory))

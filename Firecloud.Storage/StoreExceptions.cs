@@ -1,8 +1,8 @@
 namespace Firecloud.Storage;
 
 /// <summary>
-/// The exception that is thrown when a data directory cannot be used although it is not known to be corrupt. The directory may be
-/// in use, belong to another program or member, have an unsupported format, be inaccessible, or be on a failing disk. The message
+/// The exception that is thrown when a data directory cannot be used for a reason other than corruption. The directory may be in
+/// use, belong to another program or member, have an unsupported format, be inaccessible, or be on a failing disk. The message
 /// names the directory, the cause and the remedy.
 /// </summary>
 public sealed class StoreRefusedException : Exception
@@ -69,8 +69,8 @@ internal sealed class StoreFailedException : Exception
         : base(message, innerException) { }
 
     /// <summary>
-    /// Converts an exception to a store failure if it means that the store is unusable, for example because its directory or disk
-    /// was removed. Returns null for any other exception.
+    /// Returns a <see cref="StoreFailedException"/> for an exception that leaves the store unusable, such as the removal of its
+    /// directory or disk. Returns null for any other exception.
     /// </summary>
     internal static StoreFailedException? FromException(Exception exception, string directory) =>
         exception switch

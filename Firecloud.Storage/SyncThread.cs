@@ -19,7 +19,7 @@ internal sealed class SyncThread : IDisposable
         _thread.Start();
     }
 
-    /// <summary>Runs an action on the sync thread. The task of the previous action must have completed.</summary>
+    /// <summary>Runs an action on the sync thread. Call this method only after the previous action has completed.</summary>
     /// <returns>
     /// A task that completes on the sync thread. Synchronous continuations run on that thread and must be short.
     /// </returns>

@@ -17,7 +17,10 @@ internal sealed class TombstoneCache(int capacity)
     /// <summary>Gets the number of disk scans performed so far.</summary>
     public int Scans { get; private set; }
 
-    /// <summary>Records that a key has become a tombstone or that its tombstone has a newer version.</summary>
+    /// <summary>
+    /// Adds a key's tombstone to the cache or updates its version. If the cache is full, a new tombstone is left for a later disk
+    /// scan.
+    /// </summary>
     public void Put(int shard, Key key, EntryVersion version)
     {
         if (_cached.ContainsKey(key) || _cached.Count < capacity)

@@ -9,8 +9,8 @@ namespace Firecloud.Transport;
 public static class AkkaOverUdp
 {
     /// <summary>
-    /// Gets the required Akka configuration, which selects the UDP transport, serializes only frames, and disables quarantining
-    /// and downing.
+    /// Gets the Akka configuration that the UDP transport requires. It selects the transport, allows only Firecloud frames to be
+    /// serialized, and disables quarantining and downing.
     /// </summary>
     public static Config Config { get; } =
         ConfigurationFactory

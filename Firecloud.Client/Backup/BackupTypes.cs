@@ -11,8 +11,8 @@ namespace Firecloud.Client.Backup;
 public sealed record BackupRecord(byte[] Key, byte[] Value, EntryVersion Version, long ExpiresAt)
 {
     /// <summary>
-    /// Gets the duration of the sliding expiration or lock lease in milliseconds, or 0 if <see cref="ExpiresAt"/> is a fixed
-    /// time.
+    /// Gets the duration of the sliding expiration or lock lease, in milliseconds. The value is 0 if the key expires at a fixed
+    /// time or never expires.
     /// </summary>
     public long LeaseMs { get; init; }
 
@@ -52,10 +52,12 @@ public sealed record BackupHeader(
 /// <param name="Bytes">The total size of all keys and values, in bytes.</param>
 /// <param name="LongestKey">The length of the longest key, in bytes.</param>
 /// <param name="LongestValue">The length of the longest value, in bytes.</param>
-/// <param name="HighestEpoch">An upper bound on the epoch of every version that was assigned before the backup started.</param>
+/// <param name="HighestEpoch">
+/// An upper bound on the configuration epochs of all versions that were assigned before the backup started.
+/// </param>
 /// <param name="HighestRound">
-/// An upper bound on the ballot round of the versions that were assigned before the backup started. The bound applies only to
-/// versions in the highest epoch.
+/// An upper bound on the ballot rounds of all versions that were assigned in <paramref name="HighestEpoch"/> before the backup
+/// started.
 /// </param>
 public sealed record BackupSummary(
     string File,

@@ -14,7 +14,10 @@ internal sealed record ClusterView(Configuration Configuration, SizeLimits Limit
     // How long to keep waiting for the other nodes after the first node has responded.
     private static readonly TimeSpan GracePeriod = TimeSpan.FromMilliseconds(200);
 
-    /// <summary>Queries all known nodes and returns the newest view, because a partitioned member may hold a stale one.</summary>
+    /// <summary>
+    /// Queries all known nodes and returns the configuration with the highest epoch. A single node is not enough, because a
+    /// partitioned node may have a stale configuration.
+    /// </summary>
     /// <exception cref="FirecloudException">No node responded.</exception>
     public static async Task<ClusterView> FetchAsync(FirecloudClient client, CancellationToken cancellationToken)
     {

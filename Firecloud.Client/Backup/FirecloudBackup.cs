@@ -91,9 +91,9 @@ public static class FirecloudBackup
 
     /// <summary>
     /// Writes all keys of a backup to a running cluster, using ordinary puts. The target cluster may have different members,
-    /// votes and shards than the source cluster. The restore first raises the cluster's epoch, so that new versions and fencing
-    /// tokens are higher than all that the source cluster issued, even after the backup was taken. See "Fencing tokens after data
-    /// loss" in docs/operations/runbook.md for the limits of this guarantee.
+    /// votes and shards than the source cluster. The restore first raises the target cluster's epoch. New versions and fencing
+    /// tokens are therefore higher than those of the source cluster, including those issued after the backup. See "Fencing tokens
+    /// after data loss" in docs/operations/runbook.md for the limits of this guarantee.
     /// </summary>
     /// <param name="client">A client that is connected to the target cluster.</param>
     /// <param name="file">The path of the backup file. The file is verified before anything is written.</param>
@@ -148,8 +148,8 @@ public static class FirecloudBackup
         }
     }
 
-    // Writes the records of the backup and checks the key count. If this method fails, some changes may already have been
-    // applied, so the caller reports the outcome as unknown rather than refused.
+    // Writes the records of the backup, and then checks the cluster's key count. A failure can leave some records written, so the
+    // caller reports any failure as an unknown outcome.
     private static async Task<BackupSummary> ApplyAsync(
         FirecloudClient client,
         string file,
@@ -159,7 +159,7 @@ public static class FirecloudBackup
     )
     {
         var cluster = await ClusterView.FetchAsync(client, cancellationToken).ConfigureAwait(false);
-        // Only keys without an expiration are counted, because the other keys may expire before the final check.
+        // Count only the keys that never expire. Any other key may expire before the cluster's key count is checked below.
         var nonExpiringCount = 0L;
         using (var reader = new BackupReader(file))
         {

@@ -82,8 +82,8 @@ internal sealed class PartialFile : IDisposable
     public static BackupFileException AlreadyExistsError(string path) =>
         new($"{path} already exists. Specify a different file name.");
 
-    // A temporary file is abandoned if it has not been modified for 10 minutes and no process holds its lock. An active writer
-    // holds the lock and writes more often than that.
+    // Deletes temporary files that are unlocked and have not been modified for 10 minutes. A running backup keeps its file locked
+    // and modifies it more often than that.
     private static void DeleteAbandoned(string directory)
     {
         foreach (var path in Directory.GetFiles(directory, Pattern))

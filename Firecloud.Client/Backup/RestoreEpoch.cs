@@ -22,10 +22,10 @@ internal sealed class RestoreEpoch(FirecloudClient client, SizeLimits limits, Da
     private bool _mayHaveChanged;
 
     /// <summary>
-    /// Raises the epoch. After the task completes, every write from any client and in any shard gets a version higher than the
-    /// versions of the old cluster.
+    /// Raises the target cluster's epoch. After the task completes, every new write gets a higher version than any version of the
+    /// source cluster.
     /// </summary>
-    /// <param name="savedEpoch">An epoch of the old cluster at the time when the data was saved.</param>
+    /// <param name="savedEpoch">The epoch that the source cluster had when the data was saved.</param>
     /// <param name="cancellationToken">Cancels the operation.</param>
     /// <exception cref="FirecloudException">The epoch could not be raised.</exception>
     public async Task RaiseAboveAsync(uint savedEpoch, CancellationToken cancellationToken)
@@ -51,8 +51,8 @@ internal sealed class RestoreEpoch(FirecloudClient client, SizeLimits limits, Da
             throw new FirecloudException(e.Message, isOutcomeUnknown: true);
         }
 
-        // The target epoch is derived from the start time in whole seconds. Wait until that second has passed, so that the next
-        // restore of the same data starts in a later second and therefore computes a higher epoch.
+        // The new epoch is computed from the start time of this restore, in whole seconds. Wait for the next second, so that
+        // another restore of the same data computes a higher epoch than this one.
         while (client.Time.GetUtcNow().ToUnixTimeSeconds() == _startedAt.ToUnixTimeSeconds())
             await Task.Delay(RetryDelay, client.Time, cancellationToken).ConfigureAwait(false);
         _raisedEpoch = target;
@@ -96,9 +96,9 @@ internal sealed class RestoreEpoch(FirecloudClient client, SizeLimits limits, Da
         }
     }
 
-    // Waits until a quorum has installed the new epoch. The method performs a probe write that requires a version in the new
-    // epoch, so the write can succeed only after a quorum has installed that epoch (see the retry ballot rule in
-    // docs/internals/protocol.md). From then on, no shard can commit a version of an earlier epoch.
+    // Waits until a quorum has installed the new epoch, after which no shard can commit a version of an older epoch. The method
+    // detects this by retrying a probe write that requires a version in the new epoch. Such a write succeeds only after a quorum
+    // has installed the epoch (see the retry ballot rule in docs/internals/protocol.md).
     private async Task WaitForQuorumAsync(uint epoch, CancellationToken cancellationToken)
     {
         var floor = new EntryVersion(new Ballot(epoch, 0, 0, 0), 0);
@@ -106,8 +106,8 @@ internal sealed class RestoreEpoch(FirecloudClient client, SizeLimits limits, Da
         var deleteIfAbsent = Operation.CompareAndSet(EntryVersion.None, value: null);
         for (var clock = Stopwatch.StartNew(); ; )
         {
-            // The probe key is random, but it may match an existing key if it is truncated to fit the key size limit. That is
-            // harmless, because the write applies only if the key does not exist.
+            // The random probe key is truncated to the key size limit, so it may match an existing key. A match is harmless,
+            // because the probe's condition then fails and the existing value is unchanged.
             var name = $"firecloud restore {Guid.NewGuid():n}";
             var key = name[Math.Max(0, name.Length - limits.MaxKeyBytes)..];
             var result = await client.RunAsync(key, deleteIfAbsent, RequestTimeout, cancellationToken).ConfigureAwait(false);

@@ -57,8 +57,8 @@ internal sealed class ScanReader(FirecloudClient client, ClusterView cluster, bo
     public long SeparateGetCount { get; private set; }
 
     /// <summary>
-    /// Gets the highest ballot that the scan has observed. After the scan, this ballot is an upper bound for every version that
-    /// the scan returned and for every write that completed before the scan started.
+    /// Gets the highest ballot that the scan has observed. When the scan is complete, this ballot is at least as high as the
+    /// ballot of every returned record and of every write that completed before the scan.
     /// </summary>
     public Ballot HighestBallot => _scan.Promised >= _highestReadBallot ? _scan.Promised : _highestReadBallot;
 
@@ -109,8 +109,8 @@ internal sealed class ScanReader(FirecloudClient client, ClusterView cluster, bo
         }
     }
 
-    // Returns the records whose current value is known from the scan responses, and starts a read for each remaining key. Only
-    // one member sends values; the others send only versions.
+    // Returns the records whose current value is known from the scan responses, and starts a separate get for every remaining
+    // key. A value can be missing because only one member sends values; the other members send only versions.
     private List<BackupRecord> ResolveKeys(IReadOnlyList<ScannedKey> keys, CancellationToken stop)
     {
         var records = new List<BackupRecord>(keys.Count);
@@ -121,8 +121,8 @@ internal sealed class ScanReader(FirecloudClient client, ClusterView cluster, bo
             // Skip reserved keys, because they hold cluster metadata rather than user data.
             if (ReservedKeys.Contains(key.Key))
                 continue;
-            // If a lease appears to have expired by the local clock, read the key again and let the shard owner decide. An
-            // expired key must not be backed up, because a restore restarts every lease and would revive the key.
+            // Do not trust the local clock to decide that a lease has expired. Read the key again, so that the shard owner
+            // decides. An expired key must not be backed up, because a restore would restart its lease.
             var isFinal = key.IsDecided && (key.LeaseMs == 0 || key.ExpiresAt > nowMs);
             if (isFinal && (key.Value is not null || !withValues))
             {
@@ -133,7 +133,7 @@ internal sealed class ScanReader(FirecloudClient client, ClusterView cluster, bo
             SeparateGetCount++;
             _gets.Add(GetAsync(key, stop));
         }
-        // Request values from another member if the current one is missing many of the latest values.
+        // If the member that sends values lacks the latest value of many keys, switch to another member.
         if (missingValueCount > BatchSize / 2)
             _valueSource = -1 - _valueSource;
         return records;

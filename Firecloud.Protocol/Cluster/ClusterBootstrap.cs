@@ -41,12 +41,13 @@ internal sealed class ClusterBootstrap
     private MemberSet _diskFullMembers;
     private string? _progress;
     private string? _failure;
-    private string? _staleStoreReason; // This reason applies only if the store turns out to belong to the cluster.
+    // The first evidence that the store is stale. It is ignored if the store is not part of the cluster.
+    private string? _staleStoreReason;
 
     /// <param name="self">The member index of the local node.</param>
     /// <param name="identity">The identity of the local store.</param>
     /// <param name="emptyStoreReason">
-    /// A human-readable reason why the store started empty, as a clause that can follow "this node".
+    /// Why the store started empty, worded so that it can follow "this node" in a status message.
     /// </param>
     /// <param name="fingerprint">The hash of the configured members, votes and shard count.</param>
     /// <param name="votes">The votes of each member.</param>
@@ -87,11 +88,10 @@ internal sealed class ClusterBootstrap
     }
 
     /// <summary>
-    /// Carries over two things from the previous epoch: the latest known synced batch of each store, and whether the local store
-    /// was verified as current.
+    /// Copies state from the previous epoch's instance, so that a membership change does not restart the check for a stale store.
     /// </summary>
     /// <param name="previous">The local node's bootstrap state in the previous epoch.</param>
-    /// <param name="unchangedSlots">The member slots whose occupant has not changed.</param>
+    /// <param name="unchangedSlots">The member slots that hold the same member in both epochs.</param>
     public void InheritFrom(ClusterBootstrap previous, MemberSet unchangedSlots)
     {
         _freshness.InheritFrom(previous._freshness, unchangedSlots);
@@ -104,8 +104,8 @@ internal sealed class ClusterBootstrap
     }
 
     /// <summary>
-    /// Gets or sets the member list of another cluster that responded to this node but does not include it. Null if no such
-    /// cluster has responded.
+    /// Gets or sets the member list of a cluster that responded to this node, if this node is not one of its members. Otherwise,
+    /// the value is null.
     /// </summary>
     public string? ForeignClusterMembers { get; set; }
 
@@ -125,20 +125,22 @@ internal sealed class ClusterBootstrap
     public IReadOnlyList<StoreWatermark> Watermarks => _freshness.Watermarks;
 
     /// <summary>
-    /// Gets the human-readable reason why the local store is a stale copy, or null if there is no such evidence. A stale store
-    /// must not be used.
+    /// Gets a message that explains why the local store is an outdated copy and must not be used, or null if the store is not
+    /// known to be outdated.
     /// </summary>
     public string? StaleStoreReason { get; private set; }
 
-    /// <summary>Gets the members that last reported that they vote, including the local node.</summary>
+    /// <summary>
+    /// Gets the members that can vote according to their latest heartbeat response, plus the local node if it can vote.
+    /// </summary>
     public MemberSet VotingMembers => State == NodeState.Voting ? _voting.With(_self) : _voting.Without(_self);
 
-    /// <summary>
-    /// Gets the members that belong to another cluster or are configured with different members, votes or shards.
-    /// </summary>
+    /// <summary>Gets the members whose cluster ID, member list, votes or shard count differ from those of this node.</summary>
     public MemberSet MismatchedMembers => _mismatchedMembers;
 
-    /// <summary>Gets the members that last reported a full disk, including the local node.</summary>
+    /// <summary>
+    /// Gets the members whose disk is full according to their latest report. The set can include the local node.
+    /// </summary>
     public MemberSet DiskFullMembers => _diskFullMembers;
 
     /// <summary>Records whether the local disk is too full to accept new values.</summary>
@@ -154,7 +156,9 @@ internal sealed class ClusterBootstrap
             State = NodeState.Voting;
     }
 
-    /// <summary>Handles the notification that the store of this initial member has synced the cluster identity.</summary>
+    /// <summary>
+    /// Continues the startup after the local store has durably saved the identity of the newly bootstrapped cluster.
+    /// </summary>
     public void OnIdentitySynced()
     {
         if (State != NodeState.Joining)
@@ -299,9 +303,9 @@ internal sealed class ClusterBootstrap
             : $"Waiting for {getMemberName(BootstrapNode)} to bootstrap the cluster.";
     }
 
-    // A stale store is harmless if it is detected before the node votes: the store is moved aside and the member recovers. If the
-    // node is already voting, another process must be running as the same member. Neither process has all of the member's
-    // promises, so this node stops voting, and its heartbeats make the other process stop too.
+    // If the store is found to be stale before the node votes, the store is moved aside and the member recovers. If the node is
+    // already voting, a second process must be running as the same member. Neither process has all of the member's promises, so
+    // this node stops voting and uses its heartbeats to stop the other process.
     private void CheckStoreFreshness(HeartbeatResponse response)
     {
         if (State is NodeState.Recovering or NodeState.StoreFailed)
@@ -346,8 +350,8 @@ internal sealed class ClusterBootstrap
         ClusterId = clusterId;
         InitialStoreIds = initialStoreIds;
         var isInitialMember = _self < initialStoreIds.Count && initialStoreIds[_self] == _storeId;
-        // A copy of the store from before the bootstrap has an ID in the initial list, but it is empty and has lost all later
-        // state.
+        // A matching store ID does not prove that the store is current. A copy made before the bootstrap has the same ID but no
+        // data.
         if (isInitialMember)
             StaleStoreReason = _staleStoreReason;
         State = isInitialMember && StaleStoreReason is null ? NodeState.Joining : NodeState.Recovering;

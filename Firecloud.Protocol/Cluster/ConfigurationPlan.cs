@@ -64,8 +64,9 @@ internal static class ConfigurationPlan
         );
     }
 
-    // A member that joins a vacant slot starts without votes. A replacement inherits the votes of its slot but cannot use them
-    // until it has recovered, so the remaining members must form a quorum without that slot.
+    // Plans the step that puts a new member into a slot. In a vacant slot, the member starts without votes. If it replaces
+    // another member, it inherits that member's votes but cannot use them until it has recovered. The other members must
+    // therefore form a quorum on their own.
     private static (ConfigurationRecord? Record, bool)? PlanJoin(
         ConfigurationRecord record,
         in MemberSlots current,
@@ -85,8 +86,8 @@ internal static class ConfigurationPlan
         return null;
     }
 
-    // Picks the vote change that leaves the most quorums among the reachable members. As a result, the half of the cluster that
-    // contains the master can still form a quorum in the intermediate configurations.
+    // Adds or removes one vote, choosing the change that lets the reachable members form the most quorums. This keeps the
+    // master's half of the cluster available if the network splits evenly during the membership change.
     private static ConfigurationRecord? PlanVoteChange(
         ConfigurationRecord record,
         in MemberSlots current,

@@ -8,7 +8,7 @@ namespace Firecloud.Protocol.Cluster;
 /// <summary>The result of planning a membership command.</summary>
 /// <param name="Record">The configuration record to commit, or null if the command is rejected.</param>
 /// <param name="Message">
-/// The message for the operator, which lists the planned steps or gives the reason for the rejection and a remedy.
+/// The message for the operator. It lists the planned steps, or explains why the command was rejected.
 /// </param>
 internal readonly record struct PlannedChange(ConfigurationRecord? Record, string Message)
 {
@@ -240,14 +240,14 @@ internal static class MemberChange
             );
 
         /// <summary>
-        /// Gets a value indicating whether the votes follow the default scheme, in which at most one member has two votes and no
-        /// other member has more than one.
+        /// Gets a value indicating whether the votes follow the default scheme: each member has at most one vote, except for one
+        /// optional master with two.
         /// </summary>
         public bool HasDefaultVotes => Votes.TrueForAll(v => v <= 2) && Votes.Count(v => v == 2) <= 1;
 
         /// <summary>
-        /// Gives the master two votes if the number of voting members is even. With an odd number, every member has one vote,
-        /// which tolerates more failures.
+        /// Gives the master two votes if the number of voting members is even, so that it can break a tie. Otherwise, the master
+        /// gets one vote.
         /// </summary>
         public void AssignTieBreakerVote()
         {

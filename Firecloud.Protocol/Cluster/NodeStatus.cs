@@ -9,7 +9,7 @@ namespace Firecloud.Protocol.Cluster;
 /// <param name="Votes">The number of votes that the member has.</param>
 /// <param name="Master">True if the member is the master, which has the tie-breaking vote.</param>
 /// <param name="Reachable">True if the transport can reach the member.</param>
-/// <param name="Voting">True if the member last reported that it votes.</param>
+/// <param name="Voting">True if the member can vote, according to its latest report.</param>
 /// <param name="Route">
 /// The route of datagrams to the member: "direct", "via host:port", "via host:port and host:port" or "none". Null for the
 /// reporting node itself.
@@ -17,8 +17,8 @@ namespace Firecloud.Protocol.Cluster;
 /// <param name="Full">True if the member last reported that its disk is too full to accept new values.</param>
 /// <param name="DirectLinkUp">True if the member's datagrams arrive directly, without a relay.</param>
 /// <param name="DifferingShards">
-/// The number of shards that differed from the local replica in the last anti-entropy comparison. A few shards always differ
-/// under load.
+/// The number of shards in which the member's data differed from the local data in the last anti-entropy comparison. A few shards
+/// always differ under load.
 /// </param>
 /// <param name="Link">
 /// The transport counters for the member. Null for the reporting node itself and before the first session.
@@ -56,7 +56,9 @@ public sealed record LinkStatus(
 /// <summary>The status of a client that has a session with the node.</summary>
 /// <param name="Name">The name of the secret that the client authenticated with, or "clients" for the unnamed secret.</param>
 /// <param name="Address">The client's address as <c>host:port</c>.</param>
-/// <param name="HeldBytes">The number of bytes that the client occupies in the node's <c>client-buffers</c> budget.</param>
+/// <param name="HeldBytes">
+/// The number of bytes that the node buffers for this client. They count towards the <c>client-buffers</c> limit.
+/// </param>
 public sealed record ClientStatus(string Name, string Address, long HeldBytes);
 
 /// <summary>The status of a node's record store.</summary>
@@ -116,7 +118,9 @@ public sealed record NodeStatus
     /// <summary>Gets the node's state, such as "waiting", "voting" or "recovering".</summary>
     public required string State { get; init; }
 
-    /// <summary>Gets the reason why the node does not vote, or null if there is no problem.</summary>
+    /// <summary>
+    /// Gets the reason why the node does not vote, or a warning about misconfigured members. Null if the node is healthy.
+    /// </summary>
     public string? NotVotingReason { get; init; }
 
     /// <summary>Gets the cluster ID in hexadecimal, or null before the cluster is bootstrapped.</summary>

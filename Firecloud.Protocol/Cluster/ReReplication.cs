@@ -34,7 +34,7 @@ internal sealed class ReReplication(Configuration configuration, Rules? rules = 
     /// <summary>Gets the read requests that the caller must submit to the local gateway.</summary>
     public List<PendingRequest> Gets { get; } = [];
 
-    /// <summary>Gets a value indicating whether every key is chosen in the current epoch.</summary>
+    /// <summary>Gets a value indicating whether every key has been replicated to a quorum of the current epoch.</summary>
     public bool IsDone => _scan.IsDone && _keysToRead.Count == 0 && _getsInFlight == 0;
 
     /// <summary>Gets the completed fraction of the re-replication, from 0 to 1.</summary>
@@ -74,7 +74,7 @@ internal sealed class ReReplication(Configuration configuration, Rules? rules = 
         {
             foreach (var key in found)
             {
-                if (!key.IsDecided) // Deleted keys are included, because another member may still have the old value.
+                if (!key.IsDecided) // A deleted key is read too, because another member may still have its old value.
                     _keysToRead.Enqueue(key.Key);
             }
         }

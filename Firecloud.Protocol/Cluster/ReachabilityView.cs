@@ -18,7 +18,8 @@ internal sealed class ReachabilityView(int memberCount, int self, int timeoutMs)
     // For each member, the send time of the oldest request that has no response yet.
     private readonly long[] _oldestPendingRequestMs = [.. Enumerable.Repeat(NoPendingRequest, memberCount)];
     private MemberSet _linksUp; // The members whose link is up.
-    private MemberSet _linksDown; // The members whose link is down. A member in neither set has no known link state yet.
+    // The members whose link is known to be down. Until a link's state is known, it is neither up nor down.
+    private MemberSet _linksDown;
     private MemberSet _responding;
     private MemberSet _suspected;
 
@@ -26,8 +27,8 @@ internal sealed class ReachabilityView(int memberCount, int self, int timeoutMs)
     public MemberSet Reachable => _responding.With(self);
 
     /// <summary>
-    /// Gets the reachable members that have been silent recently. Requests prefer other members, but suspected
-    /// members still count towards a quorum.
+    /// Gets the members that count as reachable but have not responded recently. Requests avoid these members, but their votes
+    /// still count.
     /// </summary>
     public MemberSet Suspected => _suspected & _responding;
 
@@ -36,13 +37,13 @@ internal sealed class ReachabilityView(int memberCount, int self, int timeoutMs)
 
     /// <summary>Records that the transport's link to a member is up (a new or resumed session) or down.</summary>
     /// <remarks>
-    /// A working link does not make a member reachable, because the Akka association over the link may not exist yet. Only a
-    /// response does.
+    /// A member becomes reachable only when it responds. A working link is not enough, because Akka.Remote may not have connected
+    /// over it yet.
     /// </remarks>
     public void SetLinkState(int member, bool isUp)
     {
         _suspected = _suspected.Without(member);
-        // Earlier requests may never have been sent, so no response is expected for them.
+        // Requests from before the link changed state may never have been sent, so stop waiting for their responses.
         _oldestPendingRequestMs[member] = NoPendingRequest;
         (_linksUp, _linksDown) = isUp
             ? (_linksUp.With(member), _linksDown.Without(member))
@@ -55,16 +56,15 @@ internal sealed class ReachabilityView(int memberCount, int self, int timeoutMs)
         _suspected = suspected ? _suspected.With(member) : _suspected.Without(member);
 
     /// <summary>
-    /// Records that a member was sent a request to which it should respond immediately. The response timeout runs only while such
-    /// a request is pending.
+    /// Records that a request was sent to a member, and starts the response timeout unless it is already running.
     /// </summary>
     public void OnRequestSent(int member, long nowMs) =>
         _oldestPendingRequestMs[member] = Math.Min(_oldestPendingRequestMs[member], nowMs);
 
     /// <summary>Records a response from a member, which proves that the link works in both directions.</summary>
     /// <returns>
-    /// False if the transport has already declared the link down, so that new messages would be dropped. The caller must send
-    /// another request when the link is up again.
+    /// False if the response was ignored because the link is down. The caller must send another request when the link is up
+    /// again.
     /// </returns>
     public bool OnResponseReceived(int member)
     {
@@ -95,6 +95,6 @@ internal sealed class ReachabilityView(int memberCount, int self, int timeoutMs)
         return unresponsive;
     }
 
-    // The two ends of a link use different timeouts, so that they do not reconnect at the same moment again.
+    // The two ends of a link use different timeouts, so that they do not both reset the session at the same moment.
     private int GetTimeoutMs(int member) => self > member ? timeoutMs + timeoutMs / 2 : timeoutMs;
 }

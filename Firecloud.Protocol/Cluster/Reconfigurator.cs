@@ -26,7 +26,8 @@ internal sealed class Reconfigurator(int self, ConfigurationRecord record, Rules
     // The polling interval when no membership change is known to be in progress.
     private const int IdlePollIntervalMs = 10_000;
 
-    // The polling interval while another node carries out a change, because this node may miss the completion notification.
+    // The polling interval while another node carries out a membership change. Polling detects the end of the change if its
+    // notification is lost.
     private const int FollowerPollIntervalMs = 2_000;
 
     private readonly Rules _rules = rules ?? Rules.Protocol;
@@ -103,7 +104,8 @@ internal sealed class Reconfigurator(int self, ConfigurationRecord record, Rules
     }
 
     /// <summary>
-    /// Commits an operator's membership command to the configuration record. The preferred member then carries out the change.
+    /// Commits an operator's membership command to the configuration record. This only starts the change, which may then be
+    /// carried out by another node.
     /// </summary>
     /// <param name="change">
     /// A function that computes the next record from the latest committed record, or returns null to reject the command.
@@ -136,8 +138,8 @@ internal sealed class Reconfigurator(int self, ConfigurationRecord record, Rules
         );
     }
 
-    // Install a newer committed record locally before planning the next step. The step from epoch N to epoch N + 1 must be
-    // committed in epoch N.
+    // Returns true if the committed record is newer than the installed one, and queues it for installation. The node must install
+    // it before planning the next step, because the step from epoch N to N + 1 must be committed in epoch N.
     private bool PublishIfNewer(ConfigurationRecord newest)
     {
         if (!newest.IsNewerThan(_record))
@@ -176,8 +178,9 @@ internal sealed class Reconfigurator(int self, ConfigurationRecord record, Rules
         reReplication.Gets.Clear();
     }
 
-    // Falls back to the locally installed record if the stored record is missing or older. The stored record is missing until the
-    // first membership change. It is older after a forced recovery, which starts an epoch without committing it.
+    // Reads the configuration record from the cluster. The locally installed record is used instead in two cases: no record is
+    // stored yet (before the first membership change), or the stored record is older than the installed one (after a forced
+    // recovery).
     private void ReadConfiguration(Action<ConfigurationRecord?, EntryVersion> onCompleted) =>
         SubmitRequest(Operation.Get, default, result =>
         {

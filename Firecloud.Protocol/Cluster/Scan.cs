@@ -35,7 +35,7 @@ internal readonly record struct ScannedKey(Key Key, EntryVersion Version, long E
 /// <param name="from">The position after which the scan starts. The default scans all keys.</param>
 internal sealed class Scan(Configuration configuration, Rules? rules = null, ScanPosition from = default)
 {
-    // The limit per member, which allows one page to be merged while the next is in flight or queued.
+    // The maximum number of pages buffered per member. With two, one page can be merged while the next is fetched.
     private const int MaxBufferedPages = 2;
 
     private readonly Rules _rules = rules ?? Rules.Protocol;
@@ -52,7 +52,8 @@ internal sealed class Scan(Configuration configuration, Rules? rules = null, Sca
     public double Progress => (Position.Shard + (double)Position.Leaf / MerkleTree.LeafCount) / configuration.Shards;
 
     /// <summary>
-    /// Gets the highest promised ballot in any page. No version that was chosen before the scan started has a higher ballot.
+    /// Gets the highest promised ballot that any member has reported. It is an upper bound on the ballots of all writes that
+    /// completed before the scan.
     /// </summary>
     public Ballot Promised { get; private set; }
 
@@ -94,7 +95,7 @@ internal sealed class Scan(Configuration configuration, Rules? rules = null, Sca
         if (!_rules.Reconfiguration.IsSameEpoch(page.Epoch, configuration.Epoch) || !IsInOrder(page))
             return false;
         if (_cursors[page.From] is not { } cursor || cursor.NextPosition != page.After)
-            return true; // A late or duplicate page is ignored.
+            return true; // Ignore a late or duplicate page, but do not report it as invalid.
         Promised = Promised >= page.Promised ? Promised : page.Promised;
         cursor.Pages.Enqueue(page);
         cursor.NextPosition = page.UpTo;
@@ -156,8 +157,8 @@ internal sealed class Scan(Configuration configuration, Rules? rules = null, Sca
         return true;
     }
 
-    // A page is outdated if another page shows that its sender has since lost its state. If the remaining pages do not form a
-    // quorum, the outdated pages are requested again.
+    // Returns true if the members that sent the current pages form a quorum. A page does not count if its sender is known to have
+    // lost its state since sending it. If there is no quorum, such pages are requested again.
     private bool CurrentPagesFormQuorum()
     {
         if (!_currentPagesChanged)
@@ -229,7 +230,7 @@ internal sealed class Scan(Configuration configuration, Rules? rules = null, Sca
 
         public ScanPosition? Head { get; private set; }
 
-        // A member that has rejoined the scan may send keys that were already merged.
+        // Skips the keys up to the given position. A member that has rejoined the scan may send keys that were already merged.
         public void SkipTo(ScanPosition position, int shards)
         {
             if (Head > position)

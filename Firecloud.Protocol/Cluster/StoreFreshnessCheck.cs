@@ -8,7 +8,10 @@ using Firecloud.Protocol.Model;
 
 namespace Firecloud.Protocol.Cluster;
 
-/// <summary>Tracks the store watermarks of all members and compares the local store with what other members know.</summary>
+/// <summary>
+/// Detects that the local store is an outdated copy, by comparing its last synced batch number with the number that other members
+/// have seen.
+/// </summary>
 /// <param name="self">The member index of the local node.</param>
 /// <param name="storeId">The ID of the local store.</param>
 /// <param name="memberCount">The number of member slots.</param>
@@ -30,9 +33,9 @@ internal sealed class StoreFreshnessCheck(
     /// <summary>Gets the highest synced batch number that this node knows for each member's store, indexed by member.</summary>
     public IReadOnlyList<StoreWatermark> Watermarks => _watermarks;
 
-    /// <summary>Copies from the previous epoch what this node knows about the stores that are still in use.</summary>
-    /// <param name="previous">The local node's check in the previous epoch.</param>
-    /// <param name="unchangedSlots">The member slots whose occupant has not changed.</param>
+    /// <summary>Copies the known batch numbers of the members' stores from the previous epoch's instance.</summary>
+    /// <param name="previous">The local node's instance from the previous epoch.</param>
+    /// <param name="unchangedSlots">The member slots that hold the same member in both epochs.</param>
     public void InheritFrom(StoreFreshnessCheck previous, MemberSet unchangedSlots)
     {
         for (var i = 0; i < Math.Min(_watermarks.Length, previous._watermarks.Length); i++)
@@ -44,7 +47,7 @@ internal sealed class StoreFreshnessCheck(
             (_batchAtStart, _isDuplicateProcessDetected) = (previous._batchAtStart, previous._isDuplicateProcessDetected);
     }
 
-    /// <summary>Updates the watermark of the local store and returns a copy of all watermarks for a heartbeat.</summary>
+    /// <summary>Returns the ID and the last known synced batch number of every member's store, for use in a heartbeat.</summary>
     public IReadOnlyList<StoreWatermark> ReportWatermarks(bool isVoting)
     {
         var batch = _isDuplicateProcessDetected ? StoreWatermark.UsedConcurrently : GetReportedBatch(isVoting);
@@ -52,10 +55,10 @@ internal sealed class StoreFreshnessCheck(
         return [.. _watermarks];
     }
 
-    /// <summary>Merges the store watermarks from another member's heartbeat.</summary>
+    /// <summary>Updates the known batch number of each member's store from a received heartbeat.</summary>
     /// <remarks>
-    /// Only a member's own heartbeat can replace its known store ID. A watermark relayed by another member can only fill an empty
-    /// entry or raise the batch number.
+    /// A heartbeat also carries entries about members other than its sender. Such an entry can add an unknown store or raise a
+    /// batch number, but cannot replace a known store ID.
     /// </remarks>
     public void MergeWatermarks(Heartbeat heartbeat)
     {
@@ -80,8 +83,8 @@ internal sealed class StoreFreshnessCheck(
     /// Checks whether a heartbeat response proves that the local store is stale. Returns the reason if so, and null otherwise.
     /// </summary>
     /// <remarks>
-    /// A batch number is reported only after its sync, and a synced batch is never rolled back. A store with a lower number than
-    /// another member has seen is therefore stale.
+    /// A store reports a batch number only after syncing the batch, so the number never decreases. If another member has seen a
+    /// higher number than the store has now, the store is stale.
     /// </remarks>
     public string? GetStaleStoreReason(HeartbeatResponse response, bool isVoting)
     {

@@ -3,8 +3,8 @@ using Firecloud.Protocol.Model;
 namespace Firecloud.Protocol.Cluster;
 
 /// <summary>
-/// Tracks the members that have only just become available. A new process is slow while the JIT compiler warms up, so the current
-/// owners keep its shards for a short time. The result is a hint, and safety does not depend on it.
+/// Tracks the members that have just become available. A new process is slow until the JIT compiler has warmed up, so it is
+/// briefly not given ownership of shards. This affects only performance, not safety.
 /// </summary>
 internal sealed class WarmingUpMembers
 {
@@ -20,7 +20,7 @@ internal sealed class WarmingUpMembers
     /// it becomes available, for example after a full cluster start.
     /// </summary>
     /// <param name="usable">The reachable voting members.</param>
-    /// <param name="suspected">The usable members that have been silent recently.</param>
+    /// <param name="suspected">The members of <paramref name="usable"/> that have not responded recently.</param>
     /// <param name="votes">The votes of each member.</param>
     /// <param name="nowMs">The current time of a monotonic clock, in milliseconds.</param>
     public MemberSet Update(MemberSet usable, MemberSet suspected, Votes votes, long nowMs)
@@ -36,8 +36,8 @@ internal sealed class WarmingUpMembers
         if (votes.IsQuorum(warmedUp))
             _warmingUp |= arrived;
         _warmingUp &= usable - warmedUp;
-        // The warm-up ends permanently once these members are needed for a quorum, because moving shards back and forth costs
-        // more than a slow owner.
+        // If there is no quorum without the members that are warming up, end their warm-up for good. Moving shards back and forth
+        // would cost more than a slow owner.
         if (!votes.IsQuorum(usable - suspected - _warmingUp))
             _warmingUp = [];
         _available = usable;

@@ -86,16 +86,16 @@ internal sealed class Gateway
     public RequestCompletedHandler? RequestCompleted { get; set; }
 
     /// <summary>
-    /// Switches to a new cluster configuration. Pending requests keep their ID and floor. Requests that were sent to a member
-    /// that has left its slot are retried at another member.
+    /// Switches to a new cluster configuration. Pending requests keep their identity, so they still take effect at most once. A
+    /// request whose coordinator has been removed is retried at another member.
     /// </summary>
-    /// <param name="configuration">The new configuration, which must have a later epoch.</param>
+    /// <param name="configuration">The new configuration. Its epoch must be higher than the current epoch.</param>
     public void Adopt(Configuration configuration)
     {
         var previousMembers = _configuration.Members;
         _configuration = configuration;
         _shards.ForgetOwnersAndBallots();
-        // Start the grace period, because requests cannot complete until a quorum has installed the new configuration.
+        // Let requests wait briefly instead of refusing them, because a quorum must first install the new configuration.
         _quorumLostMs = _nowMs;
         for (var i = 0; i < _windows.Length; i++)
         {
@@ -135,7 +135,8 @@ internal sealed class Gateway
     /// Ensures that all requests submitted afterwards receive versions above <paramref name="floor"/>, in every shard.
     /// </summary>
     /// <param name="floor">
-    /// The exclusive lower bound for new versions. Its epoch must be known to the nodes, and no coordinator may hold its ballot.
+    /// The exclusive lower bound for new versions. The nodes must already know the epoch of this version, and its ballot must not
+    /// be in use by any coordinator.
     /// </param>
     public void RaiseFloors(EntryVersion floor) => _shards.RaiseFloors(floor);
 
@@ -190,7 +191,7 @@ internal sealed class Gateway
             return;
         }
         if (reply.Attempt != pending.Attempt || from != pending.Target)
-            return; // Ignore the reply, because a newer attempt is in flight.
+            return; // The reply belongs to a superseded attempt.
         switch (reply.Status)
         {
             case ReplyStatus.BallotMismatch:
@@ -200,8 +201,8 @@ internal sealed class Gateway
                 OnRedirect(pending, from, reply.Ballot);
                 break;
             case ReplyStatus.Deposed:
-                // The first attempt executes only once, so no attempt of this request can receive a version below the assigned
-                // one. Raise the request's lower version bound (its floor) to just below that version.
+                // The owner lost the shard after it assigned a version to the first attempt. No attempt of this request can
+                // receive a lower version, so raise the request's lower bound to just below the assigned version.
                 if (pending.Attempt == 1 && !reply.AssignedVersion.IsNone)
                     pending.Floor = EntryVersion.Max(pending.Floor, reply.AssignedVersion.Predecessor);
                 StartNextAttempt(pending, mayHaveRun: true, excludedMembers: []);
@@ -223,8 +224,8 @@ internal sealed class Gateway
                 break;
             default:
                 BackOff(pending);
-                // Back off exponentially for large values, because resending them immediately would itself keep the coordinator
-                // busy.
+                // Back off exponentially if the value is large. Resending large values immediately would add to the coordinator's
+                // overload.
                 var isLarge = reply.Status == ReplyStatus.Busy && pending.Operation.SizeInBytes > LargeValueBytes;
                 if (isLarge)
                     pending.RetryAtMs += _jitter.Next(_limits.BackoffMs << Math.Min(++pending.BusyRejections, MaxDoublings));
@@ -262,8 +263,8 @@ internal sealed class Gateway
     public void OnTick(long nowMs)
     {
         _nowMs = nowMs;
-        // A new gateway starts in the quorum grace period, because it cannot know how long the quorum has been missing. The loss
-        // may be brief, for example during a membership change.
+        // A new gateway cannot know how long the quorum has been missing, so it assumes that the quorum was lost just now.
+        // Requests then wait for the grace period before they are refused.
         _quorumLostMs ??= nowMs;
         foreach (var window in _windows)
             window.OnTick(nowMs);
@@ -292,8 +293,8 @@ internal sealed class Gateway
 
     private void OnDone(PendingRequest pending, Reply reply)
     {
-        // Ignore a failed condition if another attempt of the request may still succeed. This is the case if the request was
-        // retried and the failure is not stored in the record (the failed condition rule).
+        // A failed condition is final only if the owner stored it in the record or the request was never retried. Otherwise,
+        // another attempt may still succeed, so ignore this reply.
         var isConditionFailed = reply.Outcome != Outcome.Applied;
         if (isConditionFailed && !pending.Operation.IsGet && !_rules.AtMostOnce.IsFailedConditionFinal(reply, pending.Attempt))
             return;
@@ -311,8 +312,8 @@ internal sealed class Gateway
         }
         if (pending.Attempt == 1)
         {
-            // No attempt of this request has been executed yet, so every version that is currently known to be chosen precedes
-            // the request.
+            // The request has not executed yet, so the latest chosen version is a safe lower bound for the version that it will
+            // receive.
             pending.FirstAttemptBallot = _shards.GetBallot(to, pending.Shard);
             pending.Floor = EntryVersion.Max(_shards.GetFloor(pending.Shard), pending.MinFloor);
         }
@@ -360,7 +361,7 @@ internal sealed class Gateway
         return _configuration.GetPreferredOwner(pending.Shard, usable);
     }
 
-    // Handles a redirect. The attempt was not executed, so the same attempt is sent to the shard owner.
+    // Resends a redirected attempt to the shard owner. The attempt number stays the same, because the attempt was not executed.
     private void OnRedirect(PendingRequest pending, int from, Ballot ballot)
     {
         pending.Mode |= RequestMode.AsOwner;
@@ -396,8 +397,8 @@ internal sealed class Gateway
         Send(pending, next);
     }
 
-    // Handles a coordinator's report that it has no quorum. Another coordinator may still have a quorum, because its network
-    // links differ. A gateway that can reach a quorum itself never refuses a request for lack of a quorum.
+    // Handles a coordinator's report that it has no quorum. Another coordinator may still reach a quorum over different network
+    // links. If this gateway can reach a quorum itself, it keeps retrying instead of refusing the request.
     private void OnNoQuorum(PendingRequest pending, int from, int votes)
     {
         pending.MembersWithoutQuorum = pending.MembersWithoutQuorum.With(from);
@@ -409,9 +410,8 @@ internal sealed class Gateway
             Send(pending, next);
             return;
         }
-        // Keep retrying until the deadline if the request may have been applied, because a restored quorum can still determine
-        // the outcome. Also keep retrying while members are only suspected, because they will soon either respond or become
-        // unreachable.
+        // Keep retrying if the request may have been applied, because its outcome can be determined once the quorum returns. Also
+        // keep retrying if the missing members are only suspected, because they may respond soon.
         var lastQuorumMs = Math.Max(_quorumLostMs ?? _lastDoneMs, _lastDoneMs);
         if (pending.MayHaveRun || pending.IsQuorumSuspected || canReachQuorum || _nowMs - lastQuorumMs < _limits.QuorumGraceMs)
         {
@@ -423,8 +423,8 @@ internal sealed class Gateway
 
     private void OnNoCoordinatorAvailable(PendingRequest pending)
     {
-        // Every coordinator has reported that it has no quorum. Clear that list, because any of them may regain a quorum before
-        // the next retry.
+        // Every coordinator has reported that it has no quorum. Make them all candidates again, because any of them may regain a
+        // quorum before the next retry.
         pending.MembersWithoutQuorum = [];
         if (_self < 0)
         {
@@ -435,7 +435,7 @@ internal sealed class Gateway
         OnNoQuorum(pending, _self, _configuration.Votes.CountVotes(_reachable));
     }
 
-    // Schedules a retry in which all coordinators are candidates again, because they may have regained a quorum by then.
+    // Schedules a retry after a delay. The retry may go to any coordinator, including those that reported no quorum.
     private void BackOff(PendingRequest pending)
     {
         pending.Target = -1;

@@ -10,8 +10,8 @@ namespace Firecloud.Protocol.Gateways;
 /// duration is added.
 /// </param>
 /// <param name="QuorumGraceMs">
-/// The time for which requests wait for a lost quorum to return before they are refused, in milliseconds. The time counts from
-/// the last completed request or the last moment at which a quorum was reachable.
+/// How long requests wait for a lost quorum to return before they are refused, in milliseconds. The period starts when the quorum
+/// was last reachable or when a request last completed, whichever is later.
 /// </param>
 public sealed record GatewayLimits(int MaxPending, int AttemptTimeoutMs, int BackoffMs, int QuorumGraceMs)
 {

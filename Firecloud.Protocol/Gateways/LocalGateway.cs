@@ -36,7 +36,7 @@ internal interface ILocalGateway
 
 /// <summary>
 /// A registry of the gateways in this process, keyed by the hosting ActorSystem. In-process clients use the registry to find a
-/// node without depending on its implementation.
+/// gateway without depending on the node's implementation.
 /// </summary>
 internal static class LocalGateways
 {

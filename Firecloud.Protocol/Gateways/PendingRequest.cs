@@ -5,13 +5,14 @@ using Firecloud.Protocol.Model;
 namespace Firecloud.Protocol.Gateways;
 
 /// <summary>
-/// A request that has been submitted to a gateway and has not completed yet. Front ends derive from this class to receive the
+/// A request that has been submitted to a gateway and has not completed yet. Callers derive from this class to receive the
 /// result.
 /// </summary>
 /// <param name="key">The key to operate on.</param>
 /// <param name="operation">The operation to execute.</param>
 /// <param name="timeoutMs">
-/// The request timeout, in milliseconds. After the timeout, the request completes as refused or unknown.
+/// The request timeout, in milliseconds. A request that times out is refused, or has an unknown outcome if it may have been
+/// applied.
 /// </param>
 public abstract class PendingRequest(Key key, Operation operation, int timeoutMs)
 {
@@ -29,8 +30,8 @@ public abstract class PendingRequest(Key key, Operation operation, int timeoutMs
     public int TimeoutMs { get; } = timeoutMs;
 
     /// <summary>
-    /// Gets the ID and the original version floor of a request that another gateway may already have attempted, or null for a new
-    /// request. The kv739 API uses this property. If such a request is refused, another gateway may still have applied it.
+    /// Gets the ID and the lower version bound of the original request if this request is a retry, or null for a new request. The
+    /// original may have been sent through another gateway, so it may have been applied even if this gateway refuses the retry.
     /// </summary>
     public (RequestId Id, EntryVersion Floor)? RetryOf
     {
@@ -42,8 +43,8 @@ public abstract class PendingRequest(Key key, Operation operation, int timeoutMs
     internal string? TraceParent { get; set; }
 
     /// <summary>
-    /// Gets a lower bound for the request's version. The request executes in this version's epoch or a later one, and any write
-    /// receives a higher version.
+    /// Gets a lower bound for the request's version. A write receives a version above this bound, and no request executes in an
+    /// epoch before the bound's epoch.
     /// </summary>
     internal EntryVersion MinFloor
     {
@@ -81,8 +82,8 @@ public abstract class PendingRequest(Key key, Operation operation, int timeoutMs
     internal int Hops { get; set; }
 
     /// <summary>
-    /// Gets or sets a value indicating whether an attempt may have been forwarded, in which case attempts can arrive out of
-    /// order.
+    /// Gets or sets a value indicating whether the attempts of this request can reach the shard owner out of order. This is
+    /// possible once a coordinator may have forwarded an attempt.
     /// </summary>
     internal bool MayBeReordered { get; set; }
 
@@ -90,8 +91,8 @@ public abstract class PendingRequest(Key key, Operation operation, int timeoutMs
     internal MemberSet MembersWithoutQuorum { get; set; }
 
     /// <summary>
-    /// Gets or sets a value indicating whether a coordinator reported no quorum, but would have one if its suspected members
-    /// responded.
+    /// Gets or sets a value indicating whether a coordinator lacks a quorum only because it suspects that some members have
+    /// failed. Those members may still respond.
     /// </summary>
     internal bool IsQuorumSuspected { get; set; }
 
@@ -117,11 +118,14 @@ public abstract class PendingRequest(Key key, Operation operation, int timeoutMs
 
     internal long RetryAtMs { get; set; }
 
-    /// <summary>Called by the gateway before it sends the first attempt.</summary>
-    /// <returns>False if another thread has completed the request, which then must not be sent.</returns>
+    /// <summary>Marks the request as sent. The gateway calls this method before it sends the first attempt.</summary>
+    /// <returns>False if another thread has already completed the request. In that case, the request must not be sent.</returns>
     internal virtual bool TryMarkSent() => true;
 
-    /// <summary>Called by the gateway before it refuses the request, because no attempt was or will be applied.</summary>
+    /// <summary>
+    /// Records that no attempt of the request was or will be applied. The gateway calls this method before it refuses the
+    /// request.
+    /// </summary>
     internal virtual void MarkNotApplied() { }
 
     /// <summary>

@@ -1,8 +1,10 @@
-// Admission control enforces the ballot jump limit, the evicted gateway rule and the takeover rate limit (see "At-most-once
-// execution" in docs/internals/protocol.md).
+// Admission control protects shard owners from faulty clients and from delayed requests. It limits how far and how often a client
+// can raise a shard's ballot, and it detects outdated first attempts (see "At-most-once execution" in
+// docs/internals/protocol.md).
 //
-// Every request from a remote gateway must pass through this class first, and Settle must be called after each batch of inputs.
-// An admitted request may be forwarded to another node, which trusts this node and does not apply the limits for clients again.
+// Every request from a remote gateway must pass through this class first, and CompleteVerifications must be called after each
+// batch of inputs. If an admitted request is forwarded, the receiving node trusts this node and does not apply the client limits
+// again.
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 
@@ -22,12 +24,13 @@ internal sealed class Admission(Proposer proposer)
     private readonly ProposerContext _context = proposer.Context;
     private readonly List<BallotVerification> _verifications = [];
 
-    // The time of the last client-triggered ballot change per shard, tracked separately for this node and for a remote owner.
+    // The time at which a client last caused a ballot change, per shard. Changes on this node and on a remote owner are tracked
+    // separately.
     private readonly Dictionary<(ShardOwner, bool IsRemoteOwner), long> _lastTakeoverMs = [];
 
     /// <summary>
-    /// Admits or rejects a request. If the request's ballot is implausibly high, the reply is delayed until the ballot has been
-    /// checked with a quorum.
+    /// Admits or rejects a request. If the request's ballot is far above the highest known ballot, the reply is delayed until a
+    /// quorum has been asked whether that ballot can exist.
     /// </summary>
     /// <param name="request">The request to check.</param>
     /// <param name="gateway">The gateway that sent the request.</param>
@@ -40,8 +43,8 @@ internal sealed class Admission(Proposer proposer)
         proposer.Submit(request, CanForward(request) ? new ForwardableRequest(gateway, request) : gateway);
         if (gateway.From.IsTrusted)
             return;
-        // Only requests that actually changed the ballot count towards the rate limit, so that unsuccessful requests cannot block
-        // other clients.
+        // Count a request towards the takeover rate limit only if it changed the ballot. Otherwise, unsuccessful requests could
+        // block other clients.
         if (owner.Ballot != ballot)
             _lastTakeoverMs[(owner, false)] = _context.NowMs;
         if (!owner.IsOwner && owner.HighestSeen != seen && CanForward(request))
@@ -70,9 +73,8 @@ internal sealed class Admission(Proposer proposer)
             _context.Outbox.Reply(gateway, CreateReply(request, ReplyStatus.Busy)); // The gateway retries the same attempt.
             return false;
         }
-        // Check first attempts of writes that would execute under the current ballot. Skip a request whose floor (the highest
-        // version that its gateway knows to be chosen) has a higher ballot. The owner responds to such a request by taking a new
-        // ballot.
+        // Only the first attempt of a write under the current ballot must prove that it is recent. If the request's lower version
+        // bound has a higher ballot, the owner will take a new ballot, so no proof is needed.
         var isFirstWrite =
             request.Attempt == 1
             && !request.Operation.IsGet
@@ -81,8 +83,8 @@ internal sealed class Admission(Proposer proposer)
             && request.Floor.Ballot <= owner.Ballot;
         if (!isFirstWrite || _context.Rules.AtMostOnce.WasSentSince(request, gateway.TrackedSinceSequence))
             return true;
-        // Return a new, unused version. The gateway immediately resends the attempt with that version as its floor (its lower
-        // version bound), which proves that the attempt is recent.
+        // The attempt may be outdated, so reply with a new, unused version. The gateway resends the attempt with that version as
+        // its lower bound, which proves that the attempt is recent.
         var reply = CreateReply(request, ReplyStatus.BallotMismatch) with
         {
             Ballot = owner.Ballot,
@@ -107,8 +109,8 @@ internal sealed class Admission(Proposer proposer)
                     + "The client's cached cluster state is invalid. Restart the client."
             );
         }
-        // If the ballot has been superseded or the quorum is lost, the verification is inconclusive and the gateway must retry
-        // the same attempt.
+        // A verification is inconclusive if this node has seen a higher ballot or lost its quorum in the meantime. Refuse the
+        // request, so that the gateway resends the same attempt.
         foreach (var verification in _verifications.Where(IsObsolete))
         {
             _context.Calls.Remove(verification.ConfirmCall);
@@ -117,15 +119,15 @@ internal sealed class Admission(Proposer proposer)
         _verifications.RemoveAll(d => d.ConfirmCall.IsDone || IsObsolete(d));
     }
 
-    // Enforces the takeover rate limit. Every ballot change leaves in-flight writes undecided, so a client that forced one every
-    // millisecond would starve all other writers. Forwarded requests are limited too, because the remote owner trusts this node
-    // and would adopt their ballot.
+    // Returns true if the request would change the shard's ballot too soon after the previous change. Each change interrupts the
+    // in-flight writes, so a client that forced changes constantly would starve all other writers. The limit also covers requests
+    // that will be forwarded, because the remote owner trusts this node and does not limit them.
     private bool ExceedsTakeoverRate(Request request, ShardOwner owner, Ballot minBallot)
     {
         if (Proposer.CanUseQuorumRead(request, owner))
             return false;
-        // An attempt that specifies the current ballot does not need a higher one. It forces a ballot change only if its floor
-        // (the highest version that its gateway knows to be chosen) has a higher ballot.
+        // An attempt that specifies the current ballot can normally execute under that ballot. It needs a higher one only if its
+        // lower version bound belongs to a higher ballot.
         var requiredBallot = request.FirstAttemptBallot == owner.Ballot ? request.Floor.Ballot : minBallot;
         var (isHigher, isRemoteOwner) = (
             requiredBallot > owner.HighestSeen,
@@ -141,17 +143,18 @@ internal sealed class Admission(Proposer proposer)
 
     private static bool CanForward(Request request) => (request.Mode & RequestMode.Forward) != 0;
 
-    // Checks whether a request's unusually high ballot is real, because the locally known ballot may be outdated. This node sends
-    // a Confirm for its own next ballot, which fails if a quorum has promised a higher one.
+    // Checks whether an unusually high ballot in a request can exist, because this node may have missed recent ballots. The node
+    // takes over the shard and sends a Confirm call. If a quorum confirms the node's ballot, the request's ballot is treated as
+    // invalid.
     private void VerifyBallot(Request request, GatewayPeer gateway, ShardOwner owner, Ballot requestedBallot)
     {
         if (!owner.IsOwner && _context.Reachability.ShouldRedirect(owner, request))
         {
-            // Redirect instead of forwarding, because the owner would trust the ballot in a request that this node forwards.
+            // Redirect the request instead of forwarding it. The owner trusts forwarded requests and would not verify the ballot.
             _context.Outbox.Reply(gateway, CreateReply(request, ReplyStatus.Redirect) with { Ballot = owner.HighestSeen });
             return;
         }
-        // The verification takes over the shard regardless of its result, so the takeover rate limit applies.
+        // Verifying a ballot makes this node the shard owner, so the takeover rate limit applies.
         if (
             _verifications.Count >= MaxPendingVerifications
             || (!gateway.From.IsTrusted && !owner.IsOwner && !CanTakeOver(owner, isRemoteOwner: false))

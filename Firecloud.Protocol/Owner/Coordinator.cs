@@ -1,9 +1,9 @@
-// The coordinator combines a node's gateway, which handles requests from local clients, with its proposer, which serves owned
-// shards and quorum reads. It also batches messages, enforces per-gateway ordering and forwards requests. It performs no I/O, so
-// the simulator and the actor run the same code.
+// The coordinator combines two components of a node. The gateway handles requests from local clients, and the proposer serves
+// owned shards and quorum reads. The coordinator also batches messages, keeps each gateway's requests in order and forwards
+// requests. It performs no I/O, so the simulator and the actor run the same code.
 //
-// Inputs only add messages to outboxes. The hosting actor calls Flush after each batch of inputs and sends the result. Messages
-// that arrive together therefore leave together in few frames, and an idle node responds without waiting for a timer.
+// Inputs only add messages to outboxes. The hosting actor calls Flush after each batch of inputs and sends the result. This
+// combines messages into few frames under load, and lets an idle node respond without waiting for a timer.
 using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
@@ -20,9 +20,7 @@ internal sealed class CoordinatorOutput
     /// <summary>Gets the request batches for the coordinators of other members.</summary>
     public List<(int Member, RequestBatch Batch)> ToCoordinator { get; } = [];
 
-    /// <summary>
-    /// Gets the reply batches for remote gateways, each with the reply target that was passed in with the requests.
-    /// </summary>
+    /// <summary>Gets the reply batches for remote gateways, each with its destination.</summary>
     public List<(ReplyTarget Gateway, ReplyBatch Batch)> ToGateway { get; } = [];
 }
 
@@ -45,12 +43,14 @@ internal sealed class Coordinator
 {
     private const int MaxAnnouncementRecipients = 256;
 
-    /// <summary>The delay of a tick, in milliseconds, above which the process is considered to have been paused.</summary>
+    /// <summary>
+    /// The threshold for detecting a process pause, in milliseconds. A timer tick that is late by more than this indicates a
+    /// pause.
+    /// </summary>
     private const int PauseThresholdMs = 500;
 
     /// <summary>
-    /// How long a gateway continues to receive announcements after its last request, in milliseconds. If the announcement
-    /// interval is longer, that interval is used instead.
+    /// The minimum time for which a gateway continues to receive announcements after its last request, in milliseconds.
     /// </summary>
     private const int RecentGatewayWindowMs = 1000;
 
@@ -78,8 +78,8 @@ internal sealed class Coordinator
     /// <param name="jitter">The random number generator for retry jitter.</param>
     /// <param name="rules">The protocol rules, or null for the standard rules. Tests pass mutants here.</param>
     /// <param name="gatewayId">
-    /// The ID of the local gateway, or null in tests to use the boot ID. The ID must be disclosed only to members, because a
-    /// client that knew it could forge a deduplication entry for one of this node's requests.
+    /// The ID of the local gateway. Tests pass null to use the boot ID. The ID must be kept secret from clients, because a client
+    /// could use it to mark one of this node's requests as already applied.
     /// </param>
     public Coordinator(
         Configuration configuration,
@@ -115,8 +115,8 @@ internal sealed class Coordinator
     public bool IsReady { get; set; }
 
     /// <summary>
-    /// Switches to a later configuration and gives up the ownership of all shards. The batch ordering of remote gateways and the
-    /// pending requests of the local gateway are preserved.
+    /// Switches to the configuration of a new epoch and gives up the ownership of all shards. The local gateway keeps its pending
+    /// requests, and batches from remote gateways remain ordered.
     /// </summary>
     /// <param name="configuration">The new configuration, which the local replica must already have installed.</param>
     public void Adopt(Configuration configuration)
@@ -171,8 +171,8 @@ internal sealed class Coordinator
     }
 
     /// <summary>
-    /// Records the ballots that the local replica has promised, indexed by shard. The coordinator must choose higher ballots, or
-    /// the replica would reject its writes.
+    /// Records the ballots that the local replica has promised, indexed by shard. The coordinator's next ballots must exceed
+    /// these promises, or the replica would reject its writes.
     /// </summary>
     public void OnPromises(IReadOnlyList<Ballot> promised)
     {
@@ -216,8 +216,8 @@ internal sealed class Coordinator
     {
         Proposer.SetReachable(members, suspected);
         Gateway.SetReachable(members, suspected);
-        // Notify the gateways of requests that were forwarded to a lost owner. Those gateways cannot observe the owner's failure
-        // and would otherwise wait for a timeout.
+        // Notify the gateways whose requests were forwarded to an owner that has stopped responding. Those gateways cannot
+        // observe the owner's failure and would otherwise wait for a timeout.
         foreach (var lost in _forwardedRequests.TakeLost(members - suspected))
             QueueReply(lost.Gateway, CreateUndecidedReply(lost.Request));
     }
@@ -244,8 +244,8 @@ internal sealed class Coordinator
     }
 
     /// <summary>
-    /// Gets a value indicating whether requests are in flight to only some replicas and may need hedging. If true, the hosting
-    /// actor must call <see cref="Flush"/> within a few milliseconds, even if no input arrives.
+    /// Gets a value indicating whether any in-flight call was sent to only some of the replicas. If true, the hosting actor must
+    /// call <see cref="Flush"/> within a few milliseconds, so that overdue calls are sent to the remaining replicas.
     /// </summary>
     public bool MayNeedHedging => _context.Calls.HedgedReads.MayNeedHedging;
 
@@ -272,8 +272,8 @@ internal sealed class Coordinator
     public AnnouncementBatch? TakeAnnouncements()
     {
         var announcements = Proposer.Outbox.TakeAnnouncements();
-        // Inform the local gateway too, which otherwise learns about chosen versions only from its own requests. If that
-        // knowledge is outdated, retrying a request that started on another node could produce an unknown outcome.
+        // Pass the announcements to the local gateway too, so that it knows the latest chosen versions. Otherwise, a request that
+        // started on another node and is retried here could have an unknown outcome.
         foreach (var announcement in announcements)
             Gateway.OnAnnouncement(_self, announcement);
         return announcements.Count == 0 ? null : new AnnouncementBatch(_self, announcements);
@@ -344,8 +344,9 @@ internal sealed class Coordinator
         }
     }
 
-    // Forwards a redirected request to the shard owner on behalf of a gateway that may be unable to reach the owner. Other
-    // replies go back to the gateway. A forwarded request is ordered with this node's batches instead of the gateway's.
+    // Forwards a request to the shard owner if the reply is a redirect, because the gateway may be unable to reach the owner. Any
+    // other reply is returned to the gateway. A forwarded request travels in this node's batches, so it may overtake the
+    // gateway's other requests.
     private void ReplyOrForward(ForwardableRequest forwardable, Reply reply)
     {
         var owner = _configuration.GetOwner(reply.Shard, reply.Ballot, _context.Reachability.Responsive);
@@ -355,8 +356,8 @@ internal sealed class Coordinator
             return;
         }
         var request = forwardable.Request with { Mode = (forwardable.Request.Mode | RequestMode.AsOwner) & ~RequestMode.Forward };
-        // A get needs neither a ballot nor a version floor, so clear both. This node has not validated them, and the owner would
-        // trust them.
+        // Clear the ballot and the lower version bound of a get, which needs neither. This node has not validated them, and the
+        // owner would trust them.
         if (request.Operation.IsGet)
             request = request with { FirstAttemptBallot = Ballot.None, Floor = EntryVersion.None };
         if (owner == _self)

@@ -4,18 +4,20 @@ using Firecloud.Protocol.Model;
 namespace Firecloud.Protocol.Owner;
 
 /// <summary>
-/// Defers a shard's replies to requests that write nothing. A reply is sent when the version that it returns is chosen and a
-/// Confirm call has succeeded. The Confirm call must have been sent after the request arrived.
+/// Holds a shard's replies to requests that write nothing, such as gets. A reply is sent once the version that it returns is
+/// chosen and a quorum has confirmed the owner's ballot. The confirmation must have been requested after the request arrived.
 /// </summary>
 internal sealed class DeferredReplyQueue(ProposerContext context, ShardOwner owner)
 {
     private ConfirmCall? _unsentConfirm;
 
     /// <summary>Queues a reply and sends it as soon as it is safe to do so.</summary>
-    /// <param name="state">The state of the key, whose latest record the reply is based on.</param>
+    /// <param name="state">The state of the key. The reply is based on the latest record in this state.</param>
     /// <param name="pendingOperation">The request that the reply belongs to.</param>
     /// <param name="reply">The reply to send.</param>
-    /// <param name="confirmed">True if a call that was sent after the request arrived has already confirmed the ballot.</param>
+    /// <param name="confirmed">
+    /// True if a quorum has already confirmed the owner's ballot, in a call that was sent after the request arrived.
+    /// </param>
     public void Add(KeyState state, PendingOperation pendingOperation, Reply reply, bool confirmed)
     {
         confirmed |= !context.Rules.Reads.NeedsConfirm;
@@ -31,8 +33,8 @@ internal sealed class DeferredReplyQueue(ProposerContext context, ShardOwner own
     }
 
     /// <summary>
-    /// Returns the Confirm call that is about to be sent and closes it to further replies. A get that arrives later needs a new
-    /// Confirm call.
+    /// Returns the Confirm call that is about to be sent, and stops adding replies to it. A get that arrives afterwards needs a
+    /// new Confirm call.
     /// </summary>
     public ConfirmCall? SealConfirm()
     {
@@ -51,7 +53,10 @@ internal sealed class DeferredReplyQueue(ProposerContext context, ShardOwner own
             SendReady(call.DeferredReplies[i].State);
     }
 
-    /// <summary>Sends each deferred reply of a key whose version is chosen and whose ballot has been confirmed.</summary>
+    /// <summary>
+    /// Sends the deferred replies of a key that are ready. A reply is ready when its version is chosen and the owner's ballot has
+    /// been confirmed.
+    /// </summary>
     public void SendReady(KeyState state)
     {
         var remaining = 0;

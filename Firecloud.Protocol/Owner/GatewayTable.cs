@@ -10,9 +10,10 @@ namespace Firecloud.Protocol.Owner;
 /// <param name="Address">
 /// The address of the peer. Gateway IDs are scoped to this address, so one peer cannot impersonate another peer's gateway.
 /// </param>
-/// <param name="Host">The host of the peer. All gateways on one host share one part of the gateway table.</param>
+/// <param name="Host">The host of the peer. The gateway table groups its entries by host for eviction.</param>
 /// <param name="IsTrusted">
-/// True if the peer has authenticated with the members' secret, which exempts it from the ballot jump limit for clients.
+/// True if the peer has authenticated as a cluster member. Members are exempt from the limits on how far and how often a client
+/// may raise a ballot.
 /// </param>
 internal readonly record struct Requester(object? Address, string? Host, bool IsTrusted);
 
@@ -21,7 +22,8 @@ internal readonly record struct Requester(object? Address, string? Host, bool Is
 /// <param name="from">The authenticated peer that runs the gateway.</param>
 /// <param name="replyTo">The destination of the replies to the gateway.</param>
 /// <param name="trackedSinceSequence">
-/// The coordinator's version sequence number when this entry was created, or 0 if the table had never evicted a gateway.
+/// The last sequence number that the coordinator had assigned to a version when this entry was created. The value is 0 if no
+/// gateway had been evicted from the table by then.
 /// </param>
 internal sealed class GatewayPeer(ulong id, Requester from, ReplyTarget replyTo, ulong trackedSinceSequence)
     : IBatchSender,
@@ -32,8 +34,9 @@ internal sealed class GatewayPeer(ulong id, Requester from, ReplyTarget replyTo,
     public Requester From { get; } = from;
 
     /// <summary>
-    /// Gets the coordinator's version sequence number when this entry was created, or 0 if the table had never evicted a gateway.
-    /// The order of earlier requests cannot be verified, because the gateway's previous entry may have been evicted.
+    /// Gets the last sequence number that the coordinator had assigned to a version when this entry was created. Requests sent
+    /// before that point may be out of order, because an earlier entry for this gateway may have been evicted. The value is 0 if
+    /// no gateway had been evicted by then.
     /// </summary>
     public ulong TrackedSinceSequence { get; } = trackedSinceSequence;
 
@@ -41,8 +44,8 @@ internal sealed class GatewayPeer(ulong id, Requester from, ReplyTarget replyTo,
     public ReplyTarget ReplyTo { get; set; } = replyTo;
 
     /// <summary>
-    /// Gets or sets the sequence number of the last processed batch. Batches with the same or a lower number are discarded to
-    /// preserve ordering.
+    /// Gets or sets the sequence number of the last processed batch. A batch that does not have a higher number is out of order
+    /// and is discarded.
     /// </summary>
     public ulong LastSerial { get; set; }
 
@@ -51,15 +54,15 @@ internal sealed class GatewayPeer(ulong id, Requester from, ReplyTarget replyTo,
     public List<Reply> Replies { get; } = [];
 
     /// <summary>
-    /// Gets the pending replies with the status <see cref="ReplyStatus.Invalid"/>. They are sent separately, because older
-    /// gateways discard any frame that contains this status.
+    /// Gets the pending replies with the status <see cref="ReplyStatus.Invalid"/>. They are sent in separate frames, because
+    /// gateways from earlier releases discard any frame that contains this status.
     /// </summary>
     public List<Reply> InvalidReplies { get; } = [];
 }
 
 /// <summary>
-/// A bounded table that tracks the batch ordering of remote gateways. When the table is full, an entry of the host with the most
-/// entries is evicted, so a flooding host evicts only its own gateways.
+/// A bounded table that tracks the order of the batches from remote gateways. When the table is full, it evicts an entry from the
+/// host that has the most entries. A host that floods the table therefore displaces only its own gateways.
 /// </summary>
 /// <param name="limit">The maximum number of tracked gateways.</param>
 internal sealed class GatewayTable(int limit)
@@ -73,8 +76,8 @@ internal sealed class GatewayTable(int limit)
     public int Count => _byId.Count;
 
     /// <summary>
-    /// Returns the gateways that have sent requests since the given time. Hosts with few gateways come first, and each host's
-    /// gateways are ordered most recent first.
+    /// Returns the gateways that have sent requests since the given time, grouped by host. The hosts with the fewest gateways
+    /// come first. Within a host, the most recently used gateway comes first.
     /// </summary>
     /// <param name="sinceMs">The earliest time of last use, in monotonic milliseconds.</param>
     /// <param name="maxCount">The maximum number of gateways to return.</param>
@@ -110,7 +113,8 @@ internal sealed class GatewayTable(int limit)
         }
         if (_byId.Count >= limit)
             EvictOne();
-        // Use at least 1, because 0 disables the check and queued requests may not have versions yet.
+        // After any eviction, pass a sequence number of at least 1, even if no version has been assigned yet. A value of 0 would
+        // disable the check for outdated first attempts.
         var peer = new GatewayPeer(id, from, replyTo, _hasEvicted ? Math.Max(1, sequence) : 0);
         var group = GetGroup(from);
         if (!_byHost.TryGetValue(group, out var groupEntries))

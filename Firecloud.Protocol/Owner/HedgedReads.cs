@@ -21,8 +21,8 @@ internal sealed class HedgedReads(QuorumCallTable calls, Votes votes, int self, 
     private readonly Queue<Batch> _inFlight = new(); // Contains only the batches that were not sent to all members.
 
     /// <summary>
-    /// Gets the batch window for reads. It is separate from the window for writes, so that gets do not wait for the disk syncs of
-    /// puts.
+    /// Gets the window that limits the number of read batches in flight. Writes have a separate window, so that gets do not wait
+    /// for the disk syncs of puts.
     /// </summary>
     public BatchWindow Window { get; } = new(limits.MaxBatches);
 
@@ -30,7 +30,8 @@ internal sealed class HedgedReads(QuorumCallTable calls, Votes votes, int self, 
     public bool HasUnsent => _unsent.Count > 0;
 
     /// <summary>
-    /// Gets a value indicating whether any batch was sent to only a quorum and must soon be checked for late responses.
+    /// Gets a value indicating whether any in-flight batch was sent to only some of the members. Such a batch must be sent to the
+    /// remaining members if its responses are late.
     /// </summary>
     public bool MayNeedHedging => _inFlight.Count > 0;
 
@@ -69,7 +70,9 @@ internal sealed class HedgedReads(QuorumCallTable calls, Votes votes, int self, 
             _nearest.RecordLatency(member, nowMs - call.SentMs);
     }
 
-    /// <summary>Sends the batches whose responses are unusually late to the remaining members.</summary>
+    /// <summary>
+    /// Finds the batches whose responses are overdue, and sends them to the members that have not received them yet.
+    /// </summary>
     public void HedgeOverdue(long nowMs)
     {
         while (_inFlight.TryPeek(out var oldest))
@@ -114,7 +117,8 @@ internal sealed class HedgedReads(QuorumCallTable calls, Votes votes, int self, 
         }
         if (waitedMs <= 0)
             return;
-        // The actual latency is not known yet but exceeds the time waited so far, so record a pessimistic estimate.
+        // These members have not responded yet, so their latency is unknown. Record a pessimistic estimate based on the time
+        // waited so far.
         foreach (var member in unresponsive)
             _nearest.RecordLatency(member, 3 * waitedMs);
     }

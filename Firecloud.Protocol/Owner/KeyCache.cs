@@ -5,8 +5,8 @@ namespace Firecloud.Protocol.Owner;
 
 /// <summary>Limits the number and total size of the records that this node's shard owners cache.</summary>
 /// <param name="maxKeys">
-/// The maximum number of cached keys. At most a tenth of them are keys that were accessed only once, because most such keys are
-/// never accessed again.
+/// The maximum number of cached keys. Keys that were accessed only once may use at most a tenth of this capacity, because most of
+/// them are never accessed again.
 /// </param>
 /// <param name="maxBytes">The approximate maximum total size of the cached records, in bytes.</param>
 /// <remarks>
@@ -15,11 +15,12 @@ namespace Firecloud.Protocol.Owner;
 /// </remarks>
 internal sealed class KeyCache(int maxKeys, long maxBytes)
 {
-    // The maximum number of keys that one eviction pass retains. The limit is raised when the cache is far over capacity.
+    // The maximum number of keys that one eviction pass may skip because they are in use. The pass may skip more keys when the
+    // cache is far over capacity.
     private const int MaxRetainedPerPass = 64;
     private const int MaxGhostEntries = 1 << 20;
 
-    // The associativity of the ghost table. Each bucket keeps the most recently evicted hashes.
+    // The number of hashes in each bucket of the table of recently evicted keys. A full bucket drops its oldest hash.
     private const int Ways = 4;
 
     private readonly int _smallQueueCapacity = Math.Min(maxKeys, Math.Max(1, maxKeys / 10));
@@ -48,7 +49,8 @@ internal sealed class KeyCache(int maxKeys, long maxBytes)
     {
         EvictFrom(_smallQueue, static c => c._smallQueue.Count > c._smallQueueCapacity);
         EvictFrom(_mainQueue, static c => c.IsOverCapacity);
-        EvictFrom(_smallQueue, static c => c.IsOverCapacity); // All keys in the main queue may be in use and impossible to evict.
+        // Evict from the small queue again, because every key in the main queue may be in use.
+        EvictFrom(_smallQueue, static c => c.IsOverCapacity);
     }
 
     private bool IsOverCapacity => _smallQueue.Count + _mainQueue.Count > maxKeys || Bytes > maxBytes;
@@ -62,8 +64,8 @@ internal sealed class KeyCache(int maxKeys, long maxBytes)
             var isUsed = state.AccessCount > (queue == _smallQueue ? 1 : 0);
             if (isUsed || !keys.TryEvict(state))
             {
-                // Keys with in-flight work also move to the main queue. Otherwise, deletes that wait for an unreachable member
-                // would fill the small queue.
+                // Move the key to the main queue if it was accessed again or has in-flight work. If keys with in-flight work
+                // stayed in the small queue, deletes that wait for an unreachable member would fill it.
                 state.AccessCount = 0;
                 _mainQueue.Enqueue((keys, state));
                 retained++;

@@ -23,9 +23,7 @@ internal sealed class KeyState(Key key, KeyCache cache)
         }
     }
 
-    /// <summary>
-    /// Gets or sets the time from which the owner measures the value's lease, on the <see cref="ProposerContext.NowMs"/> clock.
-    /// </summary>
+    /// <summary>Gets or sets the time at which the value's lease starts for this owner, in monotonic milliseconds.</summary>
     public long KnownSinceMs { get; set; }
 
     /// <summary>
@@ -45,8 +43,8 @@ internal sealed class KeyState(Key key, KeyCache cache)
     public SmallList<AcceptCall> InFlight;
 
     /// <summary>
-    /// Gets or sets the latest Accept call under the current ballot. It is cleared when the call needs no further responses and
-    /// no purge is pending.
+    /// Gets or sets the latest Accept call under the current ballot. The value is reset to null when the call has finished. For a
+    /// tombstone, the call is kept until the purge.
     /// </summary>
     public AcceptCall? LastAccept { get; set; }
 
@@ -54,14 +52,14 @@ internal sealed class KeyState(Key key, KeyCache cache)
     public SmallList<DeferredReply> DeferredReplies;
 
     /// <summary>
-    /// Gets or sets a value indicating whether the record must be rewritten once it has been read, because a replica cannot store
-    /// it under its old version.
+    /// Gets or sets a value indicating whether the owner must rewrite the record under a new version after reading it. This is
+    /// needed when a replica cannot store the record under its current version.
     /// </summary>
     public bool NeedsRewrite { get; set; }
 
     /// <summary>
-    /// Gets or sets a value indicating whether the expiration must be checked once the record has been read, because a replica
-    /// reported the value as expired.
+    /// Gets or sets a value indicating whether a replica has reported the value as expired. The owner checks the expiration after
+    /// it has read the record.
     /// </summary>
     public bool NeedsExpiryCheck { get; set; }
 
@@ -69,8 +67,8 @@ internal sealed class KeyState(Key key, KeyCache cache)
     public int AccessCount { get; set; }
 
     /// <summary>
-    /// Gets a value indicating whether the key has no pending call, reply or tombstone purge, and can therefore be evicted from
-    /// the cache. A purge needs the cached record to verify that the tombstone is still the latest version.
+    /// Gets a value indicating whether the key has no pending work and can be evicted from the cache. Pending work includes
+    /// calls, replies and a tombstone that is waiting to be purged.
     /// </summary>
     public bool IsIdle => !HasWaitingRequests && !HasUnfinishedWrites;
 

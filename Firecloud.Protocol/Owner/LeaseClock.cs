@@ -1,16 +1,16 @@
 namespace Firecloud.Protocol.Owner;
 
 /// <summary>
-/// Records approximately when a coordinator assigned each version. When a leased record is evicted from the cache and read again,
-/// the owner measures the lease from that time, so that the lease still expires.
+/// Records the approximate time at which a coordinator assigned each version. The owner uses this time as the start of a lease
+/// when it reloads an evicted record. Otherwise, each reload would restart the lease.
 /// </summary>
 internal sealed class LeaseClock
 {
     private const int MaxCheckpoints = 64;
     private const int CheckpointIntervalMs = 1000;
 
-    // Each checkpoint states that all sequence numbers up to Sequence were assigned by the time Ms. Older checkpoints are thinned
-    // out, which can only lengthen a lease.
+    // Each checkpoint holds a time and the last sequence number that had been assigned by that time. Old checkpoints are
+    // gradually removed, which can lengthen a lease but never shortens it.
     private readonly List<(ulong Sequence, long Ms)> _checkpoints = [];
 
     /// <summary>Adds a checkpoint if new versions have been assigned and the previous checkpoint is old enough.</summary>

@@ -11,8 +11,8 @@ namespace Firecloud.Protocol.Owner;
 internal sealed class NearestQuorum(Votes votes, int self)
 {
     /// <summary>
-    /// The latency tolerance, in milliseconds. A member can be selected if its latency is within twice the fastest quorum's
-    /// latency plus this tolerance.
+    /// The extra latency that is tolerated when selecting members, in milliseconds. A member is eligible if its latency is at
+    /// most 2 * (latency of the fastest quorum) + this value.
     /// </summary>
     private const float LatencyToleranceMs = 2;
 
@@ -50,7 +50,10 @@ internal sealed class NearestQuorum(Votes votes, int self)
 
     /// <summary>Selects the members that receive the next batch of requests.</summary>
     /// <param name="responsive">The members that are reachable and not suspected.</param>
-    /// <returns>A quorum. All members are returned periodically, and whenever no quorum is responsive.</returns>
+    /// <returns>
+    /// A minimal quorum, or all members if no quorum is responsive. All members are also returned periodically to refresh the
+    /// latency estimates.
+    /// </returns>
     public MemberSet SelectNext(MemberSet responsive)
     {
         var turn = ++_turn & int.MaxValue;

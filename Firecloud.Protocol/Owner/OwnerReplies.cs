@@ -46,12 +46,12 @@ internal sealed class OwnerReplies(ProposerContext context, ShardOwner owner)
     }
 
     /// <summary>
-    /// Creates the reply for a retry that was found in the record's deduplication list. The outcome is always known, but the
-    /// value is known only if the record has not changed since.
+    /// Creates the reply to a retry of a request that has already been executed. The outcome comes from the record's
+    /// deduplication list. The value is included only if the record has not changed since that request.
     /// </summary>
     public Reply ForDuplicate(Request request, Record record, DedupEntry entry)
     {
-        // An expiration can also have changed the record, although it adds no deduplication entry.
+        // Being last in the deduplication list is not enough, because an expiration changes the record without adding an entry.
         var isLatest = record.RecentRequests[^1].Id == entry.Id && context.Rules.Expiration.IsUnchangedSince(record, entry);
         var isConditionFailed = entry.Outcome != Outcome.Applied;
         var returnsCurrentValue = isConditionFailed || ReturnsNew(request);
@@ -60,8 +60,8 @@ internal sealed class OwnerReplies(ProposerContext context, ShardOwner owner)
             record.Version,
             entry.Outcome,
             isOutcomeRecorded: true,
-            // A failed condition returns the version that it was evaluated against. That version is no longer known once the
-            // record has changed.
+            // For a failed condition, return the version that the condition was checked against. That version is unknown if the
+            // record has changed since then.
             visibleVersion: isConditionFailed ? (isLatest ? record.VisibleVersion : EntryVersion.None)
                 : request.Operation.DeletesKey ? EntryVersion.None
                 : entry.Version,

@@ -71,8 +71,8 @@ internal sealed class Proposer
         if (reconnected.IsEmpty)
             return;
         Calls.Retransmit(reconnected, sentUntilMs: long.MaxValue);
-        // Announce all owned shards, because a reconnected member has missed the latest chosen versions. Without them, its
-        // retries are more likely to have an unknown outcome.
+        // Announce the latest chosen version of every owned shard, because a reconnected member has missed the announcements.
+        // With outdated versions, that member's retries are more likely to have an unknown outcome.
         foreach (var owner in _shards)
             if (owner is { IsOwner: true })
                 Outbox.Announce(owner);
@@ -119,8 +119,8 @@ internal sealed class Proposer
         next.Outbox.Replies.AddRange(Outbox.Replies);
         for (var shard = 0; shard < _shards.Length; shard++)
         {
-            // Carry over the last ballot so that blind writes are delayed. The previous owner may have left requests undecided,
-            // and their deduplication entries must survive until the retries arrive.
+            // Carry over the highest ballot, so that the next takeover briefly disables blind writes. A blind write would erase
+            // the deduplication entries that retries of the previous epoch's requests still need.
             if (_shards[shard] is { HighestSeen.IsNone: false } owner)
                 next.ObserveBallot(shard, owner.HighestSeen);
         }
@@ -148,8 +148,8 @@ internal sealed class Proposer
     }
 
     /// <summary>
-    /// Advances the clock, retransmits requests whose responses are overdue, and redirects inconclusive quorum reads to the shard
-    /// owner.
+    /// Advances the clock and retransmits the calls whose responses are overdue. Quorum reads that have timed out without
+    /// agreement are redirected to the shard owner.
     /// </summary>
     public void OnTick(long nowMs)
     {
@@ -174,8 +174,8 @@ internal sealed class Proposer
     /// </summary>
     /// <param name="key">The key to rewrite.</param>
     /// <param name="isTombstone">
-    /// True if the record is a tombstone. The request is then ignored unless all members are reachable, because a purge requires
-    /// every member.
+    /// True if the record is a tombstone. A tombstone is rewritten only when all members are reachable, because purging it
+    /// requires every member.
     /// </param>
     public void Refresh(Key key, bool isTombstone)
     {
@@ -218,8 +218,8 @@ internal sealed class Proposer
 
     private void OnResponse(int from, CrashVector crashVector, in ReplicaResponseItem item)
     {
-        // Every response acknowledges its batch, even a rejection or a response to an abandoned call. Otherwise, the batch window
-        // would wait for further responses.
+        // Acknowledge the batch even if the response is a rejection or belongs to an abandoned call. Otherwise, the batch would
+        // still count as in flight and would delay the next one.
         var isKnown = Calls.TryGetValue(item.CallId, out var call);
         if (!isKnown || item.Status is ReplicaStatus.Refused or ReplicaStatus.TooOld)
             Calls.Acknowledge(item.CallId);
@@ -314,7 +314,8 @@ internal sealed class Proposer
         }
         else
         {
-            // Only the local replica returns large values, so no other response can supply an omitted value.
+            // If the value was omitted because of its size, only the local replica can supply it. Responses from other members
+            // would not help.
             var usefulMembers = isKnown ? MemberSet.All : MemberSet.Of(Context.Self);
             if (isKnown)
                 Calls.HedgedReads.Hedge(call);

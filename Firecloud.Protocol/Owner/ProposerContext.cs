@@ -50,16 +50,16 @@ internal sealed class ProposerContext
     public long NowMs => Calls.NowMs;
 
     /// <summary>
-    /// Gets or sets the wall-clock time in Unix milliseconds, which is used only for expirations. While the time is 0, no value
-    /// expires by the wall clock.
+    /// Gets or sets the wall-clock time in Unix milliseconds, which is used only for expirations. A value of 0 disables
+    /// wall-clock expiration.
     /// </summary>
     public long WallMs { get; set; }
 
     public LeaseClock Leases { get; }
 
     /// <summary>
-    /// Gets the highest sequence number that this coordinator has assigned in any shard. The number distinguishes versions
-    /// assigned before a given moment from later ones.
+    /// Gets the highest sequence number that this coordinator has assigned to a version in any shard. Every version that it
+    /// assigns from now on has a higher number.
     /// </summary>
     public ulong LastSequence { get; private set; }
 

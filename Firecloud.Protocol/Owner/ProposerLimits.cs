@@ -10,14 +10,15 @@ namespace Firecloud.Protocol.Owner;
 /// The time after which a request is retransmitted to a reachable member that has not responded, in milliseconds.
 /// </param>
 /// <param name="ReadQuorumTimeoutMs">
-/// The time that an inconclusive quorum read waits for further responses, in milliseconds. The get is then redirected to the
-/// shard owner.
+/// How long a quorum read waits for further responses when the replicas disagree, in milliseconds. After this time, the get is
+/// redirected to the shard owner.
 /// </param>
 /// <param name="BlindWriteDelayMs">
-/// The time after a takeover from another owner during which blind writes are disabled, in milliseconds.
+/// How long blind writes (writes that skip reading the current record) stay disabled after this node takes over a shard from
+/// another owner, in milliseconds.
 /// </param>
 /// <param name="TombstonePurgeDelayMs">
-/// The delay before a tombstone that every member has accepted is purged, in milliseconds.
+/// The delay between the last member accepting a tombstone and the purge of that tombstone, in milliseconds.
 /// </param>
 public sealed record ProposerLimits(
     int MaxInFlightCalls,
@@ -33,27 +34,27 @@ public sealed record ProposerLimits(
     public int MaxValueBytes { get; init; } = int.MaxValue;
 
     /// <summary>
-    /// Gets the approximate memory budget for records and requests, in bytes. Half is for in-flight calls, and requests beyond
-    /// that are refused as busy. A quarter is for the key cache, and a quarter for chosen Accept calls that await retransmission
-    /// or purging.
+    /// Gets the approximate memory budget for records and requests, in bytes. In-flight calls may use half of the budget before
+    /// new requests are refused as busy. The key cache may use a quarter, and so may completed writes that are kept for
+    /// retransmission or purging.
     /// </summary>
     public long MaxMemoryBytes { get; init; } = long.MaxValue;
 
     /// <summary>
-    /// Gets the minimum time that a Prepare, Read or Confirm call waits for its initial quorum before it is sent to the other
-    /// members, in milliseconds. If 0, calls go to all members immediately.
+    /// Gets the minimum delay before a Prepare, Read or Confirm call is hedged, in milliseconds. A call is first sent to a
+    /// minimal quorum, and hedging sends it to the remaining members. If the delay is 0, calls go to all members immediately.
     /// </summary>
     public int HedgeAfterMs { get; init; }
 
     /// <summary>
-    /// Gets the number of consecutive quorum reads after which a shard's last owner reclaims the shard. If 0, reads never cause a
-    /// shard to be reclaimed.
+    /// Gets the number of consecutive quorum reads after which a shard's previous owner takes ownership again. A value of 0
+    /// disables this behavior.
     /// </summary>
     public int ReclaimAfterGets { get; init; }
 
     /// <summary>
-    /// Gets the maximum number of unacknowledged batches, which applies separately to writes and to reads. Further operations are
-    /// queued and later sent as one batch.
+    /// Gets the maximum number of unacknowledged batches. Reads and writes are counted separately. At the limit, further
+    /// operations are queued and later sent as one batch.
     /// </summary>
     public int MaxBatches { get; init; } = int.MaxValue;
 }

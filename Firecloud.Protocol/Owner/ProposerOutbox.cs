@@ -9,7 +9,10 @@ internal sealed class ProposerOutbox(int members, int maxBatches)
 {
     private readonly HashSet<ShardOwner> _toAnnounce = [];
 
-    /// <summary>Gets the batch window for writes. Reads use the separate window in <see cref="HedgedReads"/>.</summary>
+    /// <summary>
+    /// Gets the window that limits the number of write batches in flight. Reads use a separate window in
+    /// <see cref="HedgedReads"/>.
+    /// </summary>
     public BatchWindow Window { get; } = new(maxBatches);
 
     /// <summary>Gets the queued Accept and Purge operations, which are sent to all replicas.</summary>
@@ -42,7 +45,8 @@ internal sealed class ProposerOutbox(int members, int maxBatches)
     {
         if (ToAll.Count == 0 || !Window.IsOpen)
             return [];
-        // Purge operations have call ID 0 and receive no response, so they do not count for the batch window.
+        // Track the batch by its first operation that expects a response. Purge operations have call ID 0 and receive no
+        // response.
         var firstCallIndex = ToAll.FindIndex(i => i.CallId != 0);
         if (firstCallIndex >= 0)
             Window.OnSent(ToAll[firstCallIndex].CallId, nowMs);

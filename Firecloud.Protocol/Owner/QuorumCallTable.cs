@@ -5,7 +5,7 @@ namespace Firecloud.Protocol.Owner;
 
 /// <summary>
 /// Tracks a coordinator's in-flight quorum calls by ID. The table sends each call, retransmits it to members that do not respond,
-/// and accounts for the memory of its records, responses and waiting requests.
+/// and tracks how much memory the calls use.
 /// </summary>
 /// <param name="configuration">The configuration whose members receive the calls.</param>
 /// <param name="self">The index of the local member.</param>
@@ -56,7 +56,7 @@ internal sealed class QuorumCallTable(
     /// </summary>
     public bool IsHalfFull => Count >= limits.MaxInFlightCalls / 2 || Bytes >= limits.MaxMemoryBytes / 4;
 
-    /// <summary>Gets a snapshot of the unfinished quorum reads, which do not belong to any ballot.</summary>
+    /// <summary>Gets a snapshot of the unfinished quorum reads. These reads do not depend on the ownership of a shard.</summary>
     public RecordCall[] PendingReads => [.. _calls.Values.OfType<RecordCall>().Where(r => r.Owner is null && !r.IsDone)];
 
     public AcceptCall StartAccept(
@@ -104,7 +104,8 @@ internal sealed class QuorumCallTable(
     }
 
     /// <summary>
-    /// Acknowledges a call in its batch window, so that the next batch can be sent. The call may already have been removed.
+    /// Marks the batch that contains the given call as acknowledged, so that the next batch can be sent. The call does not need
+    /// to be in the table.
     /// </summary>
     public void Acknowledge(ulong id) => (IsReadCall(id) ? HedgedReads.Window : outbox.Window).OnResponse(id);
 
@@ -119,7 +120,7 @@ internal sealed class QuorumCallTable(
     public void ReserveMemory(QuorumCall call, Request request) => ReserveMemory(call, request.Operation.SizeInBytes);
 
     /// <summary>
-    /// Returns true if the call is in flight, or is chosen but still being retransmitted to members that have not responded.
+    /// Returns true if the call is still in the table. This includes completed writes that are kept for retransmission.
     /// </summary>
     public bool Contains(QuorumCall call) => _calls.ContainsKey(call.Id);
 
@@ -146,8 +147,8 @@ internal sealed class QuorumCallTable(
     }
 
     /// <summary>
-    /// Removes a completed call. A chosen Accept call instead moves to a bounded backlog until every member has responded, so
-    /// that it can be retransmitted.
+    /// Removes a completed call. If some member has not responded to an Accept call, the call is kept in a bounded backlog for
+    /// retransmission instead.
     /// </summary>
     public void Retire(QuorumCall call)
     {
@@ -169,8 +170,8 @@ internal sealed class QuorumCallTable(
     /// <param name="sentUntilMs">The cutoff time. Calls that were last sent after this time are skipped.</param>
     public void Retransmit(MemberSet members, long sentUntilMs)
     {
-        // Undecided calls are always retransmitted, because clients are waiting for them. Chosen calls only update a lagging
-        // member and are rate-limited, so that a member that returns after a long outage does not slow down the cluster.
+        // Always retransmit unfinished calls, because clients are waiting for them. Limit the rate for completed writes, which
+        // only help a lagging member catch up. Otherwise, a member that returns after a long outage would slow down the cluster.
         var backlogCount = 0;
         foreach (var call in _calls.Values)
         {
@@ -197,8 +198,8 @@ internal sealed class QuorumCallTable(
     {
         _calls.Add(call.Id, call);
         Link(call);
-        // Reserve memory for the expected response now, because a thousand small reads could return a gigabyte before the limit
-        // took effect.
+        // Reserve memory for the expected response before it arrives. Otherwise, many reads of large values could start at once
+        // and exceed the memory limit.
         ReserveMemory(
             call,
             call is AcceptCall accept ? accept.Record.SizeInBytes
@@ -212,8 +213,8 @@ internal sealed class QuorumCallTable(
         return call;
     }
 
-    // Each owner's calls form a linked list, so that they can be removed without scanning the table. All owners may lose their
-    // ballots simultaneously while thousands of calls are in flight.
+    // Adds a call to its owner's linked list. The list lets an owner that loses its ballot remove its calls without scanning the
+    // whole table, which may hold thousands of calls.
     private static void Link(QuorumCall call)
     {
         if (call.Owner is not { } owner)
@@ -241,9 +242,8 @@ internal sealed class QuorumCallTable(
         Bytes += bytes;
     }
 
-    // Trims the retransmit backlog to half of the call and in-flight memory limits. Otherwise, an unreachable member would cause
-    // all requests to be refused as busy. Entries that have already completed are also dequeued, because their records may be
-    // large.
+    // Trims the retransmission backlog so that it uses at most half of the table's capacity. Otherwise, one unreachable member
+    // would fill the table and all requests would be refused as busy. Finished calls are also dequeued to release their records.
     private void TrimBacklog()
     {
         var maxCount = Math.Min(limits.MaxRetransmitBacklog, limits.MaxInFlightCalls / 2);

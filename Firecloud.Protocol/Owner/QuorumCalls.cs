@@ -10,8 +10,8 @@ namespace Firecloud.Protocol.Owner;
 /// <param name="Request">The request from the gateway.</param>
 /// <param name="Origin">The source of the request, which receives the reply.</param>
 /// <param name="IsFirstAttempt">
-/// True if this is the request's first attempt and it executes under the ballot that it specified. Only such an attempt may be a
-/// blind write or report a failed condition without storing it.
+/// True if this is the request's first attempt and it executes under the ballot that the gateway expected. Only such an attempt
+/// may skip reading the current record, or report a failed condition without storing the failure.
 /// </param>
 internal readonly record struct PendingOperation(Request Request, IRequestOrigin Origin, bool IsFirstAttempt);
 
@@ -36,8 +36,8 @@ internal abstract class QuorumCall(ulong id, int shard, ShardOwner? owner, long 
     public MemberSet Recipients { get; set; } = MemberSet.All;
 
     /// <summary>
-    /// Gets or sets a value indicating whether the call was sent to the remaining members, because the initial quorum was late or
-    /// inconclusive.
+    /// Gets or sets a value indicating whether the call was also sent to the members outside its initial quorum. This happens
+    /// when the first responses are late or disagree.
     /// </summary>
     public bool IsHedged { get; set; }
 
@@ -47,8 +47,8 @@ internal abstract class QuorumCall(ulong id, int shard, ShardOwner? owner, long 
     public long SizeInBytes { get; set; }
 
     /// <summary>
-    /// Gets or sets the adjacent call in the linked list of the same owner's calls, which <see cref="QuorumCallTable"/>
-    /// maintains.
+    /// Gets or sets the adjacent call in the shard owner's linked list of calls. <see cref="QuorumCallTable"/> maintains the
+    /// list.
     /// </summary>
     public QuorumCall? Previous { get; set; }
 
@@ -80,14 +80,14 @@ internal sealed class AcceptCall(
     public Decision Decision { get; } = decision;
 
     /// <summary>
-    /// Gets or sets a value indicating whether the call is chosen and is kept only for retransmission to members that have not
-    /// responded.
+    /// Gets or sets a value indicating whether the call has reached a quorum and is kept only for retransmission to the remaining
+    /// members.
     /// </summary>
     public bool IsInBacklog { get; set; }
 
     /// <summary>
-    /// Gets or sets a value indicating whether the record is a tombstone that every member has accepted and that is waiting to be
-    /// purged.
+    /// Gets or sets a value indicating whether the record is a tombstone that is waiting to be purged. The wait starts when every
+    /// member has accepted the tombstone.
     /// </summary>
     public bool AwaitsPurge { get; set; }
 
@@ -141,8 +141,9 @@ internal sealed class RecordCall(ulong id, int shard, ShardOwner? owner, Ballot 
     }
 
     /// <summary>
-    /// Returns the latest record in the responses, ignoring responses from outdated incarnations. A record that was copied by
-    /// recovery or repair is also eligible. Among equal versions, a response that includes the value is preferred.
+    /// Returns the record with the highest version among the responses, including records that were copied by recovery or repair.
+    /// A response is ignored if its sender has since lost its state. If versions are equal, a response that includes the value is
+    /// preferred.
     /// </summary>
     public StoredRecord GetNewest(Votes votes, Rules rules)
     {
@@ -157,7 +158,10 @@ internal sealed class RecordCall(ulong id, int shard, ShardOwner? owner, Ballot 
         return newest;
     }
 
-    /// <summary>Returns the highest purge watermark in the responses, ignoring responses from outdated incarnations.</summary>
+    /// <summary>
+    /// Returns the highest version at which any responding member has purged a tombstone. A response is ignored if its sender has
+    /// since lost its state.
+    /// </summary>
     public EntryVersion PurgeWatermark(Votes votes, Rules rules)
     {
         var watermark = EntryVersion.None;
@@ -196,8 +200,8 @@ internal sealed class RecordCall(ulong id, int shard, ShardOwner? owner, Ballot 
     }
 
     /// <summary>
-    /// Returns true if a quorum has accepted this version, which proves that the version is chosen. Records copied by recovery or
-    /// repair do not count, nor do responses from outdated incarnations.
+    /// Returns true if a quorum has accepted the given version, which proves that the version is chosen. A member does not count
+    /// if it only copied the record through recovery or repair, or if it has lost its state since it responded.
     /// </summary>
     public bool IsAcceptedByQuorum(Votes votes, EntryVersion version, Rules rules)
     {

@@ -24,8 +24,8 @@ internal sealed class Reachability(Configuration configuration, int self)
     public int VotesWithDiskSpace => configuration.Votes.CountVotes(Members - DiskFullMembers);
 
     /// <summary>
-    /// Gets a value indicating whether the reachable, unsuspected members form a quorum. Without a quorum, no new call is
-    /// started, because it could only raise the replicas' promised ballots.
+    /// Gets a value indicating whether the responsive members form a quorum. No call is started without a quorum, because the
+    /// call could not complete and would needlessly raise the ballots that replicas have promised.
     /// </summary>
     public bool HasQuorum => configuration.Votes.IsQuorum(Responsive);
 
@@ -52,8 +52,8 @@ internal sealed class Reachability(Configuration configuration, int self)
         owner.IsOwner || configuration.GetPreferredOwner(owner.Shard, Responsive) == self;
 
     /// <summary>
-    /// Returns true if this node may reclaim an unowned shard. The node must be the last known owner and the preferred owner, a
-    /// quorum must be responsive, and no disk may be full.
+    /// Returns true if this node may take back a shard that it owned last. The node must also be the shard's preferred owner, a
+    /// quorum must be responsive, and no member's disk may be full.
     /// </summary>
     public bool CanReclaim(ShardOwner owner) =>
         !owner.HighestSeen.IsNone
@@ -63,13 +63,14 @@ internal sealed class Reachability(Configuration configuration, int self)
         && DiskFullMembers.IsEmpty;
 
     /// <summary>
-    /// Returns true if a request should be redirected to the shard's current or expected owner. That member must be responsive
-    /// and must precede this node in the shard's order of preferred owners. Redirecting avoids dueling proposers.
+    /// Returns true if a request should be redirected to the shard's current or expected owner, which avoids dueling proposers. A
+    /// request is redirected only to a responsive member that has a higher priority for the shard than this node.
     /// </summary>
     /// <param name="owner">This node's state for the shard.</param>
     /// <param name="request">The request to route.</param>
     /// <param name="requestedBallot">
-    /// A ballot from the request. If it is higher than every locally known ballot, it determines the current owner.
+    /// A ballot from the request. If this ballot is higher than any that this node has seen, its holder is assumed to be the
+    /// owner.
     /// </param>
     public bool ShouldRedirect(ShardOwner owner, Request request, Ballot requestedBallot = default)
     {

@@ -4,17 +4,19 @@ using Firecloud.Protocol.Model;
 namespace Firecloud.Protocol.Owner;
 
 /// <summary>
-/// Tracks retries that may have overtaken their first attempt by reaching the shard owner over another route. If the first
-/// attempt arrives later under the same ballot, the owner treats it as a retry (see the retry ballot rule in
-/// docs/internals/protocol.md).
+/// Tracks the requests whose retry may have reached the shard owner before the first attempt. If the first attempt then arrives
+/// under the same ballot, the owner treats it as a retry (see the retry ballot rule in docs/internals/protocol.md).
 /// </summary>
 /// <remarks>
-/// Taking a higher ballot would also block the first attempt. However, retries would then depose every owner that is slower than
-/// the gateway timeout, which would abort all of its in-flight writes.
+/// The alternative is to take a higher ballot for each such retry, which also invalidates the first attempt. However, an owner
+/// that is slower than the gateway's timeout would then change its ballot repeatedly and abort its in-flight writes each time.
 /// </remarks>
 internal sealed class ReorderedAttempts
 {
-    /// <summary>The maximum number of tracked requests. A further retry forces a higher ballot, which clears the set.</summary>
+    /// <summary>
+    /// The maximum number of tracked requests. At the limit, the next retry forces the owner to take a new ballot, which clears
+    /// the set.
+    /// </summary>
     public const int MaxCount = 1024;
 
     private readonly HashSet<RequestId> _requests = [];
@@ -24,12 +26,16 @@ internal sealed class ReorderedAttempts
     public void Clear() => _requests.Clear();
 
     /// <summary>
-    /// Tracks a retry that would otherwise require a higher ballot, so that it can execute under the current ballot.
+    /// Remembers a retry that may have overtaken its first attempt, so that the retry can execute without the owner taking a new
+    /// ballot.
     /// </summary>
     /// <param name="request">The attempt that has arrived.</param>
-    /// <param name="currentBallot">The owner's current ballot, or none.</param>
+    /// <param name="currentBallot">
+    /// The owner's current ballot, or <see cref="Ballot.None"/> if this node does not own the shard.
+    /// </param>
     /// <returns>
-    /// The request. If it can now execute under the current ballot, <see cref="RequestMode.RequireHigherBallot"/> is cleared.
+    /// The request, without the <see cref="RequestMode.RequireHigherBallot"/> flag if it can now execute under the current
+    /// ballot.
     /// </returns>
     public Request Track(Request request, Ballot currentBallot)
     {

@@ -17,8 +17,8 @@ internal sealed class ShardBallot(ProposerContext context)
     public bool IsOwner { get; private set; }
 
     /// <summary>
-    /// Gets a value indicating whether blind writes are allowed. A blind write erases the key's deduplication list. Blind writes
-    /// are therefore disabled briefly after a takeover, while gateways retry the previous owner's undecided requests.
+    /// Gets a value indicating whether blind writes, which skip reading the current record, are allowed. They are disabled
+    /// briefly after a takeover, because they erase the deduplication entries that retries of the previous owner's requests need.
     /// </summary>
     public bool AllowsBlindWrites => context.NowMs >= _blindWritesAllowedAtMs;
 
@@ -26,8 +26,8 @@ internal sealed class ShardBallot(ProposerContext context)
     /// <returns>True if this coordinator owns the shard and its ballot has been superseded.</returns>
     public bool Observe(Ballot ballot)
     {
-        // Ignore ballots from an epoch that this node has not installed, because it could not outbid them. A correct node never
-        // sends such a ballot.
+        // Ignore a ballot from a future epoch, because this node could not choose a ballot above it. A correct node never sends
+        // such a ballot.
         if (HighestSeen < ballot && ballot.Epoch <= context.Configuration.Epoch)
             HighestSeen = ballot;
         return IsOwner && _localBallot < HighestSeen;

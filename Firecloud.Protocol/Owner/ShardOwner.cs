@@ -15,14 +15,14 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
     private readonly ReorderedAttempts _reorderedAttempts = new();
     private readonly ShardBallot _ballot = new(context);
 
-    // The time at which a quorum had promised the current ballot. No write of an earlier ballot can be chosen afterwards.
+    // The time at which a quorum first promised the current ballot. After that, no write under a lower ballot can be chosen.
     private long? _confirmedMs;
 
-    // The last time at which this owner read a leased record from an earlier ballot without proof that it was chosen.
+    // The last time at which this owner read a previous owner's lease that was not known to be chosen.
     private long _adoptedMs;
-    private int _consecutiveReads; // The number of consecutive quorum reads that count towards reclaiming the shard.
+    private int _consecutiveReads; // Consecutive quorum reads. Enough of them make this node the owner again.
 
-    // The Confirm call for the current ballot, if that ballot was taken to reclaim the shard for reads.
+    // The call that confirms the current ballot. It is set only if this node took back the shard to serve gets.
     private ConfirmCall? _reclaimCall;
 
     public int Shard { get; } = shard;
@@ -36,8 +36,8 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
     public bool IsOwner => _ballot.IsOwner;
 
     /// <summary>
-    /// Gets a value indicating whether this owner serves gets. After the shard is reclaimed, gets continue to use quorum reads
-    /// until the new ballot is confirmed, because quorum reads do not wait for a disk sync.
+    /// Gets a value indicating whether this node serves gets as the shard owner. After the node takes back a shard, gets keep
+    /// using quorum reads until the new ballot is confirmed, so that they do not wait for a disk sync.
     /// </summary>
     public bool ServesGets => IsOwner && _reclaimCall is not { IsDone: false };
 
@@ -56,8 +56,8 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
     private DeferredReplyQueue DeferredReplies => field ??= new DeferredReplyQueue(context, this);
 
     /// <summary>
-    /// Executes a request if it satisfies the first-attempt and retry ballot rules. Otherwise, rejects the request, redirects it,
-    /// or replies with the current ballot.
+    /// Executes a request if this node can run it under a ballot that is safe for the attempt. Otherwise, rejects the request,
+    /// redirects it, or replies with the current ballot.
     /// </summary>
     public void Submit(Request request, IRequestOrigin origin)
     {
@@ -94,8 +94,8 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
     }
 
     /// <summary>
-    /// Gives up the ownership of the shard. Requests that have written nothing are redirected, and in-flight writes are reported
-    /// as undecided.
+    /// Gives up the ownership of the shard. Requests that have written nothing are redirected. For each in-flight write, the
+    /// gateway is notified that the write may or may not have been applied.
     /// </summary>
     public void StepDown() => StepDown(ReplyStatus.Redirect);
 
@@ -112,10 +112,9 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
     }
 
     /// <summary>
-    /// Steps down because no quorum is responsive. Requests that have written nothing are refused, and in-flight writes are
-    /// reported as undecided so that their gateways retry without waiting for a timeout.   Another node may own the shard when
-    /// the quorum returns. A write under the old ballot could then be partially accepted, whereas a rejected Prepare under a new
-    /// ballot writes nothing.
+    /// Steps down because no quorum is responsive. Requests that have written nothing are refused, and the gateways of in-flight
+    /// writes are notified so that they retry immediately. Keeping the ballot would risk partially accepted writes, because
+    /// another node may own the shard by the time the quorum returns.
     /// </summary>
     public void OnQuorumLost() => StepDown(ReplyStatus.NoQuorum);
 
@@ -129,7 +128,7 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
         var newest = call.GetNewest(context.Configuration.Votes, context.Rules).Record;
         if (context.Rules.Ballots.HasLostOwnership(newest.Version, Ballot))
         {
-            // A later owner wrote this record, so the waiting requests must restart under a higher ballot or on another node.
+            // A newer owner wrote this record, so this node has lost the shard. Step down and redirect the waiting requests.
             ObserveBallot(newest.Version.Ballot);
             StepDown();
             return;
@@ -140,7 +139,7 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
             RefreshCached(state);
         if (state.NeedsExpiryCheck)
             CheckReportedExpiry(state);
-        // The Prepare call also serves as the Confirm for the request that caused it, because a quorum promised the ballot after
+        // The request that started the Prepare call needs no separate Confirm call, because a quorum promised the ballot after
         // that request arrived.
         foreach (var pendingOperation in state.TakeWaiting())
             ExecuteCached(state, pendingOperation, confirmed: ReferenceEquals(pendingOperation.Request, call.Initiator));
@@ -170,13 +169,13 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
     }
 
     /// <summary>
-    /// Handles a replica's rejection of a version that is not above its purge watermark. The record is rewritten under a new
-    /// version if it is still the latest.
+    /// Handles a replica's rejection of a write whose version is not above the replica's highest purged version. If the rejected
+    /// record is still the key's latest, it is rewritten under a new version.
     /// </summary>
     public void OnTooOld(AcceptCall call)
     {
-        // Stop retransmitting a chosen call, because the replica would reject it again. If the key is no longer cached, the
-        // replica requests a rewrite during its next anti-entropy comparison.
+        // If the write has already reached a quorum, stop retransmitting it, because the replica would reject it again. If the
+        // key is no longer cached, the replica will request a rewrite during anti-entropy.
         if (call.IsDone)
             context.Calls.Remove(call);
         var isNewest = _keys.Contains(call.State) && call.State.Latest!.Version == call.Record.Version;
@@ -199,8 +198,8 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
     }
 
     /// <summary>
-    /// Handles a replica's report that a value has expired. The owner checks the expiration against its own clock and writes a
-    /// tombstone if it agrees.
+    /// Handles a replica's report that a value has expired. The owner writes a tombstone only if the value has also expired
+    /// according to the owner's clock.
     /// </summary>
     public void Expire(Key key)
     {
@@ -216,8 +215,8 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
     }
 
     /// <summary>
-    /// Checks whether a tombstone that every member has accepted is still the key's latest record. If so, the key is removed from
-    /// the cache unless it is in use.
+    /// Checks whether a tombstone can be purged, which requires it to still be the key's latest record. If so, the key is also
+    /// removed from the cache unless it is in use.
     /// </summary>
     /// <returns>True if the tombstone can be purged.</returns>
     public bool TryReleaseTombstone(AcceptCall call)
@@ -242,19 +241,19 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
     }
 
     /// <summary>
-    /// Counts a get that a quorum read served, and reclaims the shard after enough such gets. Otherwise, a read-only shard would
-    /// stay unowned after a restart or a pause, and every get would read two stores.
+    /// Counts a quorum read, and takes back ownership of the shard after enough consecutive reads. Otherwise, a shard without
+    /// writes would have no owner after a restart or a pause, and every get would need a quorum read.
     /// </summary>
     /// <param name="version">The version that the quorum read returned.</param>
     /// <param name="isLarge">
-    /// True if the value is large. Such reads reset the count, because a Prepare call would transfer the value from every queried
-    /// member.
+    /// True if the value is large. A large value resets the count of consecutive reads, because an owner would have to fetch the
+    /// value from every member of a quorum.
     /// </param>
     public void OnRead(EntryVersion version, bool isLarge)
     {
         if (IsOwner || context.Limits.ReclaimAfterGets == 0)
             return;
-        ObserveBallot(version.Ballot); // The announcement from the ballot's owner may not have arrived.
+        ObserveBallot(version.Ballot); // This node may have missed the announcement of that ballot.
         _consecutiveReads = isLarge || !context.Reachability.CanReclaim(this) ? 0 : _consecutiveReads + 1;
         if (_consecutiveReads < context.Limits.ReclaimAfterGets)
             return;
@@ -296,8 +295,8 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
         state.NeedsRewrite = false;
         // No rewrite is needed if the latest record is already in flight or is still being retransmitted.
         var isInFlight = state.LastAccept?.Record == state.Latest;
-        // If the quorum has no record, some member still stores a record that the others have purged. Writing and purging a newer
-        // tombstone removes that record.
+        // The latest record may be absent while one member still stores an old record that the others have purged. The rewrite
+        // then writes a new tombstone, which removes the old record.
         if (!isInFlight)
             Rewrite(state, state.Latest!);
     }
@@ -332,14 +331,13 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
     {
         if (record.Modified.Ballot == Ballot)
             return context.Leases.GetAssignedByMs(record.Modified.Sequence, context.NowMs);
-        // The record was written under an earlier ballot. A chosen record must have existed by the time a quorum promised the
-        // current ballot. If the record is not known to be chosen, a deposed owner may have written it just now, so the current
-        // time is the only safe bound.
+        // A previous owner wrote the record. If it is chosen, it already existed when a quorum promised the current ballot.
+        // Otherwise, the previous owner may have written it just now, so the current time is the only safe bound.
         if (record.Version.Ballot != Ballot)
             return isDecided ? _confirmedMs!.Value : context.NowMs;
-        // This owner rewrote an inherited value under its own ballot and then evicted the key. There are two upper bounds on the
-        // original write time: the time of the rewrite, and the last time at which this owner inherited any lease. Use the
-        // smaller one, because the first alone would restart the lease at every rewrite.
+        // A previous owner wrote the value, and this owner rewrote it and later evicted it. The original write happened before
+        // the rewrite, and also before this owner last took over a lease. Use the earlier of these two times, so that a rewrite
+        // does not restart the lease.
         var inheritedMs = Math.Max(_confirmedMs!.Value, _adoptedMs);
         return Math.Min(inheritedMs, context.Leases.GetAssignedByMs(record.Version.Sequence, context.NowMs));
     }
@@ -355,8 +353,8 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
         }
         if (!pendingOperation.IsFirstAttempt && state.FindInFlight(request.Id) is { } inFlight)
         {
-            // An earlier attempt of this request is still in flight. Its result also applies to this attempt once it is chosen,
-            // regardless of later writes.
+            // An earlier attempt of this request is still in flight. Reply with the result of that attempt as soon as its record
+            // is chosen.
             var written = Replies.ForWrite(request, inFlight);
             state.DeferredReplies.Add(
                 new DeferredReply(pendingOperation, state, inFlight.Record, written) { IsConfirmed = true }
@@ -375,13 +373,14 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
             context.Outbox.Reply(pendingOperation.Origin, Replies.NotExecuted(request, ReplyStatus.Unknown));
             return;
         }
-        // Treat an expired value as absent. A write replaces the expired value. If the request writes nothing, a tombstone is
-        // written below instead.
+        // Evaluate the operation as if an expired value were absent. If the operation writes nothing, the expired value is
+        // replaced with a tombstone below.
         var effective = context.Rules.Expiration.IsExpired(latest, GetExpiryClockMs(state))
             ? context.Rules.Expiration.AsExpired(latest)
             : latest;
         var decision = Decide(request.Operation, effective);
-        // The failed condition of a retry is stored, so that it supersedes any partial write from an earlier attempt.
+        // Reply without writing if the condition of a first attempt has failed. A retry must store its failure in the record, to
+        // supersede any partial write from an earlier attempt.
         if (!decision.Writes && !context.Rules.AtMostOnce.RecordsFailedCondition(pendingOperation.IsFirstAttempt))
         {
             DeferredReplies.Add(
@@ -459,7 +458,7 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
     {
         state.Latest = null;
         if (state.IsIdle)
-            return; // Return early for idle keys, which are most of up to 100,000 cached keys.
+            return; // Fast path: the cache can be large, and most of its keys are idle.
         foreach (var pendingOperation in state.Waiting.Concat(state.DeferredReplies.ToArray().Select(a => a.PendingOperation)))
         {
             context.Outbox.Reply(pendingOperation.Origin, Replies.NotExecuted(pendingOperation.Request, unsentStatus));

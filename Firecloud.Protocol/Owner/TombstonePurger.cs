@@ -1,8 +1,8 @@
 // A shard owner purges a tombstone after every member has accepted it and a delay has passed (see "Tombstone purging" in
 // docs/internals/protocol.md).
 //
-// The delay is needed because purging also discards the tombstone's deduplication list. A request in that shard that was in
-// flight at the time could then end as unknown when it is retried. After the delay, such retries have normally completed.
+// Purging also discards the tombstone's deduplication list. Afterwards, a retry of any earlier request in the same shard may have
+// an unknown outcome. The delay gives such retries time to complete.
 using Firecloud.Protocol.Messages;
 
 namespace Firecloud.Protocol.Owner;
@@ -21,8 +21,8 @@ internal sealed class TombstonePurger(ProposerContext context)
     public int PendingCount => _pending.Count;
 
     /// <summary>
-    /// Handles a replica's response to the Accept of a chosen tombstone. The purge is scheduled once every member has accepted
-    /// the tombstone.
+    /// Handles a replica's response to the write of a tombstone that has already reached a quorum. The purge is scheduled once
+    /// every member has accepted the tombstone.
     /// </summary>
     public void OnResponse(AcceptCall call)
     {

@@ -33,11 +33,11 @@ internal sealed class Acceptor(IRecordStore store, int self, uint epoch)
     /// <summary>Gets the callback that is invoked for each newly accepted record. See <see cref="ChangeLog.Add"/>.</summary>
     internal Action<Key, EntryVersion>? OnAccepted { get; init; }
 
-    /// <summary>Splits a batch, so that operations that depend only on synced state do not wait for the next sync.</summary>
+    /// <summary>
+    /// Splits a batch into the operations that can complete now and those that must wait for the store's next sync.
+    /// </summary>
     /// <param name="request">The batch of replica operations.</param>
-    /// <returns>
-    /// The operations that can be completed immediately and the operations that must wait for a sync. An empty part is null.
-    /// </returns>
+    /// <returns>The two parts of the batch. A part is null if it has no operations.</returns>
     public (ReplicaRequest? Immediate, ReplicaRequest? AfterSync) SplitBySyncRequirement(ReplicaRequest request)
     {
         var items = request.Items;

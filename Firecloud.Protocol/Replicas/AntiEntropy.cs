@@ -33,15 +33,15 @@ internal sealed class AntiEntropy(
     private const int MaxShards = 16;
     private const int MaxLeaves = 1024; // The maximum number of tree leaves in one request.
 
-    // The maximum number of bytes sent for one tree leaf in one response. This is enough for about 10,000 keys or more, and is
-    // well below the maximum frame size.
+    // The maximum number of bytes that one response carries for one Merkle tree leaf. It holds about 10,000 keys and is well
+    // below the maximum frame size.
     private const int MaxLeafBytes = 1 << 20;
     private const int BytesPerVersion = 48; // The estimated size of one version entry, excluding the key.
     private const long TimeoutMs = 1000;
 
     private readonly Rules _rules = rules ?? Rules.Protocol;
 
-    // The last key sent for each tree leaf that did not fit into one response.
+    // For each Merkle tree leaf that is sent in several parts, the last key sent so far.
     private readonly Dictionary<(int Member, int Shard, int Leaf), Key> _leafResumeKeys = [];
     private readonly int[] _differingShards = new int[configuration.Members.Count];
     private readonly long[] _missingRecords = new long[configuration.Members.Count];
@@ -63,8 +63,8 @@ internal sealed class AntiEntropy(
     public List<(int Member, object Message)> Outbox { get; } = [];
 
     /// <summary>
-    /// Gets the keys whose remote record was rejected because its version is not above the purge watermark. The caller reports
-    /// these keys to their owners and clears the list.
+    /// Gets the keys that were not copied because the remote record may predate a deletion whose tombstone was purged here. The
+    /// caller reports these keys to their shard owners and clears the list.
     /// </summary>
     public List<Key> TooOldKeys { get; } = [];
 
@@ -74,7 +74,10 @@ internal sealed class AntiEntropy(
     /// </summary>
     public IReadOnlyList<int> DifferingShards => _differingShards;
 
-    /// <summary>Gets the largest number of records that this replica lacked in its last comparison with any member.</summary>
+    /// <summary>
+    /// Gets the number of records that this replica was missing in the latest comparison with each member, as the maximum over
+    /// all members.
+    /// </summary>
     public long MissingRecords => _missingRecords.Max();
 
     /// <summary>Gets the total number of records copied from other replicas.</summary>
@@ -92,8 +95,8 @@ internal sealed class AntiEntropy(
     public Key LastDivergentKey { get; private set; }
 
     /// <summary>
-    /// Sets the reachable members that have a complete store. A newly reachable member triggers a comparison
-    /// immediately.
+    /// Sets the members with which this replica can compare its records. If the set gains a member, the next comparison starts
+    /// without a pause.
     /// </summary>
     public void SetReachable(MemberSet members)
     {
@@ -145,8 +148,8 @@ internal sealed class AntiEntropy(
         return new VersionsResponse(self, request.Nonce, versions);
     }
 
-    // A client can craft keys that all hash to one tree leaf. Such a leaf is sent in parts, and each request for the leaf returns
-    // the next part.
+    // Appends the key versions of one Merkle tree leaf and returns their size in bytes. A large leaf is sent in parts, one per
+    // request, because a client can craft many keys that hash to the same leaf.
     private int AppendLeafVersions(int requester, int shard, int leaf, List<KeyVersion> versions)
     {
         _leafResumeKeys.Remove((requester, shard, leaf), out var last);
@@ -240,8 +243,9 @@ internal sealed class AntiEntropy(
     }
 
     /// <summary>
-    /// Stores a record that was copied by anti-entropy or read repair, and marks it as not counting towards a quorum. The record
-    /// must be newer than the local record. If the key is not stored, the version must be above the purge watermark.
+    /// Stores a record that anti-entropy or read repair has copied from another replica. The copy does not count towards a
+    /// quorum. It is ignored unless it is newer than the local record or, if there is no local record, newer than every purged
+    /// tombstone of the shard.
     /// </summary>
     /// <returns>True if the record was stored.</returns>
     public bool StoreUnaccepted(Key key, Record record)
@@ -287,7 +291,7 @@ internal sealed class AntiEntropy(
 
     private void FinishComparison(int pauseMs)
     {
-        // A member that supplied records is selected again for the next comparison.
+        // If the member had records to copy, it may have more, so compare with the same member again next time.
         if (pauseMs == limits.BusyPauseMs)
             _previousPeer = (_currentPeer + configuration.Members.Count - 1) % configuration.Members.Count;
         _currentPeer = -1;

@@ -17,7 +17,8 @@ namespace Firecloud.Protocol.Replicas;
 /// </param>
 /// <param name="MaxPageBytes">The approximate size of one response. A response holds at least one entry.</param>
 /// <param name="LookBack">
-/// The number of entries retained while no node polls the log. A node that starts polling receives these entries first.
+/// The number of recent entries retained even when no node polls the log. A node that starts polling receives these entries
+/// first.
 /// </param>
 internal sealed record ChangeLogLimits(
     int MaxEntries = 64 * 1024,
@@ -41,7 +42,8 @@ internal sealed class ChangeLog(Random random, int self, ChangeLogLimits limits,
     public const int LookBack = 4096;
 
     private const int BytesPerEntry = 24; // The estimated size of one entry in bytes, excluding the key.
-    private const long LongPollTimeoutMs = 1500; // This is half of the polling node's response timeout.
+    // How long a poll waits for new entries. It is half of the polling node's response timeout.
+    private const long LongPollTimeoutMs = 1500;
     private const long FullRetentionAfterPollMs = 60_000;
 
     private readonly RingBuffer<Change> _changes = new();

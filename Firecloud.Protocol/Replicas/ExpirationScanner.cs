@@ -11,8 +11,8 @@ namespace Firecloud.Protocol.Replicas;
 internal sealed class ExpirationScanner(IRecordStore store, int maxKeys)
 {
     /// <summary>
-    /// The delay between a value's expiration and its report, in milliseconds. The delay avoids reports for values that a client
-    /// accesses first, and it tolerates small clock differences.
+    /// The time in milliseconds that the scanner waits after a value expires before reporting it. The wait tolerates small clock
+    /// differences and gives a client request the chance to delete the value first.
     /// </summary>
     public const long GraceMs = 1000;
 
@@ -23,8 +23,8 @@ internal sealed class ExpirationScanner(IRecordStore store, int maxKeys)
     /// <summary>Returns the expired keys to report to their owners, or an empty list if the next scan is not due yet.</summary>
     /// <param name="nowMs">The current time of a monotonic clock, in milliseconds.</param>
     /// <param name="wallMs">
-    /// The replica's wall-clock time, in milliseconds since the Unix epoch. It only selects candidates, because the owner's clock
-    /// decides whether a value has expired.
+    /// The replica's wall-clock time, in milliseconds since the Unix epoch. It is used only to find candidates. The shard owner's
+    /// clock decides whether a value has expired.
     /// </param>
     public IReadOnlyList<Key> FindExpiredKeys(long nowMs, long wallMs)
     {

@@ -6,8 +6,8 @@ namespace Firecloud.Protocol.Replicas;
 /// The state of one replica, as described under replica state in docs/internals/protocol.md. Implementations are not thread-safe.
 /// </summary>
 /// <remarks>
-/// Reads see all earlier writes, whether synced or not. <see cref="Replica"/> withholds every response that depends on unsynced
-/// state. The store's owner opens, syncs and closes it through <c>IOpenStore</c>.
+/// Reads see all earlier writes, even those that are not synced yet. <see cref="Replica"/> delays a response until the state that
+/// it depends on is synced. The store is opened, synced and closed through <c>IOpenStore</c>.
 /// </remarks>
 internal interface IRecordStore
 {
@@ -66,7 +66,10 @@ internal interface IRecordStore
     /// <param name="ballot">The new promised ballot, which must not be lower than the current one.</param>
     void SetPromised(int shard, Ballot ballot);
 
-    /// <summary>Raises the promised ballot of a shard if <paramref name="ballot"/> is higher.</summary>
+    /// <summary>
+    /// Raises the promised ballot of a shard to <paramref name="ballot"/>, unless the promised ballot is already at least as
+    /// high.
+    /// </summary>
     /// <param name="shard">The shard index.</param>
     /// <param name="ballot">The ballot to promise. A ballot below the current promise has no effect.</param>
     void RaisePromised(int shard, Ballot ballot)
@@ -127,13 +130,15 @@ internal interface IRecordStore
     /// <param name="maxCount">The maximum number of keys to return.</param>
     IReadOnlyList<Key> GetExpiredKeys(long untilMs, int maxCount);
 
-    /// <summary>Returns true if a response that contains only this key's record can be sent without waiting for a sync.</summary>
+    /// <summary>
+    /// Returns true if the key's record is durable, so that it can be sent in a response without waiting for a sync.
+    /// </summary>
     /// <param name="shard">The shard that contains the key.</param>
     /// <param name="key">The key to check.</param>
     bool IsSynced(int shard, Key key);
 
     /// <summary>
-    /// Returns true if a response that contains only the shard's promised ballot can be sent without waiting for a sync.
+    /// Returns true if the shard's promised ballot is durable, so that it can be sent in a response without waiting for a sync.
     /// </summary>
     /// <param name="shard">The shard index.</param>
     bool IsPromiseSynced(int shard);

@@ -12,11 +12,13 @@ internal readonly record struct RecordMetadata(EntryVersion Version, ulong Diges
     /// <summary>Gets the expiration time in milliseconds since the Unix epoch, or 0 if the value never expires.</summary>
     public long Expires { get; init; }
 
-    /// <summary>Gets the size in bytes of the value plus the retained previous value, if any.</summary>
+    /// <summary>
+    /// Gets the combined size in bytes of the record's value and, if the record keeps it, the key's previous value.
+    /// </summary>
     public int ValueBytes { get; init; }
 
     /// <summary>
-    /// Gets a value indicating whether the record was copied by recovery or repair and has not been accepted. See
+    /// Gets a value indicating whether the record was copied by recovery or repair instead of stored by an Accept. See
     /// <see cref="StoredRecord.IsUnaccepted"/>.
     /// </summary>
     public bool IsUnaccepted { get; init; }

@@ -33,7 +33,8 @@ internal sealed class Recovery
 
     private const long RetryIntervalMs = 400;
 
-    // After this time without a response, other members are used instead, and a forced recovery stops waiting for the member.
+    // The time without a response after which a member counts as unresponsive. The recovery then requests the data from other
+    // members.
     private const long UnresponsiveAfterMs = 2000;
 
     // The maximum number of times that the retry interval for state transfer requests is doubled.
@@ -47,14 +48,14 @@ internal sealed class Recovery
     private readonly Rules _rules;
     private readonly long _maxBufferedBytes;
 
-    // The crash vector that each member returned for the incarnation request.
+    // The crash vector from each member's <see cref="IncarnationResponse"/>, or null if the member has not responded.
     private readonly CrashVector?[] _incarnationResponses;
 
-    // For each member that serves as a source of state, the incarnation to which that state belongs.
+    // For each member, the incarnation number that it had when it agreed to send its state, or null if it has not agreed.
     private readonly long?[] _sourceIncarnations;
     private readonly bool[] _hasMergedStateFrom; // For each member, true if any of its state has been merged.
 
-    // For each member, the last time at which it responded or had no request pending.
+    // For each member, the time of its last response. The time also advances while no request to the member is pending.
     private readonly long[] _lastResponseMs;
     private readonly long[] _lastRetryMs; // For each member, the time of the last retry.
     private readonly int[] _retryCounts; // For each member, the number of retried state transfer requests.
@@ -62,7 +63,8 @@ internal sealed class Recovery
     private CrashVector _knownCrashVector; // The highest incarnation of each member that any response has reported.
     private int _startedShards; // The number of shards whose transfer has started, which is also the index of the next shard.
     private ulong _nonceCounter;
-    private long _estimatedChunkBytes; // The estimated chunk size, computed as a decaying maximum over recent chunks.
+    // The expected size of the next chunk: the size of the largest recent chunk, reduced over time.
+    private long _estimatedChunkBytes;
     private long _recordsInCompletedShards;
     private long _nowMs;
 
@@ -114,7 +116,8 @@ internal sealed class Recovery
     public long RecordsCopied => _recordsInCompletedShards + _activeShards.Sum(s => s.RecordsWritten);
 
     /// <summary>
-    /// Gets the approximate size in bytes of the records that are buffered until other members have sent the same tree leaves.
+    /// Gets the approximate size in bytes of the records that were received but not written yet. A record is buffered until
+    /// enough members have sent its Merkle tree leaf.
     /// </summary>
     public long BufferedBytes => _activeShards.Sum(s => s.BufferedBytes);
 
@@ -135,8 +138,7 @@ internal sealed class Recovery
             return;
         for (var member = 0; member < _sourceIncarnations.Length; member++)
         {
-            // A member that has not responded to a retry is still considered unresponsive, even if other members have taken over
-            // its shards.
+            // A member that missed a retry stays unresponsive until it responds, even if no request to it is pending any more.
             var isUnresponsive = _lastResponseMs[member] < _lastRetryMs[member];
             if (
                 _sourceIncarnations[member] is not null
@@ -188,7 +190,8 @@ internal sealed class Recovery
 
     public void OnChunk(StateChunk chunk)
     {
-        // The crash vector of a response to an earlier request is still valid, because incarnation numbers only increase.
+        // Use the chunk's crash vector even if the chunk is a late response. Incarnation numbers only increase, so an old vector
+        // does no harm.
         if (IsDone || Incarnation == 0 || chunk.From == _self)
             return;
         if (ObserveCrashVector(chunk.From, chunk.CrashVector))
@@ -203,7 +206,7 @@ internal sealed class Recovery
             return;
         if (chunk.Position == 0 && progress.Position != 0)
         {
-            // The sender has restarted and lost its key list, so the old position is invalid. Request the shard from the start.
+            // The sender has restarted and lost the key list to which the position refers. Request the shard from the start.
             progress = default;
         }
         else if (chunk.Position == progress.Position && shard.IsValidChunk(chunk))
@@ -261,14 +264,13 @@ internal sealed class Recovery
         SendRequests(_ => true);
     }
 
-    // Merges a received crash vector and returns true if the state transfer must restart.
+    // Merges a received crash vector and returns true if the state transfer must restart. There are two reasons for a restart.
     //
-    // The state that a member has sent becomes invalid once a later incarnation of that member is known, because it may contain a
-    // value that all other members have since deleted and purged.
+    // A source member has lost its state since it sent data. That data may contain a value that all other members have since
+    // deleted and purged.
     //
-    // All received state becomes invalid if an abandoned recovery registered a higher incarnation than this one. A quorum must
-    // register the incarnation that votes, because the next recovery could otherwise reuse its number and make the two
-    // indistinguishable.
+    // An earlier, abandoned recovery of this replica registered a higher incarnation number than the current recovery. The
+    // replica must then register a new number with a quorum, or a later recovery could reuse the number with which it votes.
     private bool ObserveCrashVector(int from, CrashVector crashVector)
     {
         _lastResponseMs[from] = _nowMs;
@@ -311,8 +313,8 @@ internal sealed class Recovery
         }
     }
 
-    // The retry interval grows exponentially. If every interval were shorter than the response time, each response would be
-    // superseded by a retry before it arrived.
+    // Resends the pending chunk requests and doubles the retry interval. Without the backoff, a slow member's responses could
+    // always arrive after a retry had replaced the request.
     private void RetryStateRequests(int member)
     {
         _retryCounts[member] = Math.Min(_retryCounts[member] + 1, MaxBackoffDoublings);
@@ -338,8 +340,8 @@ internal sealed class Recovery
             RequestMoreChunks();
     }
 
-    // When the buffer is full, no more data is requested from members that are ahead. The next leaf of the first shard is always
-    // requested, so that the recovery cannot stall.
+    // Requests chunks until the buffer limit is reached. The data that the first active shard is waiting for is requested even
+    // above the limit, so that the recovery cannot stall.
     private void RequestMoreChunks()
     {
         var bytes = BufferedBytes + _activeShards.Sum(s => s.Transfers.Count(p => p.IsRequestInFlight)) * _estimatedChunkBytes;
@@ -363,8 +365,8 @@ internal sealed class Recovery
         }
     }
 
-    // Selects a minimal quorum of senders, which rotates by shard to spread the load. A member that ignores retries is replaced
-    // only after a delay, because its replacement must send the shard from the start.
+    // Selects the members that send a shard: a minimal quorum that varies by shard to spread the load. An unresponsive member is
+    // replaced only after a delay, because its replacement must send the shard from the start.
     private MemberSet SelectSenders(int shard)
     {
         var all = OtherMembersWhere(i => _sourceIncarnations[i] is not null);
@@ -382,8 +384,8 @@ internal sealed class Recovery
         return selected;
     }
 
-    // A request for position 0 makes the sender create a new key list, to which later positions refer. Each such request
-    // therefore gets a new nonce.
+    // A request for position 0 makes the sender take a new snapshot of the shard's keys. It gets a new nonce, so that chunks from
+    // different snapshots are not mixed.
     private void RequestChunk(int member, ShardMerge shard)
     {
         ref var progress = ref shard.Transfers[member];

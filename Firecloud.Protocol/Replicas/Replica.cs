@@ -18,7 +18,7 @@ namespace Firecloud.Protocol.Replicas;
 internal sealed class Replica
 {
     private readonly int _self;
-    private Member _member; // The member identity under which this replica stores records.
+    private Member _member; // The member that this replica represents, even if it has since lost its slot.
     private readonly IRecordStore _store;
     private readonly ReplicaLimits _limits;
     private readonly Random _random;
@@ -41,7 +41,7 @@ internal sealed class Replica
     private ConfigurationRecord? _pendingConfiguration; // A new configuration record that is waiting for the next sync.
     private ConfigurationRecord? _syncingConfiguration; // The configuration record that the current sync is persisting.
 
-    // True if the replica has voted since it started, which proves that the cluster knew its address.
+    // True if the replica has been a voter since it started, which proves that the cluster knew its address.
     private bool _hasVoted;
     private bool _isSyncing;
     private bool _hadRequestsSinceTick; // True if a coordinator has sent a request since the last tick.
@@ -79,8 +79,8 @@ internal sealed class Replica
     public DiskSpaceStatus DiskSpace { get; set; } = DiskSpaceStatus.NoDisk;
 
     /// <summary>
-    /// Gets a value indicating whether the replica may vote. The node must be in the voting state, and its store must be complete
-    /// and belong to the current occupant of the member slot.
+    /// Gets a value indicating whether the replica may vote. This requires that the node is in the voting state, is still a
+    /// member, and has a complete store that was created for this member.
     /// </summary>
     public bool CanVote =>
         _view.State == NodeState.Voting
@@ -149,7 +149,7 @@ internal sealed class Replica
         {
             case ReplicaRequest m when m.From != self:
                 OnRequest(m);
-                // This is the common case, and it produces no recovery or anti-entropy output to collect.
+                // Skip CollectOutput on this hot path, because the request produces no recovery or anti-entropy messages.
                 return true;
             case IncarnationResponse m when m.From != self:
                 Recovery?.OnResponse(m);
@@ -224,8 +224,7 @@ internal sealed class Replica
     /// </summary>
     public void OnConfigurationCommitted(ConfigurationRecord record)
     {
-        // The epoch is checked separately, because a newly created store has no configuration record and an old update may arrive
-        // late.
+        // Ignore an outdated record. The epoch is checked too, because a new store has no record to compare with.
         if (!record.IsNewerThan(_store.Configuration) || record.Configuration.Epoch < Epoch)
             return;
         // A node that has never been a member, or whose address has changed, ignores configurations until one of them includes
@@ -252,7 +251,7 @@ internal sealed class Replica
         _stateServer.ReleaseTransfers(view.Voting);
         if (view.State == NodeState.Joining && !_store.Identity.IsComplete)
             MarkStoreComplete(new ClusterIdentitySynced());
-        // A complete store does not recover again, because a view that still reports the Recovering state may arrive after the
+        // Start a recovery only if the store is incomplete. An outdated view may still report the Recovering state after the
         // recovery has finished.
         if (view.State == NodeState.Recovering && Recovery is null && !_store.Identity.IsComplete)
         {
@@ -335,7 +334,7 @@ internal sealed class Replica
         {
             var notifications = _immediate.GetHostNotifications().Concat(_afterSync.GetHostNotifications()).ToArray();
             StartEpoch(record.Configuration);
-            // A replica without a complete store takes its member identity from the new configuration.
+            // A replica that is still joining or recovering takes its join epoch from the new configuration.
             if (!_store.Identity.IsComplete && record.Configuration.IsInSlot(_member, _self))
                 _member = SlotOccupant;
             foreach (var notification in notifications)
@@ -399,8 +398,8 @@ internal sealed class Replica
             outbox.Add(request.From, response);
     }
 
-    // If the disk is full, reject new values as long as the other members form a quorum. If they do not, accept the values,
-    // because owners then send only required rewrites. If the disk has no space for any write, serve only reads.
+    // Drops the operations that a full disk cannot hold. Writes of values are kept only if this replica is needed for a quorum,
+    // because owners then only rewrite existing values. With no space at all, only reads are kept.
     private ReplicaRequest FilterByDiskSpace(ReplicaRequest request)
     {
         var othersFormQuorum = _configuration.Votes.IsQuorum(_view.Usable.Without(_self) - _view.DiskFull);
@@ -433,8 +432,8 @@ internal sealed class Replica
         _afterSync.Add(ReplicaReceiver.Host, _self, notification);
     }
 
-    // The local coordinator needs the promised ballots so that its first ballots are higher. Otherwise its first writes would be
-    // rejected.
+    // Sends the promised ballots to the local coordinator, so that it starts with ballots above them. Otherwise, its first writes
+    // would be rejected.
     private void SendPromisesToCoordinator()
     {
         var promised = new Ballot[_configuration.Shards];
@@ -443,8 +442,8 @@ internal sealed class Replica
         _immediate.Add(ReplicaReceiver.Coordinator, _self, new PromisedBallots(promised));
     }
 
-    // Asks the shard owners to rewrite records that are too old to copy, purge old tombstones and delete expired values. Each key
-    // is sent to its shard's preferred member, which is the owner or will become the owner.
+    // Asks the shard owners to purge old tombstones, delete expired values, and rewrite the records that anti-entropy refused to
+    // copy because they may predate a purge. Each key is sent to the preferred owner of its shard.
     private void SendRefreshRequests(IReadOnlyList<Key> tooOld, IReadOnlyList<Key> tombstones, IReadOnlyList<Key> expired)
     {
         if (tooOld.Count + tombstones.Count + expired.Count == 0)
@@ -473,8 +472,8 @@ internal sealed class Replica
             SkipToLaterEpoch();
     }
 
-    // A forced recovery skips ahead to a later epoch, because the abandoned members may return with versions higher than any
-    // known here. New writes must take precedence over those versions.
+    // Skips to a later epoch after a forced recovery, so that new writes take precedence over any versions that the abandoned
+    // members still hold when they return.
     private void SkipToLaterEpoch()
     {
         var known = _store.Configuration ?? new ConfigurationRecord(_configuration);

@@ -6,7 +6,7 @@ namespace Firecloud.Protocol.Replicas;
 /// <summary>Reads pages of a replica's records for a scan. No state is kept between pages.</summary>
 internal static class ScanServer
 {
-    // The replica cannot vote while it reads a page, so the entries, tree leaves and bytes of a page are all limited.
+    // The size of a page is limited, because the replica cannot serve other requests while it reads the page.
     private const int MaxEntries = 256;
     private const int MaxLeaves = 4096;
     private const int KeyBatchSize = 32;

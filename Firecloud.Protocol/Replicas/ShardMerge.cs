@@ -14,8 +14,8 @@ namespace Firecloud.Protocol.Replicas;
 internal struct ShardTransferProgress
 {
     /// <summary>
-    /// The nonce of the requests since the transfer last started. A response with a different nonce refers to a different key
-    /// list.
+    /// The nonce that identifies the current attempt to transfer the shard. Chunks with a different nonce belong to an earlier
+    /// attempt.
     /// </summary>
     public ulong Nonce;
 
@@ -39,7 +39,7 @@ internal sealed class ShardMerge(int shard, Configuration configuration, IRecord
     private readonly Dictionary<Key, Candidate>?[] _leaves = new Dictionary<Key, Candidate>?[MerkleTree.LeafCount];
     private readonly bool[] _isCleared = new bool[MerkleTree.LeafCount];
 
-    // For each tree leaf, true if records were written to the store before the leaf was complete.
+    // For each Merkle tree leaf, true if a full buffer forced records to be written before enough members had sent the leaf.
     private readonly bool[] _hasEarlyWrites = new bool[MerkleTree.LeafCount];
     private int _completedLeaves;
 
@@ -56,11 +56,11 @@ internal sealed class ShardMerge(int shard, Configuration configuration, IRecord
 
     public bool IsComplete => _completedLeaves == MerkleTree.LeafCount;
 
-    /// <summary>Returns true if the member has not finished sending the next tree leaf to be written.</summary>
+    /// <summary>Returns true if the member has not completely sent the next Merkle tree leaf that is due to be written.</summary>
     public bool NeedsDataFrom(int member) => Transfers[member].Leaf <= _completedLeaves;
 
     /// <summary>
-    /// Returns true if all records of the chunk belong to this shard and are in tree leaf order, on which the merge depends.
+    /// Returns true if all records of the chunk belong to this shard and are sorted by Merkle tree leaf, as the merge requires.
     /// </summary>
     public bool IsValidChunk(StateChunk chunk)
     {
@@ -100,14 +100,14 @@ internal sealed class ShardMerge(int shard, Configuration configuration, IRecord
             transfer.Leaf = MerkleTree.LeafCount;
         else if (chunk.Records.Count > 0)
             transfer.Leaf = chunk.Records[^1].Key.Leaf;
-        // The sender must read its purge watermark after these records, so that the watermark covers any record purged in
-        // between.
+        // Adopt the sender's purge watermark. The sender reads it after the records, so it covers any tombstone that was purged
+        // during the transfer.
         store.RaisePurgeWatermark(Shard, rules.Recovery.GetPurgeWatermark(chunk));
     }
 
-    /// <summary>Writes the tree leaves that enough members have sent to the store.</summary>
+    /// <summary>Writes each Merkle tree leaf to the store once enough members have sent it.</summary>
     /// <param name="areSourcesSufficient">
-    /// A function that returns true if the given members are sufficient as sources for the recovery.
+    /// A function that returns true if data from the given members is enough to complete a leaf.
     /// </param>
     public void WriteCompletedLeaves(Func<MemberSet, bool> areSourcesSufficient)
     {
@@ -153,8 +153,8 @@ internal sealed class ShardMerge(int shard, Configuration configuration, IRecord
     private void Write(Key key, in StoredRecord stored)
     {
         ClearLeafOnce(key.Leaf);
-        // Look up the key only if records were written to this leaf before it was complete. Otherwise, the key cannot be in the
-        // store yet, and lookups of absent keys would dominate the cost.
+        // Skip the store lookup unless this leaf was partly written earlier. The leaf was cleared, so the key cannot exist, and
+        // such lookups would dominate the recovery time.
         var (local, version) = (_hasEarlyWrites[key.Leaf] ? store.GetMetadata(Shard, key) : default, stored.Record.Version);
         if (local.Version > version || (local.Version == version && (stored.IsUnaccepted || !local.IsUnaccepted)))
             return;
@@ -164,8 +164,8 @@ internal sealed class ShardMerge(int shard, Configuration configuration, IRecord
         RecordsWritten++;
     }
 
-    // Records from an earlier recovery attempt are removed, because they may have come from a member that has lost its state
-    // since.
+    // Removes the records that an earlier recovery attempt wrote to the leaf. They may have come from a member that has since
+    // lost its state.
     private void ClearLeafOnce(int leaf)
     {
         if (_isCleared[leaf])

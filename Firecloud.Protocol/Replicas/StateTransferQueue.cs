@@ -12,7 +12,7 @@ internal sealed class StateTransferQueue
     /// <summary>The fraction of the replica's time that state transfer may use while clients are active.</summary>
     public const double TimeFraction = 0.1;
 
-    // The time budget is capped, so that a pause is not followed by a burst.
+    // The maximum time budget that can accumulate, so that an idle period is not followed by a burst of transfers.
     private const long MaxBudgetMicros = 5000;
 
     private readonly List<StateTransferRequest> _pending = [];

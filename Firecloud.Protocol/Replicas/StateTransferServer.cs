@@ -57,8 +57,8 @@ internal sealed class StateTransferServer(
         var (lists, position) = (_keyLists[request.From], request.Position);
         if (position == 0 || !lists.TryGetValue(request.Shard, out var list) || !list.TrySeek(request.Nonce, position))
         {
-            // The shard restarts at position 0 if the requested position is not in a known key list, for example after this
-            // server has restarted.
+            // Start the shard again from position 0 if the requested position is unknown, for example because this node has
+            // restarted.
             position = 0;
             list = lists[request.Shard] = new KeyList(request.Nonce);
         }
@@ -68,7 +68,8 @@ internal sealed class StateTransferServer(
             var key = list.Keys[consumed++];
             var stored = store.Get(request.Shard, key);
             if (!stored.Record.Exists)
-                continue; // The record was purged after it was listed, and the chunk's purge watermark covers it.
+                // The tombstone was purged after its key was listed. The chunk's purge watermark accounts for it.
+                continue;
             records.Add(new KeyedRecord(key, stored));
             bytes += Batching.SizeOf(key, stored.Record);
         }
@@ -87,7 +88,7 @@ internal sealed class StateTransferServer(
         );
     }
 
-    /// <summary>Releases the key lists of the given members. These members vote, so their recoveries have finished.</summary>
+    /// <summary>Frees the transfer state that is kept for the given members, which have finished recovering.</summary>
     /// <param name="members">The voting members.</param>
     public void ReleaseTransfers(MemberSet members)
     {

@@ -18,18 +18,20 @@ internal sealed record StoreIdentity(ulong Id)
     /// </summary>
     public IReadOnlyList<ulong> InitialStoreIds { get; init; } = [];
 
-    /// <summary>Gets the epoch in which the store's member took its slot. See <see cref="Member.JoinedInEpoch"/>.</summary>
+    /// <summary>
+    /// Gets the epoch in which the member that owns this store joined the cluster. See <see cref="Member.JoinedInEpoch"/>.
+    /// </summary>
     public uint JoinedInEpoch { get; init; } = Configuration.FirstEpoch;
 
     /// <summary>
-    /// Gets a value indicating whether the store is still being filled from other members. Such a store counts as lost after a
-    /// restart.
+    /// Gets a value indicating whether a recovery is still copying data into the store. If the node restarts in this state, the
+    /// store is treated as lost.
     /// </summary>
     public bool IsRecovering { get; init; }
 
     /// <summary>
-    /// Gets a value indicating whether the store replaces a lost store. Its member then does not take part in an automatic
-    /// bootstrap.
+    /// Gets a value indicating whether the store was created to replace a lost store. Such a store prevents the automatic
+    /// bootstrap of a new cluster.
     /// </summary>
     public bool ReplacesLostStore { get; init; }
 

@@ -15,7 +15,8 @@ internal sealed class TombstoneScanner
     public const int MaxGrowthFactor = 8;
 
     /// <summary>
-    /// The maximum total size in bytes of the keys from one scan, because each owner receives its keys in a single message.
+    /// The maximum total size in bytes of the keys that one scan returns. The keys for one shard owner must fit into a single
+    /// message.
     /// </summary>
     public const int MaxKeyBytesPerScan = 128 << 10;
 

@@ -8,23 +8,23 @@ internal class AtMostOnceRules
 {
     /// <summary>
     /// Returns true if a batch is newer than the last one from its gateway. Batches must execute in the order sent or not at all.
-    /// Mutant: ExecuteReorderedRequests.
+    /// The simulator mutant ExecuteReorderedRequests disables this rule.
     /// </summary>
     public virtual bool IsInOrder(IBatchSender gateway, ulong serial) => serial > gateway.LastSerial;
 
     /// <summary>
-    /// Returns true if a request can be treated as a first attempt. The attempt must execute under the ballot that it specified,
-    /// and no retry may have overtaken it. Only such an attempt may be a blind write. Mutants: FirstAttemptUnderAnyBallot,
-    /// IgnoreOvertakenFirstAttempt.
+    /// Returns true if a request can be treated as a first attempt, which may skip reading the current record. The attempt must
+    /// execute under the ballot that the gateway expected, and must arrive before any of its retries. The simulator mutants
+    /// FirstAttemptUnderAnyBallot and IgnoreOvertakenFirstAttempt disable this rule.
     /// </summary>
     public virtual bool IsFirstAttempt(Request request, Ballot currentBallot, bool isReordered) =>
         request.Attempt == 1 && request.FirstAttemptBallot == currentBallot && !isReordered;
 
     /// <summary>
-    /// Returns the lowest ballot under which a request may execute. Every attempt needs at least the ballot of the highest
-    /// version that its gateway knew to be chosen. A retry also needs at least the first attempt's ballot, or a strictly higher
-    /// one if attempts can be reordered. The maximum boot ID expresses "strictly higher", because no coordinator uses that ID.
-    /// Mutant: RetryBelowFirstAttemptBallot.
+    /// Returns the lowest ballot under which a request may execute. The result is at least the ballot of the request's lower
+    /// version bound. For a retry, it is also at least the ballot of the first attempt. If the attempts can be reordered, the
+    /// maximum boot ID is used to make the result strictly higher than the first attempt's ballot. The simulator mutant
+    /// RetryBelowFirstAttemptBallot disables this rule.
     /// </summary>
     public virtual Ballot GetMinBallot(Request request)
     {
@@ -41,8 +41,9 @@ internal class AtMostOnceRules
     }
 
     /// <summary>
-    /// Returns true if a requested ballot is within the ballot jump limit. Only members may raise a shard's round far above the
-    /// highest known round, because a client could otherwise exhaust all rounds. Mutant: UnboundedBallotJump.
+    /// Returns true if a requested ballot is not too far above the highest known ballot. Clients may raise the round only by a
+    /// bounded amount, because they could otherwise exhaust the round numbers. Members have a much higher limit. The simulator
+    /// mutant UnboundedBallotJump disables this rule.
     /// </summary>
     public virtual bool IsWithinJumpLimit(Ballot requested, Ballot seen, bool isTrusted)
     {
@@ -51,35 +52,38 @@ internal class AtMostOnceRules
     }
 
     /// <summary>
-    /// Returns true if a first attempt was provably sent after its gateway was added to the gateway table. If the gateway had
-    /// been evicted, an older first attempt could arrive after its retry has executed. Mutant: IgnoreGatewayEviction.
+    /// Returns true if a first attempt is known to have been sent after the coordinator started tracking its gateway. An attempt
+    /// from before that point is unsafe, because its retry may already have executed. The simulator mutant IgnoreGatewayEviction
+    /// disables this rule.
     /// </summary>
     public virtual bool WasSentSince(Request request, ulong trackedSinceSequence) =>
         trackedSinceSequence == 0
         || (request.Floor.Ballot == request.FirstAttemptBallot && request.Floor.Sequence > trackedSinceSequence);
 
     /// <summary>
-    /// Creates the record for a blind write, which starts a new deduplication list and sets the deduplication watermark to cover
-    /// all earlier versions.
+    /// Creates the record for a blind write, which does not read the previous record. The new record starts a new deduplication
+    /// list, and marks the entries of all previous versions as possibly missing.
     /// </summary>
     public virtual Record CreateBlindWriteRecord(EntryVersion version, RequestId request, in Decision decision) =>
         Record.ForBlindWrite(version, request, decision);
 
     /// <summary>
-    /// Returns true if an earlier attempt of the request may have been evicted from the record's deduplication list. Mutant:
-    /// RetryIgnoresDedupWatermark.
+    /// Returns true if an earlier attempt of the request may have been evicted from the record's deduplication list. The
+    /// simulator mutant RetryIgnoresDedupWatermark disables this rule.
     /// </summary>
     public virtual bool MayHaveBeenEvicted(Record latest, Request request) => latest.DedupWatermark > request.Floor;
 
     /// <summary>
-    /// Returns true if a failed condition must be stored in the record. This is required for retries, to supersede any partial
-    /// write from an earlier attempt. Mutant: RetryDoesNotRecordFailedCondition.
+    /// Returns true if the failure of a conditional write must be stored in the record. A retry must store its failure, to
+    /// supersede any partial write from an earlier attempt. The simulator mutant RetryDoesNotRecordFailedCondition disables this
+    /// rule.
     /// </summary>
     public virtual bool RecordsFailedCondition(bool isFirstAttempt) => !isFirstAttempt;
 
     /// <summary>
-    /// Returns true if the gateway may treat a failed condition as final. A failure that is not stored in the record is final
-    /// only if no second attempt has been sent. Mutant: TrustUnrecordedFailedCondition.
+    /// Returns true if the gateway may report the failure of a conditional write to the caller. The failure is final if the owner
+    /// stored it in the record, or if the request was never retried. The simulator mutant TrustUnrecordedFailedCondition disables
+    /// this rule.
     /// </summary>
     public virtual bool IsFailedConditionFinal(Reply reply, int attempts) =>
         reply.IsOutcomeRecorded || (attempts == 1 && reply.Attempt == 1);

@@ -8,31 +8,34 @@ internal class BallotRules
 {
     /// <summary>
     /// Returns the boot ID to include in a ballot. Without a new random ID at every start, a restarted node could assign the same
-    /// version to two values. Mutant: BallotWithoutBootId.
+    /// version to two values. The simulator mutant BallotWithoutBootId disables this rule.
     /// </summary>
     public virtual ulong GetBallotBootId(ulong boot) => boot;
 
     /// <summary>
-    /// Returns true if the replica must promise the operation's ballot. This applies to every operation except Read. Without the
-    /// promise, an older owner could write between a Prepare and its Accept. Mutant: PrepareWithoutPromise.
+    /// Returns true if the replica must promise the operation's ballot, which is the case for every operation except Read.
+    /// Without the promise, a previous owner could write between the current owner's Prepare and Accept. The simulator mutant
+    /// PrepareWithoutPromise disables this rule.
     /// </summary>
     public virtual bool MakesPromise(ReplicaOperation operation) => operation != ReplicaOperation.Read;
 
     /// <summary>
-    /// Gets a value indicating whether a replica that copies a record also promises the record's ballot in the same sync.
-    /// Otherwise, the replica could acknowledge an older owner's write without storing it. Mutant: UnacceptedRecordAbovePromise.
+    /// Gets a value indicating whether a replica promises a record's ballot when it copies the record from another member.
+    /// Without the promise, the replica could acknowledge a write under a lower ballot without storing it. The simulator mutant
+    /// UnacceptedRecordAbovePromise disables this rule.
     /// </summary>
     public virtual bool PromisesOnCopy => true;
 
     /// <summary>
-    /// Returns true if an owner has encountered a version above its own ballot. The owner has then lost the shard, regardless of
-    /// any promises that it received. Mutant: UnacceptedRecordAbovePromise.
+    /// Returns true if a version was written under a higher ballot than the owner's. The owner has then lost the shard, even if a
+    /// quorum has promised the owner's ballot. The simulator mutant UnacceptedRecordAbovePromise disables this rule.
     /// </summary>
     public virtual bool HasLostOwnership(EntryVersion newest, Ballot currentBallot) => newest.Ballot > currentBallot;
 
     /// <summary>
     /// Returns true if an Accept must be rejected because its ballot is lower than that of the stored record. The replica would
-    /// otherwise acknowledge a record that it does not store. Mutant: UnacceptedRecordAbovePromise.
+    /// otherwise acknowledge a record that it does not store. The simulator mutant UnacceptedRecordAbovePromise disables this
+    /// rule.
     /// </summary>
     public virtual bool IsBelowStoredBallot(Ballot ballot, EntryVersion stored) => ballot < stored.Ballot;
 }

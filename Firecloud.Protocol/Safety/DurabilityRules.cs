@@ -4,20 +4,22 @@ namespace Firecloud.Protocol.Safety;
 internal class DurabilityRules
 {
     /// <summary>
-    /// Gets a value indicating whether a replica syncs its state before it sends a response that depends on that state.
-    /// Otherwise, a crash could revoke a promise or a record that a quorum has counted. Mutant: RespondBeforeSync.
+    /// Gets a value indicating whether a replica syncs its state to disk before it sends a response that depends on that state.
+    /// Otherwise, a crash could lose a promise or a record that the replica has already acknowledged. The simulator mutant
+    /// RespondBeforeSync disables this rule.
     /// </summary>
     public virtual bool SyncsBeforeResponding => true;
 
     /// <summary>
-    /// Gets a value indicating whether a response that returns an unsynced record waits for the pending sync. An unsynced record
-    /// could be read and then lost in a crash. Mutant: ReadUnsyncedRecord.
+    /// Gets a value indicating whether a replica waits until a record is synced to disk before it returns the record. Otherwise,
+    /// a client could read a record that is then lost in a crash. The simulator mutant ReadUnsyncedRecord disables this rule.
     /// </summary>
     public virtual bool WaitsForRecordSync => true;
 
     /// <summary>
-    /// Gets a value indicating whether a response waits until its ballot is durably promised. A crash could otherwise revoke an
-    /// unsynced promise that a quorum depends on. Mutant: ConfirmUnsyncedPromise.
+    /// Gets a value indicating whether a replica waits until its promise of a ballot is synced to disk before it responds.
+    /// Otherwise, a crash could lose a promise that a quorum depends on. The simulator mutant ConfirmUnsyncedPromise disables
+    /// this rule.
     /// </summary>
     public virtual bool WaitsForPromiseSync => true;
 }

@@ -6,34 +6,39 @@ namespace Firecloud.Protocol.Safety;
 internal class PurgingRules
 {
     /// <summary>
-    /// Returns true if an Accept must be rejected because the key is not stored and the version is not above the purge watermark.
-    /// A delayed message could otherwise restore a deleted value. Mutant: IgnorePurgeWatermark.
+    /// Returns true if an Accept must be rejected because it could restore a deleted value. This is the case if the replica has
+    /// no record for the key, and the version is at or below the highest version that the replica has purged. The simulator
+    /// mutant IgnorePurgeWatermark disables this rule.
     /// </summary>
     public virtual bool IsTooOld(EntryVersion stored, EntryVersion version, EntryVersion purgeWatermark) =>
         stored.IsNone && version <= purgeWatermark;
 
     /// <summary>
-    /// Returns true if a copied record must be rejected because the key is not stored and the version is not above the purge
-    /// watermark. Anti-entropy could otherwise restore a deleted value. Mutant: RepairIgnoresPurgeWatermark.
+    /// Returns true if a record copied from another member must be rejected because it could restore a deleted value. This is the
+    /// case if the replica has no record for the key, and the version is at or below the highest version that the replica has
+    /// purged. The simulator mutant RepairIgnoresPurgeWatermark disables this rule.
     /// </summary>
     public virtual bool IsTooOldToCopy(EntryVersion stored, EntryVersion version, EntryVersion purgeWatermark) =>
         stored.IsNone && version <= purgeWatermark;
 
     /// <summary>
     /// Returns true if a tombstone can be purged, which requires every member to have accepted it. A member without the tombstone
-    /// could restore the old value. Mutants: PurgeTombstoneAfterQuorum, PurgeUnacceptedTombstone.
+    /// could restore the old value. The simulator mutants PurgeTombstoneAfterQuorum and PurgeUnacceptedTombstone disable this
+    /// rule.
     /// </summary>
     public virtual bool CanPurge(Votes votes, MemberSet accepted) => accepted == votes.AllMembers;
 
     /// <summary>
-    /// Gets a value indicating whether the owner rewrites only a key's latest record when a replica rejects a record as too old.
-    /// Mutant: RewriteRejectedRecord.
+    /// Gets a value indicating whether the owner checks that a rejected record is still the key's latest before rewriting it.
+    /// Rewriting a superseded record would undo the writes that followed it. The simulator mutant RewriteRejectedRecord disables
+    /// this rule.
     /// </summary>
     public virtual bool RewritesOnlyNewest => true;
 
     /// <summary>
-    /// Returns the record of an absent key. Its deduplication watermark equals the purge watermark, because purged tombstones may
-    /// have contained requests up to that version. Mutant: AbsentKeyOmitsDedupWatermark.
+    /// Creates the record that represents an absent key. The record marks the deduplication entries up to the highest purged
+    /// version as possibly missing, because a purged tombstone may have contained them. The simulator mutant
+    /// AbsentKeyOmitsDedupWatermark disables this rule.
     /// </summary>
     public virtual Record CreateAbsentRecord(EntryVersion purgeWatermark) => Record.Absent(purgeWatermark);
 }

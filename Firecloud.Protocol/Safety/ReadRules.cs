@@ -6,38 +6,39 @@ namespace Firecloud.Protocol.Safety;
 internal class ReadRules
 {
     /// <summary>
-    /// Gets a value indicating whether an owner must confirm its ballot before it serves a get. A newer owner's put may have
-    /// completed before the get started. Mutant: GetWithoutConfirm.
+    /// Gets a value indicating whether an owner must confirm its ballot with a quorum before it serves a get. Otherwise, the get
+    /// could miss a write by another node that has taken over the shard. The simulator mutant GetWithoutConfirm disables this
+    /// rule.
     /// </summary>
     public virtual bool NeedsConfirm => true;
 
     /// <summary>
     /// Gets a value indicating whether a get requires a Confirm call that was sent after the get arrived. An earlier call does
-    /// not prove that the ballot is still current. Mutant: GetWithoutConfirm.
+    /// not prove that the ballot is still current. The simulator mutant GetWithoutConfirm disables this rule.
     /// </summary>
     public virtual bool SealsConfirms => true;
 
     /// <summary>
     /// Returns true if a record is chosen and may therefore be returned by a get. A record that is still in flight may be lost.
-    /// Mutant: GetReturnsUnchosenWrite.
+    /// The simulator mutant GetReturnsUnchosenWrite disables this rule.
     /// </summary>
     public virtual bool IsChosen(Record record, EntryVersion chosenUpTo) => record.Version <= chosenUpTo;
 
     /// <summary>
     /// Gets a value indicating whether a quorum must have accepted the latest version before a Prepare call treats it as chosen.
-    /// Mutant: PrepareWithoutWriteBack.
+    /// The simulator mutant PrepareWithoutWriteBack disables this rule.
     /// </summary>
     public virtual bool PrepareNeedsAgreement => true;
 
     /// <summary>
     /// Gets a value indicating whether a quorum must have accepted the latest version before a quorum read treats it as chosen.
-    /// Mutant: ReadWithoutQuorumAgreement.
+    /// The simulator mutant ReadWithoutQuorumAgreement disables this rule.
     /// </summary>
     public virtual bool ReadNeedsAgreement => true;
 
     /// <summary>
     /// Returns true if a Read response includes the value. A large value that was omitted from the response must not be reported
-    /// as absent. Mutant: TreatWithheldValueAsAbsent.
+    /// as absent. The simulator mutant TreatWithheldValueAsAbsent disables this rule.
     /// </summary>
     public virtual bool IncludesValue(in StoredRecord newest) => !newest.IsValueOmitted;
 }

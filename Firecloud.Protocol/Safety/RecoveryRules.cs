@@ -7,20 +7,22 @@ namespace Firecloud.Protocol.Safety;
 internal class RecoveryRules
 {
     /// <summary>
-    /// Gets a value indicating whether a replica stores a recovering member's new incarnation number before it transfers its
-    /// state. Otherwise, the member's lost promises would still count. Mutant: SkipIncarnationRegistration.
+    /// Gets a value indicating whether a replica stores a recovering member's new incarnation number before sending data to that
+    /// member. Otherwise, responses that the member sent before it lost its state would still count towards quorums. The
+    /// simulator mutant SkipIncarnationRegistration disables this rule.
     /// </summary>
     public virtual bool RegistersIncarnations => true;
 
     /// <summary>
-    /// Returns a new incarnation number that exceeds those of all earlier epochs. The members that stored the earlier numbers may
-    /// have left, and a reused number would let responses from a lost store count.
+    /// Returns a new incarnation number that is higher than any number used in an earlier epoch. The highest known number is not
+    /// a safe basis alone, because the members that knew of higher ones may have left the cluster.
     /// </summary>
     public virtual long NextIncarnation(long known, uint epoch) => CrashVector.NextIncarnation(known, epoch);
 
     /// <summary>
-    /// Returns the purge watermark that a recovering replica adopts from a chunk. The sender must read the watermark after the
-    /// records, or a delayed message could restore a deleted value. Mutant: RecoverStalePurgeWatermark.
+    /// Returns the highest purged version that a recovering replica takes from a chunk of transferred state. The sender must read
+    /// this version after it reads the records. Otherwise, a delayed message could restore a deleted value. The simulator mutant
+    /// RecoverStalePurgeWatermark disables this rule.
     /// </summary>
     public virtual EntryVersion GetPurgeWatermark(StateChunk chunk) => chunk.PurgeWatermark;
 }

@@ -1,15 +1,15 @@
-// Each virtual member in this folder implements one protocol rule that looks optional but is required for correctness. Production
-// code uses only the instance Rules.Protocol, and no public API accepts another.
+// Each virtual member in this folder implements one protocol rule that is required for correctness. Production code always uses
+// Rules.Protocol, and the public API offers no way to replace it.
 //
-// The simulator derives mutants that each disable one rule, and verifies that it detects the resulting violation. The mutants are
-// listed in docs/internals/testing.md and under "Mutants" in docs/internals/protocol.md.
+// The members are virtual for mutation testing. Each mutant disables one rule, and the simulator must detect the resulting
+// violation. The mutants are listed in docs/internals/testing.md and under "Mutants" in docs/internals/protocol.md.
 //
 // Any change to a rule changes the protocol and must be validated with the simulator.
 namespace Firecloud.Protocol.Safety;
 
 /// <summary>
-/// The protocol rules that linearizability depends on, grouped by area. A test disables a rule by replacing its area with a
-/// subclass.
+/// The protocol rules that linearizability depends on, grouped by topic. A test disables a rule by replacing its group with a
+/// subclass that overrides the rule.
 /// </summary>
 internal sealed class Rules
 {

@@ -4,8 +4,8 @@ using Firecloud.Protocol.Model;
 namespace Firecloud.Protocol.Safety;
 
 /// <summary>
-/// Counts the votes of the members that have responded to one quorum call. Each member counts at most once, and a response is
-/// ignored if another response shows that its incarnation is outdated.
+/// Counts the votes of the members that have responded to one quorum call. Each member counts at most once. A vote is ignored if
+/// another response shows that the voter has since lost its state.
 /// </summary>
 /// <remarks>This is a mutable struct. Each call stores one instance, which must never be copied.</remarks>
 internal struct Tally
@@ -25,8 +25,8 @@ internal struct Tally
     public void Clear() => this = default;
 
     /// <summary>
-    /// Returns the members whose responses count. A member is excluded if another response reports a later
-    /// incarnation of that member.
+    /// Returns the members whose responses count towards a quorum. A member is excluded if another response shows that the member
+    /// has lost its state since it responded.
     /// </summary>
     public readonly MemberSet GetCountedMembers(Votes votes, Rules? rules = null)
     {
@@ -54,11 +54,12 @@ internal struct Tally
         (rules ?? Rules.Protocol).Quorums.IsQuorum(votes, GetCountedMembers(votes, rules));
 
     /// <summary>
-    /// Returns true if the responses from <paramref name="members"/> form a quorum. Responses from outdated incarnations are
-    /// ignored.
+    /// Returns true if the responses from <paramref name="members"/> form a quorum. A response is ignored if its sender has since
+    /// lost its state.
     /// </summary>
     /// <remarks>
-    /// Outdated incarnations are detected using all responses, including those from members outside the given subset.
+    /// All responses are used to detect that a member has lost its state, including responses from outside
+    /// <paramref name="members"/>.
     /// </remarks>
     public readonly bool IsQuorum(Votes votes, MemberSet members, Rules? rules = null) =>
         (rules ?? Rules.Protocol).Quorums.IsQuorum(votes, GetCountedMembers(votes, rules) & members);

@@ -6,63 +6,65 @@ namespace Firecloud.Protocol.Safety;
 internal class WatchRules
 {
     /// <summary>
-    /// Returns true if a logged write is settled, which means that its version or a newer one has been read. Until then, the
-    /// write may still be chosen and the key must be polled. Mutant: SettleLogEntryAfterAnyRead.
+    /// Returns true if a write in a change log needs no further polling, because a read has returned that version or a newer one.
+    /// Until then, the write may still be chosen. The simulator mutant SettleLogEntryAfterAnyRead disables this rule.
     /// </summary>
     public virtual bool IsSettled(EntryVersion chosen, EntryVersion accepted) => chosen >= accepted;
 
     /// <summary>
-    /// Returns true if a watch can continue without a gap event. This requires the node to follow the complete change logs of a
-    /// quorum. Every chosen write appears in at least one of those logs, so no change is missed. Mutant: SuppressGapEvent.
+    /// Returns true if a watch is guaranteed to have missed no change. This requires the node to follow the complete change logs
+    /// of a quorum, because every chosen write appears in at least one of those logs. The simulator mutant SuppressGapEvent
+    /// disables this rule.
     /// </summary>
     public virtual bool CanContinueWithoutGap(QuorumRules quorums, Votes votes, MemberSet tailedMembers) =>
         quorums.IsQuorum(votes, tailedMembers);
 
     /// <summary>
-    /// Returns true if a member still counts towards the watch quorum after entries of its change log were lost. If a watcher may
-    /// need those entries, the member is excluded until the watchers have received a gap event and read their keys again. The
-    /// other members' logs cannot compensate, because they may lose their entries for the same write later. Mutant:
-    /// CountMemberWithMissingEntries.
+    /// Returns true if a member still counts towards the watch quorum after it has lost change log entries. The member counts
+    /// only if no watcher needs the lost entries. Relying on the other members' logs would be unsafe, because they may later lose
+    /// the same entries. The simulator mutant CountMemberWithMissingEntries disables this rule.
     /// </summary>
-    /// <param name="isHarmless">True if all lost entries are older than the start of every watcher.</param>
+    /// <param name="isHarmless">True if all lost entries were written before any of the current watchers started.</param>
     /// <param name="votes">The votes of the members.</param>
-    /// <param name="counting">The members that counted before the loss.</param>
+    /// <param name="counting">The members that counted towards the watch quorum before the entries were lost.</param>
     public virtual bool CountsAfterMissingEntries(bool isHarmless, Votes votes, MemberSet counting) => isHarmless;
 
     /// <summary>
-    /// Returns the version up to which the watch hub ignores new log entries of a key. This is the last version known to be
-    /// chosen. A later version is not ignored even if the hub has stopped polling for it, because that write can still be chosen.
-    /// Mutant: IgnoreLateFirstWrite.
+    /// Returns the highest version of a key for which new change log entries can be ignored. This is the last version known to be
+    /// chosen. A write with a higher version can still be chosen, even after the node has stopped polling for it. The simulator
+    /// mutant IgnoreLateFirstWrite disables this rule.
     /// </summary>
     public virtual EntryVersion ReportedUpTo(EntryVersion chosen, EntryVersion abandoned) => chosen;
 
     /// <summary>
     /// Returns true if a log position refers to the current change log. A member starts a new log at every restart, which
-    /// invalidates all earlier positions. Mutant: ResumeInDifferentChangeLog.
+    /// invalidates all earlier positions. The simulator mutant ResumeInDifferentChangeLog disables this rule.
     /// </summary>
     public virtual bool IsSameLog(ulong remote, ulong local) => remote == local;
 
     /// <summary>
     /// Returns the log position to include in a resume token. This is the position of the first entry whose write may not have
-    /// been reported to watchers yet. Mutant: ResumeTokenSkipsUnsettledEntries.
+    /// been reported to watchers yet. The simulator mutant ResumeTokenSkipsUnsettledEntries disables this rule.
     /// </summary>
     public virtual long GetTokenPosition(long firstUnsettled, long next) => firstUnsettled;
 
     /// <summary>
-    /// Returns the number of past log entries that a node reads when it starts tailing a change log. Recently accepted writes
-    /// may still be chosen later. Mutant: WatchWithoutLookBack.
+    /// Returns the number of existing entries that a node reads when it starts following a change log. These entries are needed
+    /// because a write that was accepted before the start may be chosen after it. The simulator mutant WatchWithoutLookBack
+    /// disables this rule.
     /// </summary>
     public virtual int GetLookBackEntries(int retainedEntries) => retainedEntries;
 
     /// <summary>
     /// Returns the state that is reported to watchers. This is the result of a linearizable read, because a version that one
-    /// member has accepted may never be chosen. Mutant: WatchReportsUnchosenWrite.
+    /// member has accepted may never be chosen. The simulator mutant WatchReportsUnchosenWrite disables this rule.
     /// </summary>
     public virtual OperationResult GetReportedState(in OperationResult read, EntryVersion accepted) => read;
 
     /// <summary>
-    /// Returns true if a new watcher must list its keys after the node's first response, even if it has listed them before.
-    /// Changes between an earlier listing and that response would be missed. Mutant: ReuseListingFromBeforeWatch.
+    /// Returns true if a new watcher must list its keys after the node has confirmed the start of the watch. A listing from
+    /// before the start cannot be reused, because changes between that listing and the start would be missed. The simulator
+    /// mutant ReuseListingFromBeforeWatch disables this rule.
     /// </summary>
     public virtual bool ListsAfterStart(bool hasListed) => true;
 }

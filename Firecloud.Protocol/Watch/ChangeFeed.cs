@@ -26,7 +26,10 @@ internal sealed class PendingKey(Key key)
     /// <summary>Gets or sets a value indicating whether a read of the key is queued or in flight.</summary>
     public bool IsReadPending { get; set; }
 
-    /// <summary>Gets or sets a value indicating whether a newer version was logged while the key was being read.</summary>
+    /// <summary>
+    /// Gets or sets a value indicating whether <see cref="NewestVersion"/> increased while a read of the key was queued or in
+    /// flight.
+    /// </summary>
     public bool HasNewerVersion { get; set; }
 
     public bool IsSettled { get; set; }
@@ -46,15 +49,15 @@ internal sealed class ChangeFeed
 
     private readonly RingBuffer<Change> _entries = new();
 
-    // The log entries whose version has not been read yet, ordered by log position.
+    // The positions of the log entries that are still waiting for a read of their key, lowest position first.
     private readonly PriorityQueue<PendingKey, long> _unsettled = new();
 
     /// <summary>Gets the ID of the member's log, or 0 before the first response.</summary>
     public ulong LogId { get; private set; }
 
     /// <summary>
-    /// Gets or sets a value indicating whether the hub has received every log entry of this member since the watchers last read
-    /// all their keys. Only such members count towards the watch quorum, which guarantees that watchers miss no change.
+    /// Gets or sets a value indicating whether this member's log has been received without gaps since the watchers last read all
+    /// their keys. Watchers miss no change as long as such members form a quorum.
     /// </summary>
     public bool CountsTowardsQuorum { get; set; }
 
@@ -69,14 +72,15 @@ internal sealed class ChangeFeed
     /// </summary>
     public long? NextPollMs { get; set; }
 
-    /// <summary>Gets or sets the nonce of the last poll request whose response reached the end of the member's log.</summary>
+    /// <summary>Gets or sets the nonce of the latest poll whose response included the last entry of the member's log.</summary>
     public ulong CaughtUpNonce { get; set; }
 
     /// <summary>Gets the log position of the next entry.</summary>
     public long Next => _entries.Next;
 
     /// <summary>
-    /// Gets the log position of the first unsettled entry. An entry is settled once the hub has read its version or a newer one.
+    /// Gets the log position of the first entry that is still waiting for a read of its key, or <see cref="Next"/> if no entry is
+    /// waiting.
     /// </summary>
     public long FirstUnsettledPosition
     {
@@ -108,11 +112,12 @@ internal sealed class ChangeFeed
         return _entries.Next - 1;
     }
 
-    /// <summary>Tracks the entry at a log position until the logged version of its key, or a newer one, has been read.</summary>
+    /// <summary>Marks a log entry as waiting until a read of its key returns the logged version or a newer one.</summary>
     public void TrackUnsettled(long position, PendingKey key) => _unsettled.Enqueue(key, position);
 
     /// <summary>
-    /// Removes the entries whose version has been read from the queue, even if an earlier entry is still pending.
+    /// Stops tracking the entries that no longer wait for a read, if too many entries are tracked. Otherwise, one slow key would
+    /// keep all later entries in memory.
     /// </summary>
     public void RemoveSettled()
     {

@@ -5,17 +5,18 @@ using Firecloud.Protocol.Safety;
 namespace Firecloud.Protocol.Watch;
 
 /// <summary>
-/// Turns change log entries into the key states that watchers receive. A logged write may not be chosen yet, so the key is read
-/// repeatedly until the logged version or a newer one is returned.
+/// Reads the keys named in change log entries to obtain the states that watchers receive. A logged write may not have reached a
+/// quorum yet, so the read is retried until it returns the logged version or a newer one.
 /// </summary>
 /// <param name="limits">The node's watch limits.</param>
 /// <param name="rules">The watch rules, which tests can override.</param>
 internal sealed class ChangedKeyReader(WatchLimits limits, WatchRules rules)
 {
-    // The number of reads of one key that use a short exponential backoff. Later retries run on the regular tick.
+    // The number of times that the read of a key is retried with a short exponential backoff. Further retries wait for the
+    // regular timer tick.
     private const int MaxFastRetries = 8;
 
-    // The time for which the hub keeps polling a key that has no record, measured from the key's latest log entry.
+    // How long after its latest log entry a key is still read again if the reads find no record.
     private const long PollAbsentMs = 5000;
     private const int MaxPublishedKeys = 64 * 1024;
 
@@ -31,15 +32,17 @@ internal sealed class ChangedKeyReader(WatchLimits limits, WatchRules rules)
     /// <summary>Gets the keys whose newest logged version has not been read yet.</summary>
     public IEnumerable<PendingKey> PendingKeys => _pending.Values;
 
-    /// <summary>Gets the time since which every read has failed, or null if the last read succeeded.</summary>
+    /// <summary>
+    /// Gets the time of the first read failure since the last successful read, or null if the last read succeeded.
+    /// </summary>
     public long? FailingSinceMs { get; private set; }
 
-    /// <summary>Gets a value indicating whether a read may be due within milliseconds.</summary>
+    /// <summary>Gets a value indicating whether a read may be due within the next few milliseconds.</summary>
     public bool IsBusy => _pending.Values.Any(p => p.RetryCount <= MaxFastRetries);
 
     /// <summary>
-    /// Returns the newest version of a key that the hub has stopped polling for, or <see cref="EntryVersion.None"/> if there is
-    /// none.
+    /// Returns the logged version at which the reader gave up on a key because it found no record, or
+    /// <see cref="EntryVersion.None"/> if it has not given up.
     /// </summary>
     public EntryVersion GetAbandonedVersion(Key key) => _published.GetValueOrDefault(key).Abandoned;
 
@@ -85,9 +88,9 @@ internal sealed class ChangedKeyReader(WatchLimits limits, WatchRules rules)
         FailingSinceMs = result.Kind == ResultKind.Done ? null : FailingSinceMs ?? nowMs;
         if (result.Kind == ResultKind.Done)
         {
-            // If a logged key has no record, either its tombstone was purged or its first write is not chosen yet. The hub cannot
-            // distinguish these cases, so it stops polling the key after PollAbsentMs. No change is lost: if the write is chosen
-            // later, another member logs it, and that entry makes the hub read the key again.
+            // If a logged key has no record, either its tombstone was purged or its first write has not reached a quorum yet. The
+            // two cases look the same, so give up after PollAbsentMs. No change is lost: if the write reaches a quorum later,
+            // another member logs it, and that entry triggers a new read.
             var isAbandoned = result.Chosen.IsNone && pending.ReadStartedMs - pending.LastEntryMs >= PollAbsentMs;
             var isSettled = isAbandoned || rules.IsSettled(result.Chosen, pending.NewestVersion);
             state = RecordState(key, rules.GetReportedState(result, pending.NewestVersion), isAbandoned);
@@ -142,7 +145,9 @@ internal sealed class ChangedKeyReader(WatchLimits limits, WatchRules rules)
         return true;
     }
 
-    /// <summary>Discards all keys. Reads that are in flight still count towards the limit until they complete.</summary>
+    /// <summary>
+    /// Discards all keys. Reads that are in flight count towards the limit of concurrent reads until they complete.
+    /// </summary>
     public void Reset()
     {
         _pending.Clear();
@@ -185,7 +190,8 @@ internal sealed class ChangedKeyReader(WatchLimits limits, WatchRules rules)
     /// <summary>The state of a key that was last published to watchers.</summary>
     /// <param name="Chosen">The version of the last record read. Log entries up to this version need no further read.</param>
     /// <param name="Abandoned">
-    /// The newest logged version for which the hub stopped polling. That version may still be chosen.
+    /// The logged version at which the reader gave up on the key because it found no record. That write may still take effect
+    /// later.
     /// </param>
     /// <param name="Version">The version of the value, or of the write that deleted the value.</param>
     /// <param name="Exists">True if the key had a value.</param>

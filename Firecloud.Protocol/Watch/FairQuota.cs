@@ -4,15 +4,15 @@ using Firecloud.Protocol.Owner;
 namespace Firecloud.Protocol.Watch;
 
 /// <summary>
-/// Divides a fixed number of slots fairly among clients, without preemption. A client gets another slot only if it holds fewer
-/// than the number of free slots. One client can therefore hold at most half of the capacity, and the clients on one machine at
-/// most seven eighths.
+/// Divides a fixed number of slots fairly among clients, without taking slots back. A client gets another slot only while more
+/// slots are free than it already holds. One client can therefore hold at most half of the slots. A similar rule limits all
+/// clients on one machine to seven eighths.
 /// </summary>
 /// <param name="capacity">The total number of slots.</param>
 /// <remarks>The algorithm is the dynamic threshold scheme of Choudhury and Hahne (1998).</remarks>
 internal sealed class FairQuota(int capacity)
 {
-    // The clients on one machine may hold up to this multiple of the number of free slots.
+    // The clients on one machine get another slot only while they hold fewer than this factor times the number of free slots.
     private const int MachineFactor = 7;
 
     private readonly Dictionary<Requester, int> _byClient = [];

@@ -10,8 +10,8 @@ namespace Firecloud.Protocol.Watch;
 internal sealed class UserPrefixQuota(int capacity)
 {
     /// <summary>
-    /// How long a released prefix still counts against the quota, in milliseconds. The delay covers the time for which the hub
-    /// keeps the prefix's channel.
+    /// How long a released prefix still counts against the quota, in milliseconds. The <see cref="WatchHub"/> cannot free the
+    /// prefix's resources immediately.
     /// </summary>
     public const int ReleaseDelayMs = WatchChannels.EvictableAfterMs + 1000;
 

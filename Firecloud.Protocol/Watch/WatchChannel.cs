@@ -16,7 +16,7 @@ internal sealed class WatchChannel(byte[] prefix, ulong id)
 
     private const int MaxEntries = 100_000;
 
-    // The estimated overhead per buffer entry, including cleared entries. It allows for the ring buffer being half empty on
+    // The estimated memory overhead of one buffer entry, in bytes. The estimate assumes that the ring buffer is half empty on
     // average.
     private const int EntryOverheadBytes = 200;
 
@@ -48,7 +48,7 @@ internal sealed class WatchChannel(byte[] prefix, ulong id)
     public List<PendingWatchStart> PendingStarts { get; } = [];
 
     /// <summary>
-    /// Gets or sets a value indicating whether a watcher has started on this channel and relies on no change being missed.
+    /// Gets or sets a value indicating whether any watcher has started on this channel and now expects to receive every change.
     /// </summary>
     public bool HasStartedWatchers { get; set; }
 
@@ -59,8 +59,8 @@ internal sealed class WatchChannel(byte[] prefix, ulong id)
     public long LastRequestMs { get; set; }
 
     /// <summary>
-    /// Gets or sets the earliest time for the next responses, in milliseconds. The delay batches more changes per response when
-    /// there are many watchers.
+    /// Gets or sets the earliest time at which the channel may respond to its watchers again, in milliseconds. The delay grows
+    /// with the number of watchers, so that each response carries more changes.
     /// </summary>
     public long NextResponseMs { get; set; }
 
@@ -146,20 +146,20 @@ internal sealed class WatchChannel(byte[] prefix, ulong id)
     }
 }
 
-/// <summary>A pending request from a watcher that is starting, or is resuming after a move from another node.</summary>
+/// <summary>A pending request to start a watch, or to resume a watch that was running on another node.</summary>
 /// <param name="Watcher">The watcher that sent the request.</param>
 /// <param name="Token">The watcher's resume token, or null if it has none.</param>
 /// <param name="After">The channel's position when the request arrived.</param>
 /// <param name="Nonce">
-/// The first poll nonce issued after the request arrived. A response with this nonce or a later one covers everything that the
-/// member had logged by then.
+/// The nonce of the first change log poll after the request arrived. Responses to this poll or a later one reflect all writes
+/// that were logged before the request.
 /// </param>
 /// <param name="ReceivedMs">The time at which the request arrived, in milliseconds.</param>
 internal sealed record PendingWatchStart(Watcher Watcher, WatchToken? Token, long After, ulong Nonce, long ReceivedMs)
 {
     /// <summary>
-    /// Gets or sets the keys whose logged writes had not been read yet when the members responded. Null until the members have
-    /// responded.
+    /// Gets or sets the changed keys that should be read and published before the watcher starts. Null until the members have
+    /// responded to the change log polls.
     /// </summary>
     public List<PendingKey>? UnsettledKeys { get; set; }
 }

@@ -40,8 +40,8 @@ internal sealed class WatchChannels(WatchLimits limits)
     public WatchChannel? Find(WatchRequest request) => GetTable(request.IsExactKey).GetValueOrDefault(request.Prefix);
 
     /// <summary>
-    /// Admits a watch request and returns true, or queues a rejection and returns false. An admitted request holds quota until
-    /// <see cref="Reply"/> is called.
+    /// Checks a watch request against the limits. Returns true if the request is admitted, in which case it holds quota until
+    /// <see cref="Reply"/> is called. Otherwise, queues a rejection and returns false.
     /// </summary>
     public bool TryAdmit(WatchRequest request, Watcher watcher, long nowMs)
     {

@@ -58,14 +58,15 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
 
     private const long MinResponseIntervalMs = 5; // The minimum interval between two responses to one watcher.
 
-    // The number of waiting watchers that adds 1 ms to the interval between responses.
+    // The interval between responses grows by 1 ms for each group of this many waiting watchers.
     private const int WatchersPerMs = 20;
 
-    // The time that a starting watcher waits for all reachable members before it continues with only a quorum.
+    // How long the start of a watch waits for poll responses from all reachable members. After this time, a quorum is enough.
     private const long StartWaitForMembersMs = 200;
     private const long StartWaitForKeysMs = 1000;
 
-    private const int MaxMissedKeyBytes = 1 << 20; // The maximum total size of the missed keys in one response.
+    // The maximum total size of the changed keys that one response lists for a resuming watcher.
+    private const int MaxMissedKeyBytes = 1 << 20;
 
     private readonly Rules _rules = rules ?? Rules.Protocol;
     private readonly ChangeFeed[] _feeds = [.. Enumerable.Range(0, Votes.MaxMembers).Select(_ => new ChangeFeed())];
@@ -73,7 +74,7 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
     private readonly ChangedKeyReader _reader = new(limits, (rules ?? Rules.Protocol).Watches);
     private Configuration _configuration = configuration;
 
-    // The first watcher's resume token, which gives the start position for each log that has not been polled yet.
+    // The resume token of the watcher that activated the hub. The first poll of each log starts at the token's position.
     private WatchToken? _firstToken;
     private MemberSet _reachable;
     private ulong _nonce;
@@ -97,7 +98,8 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
     public bool IsIdle => _startedMs < 0;
 
     /// <summary>
-    /// Gets a value indicating whether work is due within milliseconds, so that the hosting actor should tick more often.
+    /// Gets a value indicating whether work is due within the next few milliseconds. The hosting actor should then tick more
+    /// often.
     /// </summary>
     public bool IsBusy =>
         _reader.IsBusy
@@ -110,7 +112,10 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
 
     private bool HasWatchers => _channels.All.Any(c => c.HasStartedWatchers);
 
-    /// <summary>Switches to a new cluster configuration and resets the feeds of the member slots that have changed.</summary>
+    /// <summary>
+    /// Switches to a new cluster configuration. If a slot has a different member now, the local copy of its change log is
+    /// discarded.
+    /// </summary>
     public void SetConfiguration(Configuration next, long nowMs)
     {
         for (var i = 0; i < _feeds.Length; i++)
@@ -181,8 +186,8 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
         }
         foreach (var change in response.Changes.Skip((int)Math.Min(knownEntries, int.MaxValue)))
             ProcessLogEntry(feed, feed.Add(change), change);
-        // Delay the next poll if none of the changed keys is watched. Otherwise, an idle watcher would add eight messages to
-        // every batch of unrelated writes.
+        // Delay the next poll if none of the changed keys is watched. Otherwise, every batch of unrelated writes would cause a
+        // poll and a response for each member.
         if (response is { IsCaughtUp: true, Changes.Count: > 0 } && !response.Changes.Any(c => _channels.IsWatched(c.Key)))
             feed.NextPollMs = nowMs + IdlePollDelayMs;
         if (response.IsCaughtUp)
@@ -191,8 +196,8 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
             RestartWatchers(nowMs);
     }
 
-    // Returns true if the first page of a member's log contains every entry since the watchers started. The page can arrive after
-    // they started, so entries may be missing. In that case, the member's log cannot be relied on to report every change.
+    // Returns true if the first page received from a member's log reaches back to the time when the watchers started. If it does
+    // not, entries may be missing, and that log cannot be relied on to report every change.
     private bool CoversWatch(ChangesResponse page, long nowMs) =>
         (page.After == 0 && nowMs - page.AgeMs <= _startedMs)
         || _firstToken?.Positions.Contains(new LogPosition(page.From, page.LogId, page.After)) == true;
@@ -228,8 +233,8 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
         _reader.StartReads(nowMs);
         PollMembers(nowMs);
         var responding = MembersWhere(f => nowMs - f.LastResponseMs < UnresponsiveAfterMs);
-        // Restart the watchers unless a quorum of members is still responding with complete logs. The log of a restarted member
-        // is complete only for watchers that started after the restart.
+        // Watchers may miss changes if the responding members whose logs have no gaps do not form a quorum, so restart the
+        // watchers. A member's log has a gap if the member restarted after the watchers started.
         if (Votes.IsQuorum(responding) && !CanContinueWithoutGap(WatchQuorumMembers & responding))
             RestartWatchers(nowMs);
         var isUnavailable =
@@ -262,8 +267,8 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
         }
     }
 
-    // A new channel replays the recent log entries, because a write that is in flight may be chosen after the watcher has
-    // started.
+    // Replays the recent log entries for a new channel, because a write that is already logged may take effect only after the
+    // watcher has started.
     private void ReplayRecentEntries(WatchChannel channel)
     {
         foreach (var feed in _feeds)
@@ -287,8 +292,8 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
 
     private void ProcessLogEntry(ChangeFeed feed, long position, in Change change)
     {
-        // Ignore entries from members whose logs have gaps. The remaining members form a quorum, so together they log every
-        // change. The log of a restarted member would only add old changes copied by anti-entropy.
+        // Ignore entries from a log that has gaps, because the members with complete logs form a quorum and report every change.
+        // A restarted member's log would only add old changes copied by anti-entropy.
         if (!feed.CountsTowardsQuorum || ReservedKeys.Contains(change.Key) || !_channels.IsWatched(change.Key))
             return;
         if (_reader.OnLogEntry(change, feed.LastResponseMs) is { } pending)
@@ -305,8 +310,8 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
             RestartWatchers(nowMs);
     }
 
-    // Restarts all watchers, because changes may have been missed. Earlier gaps no longer matter after the restart, so every log
-    // that is being polled is treated as complete again.
+    // Restarts all watchers, because changes may have been missed. The watchers read all their keys again, so past gaps in the
+    // members' logs no longer matter.
     private void RestartWatchers(long nowMs)
     {
         _startedMs = nowMs;
@@ -355,11 +360,13 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
             var responded = MembersWhere(f => f.CaughtUpNonce >= start.Nonce && nowMs - f.LastResponseMs < UnresponsiveAfterMs);
             if (!CanContinueWithoutGap(responded & WatchQuorumMembers))
                 continue;
-            // The hub waits briefly for all reachable members, because a token that covers more members survives more failures.
+            // Wait briefly for all reachable members. A resume token with positions in more members' logs stays usable after more
+            // failures.
             var waitedMs = nowMs - start.ReceivedMs;
             if (!(_reachable - responded).IsEmpty && waitedMs < StartWaitForMembersMs)
                 continue;
-            // Earlier writes are published before the watcher starts, so that the watcher does not mistake them for new changes.
+            // Wait until the writes that precede the request are published, so that the watcher does not mistake them for new
+            // changes.
             start.UnsettledKeys ??= [.. _reader.PendingKeys.Where(p => channel.Covers(p.Key))];
             if (start.UnsettledKeys.Exists(p => !p.IsSettled) && waitedMs < StartWaitForKeysMs)
                 continue;
@@ -373,9 +380,8 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
         }
     }
 
-    // Returns the keys that may have changed since the watcher's resume token, or null if they cannot be determined. The keys are
-    // collected from the change logs of a quorum. Keys published since the request was received are added, because members
-    // outside that quorum may have reported them.
+    // Returns the keys that may have changed since the watcher's resume token, or null if they cannot be determined. The result
+    // combines the keys in the change logs of a quorum with the keys published since the watch request arrived.
     private List<Key>? FindMissedKeys(WatchChannel channel, PendingWatchStart start, MemberSet responded)
     {
         var (covered, keys) = (
@@ -384,8 +390,8 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
         );
         if (keys is null)
             return null;
-        // Include the keys that the hub is still reading. A read that started before the watch request may publish a state that
-        // is older than one the watcher has seen. The watcher can detect this only by reading the key itself.
+        // Make the watcher read the keys that the hub is still reading. The hub's read may have started before the watch request,
+        // so it may publish a state that is older than the watcher has already seen.
         keys.UnionWith(start.UnsettledKeys!.Where(p => !p.IsSettled).Select(p => p.Key));
         foreach (var position in start.Token!.Positions.Where(p => responded.Contains(p.Member)))
         {

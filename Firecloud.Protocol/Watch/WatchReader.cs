@@ -8,12 +8,15 @@ using Firecloud.Protocol.Safety;
 
 namespace Firecloud.Protocol.Watch;
 
-/// <summary>Orders a node's watch responses and the watcher's own reads, so that no key reverts to an older state.</summary>
+/// <summary>
+/// Reconciles the states that a node sends with those that the watcher reads itself, so that the watcher never sees a key go back
+/// to an older state.
+/// </summary>
 /// <param name="initialRequest">The initial request, which specifies the watched keys and any resume token.</param>
 /// <param name="rules">The protocol rules, which tests can override. Null selects the production rules.</param>
 internal sealed class WatchReader(WatchRequest initialRequest, Rules? rules = null)
 {
-    // The time during which the node can still publish a state that is older than the watcher's own read. Every read on the node
+    // How long after the watcher has read a key the node may still publish an older state of that key. Every read on the node
     // completes or times out within this time.
     private const long RaceWindowMs = 5000;
 
@@ -34,9 +37,7 @@ internal sealed class WatchReader(WatchRequest initialRequest, Rules? rules = nu
     /// <summary>Processes a watch response from the node.</summary>
     /// <param name="response">The watch response.</param>
     /// <param name="nowMs">The current time of a monotonic clock, in milliseconds.</param>
-    /// <returns>
-    /// The states to report, and the keys that the caller must read, including those that the response lists as missed.
-    /// </returns>
+    /// <returns>The states to report to the application, and the keys that the caller must read itself.</returns>
     public (IReadOnlyList<WatchedState> Changes, IReadOnlyList<Key> KeysToRead) ProcessResponse(
         WatchResponse response,
         long nowMs

@@ -1,5 +1,5 @@
-// Tests how a replica handles Read, Prepare, Accept and Confirm requests, including unaccepted records (copied by recovery or
-// repair) and the purge watermark. See docs/internals/protocol.md.
+// Tests how a replica handles Read, Prepare, Accept and Confirm requests. The tests also cover purged tombstones and records that
+// were copied by recovery or repair. See docs/internals/protocol.md.
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Replicas;
@@ -53,7 +53,8 @@ public class AcceptorTests
         Assert.Equal(length, Send(ReplicaOperation.Prepare, Make.Ballot(2)).Stored.Record.Value!.Length);
     }
 
-    // Without this check, the replica would acknowledge a record that it does not store. Mutant: UnacceptedRecordAbovePromise.
+    // The replica has promised no ballot, but it holds a copied record with ballot 5. If it acknowledged an Accept with ballot 4,
+    // it would vote for a record that it does not store. The simulator mutant UnacceptedRecordAbovePromise disables this rule.
     [Fact]
     public void Acceptor_rejects_an_Accept_below_the_ballot_of_its_stored_record()
     {
@@ -98,7 +99,7 @@ public class AcceptorTests
     }
 
     [Fact]
-    public void Acceptor_acknowledges_an_older_record_but_stores_only_a_newer_record()
+    public void Acceptor_replaces_its_stored_record_only_with_a_higher_version()
     {
         Accept(Make.BlindWriteRecord(Make.Version(1, 2), "new"));
         Assert.Equal(ReplicaStatus.Ok, Accept(Make.BlindWriteRecord(Make.Version(1, 1), "old")).Status);
@@ -116,7 +117,7 @@ public class AcceptorTests
     }
 
     [Fact]
-    public void Accept_clears_the_unaccepted_flag_only_for_the_same_or_a_newer_version()
+    public void Accept_clears_IsUnaccepted_only_if_its_version_is_at_least_the_stored_version()
     {
         StoreUnaccepted(Make.Version(1, 2));
         Accept(Make.BlindWriteRecord(Make.Version(1, 1), "v"));
@@ -152,7 +153,7 @@ public class AcceptorTests
         Assert.Equal(ReplicaStatus.TooOld, Accept(Make.BlindWriteRecord(Make.Version(1, 5), "v")).Status);
         Assert.False(_store.Get(0, Make.Key).Record.Exists);
         Assert.Equal(ReplicaStatus.Ok, Accept(Make.BlindWriteRecord(Make.Version(1, 6), "v")).Status);
-        // Once the key exists, the replica compares against the version of the record and ignores the purge watermark.
+        // The purge watermark applies only to absent keys. The key now exists, so an Accept below the watermark is acknowledged.
         Assert.Equal(ReplicaStatus.Ok, Accept(Make.BlindWriteRecord(Make.Version(1, 4), "v")).Status);
     }
 
@@ -164,7 +165,7 @@ public class AcceptorTests
     }
 
     [Fact]
-    public void Acceptor_response_contains_the_replica_index_boot_ID_crash_vector_and_call_IDs()
+    public void Acceptor_response_identifies_the_replica_and_the_request()
     {
         _store.CrashVector = new CrashVector([0, 3, 1, 0]);
         ReplicaItem[] items =

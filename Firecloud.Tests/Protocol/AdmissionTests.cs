@@ -1,5 +1,5 @@
 // Tests how a coordinator validates requests from untrusted clients, so that a malicious client cannot harm other clients. See
-// the ballot jump limit and the evicted gateway rule in docs/internals/protocol.md.
+// docs/internals/protocol.md.
 using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
@@ -26,7 +26,8 @@ public class AdmissionTests
     private readonly Replicas _replicas = new();
     private ulong _serial;
 
-    // Regression test: a single get made the shard owner persist ballot round 2^62, which no message decoder accepts.
+    // Regression test: a client sent a get with an extremely high ballot. The shard owner then persisted ballot round 2^62, which
+    // every message decoder rejects.
     [Theory]
     [InlineData(Ballot.MaxRound, 1)]
     [InlineData(Ballot.MaxRound, 2)]
@@ -53,8 +54,8 @@ public class AdmissionTests
         Assert.All(_replicas.Stores, s => Assert.Equal(ballot, s.GetPromised(0)));
     }
 
-    // Rejected requests must not count towards the takeover rate limit. Otherwise, 1,000 of them per second would prevent other
-    // clients from triggering a takeover after an owner fails.
+    // Rejected requests must not count towards the rate limit for shard takeovers. Otherwise, a client that sends 1,000 such
+    // requests per second could block failover for all other clients.
     [Fact]
     public void Rejected_takeover_request_does_not_block_a_later_takeover_request()
     {
@@ -70,10 +71,10 @@ public class AdmissionTests
         Assert.Equal(ReplyStatus.BallotMismatch, Assert.Single(RunUntilIdle(node)).Status);
     }
 
-    // When a quorum read is inconclusive, the get is forwarded to the shard owner, which does not validate requests from members.
-    // The forwarding node must therefore remove the client's ballot.
+    // A node forwards a get to the shard owner if the replicas disagree about the value. The owner trusts forwarded requests, so
+    // the node must first remove the unvalidated ballot that the client supplied.
     [Fact]
-    public void Coordinator_clears_the_ballot_and_floor_of_a_forwarded_get()
+    public void Coordinator_removes_client_supplied_ballots_from_a_forwarded_get()
     {
         var node = CreateNode(self: 1);
         node.Proposer.ObserveBallot(0, Make.Ballot(5));
@@ -92,10 +93,10 @@ public class AdmissionTests
         Assert.Equal((0, Ballot.None, EntryVersion.None), (to, request.FirstAttemptBallot, request.Floor));
     }
 
-    // A client may have learned a higher ballot from another shard owner. If that ballot is only slightly higher, the coordinator
-    // accepts it without querying the replicas.
+    // A client may have learned a ballot from another shard owner. If that ballot is only slightly above the coordinator's own,
+    // the coordinator trusts it without querying the replicas.
     [Fact]
-    public void Coordinator_accepts_a_client_ballot_within_the_jump_limit_without_querying_replicas()
+    public void Coordinator_trusts_a_client_ballot_slightly_above_its_own_without_querying_replicas()
     {
         var node = CreateNode();
         var ballot = GetOwnedBallot(node);
@@ -105,10 +106,10 @@ public class AdmissionTests
         Assert.Equal(requestedBallot.Round + 1, GetOwnedBallot(node).Round);
     }
 
-    // This node was offline while the shard changed owners more than 1,000 times. The client's ballot is valid, and a quorum can
-    // confirm that.
+    // The node missed more than 1,000 changes of the shard owner, so the client's ballot is far above its own. The node executes
+    // the request once a quorum of replicas has confirmed that ballot.
     [Fact]
-    public void Coordinator_accepts_a_client_ballot_beyond_the_jump_limit_after_a_quorum_confirms_the_ballot()
+    public void Coordinator_trusts_a_client_ballot_far_above_its_own_after_a_quorum_confirms_the_ballot()
     {
         var node = CreateNode();
         GetOwnedBallot(node);
@@ -123,8 +124,8 @@ public class AdmissionTests
         Assert.Equal(5001ul, GetOwnedBallot(node).Round);
     }
 
-    // A restored cluster starts with ballots far above those of the original cluster, so members must be able to exceed the
-    // ballot jump limit.
+    // A restored cluster starts with ballots far above those of the original cluster. Members may therefore raise a ballot much
+    // further than clients may.
     [Fact]
     public void Coordinator_lets_a_trusted_member_raise_the_ballot_up_to_half_of_the_maximum_round()
     {
@@ -156,8 +157,8 @@ public class AdmissionTests
         Assert.Equal(2ul, Assert.Single(RunUntilIdle(node)).Id.Number);
     }
 
-    // The boot ID is visible in every version. A client that knew the ID of a node's gateway could forge a deduplication entry
-    // that marks the node's next put as already applied.
+    // The gateway ID of a node must be secret, but its boot ID is visible in every version. A client that knew the gateway ID
+    // could forge a request ID, so that the node's next put would be skipped as a duplicate.
     [Fact]
     public void Coordinator_uses_a_gateway_ID_that_differs_from_its_boot_ID()
     {
@@ -176,8 +177,8 @@ public class AdmissionTests
         var invalid = Make.Request(2, Make.Put("b"), ballot) with { ValidationError = "It is too large." };
         SendRequests(node, Client, 1, Make.Request(1, Make.Put("a"), ballot), invalid, Make.Request(3, Make.Put("c"), ballot));
         var output = node.Flush();
-        // The rejection is sent in a separate frame, so that an older gateway that cannot decode the Invalid status loses no
-        // other replies.
+        // The rejection is sent in its own frame. A gateway from a release without the Invalid status drops that frame, but still
+        // receives the other replies.
         Assert.Equal(
             (2ul, "It is too large."),
             output.ToGateway.Select(g => Assert.Single(g.Batch.Replies)).Select(r => (r.Id.Number, r.Reason)).Single()
@@ -187,7 +188,7 @@ public class AdmissionTests
 
     // Regression test: a flood of gateway IDs made the owner step down from every shard and abort all in-flight requests.
     [Fact]
-    public void Coordinator_keeps_its_ballot_and_other_gateways_during_a_flood_of_gateway_IDs()
+    public void Flood_of_gateway_IDs_from_one_client_does_not_disrupt_other_gateways()
     {
         var node = CreateNode(10);
         var ballot = GetOwnedBallot(node);
@@ -200,7 +201,7 @@ public class AdmissionTests
                 Client
             );
         }
-        // This batch is ignored because the coordinator still remembers the gateway's last sequence number.
+        // Sequence number 2 was already used before the flood. The coordinator still remembers that and ignores this batch.
         SendRequests(node, Member, 2, Make.Request(2, Make.Put("late"), ballot));
         SendRequests(node, Member, 3, Make.Request(3, Make.Put("b"), ballot));
         Assert.Equal(
@@ -210,10 +211,10 @@ public class AdmissionTests
         Assert.Equal(ballot, GetOwnedBallot(node));
     }
 
-    // A gateway that may have been evicted from the coordinator's table needs one extra round trip, as a new gateway does.
-    // Afterwards the gateway can write to all shards.
+    // The coordinator's gateway table is full, so an unknown gateway may be one that was evicted. Its first write is rejected
+    // with the latest chosen version. Writes that include this version succeed.
     [Fact]
-    public void Coordinator_requires_a_recent_floor_from_a_gateway_that_may_have_been_evicted()
+    public void Coordinator_requires_a_possibly_evicted_gateway_to_know_a_recently_chosen_version()
     {
         var node = CreateNode(1);
         var ballot = GetOwnedBallot(node);
@@ -228,8 +229,8 @@ public class AdmissionTests
         Assert.Equal(ReplyStatus.Done, Assert.Single(RunUntilIdle(node)).Status);
     }
 
-    // Regression test: a gateway was asked to retry indefinitely after a restore, because the highest version that it knew to be
-    // chosen was above the ballot in its request.
+    // Regression test: after a restore, a gateway knew of a chosen version with a higher ballot than the ballot in its request.
+    // The coordinator asked that gateway to retry indefinitely.
     [Fact]
     public void Coordinator_serves_a_possibly_evicted_gateway_after_a_restore()
     {
@@ -248,7 +249,8 @@ public class AdmissionTests
         Assert.Equal(ReplyStatus.Done, Assert.Single(RunUntilIdle(node)).Status);
     }
 
-    // A gateway can be evicted while its retry is still waiting for a Prepare response and has not been assigned a version.
+    // The table must remember an eviction even if no write has a version yet. This happens when the evicted gateway's retry is
+    // still waiting for a Prepare response.
     [Fact]
     public void GatewayTable_records_an_eviction_that_occurs_before_the_first_version_is_assigned()
     {
@@ -257,7 +259,7 @@ public class AdmissionTests
         Assert.NotEqual(0ul, table.GetOrAdd(2, Client, new ReplyTarget("there"), 0).TrackedSinceSequence);
     }
 
-    // For any client input, every member must be able to encode and decode the messages that the shard owner sends as a result.
+    // No client request may cause the shard owner to send a message that other members cannot decode.
     [Fact]
     public void Coordinator_sends_only_decodable_messages_for_random_client_requests()
     {
@@ -303,7 +305,7 @@ public class AdmissionTests
         return node;
     }
 
-    // Returns the ballot that the node owns, which a quorum has promised.
+    // Makes the node the shard owner by sending it a get, and returns the node's ballot.
     private Ballot GetOwnedBallot(Coordinator node)
     {
         node.OnRequests(

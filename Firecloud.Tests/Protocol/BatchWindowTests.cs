@@ -17,14 +17,14 @@ public sealed class BatchWindowTests
         Assert.True(window.IsOpen);
         window.OnSent(5, 0);
         Assert.False(window.IsOpen);
-        window.OnResponse(0); // This response belongs to an earlier batch.
+        window.OnResponse(0); // Call 0 precedes both in-flight batches, so its response frees no slot.
         Assert.False(window.IsOpen);
-        window.OnResponse(4); // This response belongs to the last item of the first batch.
+        window.OnResponse(4); // Call 4 is the last item of the first batch, so its response frees a slot.
         Assert.True(window.IsOpen);
     }
 
     [Fact]
-    public void BatchWindow_treats_a_response_to_a_later_batch_as_acknowledging_earlier_batches()
+    public void BatchWindow_treats_a_response_as_acknowledging_all_preceding_batches()
     {
         var window = new BatchWindow(2);
         window.OnSent(1, 0);
@@ -62,7 +62,7 @@ public sealed class BatchWindowTests
     }
 
     [Fact]
-    public void Proposer_sends_reads_immediately_when_idle_and_otherwise_after_a_quorum_has_responded()
+    public void Proposer_queues_new_reads_until_a_quorum_responds_to_the_in_flight_batch()
     {
         var proposer = new Proposer(new Replicas().Configuration, 0, 100, OwnerHarness.Limits with { MaxBatches = 1 });
         proposer.Submit(Make.Request(1, Operation.Get, mode: RequestMode.Any), LocalOrigin.Instance);
@@ -102,7 +102,7 @@ public sealed class BatchWindowTests
         Assert.Equal(2, outbox.TakeToAll(0).Length);
         outbox.ToAll.Add(CreatePurgeItem());
         Assert.Empty(outbox.TakeToAll(0));
-        outbox.Window.OnResponse(6); // This late response belongs to an earlier batch.
+        outbox.Window.OnResponse(6); // Call 6 precedes the in-flight batch, so its response frees no slot.
         Assert.Empty(outbox.TakeToAll(0));
         outbox.Window.OnResponse(7);
         Assert.Single(outbox.TakeToAll(0));

@@ -79,7 +79,8 @@ public class ClusterBootstrapTests
         Assert.Equal((NodeState.VerifyingStore, 1000ul), (_nodes[2].State, _nodes[2].ClusterId));
         ExchangeHeartbeat(2, 3);
         Assert.Equal((NodeState.Voting, 1000ul), (_nodes[2].State, _nodes[2].ClusterId));
-        // The bootstrap node also loses no state in a restart, and rejoins the cluster that it created.
+        // Node 0, which created the cluster, also restarts with its data directory. It rejoins that cluster instead of creating a
+        // new one.
         _nodes[0] = CreateNode(0, 10, cluster: 2000);
         ExchangeHeartbeat(0, 1);
         Assert.Equal((NodeState.Voting, 1000ul), (_nodes[0].State, _nodes[0].ClusterId));
@@ -202,7 +203,7 @@ public class ClusterBootstrapTests
     }
 
     [Fact]
-    public void Member_of_another_cluster_is_marked_as_incompatible_and_not_counted_as_voting()
+    public void Member_of_another_cluster_is_marked_as_incompatible()
     {
         Bootstrap();
         _nodes[0].OnHeartbeatResponse(new HeartbeatResponse(1, 11, 10, SettingsFingerprint, 4444, [1, 2, 3, 4], true, false));
@@ -234,7 +235,7 @@ public class ClusterBootstrapTests
     }
 
     [Fact]
-    public void Member_is_not_counted_as_voting_if_its_latest_heartbeat_response_reports_non_voting()
+    public void Member_is_removed_from_VotingMembers_after_reporting_that_it_cannot_vote()
     {
         Bootstrap();
         ExchangeHeartbeat(0, 3);
@@ -274,7 +275,7 @@ public class ClusterBootstrapTests
             _nodes[from].OnIdentitySynced();
     }
 
-    // Bootstraps the cluster and propagates the cluster ID to the members up to the given index.
+    // Bootstraps the cluster on node 0. Only nodes 0 through upTo learn the cluster ID.
     private void Bootstrap(int upTo = 3)
     {
         for (var i = 1; i < 4; i++)

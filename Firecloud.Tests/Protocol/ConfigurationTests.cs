@@ -26,12 +26,13 @@ public class ConfigurationTests
                 Assert.Equal(0, ranks[configuration.Votes.Master]);
             firstChoices.Add(Array.IndexOf(ranks, configuration.Votes.Master >= 0 && votes.Length > 1 ? 1 : 0));
         }
-        // Apart from the master, every member is the first choice for at least one shard.
+        // Shards are spread evenly: each member other than the master is preferred over the remaining members for at least one
+        // shard.
         Assert.Equal(votes.Length - (configuration.Votes.Master >= 0 && votes.Length > 1 ? 1 : 0), firstChoices.Count);
     }
 
     [Fact]
-    public void Preferred_returns_the_highest_priority_member_of_any_subset()
+    public void GetPreferredOwner_returns_the_candidate_with_the_highest_priority()
     {
         var configuration = Make.Configuration(7);
         for (var shard = 0; shard < 7; shard++)

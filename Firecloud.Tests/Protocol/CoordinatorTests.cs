@@ -29,7 +29,8 @@ public class CoordinatorTests
         Assert.All(batch.Replies, r => Assert.Equal(ReplyStatus.BallotMismatch, r.Status));
     }
 
-    // A batch is not executed if a later batch from the same gateway has already arrived. Mutant: ExecuteReorderedRequests.
+    // A batch is executed only if its sequence number exceeds that of every batch already received from the same gateway. The
+    // simulator mutant ExecuteReorderedRequests disables this rule.
     [Fact]
     public void Coordinator_ignores_duplicate_and_reordered_batches_from_a_gateway()
     {
@@ -47,7 +48,8 @@ public class CoordinatorTests
         Assert.Equal(new ReplyTarget("elsewhere"), Assert.Single(node.Flush().ToGateway).Gateway);
     }
 
-    // A restarted node has already promised its earlier ballots, so its replica would reject writes with a lower ballot.
+    // After a restart, the local replica still holds the promises that it persisted. It would reject writes with any ballot below
+    // the promised one.
     [Fact]
     public void Coordinator_starts_with_a_ballot_above_the_promise_of_the_local_replica()
     {
@@ -188,7 +190,7 @@ public class CoordinatorTests
     }
 
     [Fact]
-    public void Coordinator_takes_over_from_a_suspected_owner_and_replies_Deposed_to_forwarded_requests()
+    public void Coordinator_takes_over_a_shard_from_an_owner_that_is_suspected_to_have_failed()
     {
         var node = CreateNode(2);
         node.OnAnnouncements(new AnnouncementBatch(0, [new Announcement(0, Make.Ballot(5, 0), Make.Version(5, 1))]));
@@ -279,8 +281,8 @@ public class CoordinatorTests
             Assert.Null(cluster.Run(i, Operation.Get).Value);
     }
 
-    // The local gateway must learn which versions are chosen. Otherwise, a retry through this gateway would have an unknown
-    // outcome once other gateways had written the key five times.
+    // A shard owner must also announce chosen versions to the gateway on its own node. The gateway needs a recent version to
+    // determine the outcome of a retried write after many other writes to the key.
     [Fact]
     public void Shard_owner_announces_chosen_versions_to_its_local_gateway()
     {
@@ -330,8 +332,8 @@ public class CoordinatorTests
 
     private static RequestBatch Batch(ulong serial, params Request[] requests) => new(55, serial, requests);
 
-    // Connects four coordinators and their replicas in memory. With a nonzero seed, messages are delivered in random order, but
-    // FIFO for each pair of nodes.
+    // Connects four coordinators and their replicas in memory. A nonzero seed randomizes the delivery order, but messages between
+    // the same two nodes stay in order.
     private sealed class InMemoryCluster
     {
         private readonly Replicas _replicas = new();

@@ -1,4 +1,5 @@
-// Verifies the bounds that docs/operations/runbook.md states under "Fencing tokens after data loss".
+// Tests how far the epoch advances when a backup is restored. The expected bounds are documented in docs/operations/runbook.md
+// under "Fencing tokens after data loss".
 using CsCheck;
 using Firecloud.Protocol.Model;
 using Xunit;
@@ -19,7 +20,7 @@ public class EpochsTests
             );
 
     [Fact]
-    public void AfterRestore_of_the_same_backup_gains_one_epoch_per_second() =>
+    public void AfterRestore_adds_one_epoch_for_each_second_of_backup_age() =>
         Gen.Select(AnyEpoch, Gen.Int[0, 100_000_000], Gen.Int[1, 100_000_000])
             .Sample(
                 (epoch, age, pause) =>
@@ -28,7 +29,7 @@ public class EpochsTests
             );
 
     [Fact]
-    public void AfterRestore_orders_different_backups_of_a_never_restored_cluster_by_the_time_of_the_restore()
+    public void AfterRestore_gives_the_later_of_two_restores_a_higher_epoch_even_if_its_backup_is_older()
     {
         var newerBackup = AfterRestore(5000, Start.AddDays(-1), Start);
         var olderBackup = AfterRestore(1, Start.AddDays(-30), Start.AddSeconds(1));

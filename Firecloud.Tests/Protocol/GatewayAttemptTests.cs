@@ -1,5 +1,5 @@
-// Tests how a gateway retries requests: attempt numbers, the first-attempt ballot, the floor (the highest version known to be
-// chosen) and the choice of coordinator. See at-most-once execution in docs/internals/protocol.md.
+// Tests what a gateway sends when it retries a request, and which coordinator it sends the retry to. See at-most-once execution
+// in docs/internals/protocol.md.
 using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
@@ -40,7 +40,7 @@ public class GatewayAttemptTests
     }
 
     [Fact]
-    public void Gateway_learns_the_ballot_and_floor_from_announcements()
+    public void Gateway_learns_the_ballot_and_the_highest_chosen_version_from_announcements()
     {
         var chosen = new EntryVersion(OwnerBallot, 9);
         _bench.Gateway.OnAnnouncement(0, new Announcement(0, OwnerBallot, chosen));
@@ -51,7 +51,7 @@ public class GatewayAttemptTests
     }
 
     [Fact]
-    public void Gateway_raises_the_floor_of_later_requests_after_a_Done_reply()
+    public void Gateway_includes_the_chosen_version_from_a_Done_reply_in_its_next_request()
     {
         _bench.Submit(Make.Put("v"));
         _bench.ReplyDone(_bench.TakeSingleRequest(), chosen: new EntryVersion(OwnerBallot, 3));
@@ -60,7 +60,7 @@ public class GatewayAttemptTests
     }
 
     [Fact]
-    public void Retry_keeps_the_ID_ballot_and_floor_of_the_first_attempt()
+    public void Retry_keeps_the_request_metadata_of_the_first_attempt()
     {
         _bench.Gateway.OnAnnouncement(0, new Announcement(0, OwnerBallot, new EntryVersion(OwnerBallot, 1)));
         _bench.Submit(Make.Put("v"));
@@ -173,7 +173,7 @@ public class GatewayAttemptTests
     }
 
     [Fact]
-    public void Gateway_raises_the_floor_to_just_below_the_assigned_version_only_for_the_first_attempt()
+    public void Gateway_derives_the_version_lower_bound_of_a_retry_only_from_the_first_attempt()
     {
         _bench.Submit(Make.Put("v"));
         _bench.ReplyDeposed(_bench.TakeSingleRequest(), Make.Version(5, 7));
@@ -197,10 +197,10 @@ public class GatewayAttemptTests
         Assert.Equal(3, _bench.TakeSingleRequest().Request.Attempt);
     }
 
-    // A gateway that cannot reach every member may be unable to reach the shard owner. Its requests may then be forwarded, so
-    // attempts can arrive out of order.
+    // A gateway that cannot reach every member lets other members forward its requests to the shard owner. Forwarding can reorder
+    // attempts, so a retry must use a higher ballot than the first attempt.
     [Fact]
-    public void Gateway_allows_forwarding_and_requires_a_strictly_higher_ballot_when_a_member_is_unreachable()
+    public void Gateway_allows_request_forwarding_when_a_member_is_unreachable()
     {
         _bench.Gateway.SetReachable([0, 1, 2]);
         var call = _bench.Submit(Make.Put("v"));
@@ -259,7 +259,7 @@ public class GatewayAttemptTests
     }
 
     [Fact]
-    public void Request_resubmitted_from_another_gateway_starts_at_attempt_2_with_the_original_ID_and_floor()
+    public void Request_resubmitted_from_another_gateway_is_sent_as_a_retry_with_its_original_ID()
     {
         var call = new PendingCall(Make.Key, Make.Put("v"), 5000) { RetryOf = (new RequestId(50, 60), Make.Version(3, 3)) };
         _bench.Gateway.Submit(call);

@@ -43,7 +43,7 @@ public class GatewayResultTests
     }
 
     [Fact]
-    public void Gateway_completes_a_call_on_a_Done_reply_to_an_earlier_attempt()
+    public void Gateway_completes_a_retried_call_on_a_late_Done_reply_to_the_first_attempt()
     {
         var call = _bench.Submit(Make.Put("v"));
         var first = _bench.TakeSingleRequest();
@@ -54,7 +54,7 @@ public class GatewayResultTests
     }
 
     [Fact]
-    public void Gateway_accepts_an_unrecorded_failed_condition_if_only_one_attempt_was_sent()
+    public void Gateway_returns_a_failed_compare_and_set_immediately_if_only_one_attempt_was_sent()
     {
         var call = _bench.Submit(CompareAndSet);
         _bench.ReplyDone(_bench.TakeSingleRequest(), Outcome.NotMatched, isOutcomeRecorded: false);
@@ -64,10 +64,11 @@ public class GatewayResultTests
         );
     }
 
-    // After a retry, the gateway can trust a failed condition only if the owner stored that result in the record. Otherwise,
-    // another attempt could still be applied. Mutant: TrustUnrecordedFailedCondition.
+    // After a retry, one attempt may report a failed compare-and-set while the other attempt can still succeed. The gateway
+    // therefore waits for a failure that the owner has stored on the replicas. The simulator mutant
+    // TrustUnrecordedFailedCondition disables this rule.
     [Fact]
-    public void Gateway_ignores_an_unrecorded_failed_condition_after_a_retry()
+    public void Gateway_returns_the_failure_of_a_retried_compare_and_set_only_after_the_failure_is_stored()
     {
         var call = _bench.Submit(CompareAndSet);
         var first = _bench.TakeSingleRequest();
@@ -93,7 +94,7 @@ public class GatewayResultTests
     }
 
     [Fact]
-    public void Timeout_returns_Unknown_for_an_in_flight_write_and_Refused_for_a_rejected_write_or_a_get()
+    public void Timeout_returns_Unknown_only_for_a_write_that_is_still_in_flight()
     {
         var sent = _bench.Submit(Make.Put("v"), timeoutMs: 400);
         _bench.TakeSingleRequest();
@@ -138,7 +139,7 @@ public class GatewayResultTests
     }
 
     [Fact]
-    public void Gateway_refuses_calls_beyond_the_pending_limit_as_Busy_and_names_the_setting()
+    public void Gateway_refuses_calls_beyond_the_pending_limit_as_Busy()
     {
         var bench = new GatewayHarness(limits: GatewayHarness.Limits with { MaxPending = 2 });
         bench.Submit(Make.Put("v"));
@@ -295,7 +296,7 @@ public class GatewayResultTests
     }
 
     [Fact]
-    public void Client_gateway_that_just_lost_the_quorum_retries_and_refuses_after_the_grace_period()
+    public void Client_gateway_refuses_a_write_once_the_quorum_has_been_lost_for_the_grace_period()
     {
         _bench.Gateway.SetReachable([0]);
         var call = _bench.Submit(Make.Put("v"), timeoutMs: 60_000);

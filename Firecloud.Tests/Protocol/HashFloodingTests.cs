@@ -59,8 +59,8 @@ public sealed class HashFloodingTests
         Assert.Equal(page.Entries[^1].Key, page.UpTo.Key);
     }
 
-    // The keys differ only in their last byte. The test counts distinct hash codes because a linear search through the leaf could
-    // otherwise be detected only by timing.
+    // Colliding hashes would turn each lookup in the leaf into a linear search. The test counts distinct hashes, which is more
+    // reliable than measuring lookup time.
     [Fact]
     public void LeafIndex_computes_distinct_hashes_for_keys_that_differ_only_in_the_last_byte()
     {
@@ -72,8 +72,8 @@ public sealed class HashFloodingTests
         Assert.InRange(distinctHashes, 250, 256);
     }
 
-    // Regression test: the response for the entire leaf exceeded the maximum frame size, so neither that leaf nor the other
-    // leaves in the response were ever repaired.
+    // Regression test: the keys of one Merkle tree leaf made a response exceed the maximum frame size. As a result, none of the
+    // leaves in that response was ever repaired.
     [Fact]
     public void AntiEntropy_repairs_all_leaves_when_one_leaf_is_too_large_for_a_single_response()
     {

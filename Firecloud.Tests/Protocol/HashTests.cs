@@ -14,11 +14,11 @@ public class HashTests
     [InlineData("b=2 a=1", "a=1 b=2")]
     [InlineData("a=1 b=2 a=3", "a=3 b=2")]
     [InlineData("a=", "a=")]
-    public void HashValue_sorts_fields_and_keeps_the_last_value_of_a_duplicate_field(string input, string expected) =>
+    public void HashValue_encodes_fields_in_sorted_order_without_duplicates(string input, string expected) =>
         Assert.Equal(expected, Format(Hash(input)));
 
     [Fact]
-    public void IsHash_accepts_only_a_complete_encoding_with_sorted_unique_fields()
+    public void IsHash_returns_true_only_for_a_well_formed_encoding()
     {
         var hash = Hash("a=1 b=2");
         Assert.True(HashValue.IsHash(hash));

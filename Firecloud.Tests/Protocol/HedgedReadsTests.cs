@@ -1,5 +1,5 @@
-// Tests hedged reads. A coordinator sends a read to a quorum first, and to the remaining members only if that quorum is late or
-// disagrees.
+// Tests hedged reads. A coordinator first sends a read to just enough members for a quorum. It queries the remaining members only
+// if a response is late or the responses differ.
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Owner;
@@ -15,7 +15,7 @@ public class HedgedReadsTests
 
     private readonly Replicas _replicas = new();
 
-    // A get on a node other than the owner needs to decode only one remote response.
+    // The local replica and the master together form a quorum, so the get needs only one remote response.
     [Fact]
     public void Get_on_a_non_owner_reads_from_the_local_replica_and_the_master()
     {
@@ -101,7 +101,7 @@ public class HedgedReadsTests
         Assert.All(node.Outbox.ToMember, Assert.Empty);
     }
 
-    // Three nearby members are a faster quorum than a quorum that includes the distant master.
+    // If the master is slow, the three other members form a faster quorum without it.
     [Fact]
     public void NearestQuorum_excludes_a_slow_member_until_its_latency_improves()
     {

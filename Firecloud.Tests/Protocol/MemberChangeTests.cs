@@ -66,7 +66,7 @@ public class MemberChangeTests
     [InlineData(MembershipCommand.Remove, "b:1", "", new[] { 0, 1, 2, 3 }, "a:1=1, c:1=1, d:1=1")]
     [InlineData(MembershipCommand.MoveMaster, "c:1", "", new[] { 0, 1, 2, 3 }, "a:1=1, b:1=1, c:1=2, d:1=1")]
     [InlineData(MembershipCommand.MoveMaster, "c:1", "", new[] { 1, 2, 3 }, "a:1=1, b:1=1, c:1=2, d:1=1")] // The master has failed.
-    public void Membership_command_reaches_its_target_through_configurations_with_intersecting_quorums(
+    public void Membership_change_passes_only_through_configurations_whose_quorums_intersect(
         object command,
         string member,
         string address,
@@ -81,7 +81,8 @@ public class MemberChangeTests
             healthyMembers
         );
         Assert.True(record is not null, message);
-        // The vote assignments under which a write may have been chosen since the last re-replication.
+        // Tracks every vote assignment that has been in effect since the data was last re-replicated. The quorums of each new
+        // configuration must intersect the quorums of all of them.
         var chosenBy = new List<Votes> { FourMembers.Configuration.Votes };
         while (record.IsChangeInProgress)
         {
@@ -177,8 +178,8 @@ public class MemberChangeTests
         Assert.NotNull(MemberChange.Plan(aborted, new MemberRequest(MembershipCommand.Remove, "b:1", ""), [0, 1, 2, 3]).Record);
     }
 
-    // Incarnation numbers must increase across epochs, because the nodes that registered the earlier incarnations may have left
-    // the cluster.
+    // A member's incarnation number must be higher in each new epoch. It cannot simply be incremented, because the nodes that
+    // knew the previous number may have left the cluster.
     [Fact]
     public void New_incarnation_exceeds_all_incarnations_of_earlier_epochs()
     {

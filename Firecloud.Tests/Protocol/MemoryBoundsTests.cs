@@ -110,7 +110,7 @@ public class MemoryBoundsTests
     }
 
     [Fact]
-    public void Gateway_refuses_calls_beyond_its_memory_limit_and_names_the_setting()
+    public void Gateway_refuses_calls_beyond_its_memory_limit()
     {
         var bench = new GatewayHarness(limits: GatewayHarness.Limits with { MaxPendingBytes = 5 * ValueLength });
         var calls = Enumerable.Range(0, 10).Select(_ => bench.Submit(Make.Put(Value))).ToArray();

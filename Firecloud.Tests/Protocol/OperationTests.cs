@@ -26,7 +26,7 @@ public class OperationTests
     }
 
     [Fact]
-    public void Delete_writes_a_tombstone_unless_it_requests_the_previous_value_of_an_absent_key()
+    public void Delete_of_an_absent_key_writes_a_tombstone_only_when_returnsOld_is_false()
     {
         foreach (var record in new[] { Absent, Tombstone, RecordA })
             AssertWrites(Operation.Delete().Decide(record), null);
@@ -111,7 +111,7 @@ public class OperationTests
     }
 
     [Fact]
-    public void Get_is_not_a_write_and_throws_from_Decide()
+    public void Decide_throws_for_a_get()
     {
         Assert.Throws<Firecloud.Protocol.Model.InvariantViolationException>(() => Operation.Get.Decide(RecordA));
         Assert.True(Operation.Get.IsGet);

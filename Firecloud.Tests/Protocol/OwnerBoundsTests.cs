@@ -1,5 +1,5 @@
-// Tests the resource limits of a coordinator, and which requests the coordinator refuses without a quorum or without free disk
-// space.
+// Tests the resource limits of a coordinator. Also tests which requests the coordinator refuses when it has no quorum or the
+// disks are full.
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Testing.Data;
@@ -22,7 +22,7 @@ public class OwnerBoundsTests
         for (var i = 0; i < 10; i++)
             owner.Flush();
         Assert.Equal(1, owner.Proposer.CachedKeyCount);
-        // An evicted key requires a new Prepare.
+        // The owner must send a Prepare to read an evicted key from the replicas again.
         var evicted = Enumerable
             .Range(1, 6)
             .Count(i =>
@@ -44,7 +44,8 @@ public class OwnerBoundsTests
             Increment($"used {i % 50}");
         }
         Assert.InRange(owner.Proposer.CachedKeyCount, 50, 100);
-        // The cache tracks evicted keys in hash buckets with a per-process seed, so collisions occasionally lose an entry.
+        // Only 40 of the 50 frequently used keys must still be cached. The cache's eviction history uses randomly seeded hashes,
+        // so collisions can evict a few of them.
         Assert.InRange(Enumerable.Range(0, 50).Count(i => Increment($"used {i}") == ReplicaOperation.Accept), 40, 50);
         Assert.Equal(ReplicaOperation.Prepare, Increment("once 7"));
 
@@ -131,7 +132,7 @@ public class OwnerBoundsTests
     }
 
     [Fact]
-    public void Owner_throttles_retransmission_of_chosen_writes_but_resends_undecided_writes_immediately()
+    public void Owner_throttles_retransmission_only_for_writes_that_are_already_chosen()
     {
         var owner = new OwnerHarness().BecomeOwner();
         for (var i = 1ul; i <= 600; i++)
@@ -154,7 +155,7 @@ public class OwnerBoundsTests
     }
 
     [Fact]
-    public void Only_the_preferred_member_acquires_an_unowned_shard_unless_a_takeover_is_requested()
+    public void Non_preferred_member_acquires_an_unowned_shard_only_when_a_takeover_is_requested()
     {
         var preferred = Make.Configuration().GetPreferredOwner(0, [0, 1, 2, 3]);
         var other = new OwnerHarness(self: (preferred + 1) % 4);
@@ -168,7 +169,7 @@ public class OwnerBoundsTests
     }
 
     [Fact]
-    public void Owner_immediately_refuses_requests_that_have_written_nothing_when_the_quorum_is_lost()
+    public void Quorum_loss_makes_the_owner_refuse_pending_requests_that_have_not_started_writing()
     {
         var owner = new OwnerHarness().BecomeOwner();
         owner.Run(1, Make.Put("v"));
@@ -277,7 +278,7 @@ public class OwnerBoundsTests
     }
 
     [Fact]
-    public void Stepping_down_from_all_shards_replies_Deposed_to_in_flight_writes_and_raises_the_next_ballot()
+    public void StepDownAll_replies_Deposed_to_in_flight_writes()
     {
         var owner = new OwnerHarness().BecomeOwner();
         owner.Submit(1, Make.Put("v"));

@@ -123,7 +123,7 @@ public class OwnerExpiryTests
     }
 
     [Fact]
-    public void Owner_checks_an_expiration_report_against_its_own_clock()
+    public void Expire_deletes_a_key_only_if_it_has_expired_by_the_clock_of_the_owner()
     {
         var owner = CreateOwner(ExpirationMs - 1);
         owner.Proposer.Expire(Make.Key);
@@ -174,7 +174,8 @@ public class OwnerExpiryTests
             (Make.Text(first.Value), first.Number, first.ExpiresAt, first.VisibleVersion),
             (Make.Text(retried.Value), retried.Number, retried.ExpiresAt, retried.VisibleVersion)
         );
-        // After a later write, the deduplication entry retains only the numeric result.
+        // Request 3 overwrites the key. A retry of request 2 then still returns the length after the append, but no longer the
+        // value.
         owner.Run(3, Operation.Put(Make.Bytes("z"), returnsOld: true));
         owner.Retry(2, append);
         owner.DeliverAll();
@@ -218,7 +219,7 @@ public class OwnerExpiryTests
     }
 
     [Fact]
-    public void Relative_expiration_is_resolved_against_the_clock_of_the_owner_at_execution_time()
+    public void Relative_expiration_is_measured_from_the_time_at_which_the_owner_executes_the_write()
     {
         var owner = CreateOwner(ExpirationMs - 100);
         var getWithExpiry = Operation.Get with { ReturnsExpiry = true };
@@ -228,7 +229,8 @@ public class OwnerExpiryTests
             owner.Run(2, Operation.FromUpdate(fromNow, expiresAt: 250) with { ExpiresFromNow = true }).Outcome
         );
         Assert.Equal(ExpirationMs + 150, owner.Run(3, getWithExpiry).ExpiresAt);
-        // Expiration conditions compare the absolute time, which is the owner's clock plus the relative duration.
+        // The Later condition compares absolute times. A duration of 250 ms equals the current expiration time and fails, whereas
+        // 251 ms succeeds.
         Assert.Equal(
             Outcome.NotMatched,
             owner
@@ -276,7 +278,7 @@ public class OwnerExpiryTests
     }
 
     [Fact]
-    public void Lease_duration_starts_when_the_owner_learns_of_the_lease_and_ignores_the_wall_clock()
+    public void Lease_duration_is_measured_on_the_monotonic_clock_of_the_current_owner()
     {
         var owner = new OwnerHarness(_replicas).BecomeOwner(above: _replicas.Stores[0].GetPromised(0));
         var context = owner.Proposer.Context;
@@ -325,8 +327,8 @@ public class OwnerExpiryTests
         }
     }
 
-    // A deposed owner writes a lease 9 s after the takeover, and the new owner finds it on only one replica. The new owner must
-    // not expire the lease early, even if it evicts the key from its cache.
+    // The old owner writes a lease to one replica 9 s after it lost the shard. The new owner finds that lease and must honor its
+    // full 10 s duration, even if the key is evicted from the cache.
     [Theory, InlineData(1), InlineData(1000)]
     public void Owner_keeps_a_lease_from_the_previous_owner_for_its_full_duration_after_cache_eviction(int cachedKeys)
     {
@@ -365,10 +367,10 @@ public class OwnerExpiryTests
         }
     }
 
-    // When a retried request fails its condition, the owner stores that result in the record. Each such write gives the lease a
-    // new version.
+    // Client B keeps retrying to take a lock that client A holds. Each failed retry is stored in the record, which gives the
+    // lease a new version. These writes must not extend the lease.
     [Fact]
-    public void Inherited_lease_expires_although_it_is_rewritten_and_evicted_repeatedly()
+    public void Lease_from_the_previous_owner_expires_despite_repeated_rewrites_and_cache_evictions()
     {
         var replicas = new Replicas();
         var old = new OwnerHarness(replicas, self: 3).BecomeOwner();
@@ -387,7 +389,7 @@ public class OwnerExpiryTests
     }
 
     [Fact]
-    public void New_owner_postpones_the_stored_expiration_of_an_inherited_lease_on_the_first_expiration_report()
+    public void New_owner_extends_a_lease_from_the_previous_owner_once_before_expiring_it()
     {
         var owner = new OwnerHarness(_replicas).BecomeOwner();
         owner.Run(1, Operation.Put(Make.Bytes("v")) with { ExpiresAt = 250, ExpiresFromNow = true, IsLease = true });
@@ -413,8 +415,8 @@ public class OwnerExpiryTests
         Assert.NotNull((lease with { ExpiresAt = Operation.MaxLeaseMs + 1 }).ValidationError);
     }
 
-    // Creates an owner whose key has a value that expires at ExpirationMs, and then sets the wall clock. The optional operation
-    // runs as request 2.
+    // Creates a shard owner, writes a value that expires at ExpirationMs, and then sets the wall clock to wallMs. If
+    // nextOperation is given, it then runs as request 2.
     private OwnerHarness CreateOwner(
         long wallMs,
         string value = "v",

@@ -75,7 +75,8 @@ internal sealed class OwnerHarness
     public Reply? ReplyTo(ulong number) => Replies.LastOrDefault(r => r.Id == Make.Id(number));
 
     /// <summary>
-    /// Makes the proposer the shard owner, with a ballot above the given ballot, by submitting a request that carries no ballot.
+    /// Makes the proposer the shard owner by submitting a request that forces a takeover. The acquired ballot is higher than
+    /// <paramref name="above"/>.
     /// </summary>
     public OwnerHarness BecomeOwner(Ballot above = default)
     {
@@ -90,12 +91,15 @@ internal sealed class OwnerHarness
     }
 
     /// <summary>
-    /// Submits the first attempt of an operation under the owned ballot, and returns the items sent to all replicas.
+    /// Submits the first attempt of an operation with the owner's ballot. Returns the messages that the proposer broadcasts to
+    /// the replicas.
     /// </summary>
     public IReadOnlyList<ReplicaItem> Submit(ulong number, Operation operation, Key? key = null) =>
         Submit(Make.Request(number, operation, Ballot, key: key));
 
-    /// <summary>Submits the second attempt of an operation, and returns the items sent to all replicas.</summary>
+    /// <summary>
+    /// Submits the second attempt of an operation. Returns the messages that the proposer broadcasts to the replicas.
+    /// </summary>
     public IReadOnlyList<ReplicaItem> Retry(ulong number, Operation operation, EntryVersion floor = default) =>
         Submit(Make.Request(number, operation, Make.Ballot(1), attempt: 2, floor: floor));
 

@@ -1,4 +1,4 @@
-// Tests gets on the shard owner and on other coordinators. Every read-related mutant in docs/internals/protocol.md has a test
+// Tests gets on the shard owner and on other coordinators. Each safety rule for reads in docs/internals/protocol.md has a test
 // here.
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
@@ -41,7 +41,8 @@ public class OwnerReadTests
         Assert.Equal(ReplyStatus.Done, _owner.ReplyTo(4)!.Status);
     }
 
-    // A get must not return the value of an in-flight write before that write is chosen. Mutant: GetWithoutConfirm.
+    // A get must not return the value of an in-flight write before that write is chosen. The simulator mutant GetWithoutConfirm
+    // disables this rule.
     [Theory]
     [InlineData(ReplicaOperation.Accept)]
     [InlineData(ReplicaOperation.Confirm)]
@@ -90,10 +91,11 @@ public class OwnerReadTests
         Assert.All(_owner.Replicas.Stores, s => Assert.Equal(0, s.Count));
     }
 
-    // An earlier owner left a write on fewer replicas than a quorum. Mutants: ReadWithoutQuorumAgreement,
-    // PrepareWithoutWriteBack, GetReturnsUnchosenWrite.
+    // The previous owner's last write reached only one replica. The new owner must store that write on a quorum before a get may
+    // return it. The simulator mutants ReadWithoutQuorumAgreement, PrepareWithoutWriteBack and GetReturnsUnchosenWrite disable
+    // this rule.
     [Fact]
-    public void Owner_writes_back_the_latest_version_before_returning_it_if_no_quorum_accepted_it()
+    public void Owner_writes_a_partially_replicated_value_to_a_quorum_before_returning_it()
     {
         var replicas = new Replicas();
         replicas.StoreAccepted(Make.BlindWriteRecord(Make.Version(1, 1), "old"), 0, 2, 3);
@@ -111,8 +113,9 @@ public class OwnerReadTests
         Assert.All(replicas.Stores, s => Assert.Equal((owner.Ballot, "new"), GetStored(s)));
     }
 
-    // A record with a higher ballot proves that a later owner exists, regardless of what the replica has promised. Mutant:
-    // UnacceptedRecordAbovePromise.
+    // A record whose ballot is above the owner's proves that another node has taken over the shard. This holds even if the
+    // replica that returns the record never promised that ballot. The simulator mutant UnacceptedRecordAbovePromise disables this
+    // rule.
     [Theory]
     [InlineData(false)]
     [InlineData(true)]
@@ -128,10 +131,10 @@ public class OwnerReadTests
         Assert.True(owner.BecomeOwner().Ballot > Make.Ballot(9));
     }
 
-    // Replica 2 responds and then loses its state. The two replicas whose responses still count have no record of the key.
-    // Mutant: UseStaleIncarnationRecords.
+    // Replica 2 returns an old value and then loses its state, so its response must be discarded. Replicas 0 and 1 report that
+    // the key is absent. The simulator mutant UseStaleIncarnationRecords disables this rule.
     [Fact]
-    public void Get_ignores_a_record_returned_by_a_stale_incarnation()
+    public void Get_ignores_a_record_from_a_replica_that_has_since_lost_its_state()
     {
         var replicas = new Replicas();
         replicas.StoreAccepted(Make.BlindWriteRecord(Make.Version(1, 1), "deleted and dropped since"), 2);
@@ -160,12 +163,12 @@ public class OwnerReadTests
         Assert.Equal(Make.Ballot(1), GetStored(replicas.Stores[0]).Ballot);
     }
 
-    // A copy that was made by recovery or repair does not count as a vote. The owner must write the record back if the remaining
-    // copies are not a quorum. Mutant: CountUnacceptedRecords.
+    // A record that was copied by recovery or repair does not count as a vote. Without that copy the record lacks a quorum, so
+    // the owner must write it back. The simulator mutant CountUnacceptedRecords disables this rule.
     [Theory]
     [InlineData(0)]
     [InlineData(1)]
-    public void Record_copied_by_repair_can_be_the_latest_version_but_does_not_count_towards_a_quorum(int unacceptedMember)
+    public void Record_copied_by_repair_does_not_count_towards_a_quorum(int unacceptedMember)
     {
         var replicas = new Replicas();
         var record = Make.BlindWriteRecord(Make.Version(1, 1), "v");
@@ -211,7 +214,7 @@ public class OwnerReadTests
     }
 
     [Fact]
-    public void Quorum_read_waits_for_all_replicas_and_redirects_if_no_quorum_has_the_latest_version()
+    public void Quorum_read_redirects_to_the_owner_if_only_a_minority_has_the_latest_version()
     {
         var replicas = new Replicas();
         replicas.StoreAccepted(Make.BlindWriteRecord(Make.Version(1, 1), "old"), 0, 2, 3);
@@ -226,7 +229,7 @@ public class OwnerReadTests
     }
 
     [Fact]
-    public void Inconclusive_quorum_read_is_resolved_by_a_later_response()
+    public void Quorum_read_with_conflicting_responses_completes_once_a_quorum_agrees()
     {
         var replicas = new Replicas();
         replicas.StoreAccepted(Make.BlindWriteRecord(Make.Version(1, 1), "old"), 0);
@@ -240,7 +243,7 @@ public class OwnerReadTests
     }
 
     [Fact]
-    public void Inconclusive_quorum_read_redirects_to_the_owner_after_the_timeout()
+    public void Quorum_read_with_conflicting_responses_redirects_to_the_owner_after_the_timeout()
     {
         var replicas = new Replicas();
         replicas.StoreAccepted(Make.BlindWriteRecord(Make.Version(1, 2), "new"), 1);
@@ -278,8 +281,8 @@ public class OwnerReadTests
         Assert.Equal(ReplyStatus.Redirect, reader.ReplyTo(1)!.Status);
     }
 
-    // Remote replicas omit large values from their responses, and an omitted value must not be treated as absent. Mutant:
-    // TreatWithheldValueAsAbsent.
+    // Remote replicas omit large values from their responses, and an omitted value must not be treated as absent. The simulator
+    // mutant TreatWithheldValueAsAbsent disables this rule.
     [Fact]
     public void Quorum_read_returns_a_large_value_from_the_local_replica_for_any_response_order()
     {

@@ -13,7 +13,7 @@ public class OwnerRetryTests
     private readonly Replicas _replicas = new();
 
     [Fact]
-    public void Owner_rejects_a_first_attempt_with_a_different_ballot_and_returns_the_current_ballot()
+    public void Owner_rejects_a_first_attempt_whose_ballot_differs_from_its_own()
     {
         var owner = new OwnerHarness(_replicas).BecomeOwner();
         foreach (var requestBallot in new[] { Ballot.None, Make.Ballot(7), owner.Ballot with { Boot = 5 } })
@@ -64,10 +64,10 @@ public class OwnerRetryTests
         Assert.True(owner.ReplyTo(1)!.Ballot.Round > owner.Ballot.Round);
     }
 
-    // A first attempt that arrives after its retry must be treated as a retry. Otherwise, the operation could be applied twice
-    // after its deduplication entry is evicted. Mutant: IgnoreOvertakenFirstAttempt.
+    // The network can deliver a first attempt after its retry. The owner must then check the first attempt for duplicates too, or
+    // the operation could be applied twice. The simulator mutant IgnoreOvertakenFirstAttempt disables this rule.
     [Fact]
-    public void Owner_keeps_its_ballot_and_treats_a_first_attempt_that_arrives_after_its_retry_as_a_retry()
+    public void Owner_deduplicates_a_first_attempt_that_arrives_after_its_retry()
     {
         var owner = new OwnerHarness(_replicas).BecomeOwner();
         var floor = owner.Run(1, Operation.Increment(1)).VisibleVersion;
@@ -117,7 +117,7 @@ public class OwnerRetryTests
     }
 
     [Fact]
-    public void Owner_assigns_a_version_above_the_floor_of_the_request()
+    public void Owner_assigns_a_version_above_the_highest_version_known_to_the_gateway()
     {
         var owner = new OwnerHarness(_replicas).BecomeOwner();
         var floor = Make.Version(30, 5, node: 2);
@@ -147,8 +147,8 @@ public class OwnerRetryTests
         Assert.Equal(ReplicaOperation.Accept, Assert.Single(owner.Submit(2, Make.Put("w"), new Key("other"))).Operation);
     }
 
-    // Requests that the previous owner left undecided are retried shortly after a takeover. A blind put would erase the
-    // deduplication entries that those retries need.
+    // Shortly after a takeover, gateways retry the requests that the previous owner did not complete. A blind put does not read
+    // the record first, so it would erase the deduplication entries that those retries need.
     [Fact]
     public void Owner_disables_blind_writes_for_the_configured_delay_after_a_takeover()
     {
@@ -210,7 +210,7 @@ public class OwnerRetryTests
         Assert.Equal("5", Make.Text(_replicas.Stores[3].Get(0, Make.Key).Record.Value));
     }
 
-    // After a client fails over, the attempts can come from two gateways that are unaware of each other, so each attempt needs a
+    // After a client fails over, two independent gateways can send attempts of the same request. Each gateway needs its own
     // reply.
     [Fact]
     public void Owner_replies_to_every_attempt_of_an_in_flight_write_once_the_write_is_chosen()
@@ -259,8 +259,8 @@ public class OwnerRetryTests
         Assert.Equal((ReplyStatus.Done, Outcome.Applied), (owner.ReplyTo(2)!.Status, owner.ReplyTo(2)!.Outcome));
     }
 
-    // A blind put from another client has erased the deduplication list, so the outcome of the earlier attempt cannot be
-    // determined. Mutant: RetryIgnoresDedupWatermark.
+    // Another client's put replaced the record without reading it, which erased the deduplication list. The owner therefore
+    // cannot tell whether the first attempt was applied. The simulator mutant RetryIgnoresDedupWatermark disables this rule.
     [Fact]
     public void Retry_returns_Unknown_if_its_deduplication_entry_may_have_been_erased()
     {
@@ -271,7 +271,7 @@ public class OwnerRetryTests
     }
 
     [Fact]
-    public void Retry_is_deduplicated_after_three_later_writes_and_returns_Unknown_after_four()
+    public void Retry_returns_Unknown_after_four_other_writes_evict_its_deduplication_entry()
     {
         var owner = new OwnerHarness(_replicas).BecomeOwner();
         owner.Run(1, Operation.Increment(1));
@@ -286,10 +286,10 @@ public class OwnerRetryTests
         Assert.Equal(ReplyStatus.Unknown, owner.ReplyTo(1)!.Status);
     }
 
-    // When a retry fails its condition, the owner stores that result in the record, so that a delayed earlier attempt cannot
-    // succeed. Mutant: RetryDoesNotRecordFailedCondition.
+    // When a retried compare-and-set fails, the owner stores the failure in the record. This prevents a delayed first attempt
+    // from succeeding afterwards. The simulator mutant RetryDoesNotRecordFailedCondition disables this rule.
     [Fact]
-    public void Failed_condition_of_a_retry_is_recorded_and_returned_to_the_next_attempt()
+    public void Retried_compare_and_set_that_failed_returns_the_same_failure_on_the_next_attempt()
     {
         var owner = new OwnerHarness(_replicas).BecomeOwner();
         var floor = owner.Run(1, Make.Put("v")).VisibleVersion;
@@ -302,7 +302,8 @@ public class OwnerRetryTests
             (Outcome.NotMatched, true, "v", floor),
             (failed.Outcome, failed.IsOutcomeRecorded, Make.Text(failed.Value), failed.VisibleVersion)
         );
-        // The next write stores the value that the request expected, but a further retry must still report the failed condition.
+        // Request 3 stores "x", the value that request 2 expected. Another retry of request 2 must still return the original
+        // failure.
         owner.Run(3, Operation.CompareAndSet(Make.Bytes("v"), Make.Bytes("x")));
         var next = new OwnerHarness(_replicas, self: 1).BecomeOwner(above: owner.Ballot);
         next.Retry(2, compareAndSet, floor);

@@ -47,7 +47,7 @@ public class OwnerWriteTests
     }
 
     [Fact]
-    public void Owner_discards_a_response_if_another_response_reports_a_later_incarnation_of_its_sender()
+    public void Owner_discards_the_vote_of_a_member_that_has_since_lost_its_state()
     {
         _owner.Submit(1, Make.Put("v"));
         _owner.Replicas.Stores[0].CrashVector = new CrashVector(4).WithIncarnation(1, 1);
@@ -82,7 +82,7 @@ public class OwnerWriteTests
     }
 
     [Fact]
-    public void Pipelined_writes_to_a_key_complete_when_a_later_version_is_chosen()
+    public void Pipelined_writes_to_a_key_all_complete_when_the_last_one_is_chosen()
     {
         _owner.Submit(1, Make.Put("a"));
         _owner.Submit(2, Make.Put("b"));
@@ -97,7 +97,7 @@ public class OwnerWriteTests
     }
 
     [Fact]
-    public void Pipelined_write_stays_pending_when_only_an_earlier_version_is_chosen()
+    public void Second_pipelined_write_stays_pending_when_only_the_first_is_chosen()
     {
         _owner.Submit(1, Make.Put("a"));
         _owner.Submit(2, Make.Put("b"));
@@ -117,7 +117,7 @@ public class OwnerWriteTests
     }
 
     [Fact]
-    public void Read_modify_write_of_an_uncached_key_sends_a_Prepare_and_later_writes_wait_in_order()
+    public void Writes_to_an_uncached_key_wait_in_order_while_its_Prepare_is_in_flight()
     {
         Assert.Equal(ReplicaOperation.Prepare, Assert.Single(_owner.Submit(1, Operation.Increment(5))).Operation);
         Assert.Empty(_owner.Submit(2, Make.Put("7")));
@@ -206,7 +206,7 @@ public class OwnerWriteTests
     }
 
     [Fact]
-    public void Owner_rewrites_a_record_with_a_new_version_if_it_is_below_the_purge_watermark_of_a_member()
+    public void Owner_rewrites_a_record_with_a_new_version_if_a_member_rejects_it_as_TooOld()
     {
         var sent = _owner.Submit(1, Make.Put("v"));
         var tooOld = new ReplicaResponseItem(ReplicaStatus.TooOld, sent[0].CallId);
@@ -218,8 +218,8 @@ public class OwnerWriteTests
         Assert.Equal(ReplyStatus.Done, _owner.ReplyTo(1)!.Status);
     }
 
-    // The member's disk was full, so the member missed a write. In the meantime, the tombstone of another key was written and
-    // purged.
+    // Member 3 misses a write, for example because its disk is full. Before the write is retransmitted, another key in the shard
+    // is deleted and its tombstone is purged.
     [Fact]
     public void Member_receives_a_missed_write_even_after_a_later_tombstone_in_the_shard_was_purged()
     {
@@ -232,7 +232,7 @@ public class OwnerWriteTests
     }
 
     [Fact]
-    public void Refresh_repairs_a_missed_write_below_the_purge_watermark_after_the_key_was_evicted()
+    public void Refresh_repairs_a_missed_write_that_is_older_than_a_purged_tombstone()
     {
         var owner = CreateOwnerWithWriteMissedBeforePurge(OwnerHarness.Limits with { MaxCachedKeys = 1 });
         owner.Submit(3, Make.Put("w"), new Key("third"));
@@ -243,7 +243,8 @@ public class OwnerWriteTests
         owner.Proposer.OnTick(1000);
         owner.Flush();
         owner.DeliverAll();
-        // A leftover call would make the owner assume that the write is still in flight.
+        // The owner must stop tracking the missed write. Otherwise, it would treat the write as still in flight and never repair
+        // the key.
         Assert.Equal(0, owner.Proposer.Context.Calls.Count);
         owner.Proposer.Refresh(Make.Key, isTombstone: false);
         owner.Flush();

@@ -7,7 +7,7 @@ using Xunit;
 namespace Firecloud.Tests.Protocol;
 
 /// <summary>
-/// Tests which keys must be re-replicated before the vote assignments of earlier configurations can be discarded. See the
+/// Tests re-replication, which ensures that a quorum of the new configuration stores every key after a membership change. See the
 /// reconfiguration section of docs/internals/protocol.md.
 /// </summary>
 public class ReReplicationTests
@@ -27,7 +27,7 @@ public class ReReplicationTests
     [InlineData("vhh", true)] // Records that were copied by repair do not count towards a quorum.
     [InlineData("t--", true)] // The key is deleted on one member, but another member may still have the value.
     [InlineData("tt-", false)]
-    public void ReReplication_reads_a_key_unless_a_quorum_has_accepted_its_latest_version(string memberStates, bool expectsGet)
+    public void ReReplication_reads_only_keys_whose_latest_version_lacks_a_quorum(string memberStates, bool expectsGet)
     {
         var reReplication = CreateWithPages(memberStates, Epoch);
         Assert.Equal(expectsGet ? 1 : 0, reReplication.Gets.Count);
@@ -37,7 +37,8 @@ public class ReReplicationTests
         Assert.True(reReplication.IsDone);
     }
 
-    // A member that is still in an earlier epoch may accept further writes from that epoch.
+    // A member that has not yet entered the current epoch can still accept writes under the old configuration, so its scan
+    // results may be incomplete.
     [Fact]
     public void ReReplication_ignores_a_page_from_an_earlier_epoch() => Assert.False(CreateWithPages("vv-", Epoch - 1).IsDone);
 
@@ -53,8 +54,8 @@ public class ReReplicationTests
         Assert.False(reReplication.IsDone);
     }
 
-    // Earlier vote assignments must be kept until re-replication completes. Otherwise, the next reconfiguration step could lose a
-    // value that was chosen under one of them.
+    // The vote assignments of previous configurations must be kept until re-replication completes. Otherwise, the next
+    // configuration change could lose a value that only an old quorum stores.
     [Fact]
     public void Reconfigurator_keeps_earlier_vote_assignments_until_re_replication_completes()
     {
@@ -82,8 +83,8 @@ public class ReReplicationTests
         Assert.Contains(reconfigurator.Requests, r => !r.Operation.IsGet);
     }
 
-    // Creates a re-replication that has received one page from each member. Each character of the state string describes one
-    // member: v is a value, h a value copied by repair, t a tombstone, and - no record.
+    // Creates a ReReplication and gives it one scan page from each member. memberStates has one character per member: 'v' for a
+    // value, 'h' for a value copied by repair, 't' for a tombstone and '-' for no record.
     private static ReReplication CreateWithPages(string memberStates, uint epoch)
     {
         var reReplication = new ReReplication(ThreeMembers);

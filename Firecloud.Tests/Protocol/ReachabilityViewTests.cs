@@ -12,11 +12,11 @@ public class ReachabilityViewTests
     private readonly ReachabilityView _client = new(memberCount: 4, self: -1, TimeoutMs);
 
     [Fact]
-    public void Initial_view_contains_only_the_local_node_and_is_empty_on_a_client() =>
+    public void No_remote_member_is_initially_reachable() =>
         Assert.Equal((MemberSet.Of(1), MemberSet.Empty), (_node.Reachable, _client.Reachable));
 
     [Fact]
-    public void Member_becomes_reachable_on_a_response_and_not_merely_when_the_link_is_up()
+    public void Member_becomes_reachable_only_after_it_responds()
     {
         _node.SetLinkState(2, true);
         _node.OnRequestSent(2, 0);
@@ -74,7 +74,7 @@ public class ReachabilityViewTests
     }
 
     [Fact]
-    public void Member_becomes_unresponsive_and_unreachable_after_the_timeout_although_the_link_is_up()
+    public void Member_becomes_unreachable_after_a_request_timeout_even_if_its_link_is_up()
     {
         _node.OnResponseReceived(2);
         _node.OnRequestSent(2, 100);
@@ -108,7 +108,7 @@ public class ReachabilityViewTests
     }
 
     [Fact]
-    public void Member_is_not_reported_as_unresponsive_unless_its_link_is_up()
+    public void Member_is_reported_as_unresponsive_only_while_its_link_is_up()
     {
         _node.OnRequestSent(0, 0); // The state of the link to member 0 is still unknown.
         _node.SetLinkState(2, false);

@@ -1,4 +1,4 @@
-// Tests when a read-only workload makes a node reacquire a shard that the node owned before. See docs/internals/protocol.md.
+// Tests when repeated gets cause a node to reacquire a shard that it previously owned. See docs/internals/protocol.md.
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Owner;

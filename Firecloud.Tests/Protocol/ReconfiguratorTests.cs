@@ -7,8 +7,8 @@ using Xunit;
 namespace Firecloud.Tests.Protocol;
 
 /// <summary>
-/// Tests that a reconfiguration survives a crash of the coordinating member at any step, and concurrent admin commands. See the
-/// reconfiguration section of docs/internals/protocol.md.
+/// Tests that a reconfiguration completes even if the coordinating member crashes at any point. Also tests concurrent admin
+/// commands. See the reconfiguration section of docs/internals/protocol.md.
 /// </summary>
 public class ReconfiguratorTests
 {
@@ -107,7 +107,7 @@ public class ReconfiguratorTests
             foreach (var request in reconfigurator.Requests.ToArray())
             {
                 reconfigurator.Requests.Remove(request);
-                // Member 0 crashes because it is the master, whose reconfigurator acts first.
+                // The test crashes member 0, because member 0 is the master and drives the reconfiguration.
                 var crashes = slot == 0 && ++_responseCount == CrashAfterRequests;
                 if (crashes)
                     HealthyMembers = HealthyMembers.Without(slot);

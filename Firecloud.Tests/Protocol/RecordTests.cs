@@ -1,5 +1,4 @@
-// Tests the data that a record keeps about recent writes. See the deduplication list, failed condition and retained result rules
-// in docs/internals/protocol.md.
+// Tests the metadata that a record keeps about recent writes so that retries can be deduplicated. See docs/internals/protocol.md.
 using Firecloud.Protocol.Model;
 using Firecloud.Testing.Data;
 using Xunit;
@@ -10,7 +9,7 @@ namespace Firecloud.Tests.Protocol;
 public class RecordTests
 {
     [Fact]
-    public void Record_keeps_the_last_four_request_IDs_and_raises_the_deduplication_watermark_on_eviction()
+    public void Record_keeps_only_the_last_four_request_IDs()
     {
         var record = Record.None;
         for (var i = 1ul; i <= 7; i++)
@@ -27,7 +26,7 @@ public class RecordTests
     }
 
     [Fact]
-    public void Blind_write_resets_the_deduplication_list_and_sets_the_watermark_just_below_its_version()
+    public void Blind_write_creates_a_record_whose_deduplication_list_contains_only_that_write()
     {
         var record = Record.ForBlindWrite(Make.Version(3, 1), Make.Id(1), Make.Put("v").Decide(Record.None));
         Assert.Equal([new DedupEntry(Make.Id(1), Make.Version(3, 1), Outcome.Applied, 0)], record.RecentRequests);
@@ -57,7 +56,7 @@ public class RecordTests
     }
 
     [Fact]
-    public void Recorded_failed_condition_keeps_the_value_and_visible_version_under_a_new_record_version()
+    public void Storing_a_failed_compare_and_set_does_not_change_the_client_visible_value_or_version()
     {
         var record = Make.BlindWriteRecord(Make.Version(1, 1), "v");
         var failed = record.Apply(Make.Version(1, 2), Make.Id(2), Operation.CompareAndSet(Make.Bytes("x"), null).Decide(record));
@@ -87,7 +86,7 @@ public class RecordTests
     }
 
     [Fact]
-    public void Absent_record_uses_the_purge_watermark_as_its_deduplication_watermark()
+    public void Absent_record_sets_DedupWatermark_to_the_highest_purged_version()
     {
         Assert.Same(Record.None, Record.Absent(EntryVersion.None));
         var absent = Record.Absent(Make.Version(4, 2));

@@ -147,8 +147,8 @@ internal interface IStateTransferServer
 }
 
 /// <summary>
-/// Emulates the state transfer server of an earlier version, which lists all keys of a shard up front and lists them again
-/// whenever the recovery nonce changes.
+/// Emulates the state transfer server of the previous release. That server lists all keys of a shard at once, and lists them
+/// again for each new recovery attempt.
 /// </summary>
 internal sealed class LegacyStateTransferServer(IRecordStore store, int self, int chunkSize) : IStateTransferServer
 {

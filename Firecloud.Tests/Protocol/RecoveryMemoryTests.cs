@@ -22,8 +22,8 @@ public class RecoveryMemoryTests
         rig.Run(
             onRequests: requests =>
             {
-                // Memory is used by in-flight chunks, by records that await other members' responses, and by records that are not
-                // yet synced. Each round of requests follows a sync.
+                // Estimate memory use as the sum of in-flight chunks, buffered records and unsynced records. Only the records
+                // copied since the previous round are unsynced.
                 var inFlight = requests.OfType<StateTransferRequest>().Count() + delayedChunks.Count;
                 peakBytes = Math.Max(
                     peakBytes,

@@ -1,7 +1,5 @@
-// Tests the state transfer during recovery. Records are sent in chunks, for several shards concurrently, by servers that may
-// restart during the transfer.
-//
-// The simulation tests cover durability under faults, and RecoveryMemoryTests covers memory use.
+// Tests the state transfer during recovery. Records are sent in chunks, several shards are transferred concurrently, and a sender
+// may restart during the transfer. The simulation tests cover durability under faults, and RecoveryMemoryTests covers memory use.
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Replicas;
@@ -91,10 +89,11 @@ public class RecoveryTests
     }
 
     [Fact]
-    public void Recovery_marks_a_record_as_unaccepted_unless_a_quorum_has_accepted_its_version()
+    public void Recovery_sets_IsUnaccepted_on_a_record_whose_version_lacks_a_quorum()
     {
         var (replicatedKey, partialKey) = (new Key("key-1"), new Key("key-2"));
-        // The master and one other member form a quorum, but only one of them has the latest version of this key.
+        // Member 2 has accepted the latest version of this key, and member 1 has only a repaired copy. No quorum has accepted
+        // that version.
         foreach (var member in (int[])[1, 2])
             _rig.Stores[member]
                 .StoreRecord(
@@ -141,9 +140,9 @@ public class RecoveryTests
         Assert.Equal(1, _rig.RecoveringStore.CrashVector[2]);
     }
 
-    // A recovery must register its final incarnation number with a quorum. Otherwise, a later recovery could reuse the number,
-    // and responses sent before the state loss would still count as votes. In this test, only member 2 knows the numbers that
-    // earlier, unfinished recoveries used.
+    // A recovering member must register its final incarnation number with a quorum, so that no later recovery reuses the number.
+    // Here, member 2 responds late and reveals that unfinished recoveries already used numbers up to 2. The member must then
+    // choose a higher number and register it again.
     [Fact]
     public void Recovery_registers_its_final_incarnation_with_a_quorum()
     {

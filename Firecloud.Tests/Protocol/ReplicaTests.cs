@@ -1,7 +1,5 @@
-// Tests which responses a replica sends immediately, which responses wait for a disk sync, and which requests it accepts when the
-// disk is full.
-//
-// The tests use the simulator's store, so writes stay unsynced until the test completes the sync.
+// Tests which responses a replica sends immediately and which wait for a disk sync. Also tests how a replica behaves when its
+// disk is full. The tests use the simulator's store, so writes stay unsynced until the test completes the sync.
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Replicas;
@@ -32,7 +30,7 @@ public class ReplicaTests
     }
 
     [Fact]
-    public void Replica_responds_after_the_sync_and_defers_later_requests_to_the_next_sync()
+    public void Replica_defers_requests_that_arrive_during_a_disk_sync_to_the_next_sync()
     {
         Send(0, ReplicaOperation.Accept);
         var output = _replica.Flush();
@@ -60,9 +58,10 @@ public class ReplicaTests
         Assert.Equal([3ul], CallIds(_replica.Flush().AfterSync));
     }
 
-    // A response that depends on a promise must not be sent before the promise is durable. Mutant: ConfirmUnsyncedPromise.
+    // A response that depends on a promise must not be sent before the promise is durable. The simulator mutant
+    // ConfirmUnsyncedPromise disables this rule.
     [Fact]
-    public void Confirm_and_Prepare_skip_a_pending_sync_once_their_promise_is_durable()
+    public void Confirm_and_Prepare_do_not_wait_for_a_disk_sync_if_their_promise_is_already_durable()
     {
         Send(0, ReplicaOperation.Confirm);
         var first = _replica.Flush();
@@ -116,7 +115,7 @@ public class ReplicaTests
     }
 
     [Fact]
-    public void Joining_replica_reports_the_cluster_identity_after_the_sync_and_does_not_vote_yet()
+    public void Joining_replica_persists_the_cluster_identity_before_it_can_vote()
     {
         var store = new SimStore(1, 4, Rules.Protocol);
         var replica = CreateReplica(store);

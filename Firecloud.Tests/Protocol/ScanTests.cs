@@ -17,7 +17,7 @@ public class ScanTests
     private const int Shards = 3;
 
     [Fact]
-    public void Scan_returns_each_quorum_accepted_key_once_and_skips_tombstones()
+    public void Scan_returns_each_live_key_exactly_once()
     {
         var bench = new ScanHarness(shards: Shards);
         for (var i = 0; i < 500; i++)
@@ -35,7 +35,7 @@ public class ScanTests
     [InlineData(true, 1, 2, 3)]
     [InlineData(false, 0)]
     [InlineData(false, 2, 3)]
-    public void Scan_marks_a_key_as_decided_only_if_a_quorum_has_its_latest_version(bool decided, params int[] holders)
+    public void Scan_sets_IsDecided_only_if_a_quorum_has_the_latest_version_of_the_key(bool decided, params int[] holders)
     {
         var bench = new ScanHarness();
         bench.StoreAccepted("k", Make.Version(1, 1), "old", 0, 1, 2, 3);
@@ -78,7 +78,7 @@ public class ScanTests
     }
 
     [Fact]
-    public void Scan_requests_a_page_again_if_it_came_from_a_stale_incarnation()
+    public void Scan_requests_a_page_again_if_its_sender_has_since_lost_its_state()
     {
         var bench = new ScanHarness();
         bench.StoreAccepted("k", Make.Version(1, 1), "v", 0, 1, 2, 3);
@@ -88,7 +88,7 @@ public class ScanTests
         bench.DeliverPage(1);
         bench.Scan.RemoveMember(2);
         bench.Scan.RemoveMember(3);
-        // Member 0 has lost its state since sending its page, so only one vote remains.
+        // Member 0 has lost its state since sending its page, so that page is discarded. Member 1 alone is not a quorum.
         Assert.Empty(bench.Scan.TakeKeys(9));
         Assert.True(bench.Scan.NeedsPage(0));
         bench.DeliverPage(0);
@@ -211,8 +211,8 @@ public class ScanTests
         );
     }
 
-    // Chooses a value or tombstone for each of six keys, and then interleaves writes, deliveries and scan pages in a seeded
-    // random order. Returns true if the scan result is valid.
+    // Runs a scan of six keys concurrently with random puts and deletes. Returns true if each key is reported with either its
+    // initial state or a state that was written during the scan.
     private static bool IsScanResultValid(int seed, Rules rules)
     {
         var random = new Random(seed);
@@ -272,7 +272,8 @@ public class ScanTests
         });
     }
 
-    // A mutant whose scan trusts every record, even one that no quorum has accepted. Mutant: ReadWithoutQuorumAgreement.
+    // A mutant whose scan trusts every record, even one that no quorum has accepted. The simulator mutant
+    // ReadWithoutQuorumAgreement disables this rule.
     private sealed class ScanWithoutQuorumAgreement : QuorumRules
     {
         public override bool ScanProvesChosen(Votes votes, MemberSet acceptors) => true;

@@ -35,7 +35,7 @@ public class StateLossTests
     }
 
     [Fact]
-    public void Member_that_lost_its_state_blocks_automatic_bootstrap_by_empty_members()
+    public void Cluster_does_not_bootstrap_automatically_if_any_member_has_lost_its_state()
     {
         for (var i = 0; i < 4; i++)
             _nodes[i] = CreateNode(i, new StoreIdentity((ulong)(20 + i)) { ReplacesLostStore = i == 2 });
@@ -45,7 +45,7 @@ public class StateLossTests
     }
 
     [Fact]
-    public void Stale_store_is_detected_by_a_member_that_has_seen_a_later_batch()
+    public void Stale_store_is_detected_when_a_peer_has_seen_a_write_batch_that_the_store_lacks()
     {
         ExchangeAllHeartbeats();
         Assert.All(_nodes, n => Assert.Equal(NodeState.Voting, n.State));
@@ -74,8 +74,8 @@ public class StateLossTests
         );
     }
 
-    // Simulates a machine that was rolled back to its installation snapshot. The store is empty, but has the store ID that the
-    // cluster was bootstrapped with.
+    // Simulates a machine that was rolled back to a snapshot taken before the cluster was bootstrapped. Its store is empty but
+    // has the same store ID as the original store.
     [Theory]
     [InlineData(0)]
     [InlineData(1)]
@@ -92,7 +92,8 @@ public class StateLossTests
         Assert.StartsWith("The store is a stale copy", _nodes[1].StaleStoreReason, StringComparison.Ordinal);
     }
 
-    // Member 3 has restarted and has not yet received a heartbeat from any other member.
+    // Member 3 has just restarted, so it does not know how much member 1 had written. Member 3 therefore cannot detect that the
+    // store of member 1 is stale.
     [Fact]
     public void Member_with_a_stale_store_does_not_vote_after_contacting_only_a_restarted_member()
     {
@@ -138,7 +139,8 @@ public class StateLossTests
         ExchangeHeartbeatFrom(clone, 2);
         AssertStopped(clone, "member 2 reports that two processes used the store concurrently");
 
-        // After the operator restarts the member, the member must recover because neither copy contains all promises.
+        // The operator restarts member 1. Each of the two processes made promises that the other's store lacks, so the member
+        // must recover its state from its peers.
         _nodes[1] = CreateNode(1, CompleteStore(1));
         ExchangeHeartbeat(1, 0);
         Assert.Equal(NodeState.Recovering, _nodes[1].State);
@@ -147,7 +149,7 @@ public class StateLossTests
 
     // During a reconfiguration, every node creates a new ClusterBootstrap instance for the new epoch.
     [Fact]
-    public void Epoch_change_preserves_store_watermarks_and_keeps_a_stopped_member_stopped()
+    public void Stale_store_detection_state_survives_an_epoch_change()
     {
         ExchangeAllHeartbeats();
         _crashVectors[2] = _crashVectors[2].WithIncarnation(3, 1);
@@ -176,7 +178,7 @@ public class StateLossTests
     }
 
     [Fact]
-    public void Restarted_or_recovered_member_is_never_stopped_by_delayed_or_duplicated_heartbeats()
+    public void Delayed_or_duplicated_heartbeats_never_cause_a_valid_store_to_be_reported_as_stale()
     {
         var seed = Random.Shared.Next();
         var random = new Random(seed);
@@ -229,7 +231,7 @@ public class StateLossTests
     }
 
     [Fact]
-    public void Store_watermarks_survive_a_rolling_restart_of_the_other_members()
+    public void Stale_store_is_detected_after_a_rolling_restart_of_the_other_members()
     {
         ExchangeAllHeartbeats();
         foreach (var i in new[] { 0, 2, 3 })
@@ -245,7 +247,7 @@ public class StateLossTests
     }
 
     [Fact]
-    public void Store_watermark_is_ignored_for_a_different_store_ID_of_the_same_member()
+    public void Store_with_a_new_ID_is_not_reported_as_a_stale_copy_of_the_previous_store()
     {
         ExchangeAllHeartbeats();
         _synced[1] = 5;
@@ -256,7 +258,7 @@ public class StateLossTests
     }
 
     [Fact]
-    public void Single_member_cluster_bootstraps_itself_and_votes_immediately_after_a_restart()
+    public void Single_member_cluster_starts_without_any_heartbeat_exchange()
     {
         ClusterBootstrap CreateSingleNode(StoreIdentity store) =>
             new(0, store, "was wiped", SettingsFingerprint, new Votes([1]), 1000, () => 7, () => new CrashVector(1));

@@ -31,7 +31,7 @@ public class StateTransferQueueTests
 
     [Theory]
     [InlineData(1)]
-    [InlineData(50)] // A large value is not split, so the pause after it is longer.
+    [InlineData(50)] // One response takes 50 ms, as for a large value that cannot be split.
     public void State_transfer_uses_a_fixed_share_of_time_during_client_traffic(int costMs)
     {
         var served = 0;

@@ -54,14 +54,14 @@ public class SteadyLoadTests
         }
     }
 
-    // Retries arrive while the first attempts are still in flight. The retries must not depose the owner, and must be matched to
-    // their first attempts even after later writes to the key.
+    // Replicas respond so slowly that retries arrive while their first attempts are still in flight. The owner must keep the
+    // shard and recognize each retry as a duplicate, even if the key has been written again.
     [Theory]
     [InlineData(3, false)]
     [InlineData(3, true)]
     [InlineData(0, true)]
     [InlineData(-1, true)]
-    public void All_requests_complete_without_a_takeover_when_responses_take_longer_than_the_attempt_timeout(
+    public void Slow_replica_responses_cause_neither_failed_requests_nor_a_change_of_owner(
         int failedMember,
         bool useBlindWrites
     )
@@ -80,8 +80,8 @@ public class SteadyLoadTests
         Assert.Equal(1u, nodes.Stores[1].GetPromised(0).Round);
     }
 
-    // Regression test: a client blocked all other writes by sending 1,000 requests per second, each with a ballot just above the
-    // previous one. The last case uses ballots so high that the coordinator must query a quorum.
+    // Regression test: a client blocked all other writes by sending 1,000 requests per second with ever-increasing ballots. In
+    // the last test case, each increase is so large that the coordinator must verify it with a quorum.
     [Theory]
     [InlineData(RequestMode.MustOwn, 1)]
     [InlineData(RequestMode.MustOwn, 4)]

@@ -48,7 +48,7 @@ public class TallyTests
 
     // Compares the tally with a naive implementation for every combination of four crash vectors whose incarnations are 0 or 1.
     [Fact]
-    public void Tally_excludes_a_member_if_another_response_reports_a_later_incarnation_of_that_member()
+    public void Tally_excludes_the_vote_of_a_member_that_has_since_lost_its_state()
     {
         var votes = Make.Votes();
         for (var combination = 0; combination < 1 << 16; combination++)
@@ -71,7 +71,7 @@ public class TallyTests
     }
 
     [Fact]
-    public void Tally_replaces_the_response_of_an_old_incarnation_with_that_of_the_new_incarnation()
+    public void Tally_counts_a_member_again_when_it_responds_after_recovering_its_state()
     {
         var votes = Make.Votes();
         var later = InitialCrashVector.WithIncarnation(1, 1);

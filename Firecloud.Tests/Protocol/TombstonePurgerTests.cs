@@ -106,7 +106,9 @@ public class TombstonePurgerTests
         Assert.False(replicas.Stores[0].Get(0, Make.Key).Record.Exists);
         owner.Proposer.Refresh(Make.Key, isTombstone: true);
         owner.Flush();
-        owner.Deliver(0, 1); // These replicas form a quorum without the member that missed the purge.
+        // Replicas 0 and 1 respond first and form a quorum, so the owner proceeds without seeing the leftover tombstone on
+        // replica 3.
+        owner.Deliver(0, 1);
         owner.DeliverAll();
         Assert.All(replicas.Stores, s => Assert.False(s.Get(0, Make.Key).Record.Exists));
         Assert.Single(replicas.Stores.Select(s => s.GetPurgeWatermark(0)).Distinct());

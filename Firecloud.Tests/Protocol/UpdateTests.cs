@@ -109,7 +109,7 @@ public class UpdateTests
     [InlineData(ExpiryRule.None, 70, 0)]
     [InlineData(ExpiryRule.At, 0, 99)]
     [InlineData(ExpiryRule.At, 70, 99)]
-    public void Update_keeps_clears_or_sets_the_expiration_according_to_its_rule(ExpiryRule rule, long before, long after)
+    public void Update_changes_the_expiration_according_to_its_ExpiryRule(ExpiryRule rule, long before, long after)
     {
         foreach (var change in new[] { UpdateChange.Keep, UpdateChange.Set, UpdateChange.Append, UpdateChange.SetRange })
         {
@@ -124,8 +124,8 @@ public class UpdateTests
         }
     }
 
-    // These conditions implement the NX, XX, GT and LT options of the Redis EXPIRE command. A value without an expiration counts
-    // as expiring later than any time.
+    // These conditions implement the NX, XX, GT and LT options of the Redis EXPIRE command. A value without an expiration is
+    // treated as having an infinite time to live.
     [Theory]
     [InlineData(ExpiryConditions.Unset, true, false, false, false)]
     [InlineData(ExpiryConditions.Set, false, true, true, true)]

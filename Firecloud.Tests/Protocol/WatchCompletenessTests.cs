@@ -18,8 +18,8 @@ public sealed class WatchCompletenessTests
 
     private readonly WatchHubHarness _bench = new(Rules.Protocol);
 
-    // The hub must report a gap even though every response is marked complete. The members' logs overflow at different times, so
-    // the same write may have been lost from all of them.
+    // The change logs of the members overflow one after another, so the same write may have been dropped from all of them. The
+    // hub must report a gap, even if each response claims to be up to date.
     [Theory]
     [InlineData(false, 5)]
     [InlineData(true, 5)]
@@ -43,13 +43,13 @@ public sealed class WatchCompletenessTests
         Assert.True(_bench.SendNext(initialResponse) is { IsNewChannel: true, Missed: null });
     }
 
-    // Member 0 first responds after the watch has started, and then member 1 restarts. The hub now needs member 0 for a quorum,
-    // so it must report a gap unless the log of member 0 covers the entire watch.
+    // Member 0 sends its first response only after the watch has started. Member 1 then restarts, so the hub needs member 0 for a
+    // quorum. The hub must report a gap if the change log of member 0 does not reach back to the start of the watch.
     [Theory]
     [InlineData(0, 60_000, false)]
     [InlineData(5000, 60_000, true)]
     [InlineData(0, 10, true)]
-    public void WatchHub_counts_a_late_member_only_if_its_log_covers_the_whole_watch(long after, long ageMs, bool isGap)
+    public void WatchHub_relies_on_a_member_that_responds_late_only_if_its_log_covers_the_whole_watch(long after, long ageMs, bool isGap)
     {
         Assert.Null(_bench.Send(new WatchRequest([], 0, 0, null)));
         Respond(after: 0, 1, 2, 3);
@@ -60,7 +60,7 @@ public sealed class WatchCompletenessTests
     }
 
     [Theory, InlineData(6000), InlineData(50_000)]
-    public void WatchHub_reports_a_first_write_that_is_chosen_long_after_one_member_accepted_it(int delayMs)
+    public void WatchHub_reports_a_new_key_whose_write_reaches_a_quorum_after_a_long_delay(int delayMs)
     {
         var initialResponse = _bench.StartWatch();
         _bench.RespondWithChanges(1, log: 11, after: 0, ageMs: 60_000, FirstWrite);
@@ -71,7 +71,7 @@ public sealed class WatchCompletenessTests
     }
 
     [Fact]
-    public void WatchHub_reads_again_when_a_quorum_accepts_a_first_write_during_the_last_read()
+    public void WatchHub_rereads_a_new_key_if_its_write_reaches_a_quorum_during_the_final_read_attempt()
     {
         var initialResponse = _bench.StartWatch();
         _bench.RespondWithChanges(1, log: 11, after: 0, ageMs: 60_000, FirstWrite);
@@ -106,8 +106,8 @@ public sealed class WatchCompletenessTests
         Assert.Empty(_bench.Gets);
     }
 
-    // A replica must log a record that it receives by repair, because watchers may have no other way to learn of the write. The
-    // members that accepted the write may be unreachable or may have lost their log entries.
+    // A replica must add repaired records to its change log. Watchers may have no other way to learn of the write, because the
+    // members that accepted it may be unreachable or may have lost their logs.
     [Fact]
     public void Replica_logs_a_record_that_it_receives_by_repair()
     {

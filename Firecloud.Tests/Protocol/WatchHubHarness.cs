@@ -35,7 +35,9 @@ internal sealed class WatchHubHarness
         }
     }
 
-    /// <summary>Starts the first watcher after all members have responded.</summary>
+    /// <summary>
+    /// Starts a watch, supplies an empty change log response from every member, and returns the first response to the watcher.
+    /// </summary>
     public WatchResponse StartWatch()
     {
         Assert.Null(Send(new WatchRequest([], 0, 0, null)));

@@ -1,5 +1,5 @@
-// Tests the resource limits of the watch hub, and the watch rules that random simulations rarely exercise. Some tests also run a
-// mutant to show that the rule is necessary.
+// Tests the resource limits of the watch hub and edge cases that random simulations rarely reach. Some tests also disable a
+// safety rule to show that the rule is necessary.
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Owner;
@@ -16,7 +16,7 @@ public sealed class WatchHubTests
     private static readonly Key Key = new("k");
 
     [Fact]
-    public void WatchHub_reports_a_gap_if_the_members_with_complete_logs_are_not_a_quorum()
+    public void WatchHub_reports_a_gap_if_only_a_minority_of_members_has_complete_change_logs()
     {
         Assert.True(ReportsGap(Rules.Protocol));
         Assert.False(ReportsGap(new Rules { Watches = new MutantRules.SuppressGapEvent() }));
@@ -76,8 +76,8 @@ public sealed class WatchHubTests
         );
     }
 
-    // Members 0 and 1 accepted a write, and then member 0 restarted. None of the change logs that the hub receives contains that
-    // write.
+    // Members 0 and 1 may have accepted a write. Member 0 then restarts and loses its change log, and member 1 does not respond.
+    // The hub would never see that write, so it must report a gap.
     [Fact]
     public void WatchHub_reports_a_gap_if_the_quorum_depends_on_a_member_with_missing_log_entries()
     {
@@ -108,7 +108,8 @@ public sealed class WatchHubTests
         Assert.Equal("v"u8.ToArray(), Assert.Single(response.States).Value);
     }
 
-    // A write that one member accepted before the watch started may reach a quorum only after the watch has started.
+    // A write that one member accepted just before a watch started may reach a quorum afterwards. The watcher must not miss that
+    // write.
     [Fact]
     public void ChangeLog_returns_recently_accepted_writes_to_a_new_watch()
     {
@@ -137,8 +138,8 @@ public sealed class WatchHubTests
         var next = new WatchRequest([], initialResponse.Channel, initialResponse.UpTo, initialResponse.Token);
         bench.RespondWithChanges(1, log: 11, after: 0, ageMs: 6000, new Change(Key, Version(7)));
         Assert.Null(bench.Send(next));
-        // The get still returns an older value, which the hub reports. The resume token does not advance past the log entry of
-        // the in-flight write.
+        // The write of version 7 is still in flight, so the get returns version 3 and the hub reports that version. The resume
+        // token must not advance past the log entry for version 7.
         bench.CompleteGet(Key, Version(3), "old");
         var response = bench.TakeResponse()!;
         Assert.Equal(Version(3), Assert.Single(response.States).Version);
@@ -181,7 +182,7 @@ public sealed class WatchHubTests
     }
 
     [Fact]
-    public void WatchHub_limits_prefixes_per_client_and_per_machine_and_frees_idle_prefixes()
+    public void WatchHub_limits_the_number_of_watched_prefixes_per_client_and_per_machine()
     {
         var (bench, prefixes) = (new WatchHubHarness(Rules.Protocol), 0);
         Assert.Equal(512, WatchUntilRejected("greedy", "a"));
@@ -202,7 +203,7 @@ public sealed class WatchHubTests
     }
 
     [Fact]
-    public void WatchHub_backs_off_when_polling_a_write_that_stays_undecided()
+    public void WatchHub_backs_off_when_polling_a_write_that_never_reaches_a_quorum()
     {
         var bench = new WatchHubHarness(Rules.Protocol);
         bench.StartWatch();
@@ -215,7 +216,7 @@ public sealed class WatchHubTests
     }
 
     [Fact]
-    public void WatchChannel_counts_the_entries_of_superseded_states_towards_its_memory_limit()
+    public void WatchChannel_counts_overwritten_versions_of_a_key_towards_its_memory_limit()
     {
         var channel = new WatchChannel([], 1);
         for (var i = 1; i <= 1000; i++)
@@ -224,7 +225,7 @@ public sealed class WatchHubTests
     }
 
     [Fact]
-    public void WatchReader_rereads_a_key_instead_of_reporting_a_value_after_the_key_was_read_as_absent()
+    public void WatchReader_rereads_a_key_if_a_value_arrives_after_a_read_found_the_key_absent()
     {
         var reader = new WatchReader(new WatchRequest([], 0, 0, null));
         reader.OnRead(Key, EntryVersion.None, 0);
@@ -237,7 +238,7 @@ public sealed class WatchHubTests
     }
 
     [Fact]
-    public void WatchHub_reports_keys_with_pending_gets_as_missed_to_a_watcher_resuming_from_another_node()
+    public void Watcher_resuming_from_another_node_is_asked_to_reread_keys_that_the_hub_is_still_reading()
     {
         var bench = new WatchHubHarness(Rules.Protocol);
         var positions = bench.StartWatch().Token!.Positions;

@@ -17,7 +17,8 @@ namespace Firecloud.Transport.Budgets;
 internal sealed class ClientGroup(KeyOwner owner, uint host)
 {
     /// <summary>
-    /// The maximum number of handshakes per second. Each handshake may cost the receive thread a key agreement.
+    /// The maximum number of handshakes per second for one client group. The rate is limited because each handshake can run a key
+    /// agreement on the receive thread.
     /// </summary>
     private const int HandshakesPerSecond = 100;
 
@@ -90,7 +91,9 @@ internal sealed class ClientBudgets(long limitBytes)
     public ClientGroup GetOrAddGroup(KeyOwner owner, uint host) =>
         _groups.GetOrAdd((owner, host), key => new ClientGroup(key.Owner, key.Host));
 
-    /// <summary>Returns true if a group could currently reserve the given number of bytes.</summary>
+    /// <summary>
+    /// Returns true if the budget currently allows a client group to reserve the given number of bytes. Nothing is reserved.
+    /// </summary>
     public bool CanReserve(ClientGroup group, long bytes) => Bytes + bytes <= limitBytes || group.Bytes + bytes <= FairShareBytes;
 
     /// <summary>Reserves bytes for a client group.</summary>
@@ -121,8 +124,8 @@ internal sealed class ClientBudgets(long limitBytes)
     }
 
     /// <summary>
-    /// Removes the groups that have no links and no reserved bytes, so that unused addresses neither occupy memory nor reduce the
-    /// fair share.
+    /// Removes the client groups that have no links and no reserved bytes. Idle groups would waste memory and reduce each active
+    /// group's share of the memory limit.
     /// </summary>
     public void RemoveEmptyGroups()
     {
@@ -141,13 +144,13 @@ internal sealed class ClientBudgets(long limitBytes)
 /// <param name="group">The client group that is charged.</param>
 internal sealed class ClientAccount(ClientBudgets budgets, ClientGroup group) : IByteAccount
 {
-    private readonly Lock _gate = new(); // Only contended when a late writer races with the end of the session.
+    private readonly Lock _gate = new(); // Contended only if a thread writes while the session is closing.
     private long _reservedBytes;
     private bool _closed;
 
     public long ReservedBytes => Interlocked.Read(ref _reservedBytes);
 
-    /// <summary>Gets whether a reservation was rejected, in which case the session must be closed.</summary>
+    /// <summary>Gets whether a reservation has exceeded the memory budget. If so, the session must be closed.</summary>
     public bool IsExceeded { get; private set; }
 
     public bool TryReserve(long bytes)

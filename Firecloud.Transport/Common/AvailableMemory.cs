@@ -13,7 +13,7 @@ internal static class AvailableMemory
     /// Returns a default size in bytes: a fraction of the available memory, clamped between 1 MiB and an upper limit.
     /// </summary>
     /// <param name="maxBytes">The upper limit in bytes.</param>
-    /// <param name="divisor">The divisor of the available memory. For example, 4 selects a quarter.</param>
+    /// <param name="divisor">The number by which the available memory is divided. For example, 4 selects a quarter.</param>
     /// <param name="availableBytes">The available memory in bytes.</param>
     public static long GetFraction(long maxBytes, int divisor, long availableBytes) =>
         Math.Clamp(availableBytes / divisor, MiB, maxBytes);

@@ -14,8 +14,8 @@ namespace Firecloud.Transport.Congestion;
 internal sealed class CongestionWindow(long initialBytes, long maxBytes)
 {
     /// <summary>
-    /// The minimum congestion window in bytes, about the ten 1,500-byte packets of the initial window in RFC 9002. The value is
-    /// small so that the windows of hundreds of clients fit into the socket buffer of an overloaded receiver.
+    /// The minimum congestion window in bytes, which is close to the initial window of RFC 9002. The minimum is small so that
+    /// hundreds of clients together do not overflow a receiver's socket buffer.
     /// </summary>
     public const long MinBytes = 16 * 1024;
 
@@ -31,13 +31,13 @@ internal sealed class CongestionWindow(long initialBytes, long maxBytes)
     public const int MinSamplePackets = 48;
 
     /// <summary>
-    /// The number of lost packets that triggers a loss rate check even if the sample is incomplete, so that a small window also
-    /// detects congestion.
+    /// The number of lost packets after which the loss rate is checked without waiting for <see cref="MinSamplePackets"/>
+    /// packets. This lets a sender with a small window detect congestion quickly.
     /// </summary>
     public const int EarlyCheckLossCount = 10;
 
     /// <summary>
-    /// The divisor that sets the growth rate during congestion avoidance. Each round trip adds the maximum window size divided by
+    /// Controls the growth rate during congestion avoidance. In each round trip, the window grows by its maximum size divided by
     /// this value.
     /// </summary>
     private const int GrowthDivisor = 256;

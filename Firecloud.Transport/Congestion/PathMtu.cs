@@ -24,22 +24,24 @@ internal sealed class PathMtu(int maxSize)
     public const int MaxProbes = 3;
 
     /// <summary>
-    /// The number of consecutive large datagrams that must be lost, while smaller datagrams are acknowledged, to detect a black
-    /// hole. At 10 % random loss, a false positive occurs once in 10,000 datagrams and costs one round trip.
+    /// The number of consecutive losses of large datagrams that indicates a path MTU black hole, provided that smaller datagrams
+    /// are still acknowledged. At 10 % random loss, a false detection occurs once in 10,000 datagrams and costs one round trip.
     /// </summary>
     public const int BlackHoleLosses = 4;
 
     /// <summary>
-    /// The delay, in microseconds, before failed sizes are probed again, because the path may have changed (PMTU_RAISE_TIMER in
-    /// RFC 8899, section 5.1.1).
+    /// The delay in microseconds before the search for a larger path MTU restarts (PMTU_RAISE_TIMER in RFC 8899, section 5.1.1).
     /// </summary>
     public const long RaiseAfterUs = 600_000_000;
 
-    /// <summary>The search ends when the confirmed size and the failed size differ by at most this many bytes.</summary>
+    /// <summary>
+    /// The precision of the path MTU search in bytes. The search ends when the largest working size is this close to the smallest
+    /// failed size.
+    /// </summary>
     private const int PrecisionBytes = 16;
 
-    // UDP payload sizes of common links: the UDP maximum, about a half and a quarter of it for loopback, Ethernet jumbo frames
-    // with IPv4 and IPv6, standard Ethernet with IPv4 and IPv6, and Ethernet with a tunnel.
+    // The maximum UDP payload sizes of common links. In order, they apply to loopback (three sizes), jumbo frames (IPv4 and
+    // IPv6), standard Ethernet (IPv4 and IPv6), and tunneled Ethernet.
     private static readonly int[] CommonSizes = [65_507, 32_768, 16_384, 8_972, 8_952, 1_472, 1_452, 1_372];
 
     private readonly int _maxSize = Math.Max(maxSize, BaseSize);
@@ -49,7 +51,7 @@ internal sealed class PathMtu(int maxSize)
     private int _probesLost;
     private int _consecutiveLargeLosses; // The number of consecutive lost datagrams that were larger than the base size.
 
-    // The size of the smallest of the consecutively lost datagrams, in bytes.
+    // The size in bytes of the smallest datagram in the current run of consecutive losses.
     private int _minLostSize = int.MaxValue;
     private bool _smallerAcked;
     private long _raiseAtUs = long.MaxValue;
@@ -97,7 +99,7 @@ internal sealed class PathMtu(int maxSize)
             (_consecutiveLargeLosses, _minLostSize, _smallerAcked) = (0, int.MaxValue, false);
         else
             _smallerAcked = true;
-        // Ignore the acknowledgement of a probe that was sent before the last fallback to the base size.
+        // Only the acknowledgement of the current probe raises the path MTU. A probe sent before the last path change is ignored.
         if (!isProbe || size != _inFlightProbeSize)
             return;
         (_inFlightProbeSize, _probesLost, Size) = (0, 0, size);

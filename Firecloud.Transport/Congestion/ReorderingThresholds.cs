@@ -11,7 +11,8 @@ internal sealed class ReorderingThresholds
     public const int MinPacketThreshold = 3;
 
     /// <summary>
-    /// The maximum packet reordering threshold. If packets are reordered further, only the time threshold is used, as in RACK.
+    /// The maximum packet reordering threshold. If reordering exceeds this number of packets, losses are detected by time only,
+    /// as in RACK.
     /// </summary>
     public const int MaxPacketThreshold = 64;
 
@@ -22,13 +23,13 @@ internal sealed class ReorderingThresholds
     public const int MaxTimeThresholdEighths = 16;
 
     /// <summary>
-    /// The number of packets acknowledged without a spurious loss after which the thresholds return to their initial values.
+    /// The reordering thresholds return to their initial values after this many packets are acknowledged without a spurious loss.
     /// </summary>
     public const int ResetAfterPackets = 4_096;
 
     /// <summary>
-    /// The number of recently lost packets that are tracked. A spurious loss of an older packet is not detected, which only
-    /// affects performance.
+    /// The number of recently lost packets that are remembered in order to detect spurious losses. Forgetting a lost packet
+    /// affects only performance.
     /// </summary>
     private const int HistorySize = 32;
 
@@ -41,12 +42,14 @@ internal sealed class ReorderingThresholds
     public ReorderingThresholds() => _lost.AsSpan().Fill(-1);
 
     /// <summary>
-    /// Gets the packet threshold. A packet is declared lost when a packet at least this many numbers higher is acknowledged.
+    /// Gets the packet reordering threshold. Packet N is declared lost when packet N + threshold, or any later packet, is
+    /// acknowledged.
     /// </summary>
     public int PacketThreshold { get; private set; } = MinPacketThreshold;
 
     /// <summary>
-    /// Gets the time threshold in eighths of the RTT. An older packet is declared lost once a later packet is acknowledged.
+    /// Gets the time threshold in eighths of the RTT. A packet that has been in flight for this long is declared lost if a packet
+    /// sent after it has been acknowledged.
     /// </summary>
     public int TimeThresholdEighths { get; private set; } = MinTimeThresholdEighths;
 
@@ -61,7 +64,9 @@ internal sealed class ReorderingThresholds
     /// <summary>Detects spurious losses in an ACK frame and adjusts the thresholds.</summary>
     /// <param name="ack">The received ACK frame.</param>
     /// <param name="acked">The number of newly acknowledged packets, excluding packets that were declared lost.</param>
-    /// <returns>The number of packets that were declared lost but that the frame acknowledges.</returns>
+    /// <returns>
+    /// The number of spurious losses, which are packets that the frame acknowledges after they were declared lost.
+    /// </returns>
     public int OnAck(AckFrame ack, int acked)
     {
         var spuriousLosses = 0;

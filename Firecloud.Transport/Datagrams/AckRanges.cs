@@ -9,8 +9,8 @@ namespace Firecloud.Transport.Datagrams;
 internal sealed class AckRanges
 {
     /// <summary>
-    /// The maximum number of ranges kept for duplicate detection. The replay window of encrypted sessions requires at least this
-    /// many.
+    /// The maximum number of packet number ranges kept for duplicate detection. Encrypted sessions rely on this history for
+    /// replay protection, so do not reduce the value.
     /// </summary>
     public const int MaxTrackedRanges = 256;
 
@@ -43,8 +43,8 @@ internal sealed class AckRanges
     }
 
     /// <summary>
-    /// Writes an ACK frame: the type, the largest packet number, the delay, the number of additional ranges, and then alternating
-    /// range lengths and gaps, each minus one.
+    /// Writes an ACK frame. The frame contains the type, the largest packet number, the delay and the number of additional
+    /// ranges. Range lengths and gaps follow alternately, each encoded as its value minus one.
     /// </summary>
     /// <param name="destination">The destination buffer, which must hold at least <see cref="MaxFrameSize"/> bytes.</param>
     /// <param name="delayUs">The time since the packet with the largest number was received, in microseconds.</param>
@@ -83,8 +83,8 @@ internal sealed class AckFrame
     public long Largest { get; private set; }
 
     /// <summary>
-    /// Gets the time between the peer's receipt of the largest acknowledged packet and its sending of this frame, in
-    /// microseconds.
+    /// Gets the acknowledgement delay in microseconds: how long the peer waited to send this frame after it received the largest
+    /// acknowledged packet.
     /// </summary>
     public long DelayUs { get; private set; }
 

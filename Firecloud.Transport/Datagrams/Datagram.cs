@@ -21,7 +21,7 @@ internal enum DatagramKind : byte
     Retry = 2, // Responds to an initial Hello with a cookie, which the sender must echo to validate its address.
     HelloAck = 3, // Accepts a Hello that carries a valid cookie.
     Data = 4, // Carries the frames of an established session.
-    Reset = 5, // Reports that the session token is unknown. The packet number echoes that of the triggering packet.
+    Reset = 5, // Reports that a packet has an unknown session token, and echoes that packet's number.
 
     // A link probe, which a member sends directly to another member to report which of its inbound links are up.
     Probe = 6,
@@ -35,7 +35,7 @@ internal enum DatagramError
     Checksum,
     WrongKey, // The datagram is encrypted with a secret that this node does not have.
 
-    // Authentication failed, because the datagram was modified or uses a different secret with the same key ID.
+    // Authentication failed. Either the datagram was modified, or the sender used a different secret that has the same key ID.
     Forged,
     Replayed, // The packet number was already received or is too old to be checked.
     Unsealed, // The datagram is not encrypted, but this node requires a secret.

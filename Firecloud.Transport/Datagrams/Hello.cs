@@ -48,8 +48,8 @@ internal readonly record struct Hello(ulong BootId, ulong Nonce, ulong Echo, ulo
     public VersionRange Versions { get; init; } = VersionRange.Supported;
 
     /// <summary>
-    /// Gets the token of an existing session that the sender of a Hello wants to verify, or 0 for none. A HelloAck echoes the
-    /// token if the responder also has that session, and contains 0 otherwise.
+    /// Gets the token of an existing session to verify, or 0 for none. In a Hello, the token asks whether the peer still has that
+    /// session. In a HelloAck, the token is echoed if the peer has the session, and is 0 otherwise.
     /// </summary>
     public ulong Session { get; init; }
 
@@ -126,8 +126,8 @@ internal readonly record struct Hello(ulong BootId, ulong Nonce, ulong Echo, ulo
         if (hello.Versions.Min > hello.Versions.Max)
             return false;
         var length = BinaryPrimitives.ReadUInt16LittleEndian(extension[2..]);
-        // The remaining fields may have a different layout in an unsupported version. The caller needs only the version range to
-        // report the mismatch.
+        // A peer with an unsupported protocol version may use a different layout. Parsing still succeeds for such a peer, so that
+        // the caller can report the version mismatch.
         if (length < ExtensionSize || length > extension.Length)
             return VersionRange.Supported.Negotiate(hello.Versions) is null;
         hello = hello with

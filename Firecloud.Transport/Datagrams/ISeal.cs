@@ -12,8 +12,8 @@ internal interface ISeal
     int Overhead { get; }
 
     /// <summary>
-    /// Protects a datagram in place. The buffer must contain the header, the payload and <see cref="Overhead"/> bytes for the
-    /// trailer. The key ID is written to the header if that field is 0.
+    /// Encrypts or checksums a datagram in place. The buffer must contain the header, the payload and <see cref="Overhead"/>
+    /// bytes for the trailer. If the header has no key ID, this method sets it.
     /// </summary>
     void Seal(Span<byte> datagram);
 

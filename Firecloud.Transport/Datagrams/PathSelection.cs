@@ -4,7 +4,7 @@ namespace Firecloud.Transport.Datagrams;
 internal enum PathSelection
 {
     Primary, // Use the path that the routing table selects.
-    Secondary, // Use the secondary path. The datagram only acknowledges packets that were sent over the secondary path.
+    Secondary, // Use the secondary path, to acknowledge packets that arrived over that path.
     Both, // Use the primary and the secondary path, because packet loss is suspected.
     All, // Use every possible path, because the primary and the secondary path both failed.
 }

@@ -1,5 +1,6 @@
-// A mailbox for actors on the inline dispatcher that may block on disk I/O. Only messages that the actor has declared
-// non-blocking run inline. At the first other message, the actor moves to the thread pool. Message order is preserved.
+// A mailbox for actors that run inline on the receive thread but may block on disk I/O. The actor declares which messages are
+// non-blocking, and only those are handled inline. When the next message may block, the actor moves to the thread pool. Message
+// order is preserved.
 using System.Collections.Concurrent;
 using Akka.Actor;
 using Akka.Configuration;

@@ -2,8 +2,8 @@
 // received in that iteration, and their responses are sent together with the acknowledgements. No other thread is woken between a
 // request and its response.
 //
-// Each queue belongs to one thread. An actor that receives a message from within the process runs on the thread pool. While that
-// actor runs, the pool thread has its own queue for the actors to which the actor sends messages.
+// Each queue belongs to one thread. An actor that receives a local message runs on the thread pool instead. The pool thread then
+// has its own queue, so that the recipients of that actor's messages run on the same thread.
 using System.Diagnostics;
 using Akka.Dispatch;
 
@@ -56,7 +56,7 @@ internal sealed class InlineWorkQueue
     /// <returns>False if the calling thread is not a receive thread.</returns>
     public static bool TryDefer(SendPump pump)
     {
-        // A pool thread has no acknowledgements to combine with the send.
+        // Only the receive thread defers sends, in order to combine them with acknowledgements. A pool thread sends immediately.
         if (_current is not { } queue || queue == _poolThreadQueue)
             return false;
         if (!queue._pumps.Contains(pump))
@@ -77,7 +77,7 @@ internal sealed class InlineWorkQueue
         for (var i = 0; i < _pumps.Count; i++)
             _pumps[i].RequestNow(inline: true);
         _pumps.Clear();
-        MoveToThreadPool(); // Sending may have ended a session and queued notifications for its actors.
+        MoveToThreadPool(); // Sending can end a session, which queues more actor work.
     }
 
     private static void RunOnPool(IRunnable work)

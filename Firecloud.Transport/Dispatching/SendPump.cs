@@ -14,7 +14,8 @@ internal sealed class SendPump(Func<int, bool> sendBatch, Action<Exception> onEr
 
     private const int Idle = 0;
 
-    // A thread pool work item is queued to send the data, but a calling thread may send the data first.
+    // The state in which a thread pool work item is queued to send the data. Another thread may still send the data inline before
+    // the work item runs.
     private const int Scheduled = 1;
     private const int Running = 2;
     private const int RunningAndRequested = 3; // A thread is sending, and another request has arrived in the meantime.
@@ -22,7 +23,10 @@ internal sealed class SendPump(Func<int, bool> sendBatch, Action<Exception> onEr
     private int _state;
 
     /// <summary>Requests that all pending data be sent. This method is thread-safe.</summary>
-    /// <param name="inline">True to send on the calling thread unless another thread is already sending.</param>
+    /// <param name="inline">
+    /// True to send on the calling thread, or false to send on the thread pool. If another thread is already sending, that thread
+    /// sends the data.
+    /// </param>
     public void Request(bool inline)
     {
         if (!inline || !InlineWorkQueue.TryDefer(this))

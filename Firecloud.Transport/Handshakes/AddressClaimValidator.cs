@@ -1,6 +1,6 @@
-// Validates the Akka address that a peer claims in its handshake. The cookie proves that the peer receives datagrams at its
-// source address, and authentication proves that the peer has the secret. This class checks that the claimed address, to which
-// Akka sends replies, refers to that source address.
+// Verifies that the Akka address that a peer claims in its handshake matches the source address of the peer's datagrams. The
+// check is needed because Akka sends replies to the claimed address, whereas the handshake cookie validates only the source
+// address.
 using System.Net;
 using Akka.Actor;
 using Firecloud.Transport.Routing;

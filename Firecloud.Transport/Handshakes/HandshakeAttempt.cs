@@ -9,11 +9,11 @@ namespace Firecloud.Transport.Handshakes;
 internal sealed class HandshakeAttempt : IDisposable
 {
     /// <summary>Creates a handshake attempt without sending anything.</summary>
-    /// <param name="handshakes">The source of the local handshake fields.</param>
+    /// <param name="handshakes">The factory that creates this node's Hello.</param>
     /// <param name="tokenToVerify">The token of the existing session to verify, or 0 for none.</param>
     /// <param name="secret">The secret to try first, or null if no secret is configured.</param>
     /// <param name="deadlineUs">
-    /// The time at which the attempt expires if the peer is not a cluster member, in microseconds.
+    /// The time at which the attempt expires, in microseconds. Attempts to reach a cluster member never expire.
     /// </param>
     public HandshakeAttempt(HandshakeDatagrams handshakes, ulong tokenToVerify, SecretKey? secret, long deadlineUs)
     {
@@ -24,7 +24,7 @@ internal sealed class HandshakeAttempt : IDisposable
 
     public ulong TokenToVerify { get; }
 
-    /// <summary>Gets the local handshake fields, without a cookie.</summary>
+    /// <summary>Gets the Hello that this node sends in this attempt, without the cookie.</summary>
     public Hello LocalHello { get; }
 
     /// <summary>Gets the ephemeral key pair, or null if no secret is configured.</summary>

@@ -28,7 +28,7 @@ internal sealed class HandshakeDatagrams(
     /// <summary>Gets the size of the datagram trailer in bytes.</summary>
     public int Overhead => _seal?.Overhead ?? ChecksumSeal.Instance.Overhead;
 
-    /// <summary>Returns the local handshake fields.</summary>
+    /// <summary>Creates this node's Hello for a handshake attempt.</summary>
     /// <param name="nonce">The nonce of the attempt.</param>
     /// <param name="pair">The ephemeral key pair, or null if no secret is configured.</param>
     public Hello CreateHello(ulong nonce, KeyPair? pair) =>
@@ -49,7 +49,7 @@ internal sealed class HandshakeDatagrams(
     /// <param name="hello">The handshake fields to send.</param>
     /// <param name="secret">The secret that protects the datagram, or null if no secret is configured.</param>
     /// <param name="to">The destination address.</param>
-    /// <param name="key">The destination address, encoded as a peer key.</param>
+    /// <param name="key">The destination address, encoded by <see cref="PeerKey"/>.</param>
     /// <param name="paths">The paths over which the datagram is sent.</param>
     /// <param name="replyVia">The ID of the member that relayed the request, or -1 if there is none.</param>
     public void Send(
@@ -78,7 +78,7 @@ internal sealed class HandshakeDatagrams(
     /// <param name="receivedHeader">The header of the received datagram.</param>
     /// <param name="secret">The secret that protects the Reset, or null if no secret is configured.</param>
     /// <param name="to">The destination address.</param>
-    /// <param name="key">The destination address, encoded as a peer key.</param>
+    /// <param name="key">The destination address, encoded by <see cref="PeerKey"/>.</param>
     /// <param name="replyVia">The ID of the member that relayed the received datagram, or -1 if there is none.</param>
     public void SendReset(in DatagramHeader receivedHeader, SecretKey? secret, SocketAddress to, ulong key, int replyVia)
     {

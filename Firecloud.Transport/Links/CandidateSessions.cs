@@ -1,9 +1,10 @@
-// Candidate sessions, which a peer has requested but not yet confirmed. The lock of the owning link protects them.
+// A candidate session is a session that a peer has requested but not yet confirmed. The lock of the owning link protects the
+// candidates.
 //
-// Any Hello may be a replay, even with a valid cookie. A Hello therefore only triggers a response with a fresh local nonce. The
-// new session replaces the current session when the first packet arrives that is authenticated with keys derived from both
-// nonces. An attacker who only replays datagrams cannot create such a packet. The same procedure is used without a secret, but
-// gives weaker guarantees.
+// Any Hello may be a replay, even with a valid cookie, so a Hello never replaces the current session. Instead, this node creates
+// a candidate and responds with a fresh nonce. The peer confirms the candidate by sending a packet that is authenticated with
+// keys derived from both nonces. An attacker who only replays datagrams cannot create such a packet. Without a secret, the
+// procedure is the same but gives weaker guarantees.
 using Firecloud.Transport.Datagrams;
 using Firecloud.Transport.Sealing;
 
@@ -14,7 +15,7 @@ namespace Firecloud.Transport.Links;
 /// <param name="LocalHello">The local handshake fields.</param>
 /// <param name="Token">The session token.</param>
 /// <param name="Seal">Encrypts and authenticates the packets of the session.</param>
-/// <param name="Secret">The secret of the key agreement, or null for none.</param>
+/// <param name="Secret">The secret that authenticated the handshake, or null if no secret is configured.</param>
 /// <param name="CreatedAtUs">The creation time in microseconds.</param>
 internal sealed record CandidateSession(
     Hello Hello,
@@ -26,7 +27,7 @@ internal sealed record CandidateSession(
 );
 
 /// <summary>Holds a small number of candidate sessions until the peer confirms one of them.</summary>
-/// <param name="node">The local node, which dispatches the datagrams of the candidates to the link.</param>
+/// <param name="node">The local node, which routes datagrams to the link by session token.</param>
 /// <param name="link">The link that owns the candidates.</param>
 internal sealed class CandidateSessions(UdpNode node, PeerLink link)
 {
@@ -65,7 +66,7 @@ internal sealed class CandidateSessions(UdpNode node, PeerLink link)
     /// <param name="hello">The peer's handshake fields.</param>
     /// <param name="localHello">The local handshake fields.</param>
     /// <param name="pair">The local ephemeral key pair, or null if no secret is configured.</param>
-    /// <param name="secret">The secret of the key agreement, or null for none.</param>
+    /// <param name="secret">The secret that authenticated the handshake, or null if no secret is configured.</param>
     /// <param name="nowUs">The current time in microseconds.</param>
     /// <returns>The candidate, or null if the peer's key is invalid.</returns>
     public CandidateSession? Create(in Hello hello, in Hello localHello, KeyPair? pair, SecretKey? secret, long nowUs)
@@ -88,7 +89,10 @@ internal sealed class CandidateSessions(UdpNode node, PeerLink link)
         node.Links.Register(candidate.Token, link);
     }
 
-    /// <summary>Removes the candidate that becomes the established session, and discards all other candidates.</summary>
+    /// <summary>
+    /// Empties the list when a candidate becomes the established session. That candidate stays usable, and all other candidates
+    /// are discarded.
+    /// </summary>
     public void Promote(CandidateSession candidate)
     {
         _candidates.Remove(candidate);

@@ -110,7 +110,7 @@ internal sealed class DatagramReceiver(UdpNode node, UdpSocket socket, LinkFault
         if (faults.IsActive && faults.ShouldDropIncoming(PeerKey.From(from)))
             return;
         if (datagram.IsEmpty)
-            return; // An empty datagram is a peer's check for a closed port and needs no response.
+            return; // Peers send empty datagrams to test whether the port is open. No response is needed.
         if (TextDatagrams.IsText(datagram))
         {
             node.TextDatagrams.OnDatagram(datagram, from);

@@ -11,7 +11,9 @@ using Firecloud.Transport.Timing;
 
 namespace Firecloud.Transport.Links;
 
-/// <summary>Responds to handshakes until a link exists for the peer, and sends a Reset for packets of unknown sessions.</summary>
+/// <summary>
+/// Handles handshake datagrams before they reach a link, and responds to packets of unknown sessions with a Reset.
+/// </summary>
 /// <param name="node">The local node.</param>
 internal sealed class HandshakeListener(UdpNode node)
 {
@@ -74,8 +76,8 @@ internal sealed class HandshakeListener(UdpNode node)
         node.Handshakes.SendReset(header, secret, from, key, replyVia: via);
     }
 
-    // If several secrets share a key ID, the sender's secret is unknown. Successive Resets rotate through these secrets, and the
-    // sender retransmits until a Reset matches.
+    // Selects the secret that protects a Reset. Several secrets can share a key ID, so successive Resets try each of them in
+    // turn. The peer keeps retransmitting until it receives a Reset that it can authenticate.
     private bool TryGetResetSecret(byte keyId, out SecretKey? secret)
     {
         secret = null;

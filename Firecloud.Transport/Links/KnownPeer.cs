@@ -12,7 +12,7 @@ namespace Firecloud.Transport.Links;
 /// Holds the authenticated identity of a link's peer: the handshake fields of both endpoints and the secret of the session.
 /// </summary>
 /// <param name="node">The local node.</param>
-/// <param name="key">The peer's address, encoded as a peer key.</param>
+/// <param name="key">The peer's IPv4 address and port, encoded by <see cref="PeerKey"/>.</param>
 /// <param name="remote">The peer's IP endpoint.</param>
 internal sealed class KnownPeer(UdpNode node, ulong key, IPEndPoint remote)
 {
@@ -49,12 +49,15 @@ internal sealed class KnownPeer(UdpNode node, ulong key, IPEndPoint remote)
     /// <summary>Gets the peer's address with the "akka." scheme prefix, as it appears in actor paths.</summary>
     public Address? AkkaAddress => Address?.WithProtocol("akka." + TransportConstants.Scheme);
 
-    /// <summary>Gets the member secret of the current session, or null if there is none. This property is thread-safe.</summary>
+    /// <summary>
+    /// Gets the secret of the current session, or null if there is no session, no secret is used, or the peer is a client. This
+    /// property is thread-safe.
+    /// </summary>
     public SecretKey? AgreedSecret => _agreedSecret;
 
     public bool IsClient => Secret is { IsClientSecret: true };
 
-    /// <summary>Gets whether the peer is a cluster member, in which case a session is always maintained.</summary>
+    /// <summary>Gets whether this node always keeps a session open to the peer, which is the case for cluster members.</summary>
     public bool IsPersistent => node.Settings.IsMember(Address, remote);
 
     /// <summary>Gets a human-readable description of the peer for log messages.</summary>
@@ -70,8 +73,8 @@ internal sealed class KnownPeer(UdpNode node, ulong key, IPEndPoint remote)
         IsClient && !IsPersistent ? Secret!.Owner.Keys : node.Settings.Ring?.Members;
 
     /// <summary>
-    /// Returns true if the given secret belongs to the same client or cluster as the secret in use. Only such a secret can
-    /// authenticate this peer.
+    /// Returns true if the given secret has the same owner (a client or the cluster) as this peer's current secret. A secret with
+    /// another owner must not authenticate this peer.
     /// </summary>
     public bool HasSameOwner(SecretKey? secret) => secret?.Owner == Secret?.Owner;
 

@@ -119,7 +119,9 @@ internal sealed class LinkHandshake(UdpNode node, PeerLink link, LinkSessions se
         Send(attempt);
     }
 
-    /// <summary>Fails the pending associations, because the peer responded with a version range that does not overlap.</summary>
+    /// <summary>
+    /// Fails the pending associations when the peer's response shows that it has no protocol version in common with this node.
+    /// </summary>
     public void OnVersionMismatch(in Hello hello, string error, long nowUs)
     {
         if (_attempt is not { } attempt || hello.Echo != attempt.LocalHello.Nonce)
@@ -140,8 +142,8 @@ internal sealed class LinkHandshake(UdpNode node, PeerLink link, LinkSessions se
     }
 
     /// <summary>
-    /// Retransmits the pending Hello early, because a Data packet with an unknown token suggests that the HelloAck was lost.
-    /// Retransmissions are rate-limited because that packet is unauthenticated.
+    /// Retransmits the pending Hello before its timer expires. Call this method when a Data packet has an unknown session token,
+    /// which suggests that the HelloAck was lost. The retransmissions are rate-limited because such a packet is unauthenticated.
     /// </summary>
     /// <returns>True if an outgoing handshake is in progress.</returns>
     public bool RetransmitEarly(long nowUs)
@@ -187,7 +189,8 @@ internal sealed class LinkHandshake(UdpNode node, PeerLink link, LinkSessions se
     }
 
     /// <summary>
-    /// Records the peer's nonce of the ended session, and cancels any handshake that was verifying that session.
+    /// Remembers the peer's nonce so that late handshake datagrams of the ended session are ignored. Also cancels any handshake
+    /// that was verifying that session.
     /// </summary>
     public void OnSessionEnded(long nowUs)
     {
@@ -284,8 +287,7 @@ internal sealed class LinkHandshake(UdpNode node, PeerLink link, LinkSessions se
         return false;
     }
 
-    // Returns true if the response comes from the intended peer, rather than from another node to which an attacker forwarded the
-    // Hello.
+    // Returns true if a HelloAck comes from the intended peer. An attacker could have forwarded the Hello to a different node.
     private bool IsExpectedPeer(in Hello hello, long nowUs)
     {
         if (sessions.Current is not null)
@@ -298,8 +300,8 @@ internal sealed class LinkHandshake(UdpNode node, PeerLink link, LinkSessions se
             sessions.PendingAssociations.FailAll(
                 $"the peer advertises the address {address?.ToString() ?? "(invalid)"}; use exactly that address"
             );
-            // End the handshake because no association is pending. Otherwise, the next response would be accepted without an
-            // address check.
+            // End the handshake now. The failed associations held the expected address, so a later response could not be checked
+            // against it.
             if (!peer.IsPersistent)
                 EndAttempt(nowUs);
             return false;

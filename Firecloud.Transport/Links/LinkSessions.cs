@@ -124,7 +124,8 @@ internal sealed class LinkSessions : ISessionOwner
     /// <param name="nowUs">The current time in microseconds.</param>
     /// <param name="payload">The decrypted payload, or an empty span if the datagram is dropped.</param>
     /// <returns>
-    /// The reason why the datagram is dropped. The result is None on success and also if the session has just ended.
+    /// The reason why the datagram is dropped, or None on success. A datagram of a session that has just ended yields None and an
+    /// empty payload.
     /// </returns>
     public DatagramError Open(ulong token, Span<byte> datagram, long nowUs, out ReadOnlySpan<byte> payload)
     {
@@ -182,8 +183,8 @@ internal sealed class LinkSessions : ISessionOwner
     /// <inheritdoc/>
     public void OnProbeTimeout()
     {
-        // Check the peer's port only if this node does not use routing or the direct link is up. If the direct link is down, a
-        // port-unreachable error says nothing about the peer's process.
+        // A port-unreachable error indicates a terminated peer only if the direct link works. Skip the port check if routing
+        // reports that link as down.
         if (_node.Routes is null || _node.Network.IsDirectLinkUp(_peer.Member))
             _portCheck.Start(_peer.Target);
     }
@@ -196,7 +197,8 @@ internal sealed class LinkSessions : ISessionOwner
             PathMtu.BaseSize
         );
 
-    // Members also exchange link probes, which are small enough to pass a congested link. Clients exchange no link probes.
+    // A member is not suspected while datagrams still arrive from it, such as the small link probes that pass even a congested
+    // link. Clients send no link probes.
     /// <inheritdoc/>
     public bool CanSuspect(long sinceUs) => !_node.Network.HasReceivedSince(_peer.Member, sinceUs);
 

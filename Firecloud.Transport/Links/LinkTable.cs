@@ -20,15 +20,15 @@ internal sealed class LinkTable(UdpNode node)
     /// <summary>Returns the link that owns a session token, or null if there is none.</summary>
     public PeerLink? FindByToken(ulong token) => _byToken.TryGetValue(token, out var link) ? link : null;
 
-    /// <summary>Returns the link for a peer key, or null if there is none.</summary>
+    /// <summary>Returns the link to an address that is encoded by <see cref="PeerKey"/>, or null if there is none.</summary>
     public PeerLink? FindByKey(ulong key) => _byKey.TryGetValue(key, out var link) ? link : null;
 
-    /// <summary>Returns the link to a peer, and creates the link if necessary.</summary>
+    /// <summary>
+    /// Returns the link to a peer, and creates the link if necessary. At the max-peers limit, the client with the most links
+    /// loses one of them to make room.
+    /// </summary>
     /// <param name="remote">The peer's IP endpoint.</param>
-    /// <param name="group">
-    /// The client group to charge for the link, or null if the peer is not a client. At the max-peers limit, a link of the client
-    /// with the most links is evicted.
-    /// </param>
+    /// <param name="group">The client group to charge for the link, or null if the peer is not a client.</param>
     /// <returns>The link, or null if the peer limit is reached and no link can be evicted.</returns>
     public PeerLink? GetOrCreate(IPEndPoint remote, ClientGroup? group = null)
     {

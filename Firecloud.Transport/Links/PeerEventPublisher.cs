@@ -44,7 +44,8 @@ internal sealed class PeerEventPublisher(ActorSystem system, ILoggingAdapter log
         const string Template =
             "F106 Peer {Peer} is unreachable over UDP: no round trip completed for {SuppressionIntervalMs:0} ms.";
         var (peer, silentMs) = (change.Peer, change.SilentFor.TotalMilliseconds);
-        // A client disconnect is not a warning, because it is routine: every CLI command connects as a short-lived client.
+        // Log a client disconnect at the Info level. Such disconnects are routine, because every CLI command connects as a
+        // short-lived client.
         if (settings.Members.Count > 0 && !settings.Members.Contains($"{peer.Host}:{peer.Port}"))
             log.Info(Template, peer, silentMs);
         else

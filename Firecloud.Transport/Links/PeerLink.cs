@@ -44,7 +44,7 @@ internal sealed class PeerLink
 
     /// <summary>Initializes a link without a session.</summary>
     /// <param name="node">The local node.</param>
-    /// <param name="key">The peer's address, encoded as a peer key.</param>
+    /// <param name="key">The peer's IPv4 address and port, encoded by <see cref="PeerKey"/>.</param>
     /// <param name="remote">The peer's IP endpoint.</param>
     /// <param name="nowUs">The current time in microseconds.</param>
     public PeerLink(UdpNode node, ulong key, IPEndPoint remote, long nowUs)
@@ -63,7 +63,10 @@ internal sealed class PeerLink
     /// <summary>Gets the memory budget that is charged if the peer is a client.</summary>
     public LinkBudget Budget { get; }
 
-    /// <summary>Gets the member secret of the current session, or null if there is none. This property is thread-safe.</summary>
+    /// <summary>
+    /// Gets the secret of the current session, or null if there is no session, no secret is used, or the peer is a client. This
+    /// property is thread-safe.
+    /// </summary>
     public SecretKey? AgreedSecret => _peer.AgreedSecret;
 
     /// <summary>
@@ -94,7 +97,9 @@ internal sealed class PeerLink
     }
 
     /// <summary>Opens an association, and first performs a handshake if there is no session.</summary>
-    /// <returns>A task that completes with the association handle, or faults no later than connect-timeout.</returns>
+    /// <returns>
+    /// A task that completes with the association handle. The task faults if the association is not open within connect-timeout.
+    /// </returns>
     public Task<AssociationHandle> Associate(Address remote, long nowUs)
     {
         Task<AssociationHandle> handle;
@@ -115,7 +120,7 @@ internal sealed class PeerLink
     /// <param name="header">The parsed header of the datagram.</param>
     /// <param name="datagram">The encrypted datagram, which is decrypted in place.</param>
     /// <param name="nowUs">The current time in microseconds.</param>
-    /// <param name="from">The peer key of the original sender, even if the datagram was relayed.</param>
+    /// <param name="from">The address of the original sender (not of a relay), encoded by <see cref="PeerKey"/>.</param>
     /// <param name="via">The ID of the member that relayed the datagram, or -1 if the datagram arrived directly.</param>
     /// <param name="hasDataToSend">
     /// True if the caller must call <see cref="SendPending"/> at the end of the receive loop iteration.
@@ -203,10 +208,13 @@ internal sealed class PeerLink
             _sessions.Handshake.OnVersionMismatch(hello, error, nowUs);
     }
 
-    /// <summary>Processes a Reset, which claims that the peer does not know the current session and may be spoofed.</summary>
+    /// <summary>
+    /// Processes a Reset, which reports that the peer does not know the current session. The session is verified before it is
+    /// ended, because a Reset can be spoofed.
+    /// </summary>
     /// <param name="header">The header of the Reset datagram.</param>
     /// <param name="secret">The secret that authenticated the Reset.</param>
-    /// <param name="from">The peer key of the Reset's source address.</param>
+    /// <param name="from">The source address of the Reset, encoded by <see cref="PeerKey"/>.</param>
     /// <param name="nowUs">The current time in microseconds.</param>
     /// <returns>True if the Reset refers to an unacknowledged packet of the current session.</returns>
     public bool OnReset(in DatagramHeader header, SecretKey? secret, ulong from, long nowUs)
@@ -223,7 +231,10 @@ internal sealed class PeerLink
         }
     }
 
-    /// <summary>Retransmits the pending Hello early after a Data packet with an unknown session token has arrived.</summary>
+    /// <summary>
+    /// Retransmits the pending Hello before its timer expires. Call this method when a Data packet with an unknown session token
+    /// arrives.
+    /// </summary>
     /// <returns>True if a handshake is in progress, in which case the caller must not send a Reset.</returns>
     public bool RetransmitHelloEarly(long nowUs)
     {
@@ -366,8 +377,8 @@ internal sealed class PeerLink
         }
         finally
         {
-            // Flush the batch even if it is nested in an outer batch, because another thread may send to this peer next and must
-            // not reorder the datagrams.
+            // Flush now, even inside an outer batch. Otherwise, another thread could send newer datagrams to this peer before the
+            // batched ones.
             _node.Network.Sender.EndBatch(batch);
         }
     }

@@ -46,7 +46,9 @@ internal sealed class PendingAssociations(UdpNode node, KnownPeer peer, Associat
     /// <param name="remote">The Akka address by which the caller refers to the peer.</param>
     /// <param name="session">The current session, or null if there is none.</param>
     /// <param name="nowUs">The current time in microseconds.</param>
-    /// <returns>A task that completes with the association handle, or faults no later than connect-timeout.</returns>
+    /// <returns>
+    /// A task that completes with the association handle. The task faults if the association is not open within connect-timeout.
+    /// </returns>
     public Task<AssociationHandle> Add(Address remote, Session? session, long nowUs)
     {
         var pending = new PendingAssociation(remote, nowUs + node.Settings.ConnectTimeoutUs);
@@ -64,7 +66,8 @@ internal sealed class PendingAssociations(UdpNode node, KnownPeer peer, Associat
     }
 
     /// <summary>
-    /// Ends a session. Requests that were pending in that session wait for the next session until their deadline.
+    /// Ends a session without failing the pending association requests. They are retried in the next session unless their
+    /// deadline passes first.
     /// </summary>
     public void EndSession(Session session)
     {

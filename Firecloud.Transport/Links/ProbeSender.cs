@@ -42,8 +42,8 @@ internal sealed class ProbeSender(UdpNode node, MemberTable members)
         }
     }
 
-    // During a secret rotation, a member may not have this node's first secret. Use the secret of the session with that member,
-    // or cycle through all secrets if there is no session.
+    // Selects the secret that protects a link probe. During a secret rotation, the destination may have only some of the local
+    // secrets. Use the secret of the session with the destination, or try each secret in turn if there is no session.
     private SecretKey? SelectSecret(ulong key, long sequence)
     {
         if (node.Settings.Ring is not { } ring)

@@ -1,6 +1,5 @@
 // Selects a relay for replies immediately after a link failure. A relayed datagram suggests that the direct link to its sender
-// has failed, even if the link probes have not detected a failure yet. Until they do, small datagrams to that member are also
-// sent through the same relay.
+// has failed. Until the link probes detect that failure, small datagrams to the sender are also copied through the same relay.
 namespace Firecloud.Transport.Links;
 
 internal struct RelayReplyPath()

@@ -39,8 +39,7 @@ public class AkkaLog(LogWriter writer) : MinimalLogger
     /// <param name="suffix">A suffix that reports the number of suppressed duplicates, or an empty string.</param>
     protected virtual void Write(LogEvent logEvent, string suffix) => writer.Write($"{logEvent}{suffix}");
 
-    // Duplicate messages from Akka.Remote are suppressed, because it logs four times every three seconds for as long as a member
-    // is down.
+    // Suppress duplicate messages from Akka.Remote, which logs four messages every three seconds while a member is down.
     private string? GetSuffixOrSuppress(LogEvent logEvent)
     {
         if (logEvent.LogClass.Namespace?.StartsWith("Akka.Remote", StringComparison.Ordinal) != true)

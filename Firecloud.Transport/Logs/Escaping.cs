@@ -14,7 +14,10 @@ internal static class Escaping
     /// <summary>Escapes a key or name losslessly, for output that separates fields with spaces.</summary>
     public static string Word(ReadOnlySpan<byte> bytes) => bytes.IsEmpty ? "\"\"" : Escape(bytes, "\\ \"");
 
-    /// <summary>Makes a message a single line. Backslashes are kept, so fields that are already escaped do not change.</summary>
+    /// <summary>
+    /// Escapes line breaks and control characters so that a message fits on one line. Backslashes are not escaped, so text that
+    /// is already escaped stays unchanged.
+    /// </summary>
     public static string Line(string text) =>
         text.AsSpan().ContainsAnyExceptInRange(' ', '~') ? Escape(Encoding.UTF8.GetBytes(text), "") : text;
 

@@ -21,7 +21,7 @@ public sealed class LogWriter(Func<Stream> open)
     private readonly StringBuilder _buffer = new();
     private Thread? _thread;
     private long _bufferedLines; // The number of lines in the buffer.
-    private long _droppedAfterBuffer; // The number of lines dropped after the last buffered line.
+    private long _droppedAfterBuffer; // The number of lines dropped since the buffer became full.
     private long _dropped;
     private bool _isWriting;
     private bool _isFailing;

@@ -40,7 +40,7 @@ internal sealed class PeerDirectory
 
     public PeerIdentity? Find(Address address) => _peers.GetValueOrDefault(address);
 
-    /// <summary>Returns the state that the last <see cref="PeerReachable"/> or <see cref="PeerUnreachable"/> reported.</summary>
+    /// <summary>Returns true if the latest reachability event for an address was <see cref="PeerReachable"/>.</summary>
     public bool IsReachable(Address address) => _reachable.ContainsKey(address);
 
     public void SetReachable(Address address, bool isReachable)

@@ -77,8 +77,8 @@ internal sealed record GetStatistics(Action<TransportStatistics> Callback);
 /// A management command that closes the session with a peer, including all its associations, and establishes a new session.
 /// </summary>
 /// <remarks>
-/// Use this command if Akka messages are not delivered although the peer is reachable. If two systems associate concurrently just
-/// after one of them has restarted, Akka can be left with an association that one side never reads.
+/// Use this command if the peer is reachable but Akka messages are not delivered. This can happen when two actor systems connect
+/// to each other concurrently just after one has restarted, which can leave an association that one side never reads.
 /// </remarks>
 /// <param name="Peer">An address with the peer's host and port.</param>
 internal sealed record RenewSession(Address Peer);

@@ -48,15 +48,17 @@ public sealed record TransportStatistics(Address LocalAddress, IReadOnlyList<Pee
     public long Unsealed { get; init; }
 
     /// <summary>
-    /// Gets the number of messages dropped because the sender was not authorized, such as system messages or client messages to
-    /// member-only actors.
+    /// Gets the number of messages dropped because the sender was not allowed to send them, for example a client's message to an
+    /// actor that is reserved for members.
     /// </summary>
     public long MessagesRefused { get; init; }
 
     /// <summary>Gets the number of handshakes rejected because of an unsupported protocol version.</summary>
     public long WrongVersion { get; init; }
 
-    /// <summary>Gets the number of bytes that all clients currently hold, which count toward the client-buffers limit.</summary>
+    /// <summary>
+    /// Gets the memory, in bytes, that is currently reserved for all clients. The client-buffers setting limits this value.
+    /// </summary>
     public long ClientBytes { get; init; }
 
     /// <summary>Gets the number of datagrams dropped because their session is unknown.</summary>
@@ -137,12 +139,13 @@ public sealed record PeerStatistics(Address? Peer, string EndPoint)
     public string? Client { get; init; }
 
     /// <summary>
-    /// Gets the number of bytes that the peer's session holds, which count toward the client-buffers limit. The value is 0 if the
-    /// peer is not a client.
+    /// Gets the memory, in bytes, that the peer has reserved from the client-buffers budget, or 0 if the peer is not a client.
     /// </summary>
     public long ReservedBytes { get; init; }
 
-    /// <summary>Gets whether round trips to the peer currently complete.</summary>
+    /// <summary>
+    /// Gets whether the peer is reachable, which means that it has recently acknowledged a packet or a link probe.
+    /// </summary>
     public bool Reachable { get; init; }
 
     /// <summary>Gets the peer's member ID, or -1 if the peer or this node is not a member.</summary>

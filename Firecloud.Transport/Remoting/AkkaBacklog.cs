@@ -14,12 +14,15 @@ internal sealed class AkkaBacklog
     private long _bytes;
 
     /// <summary>
-    /// Gets whether Akka has written every frame, so that a frame on the fast path cannot overtake an earlier frame.
+    /// Gets whether Akka has written all queued frames. If so, a new frame can use the fast path without being reordered.
     /// </summary>
     public bool IsEmpty => _last is null;
 
     /// <summary>Gets an upper bound on the bytes of frames that Akka has not serialized yet.</summary>
-    /// <remarks>Serialized frames do not count, because Akka drops an oversized frame after serializing it.</remarks>
+    /// <remarks>
+    /// Serialized frames are excluded. Akka drops an oversized frame after serializing it, so such a frame would otherwise be
+    /// counted forever.
+    /// </remarks>
     public long Bytes
     {
         get
@@ -40,7 +43,7 @@ internal sealed class AkkaBacklog
     /// <param name="sender">The sender, or null.</param>
     public void Send(IActorRef recipient, Frame frame, IActorRef? sender)
     {
-        // The lock ensures that the frame recorded last is also the last one in Akka's mailbox.
+        // Enqueue and send under one lock, so that the backlog has the same order as Akka's mailbox.
         lock (_gate)
         {
             RemoveSerialized();

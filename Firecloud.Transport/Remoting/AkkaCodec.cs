@@ -20,14 +20,18 @@ internal interface IAkkaCodec
     /// <summary>Serializes a message and wraps it in an envelope.</summary>
     byte[] Encode(IActorRef recipient, IActorRef? sender, object message);
 
-    /// <summary>Encodes the messages that address no actor: a heartbeat and an acknowledgement.</summary>
+    /// <summary>
+    /// Encodes Akka.Remote's control messages, which have no recipient actor: a heartbeat and an acknowledgement.
+    /// </summary>
     IReadOnlyList<byte[]> EncodeControlMessages();
 
     /// <summary>Unwraps an envelope and deserializes its message.</summary>
     DecodedMessage Decode(ReadOnlySpan<byte> bytes);
 }
 
-/// <summary>The codec of the loaded Akka.Remote. Any member throws if Akka's internal types have changed.</summary>
+/// <summary>
+/// Calls the internal codec of the loaded Akka.Remote by reflection. The methods throw if Akka's internal types have changed.
+/// </summary>
 /// <param name="system">An actor system whose remoting has started.</param>
 [UnconditionalSuppressMessage("Trimming", "IL2026", Justification = TrimmingJustification)]
 [UnconditionalSuppressMessage("Trimming", "IL2070", Justification = TrimmingJustification)]

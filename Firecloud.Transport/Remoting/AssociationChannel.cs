@@ -8,7 +8,10 @@ using Firecloud.Transport.Sessions;
 
 namespace Firecloud.Transport.Remoting;
 
-/// <summary>Passes the writes, closes and rejected messages of association handles to the link that owns them.</summary>
+/// <summary>
+/// Connects association handles to the link that owns them. The handles use this class to write messages, close associations and
+/// report rejected messages.
+/// </summary>
 /// <param name="budget">The memory budget that is charged for data queued for a client.</param>
 /// <param name="pump">The send pump that transmits the queued messages.</param>
 /// <param name="onRejected">The callback that counts a rejected message.</param>

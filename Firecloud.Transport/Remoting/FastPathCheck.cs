@@ -14,7 +14,8 @@ internal sealed class FastPathCheck(ExtendedActorSystem system, IAkkaCodec codec
     // 192.0.2.1 is reserved for documentation (RFC 5737), so the recipient is never a local actor.
     private const string RecipientPath = $"akka.{TransportConstants.Scheme}://self-check@192.0.2.1:1/user/recipient#1";
 
-    // Only a success is cached, because a failure may be specific to one system, for example one that is terminating.
+    // True once the codec check has passed in this process. A failure is not cached, because it may affect only one actor system,
+    // such as one that is terminating.
     private static volatile bool _hasPassed;
 
     private readonly FrameFastPath _fastPath = FrameFastPath.For(system);

@@ -27,8 +27,8 @@ public sealed record Frame(ReadOnlyMemory<byte> Bytes)
     }
 
     /// <summary>
-    /// Returns the buffer of a received frame to the pool, after which the frame may be empty. The receiver calls this method
-    /// after decoding. Without the call, the buffer is garbage collected.
+    /// Returns the buffer of a received frame to the pool. Call this method after decoding, and do not read the frame afterwards.
+    /// The call is optional, because an unreleased buffer is garbage collected.
     /// </summary>
     internal void Release()
     {

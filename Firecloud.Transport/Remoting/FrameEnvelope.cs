@@ -84,7 +84,7 @@ internal readonly ref struct FrameEnvelope
             WriteField(ref rest, PathTag, from);
         }
         rest[0] = SequenceTag;
-        // This sequence number marks the message as not being a system message.
+        // Akka uses ulong.MaxValue as the sequence number of ordinary (non-system) messages.
         BinaryPrimitives.WriteUInt64LittleEndian(rest[1..], ulong.MaxValue);
         return message;
     }

@@ -46,7 +46,7 @@ public sealed class FrameFastPath
 
     /// <summary>Registers an actor to receive frames directly from the transport.</summary>
     /// <param name="actor">
-    /// The local actor. A peer that is not a cluster member can reach the actor only if Akka.Remote would also allow it.
+    /// The local actor. Registration does not bypass the access checks that apply to non-member peers.
     /// </param>
     public void Register(IActorRef actor)
     {
@@ -78,19 +78,19 @@ public sealed class FrameFastPath
     }
 
     /// <summary>
-    /// Returns true if the peer at an address has received most of the data sent to it. Further frames would otherwise
-    /// wait in Akka's unbounded mailboxes.
+    /// Returns true if more frames can be sent to a peer without piling up in Akka's unbounded mailboxes. This is the case when
+    /// the peer has received most of the data sent so far.
     /// </summary>
     /// <remarks>
-    /// If the fast path is enabled, no frames may be queued inside Akka.Remote, because the fast path resumes only after that
-    /// queue is empty.
+    /// With the fast path enabled, this method returns false while any frame is queued inside Akka.Remote. That queue must drain
+    /// before the fast path can resume.
     /// </remarks>
     internal bool HasCapacity(Address address) => FindHandle(address)?.HasCapacity(IsEnabled ? 0 : MaxBacklogBytes) ?? true;
 
     /// <summary>Gets whether frames bypass Akka.Remote.</summary>
     /// <remarks>
-    /// The first read runs the self-check. The check cannot run while the transport starts, because Akka's decoder needs the
-    /// address that the transport returns.
+    /// The first read of this property runs the fast path's self-check. The check cannot run earlier, because Akka's decoder
+    /// needs the address of the started transport.
     /// </remarks>
     internal bool IsEnabled => _isEnabled is { Value: true };
 

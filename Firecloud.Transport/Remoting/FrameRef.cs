@@ -14,13 +14,13 @@ internal sealed class FrameRef(FrameFastPath fastPath, IActorRef actor) : ActorR
     private readonly bool _isEnabled = fastPath.IsEnabled;
     private CachedSender? _sender;
 
-    // The backlog that tracks the last frame that this reference sent through Akka.Remote, or null if there was no such frame.
+    // The backlog to which this reference last added a frame, or null if it has never sent a frame through Akka.Remote.
     private volatile AkkaBacklog? _backlog;
 
     /// <inheritdoc/>
     public override ActorPath Path => actor.Path;
 
-    /// <summary>Returns the path of a remote actor as an envelope contains it.</summary>
+    /// <summary>Returns the UTF-8 path of a remote actor in the format that Akka's envelope uses.</summary>
     public static byte[] GetRecipientPath(IActorRef remote) => Encoding.UTF8.GetBytes(remote.Path.ToSerializationFormat());
 
     /// <summary>Sends a frame over the fast path. Returns false if the frame must go through Akka.Remote instead.</summary>
@@ -43,8 +43,8 @@ internal sealed class FrameRef(FrameFastPath fastPath, IActorRef actor) : ActorR
         }
         if (TryWrite(frame.Bytes.Span, sender))
             return;
-        // If no association exists, Akka never reports that this frame was written. Track the frame in a new backlog, which never
-        // empties. The next frame then also goes through Akka and cannot overtake this one.
+        // Without an association, there is no notification when Akka writes this frame. In that case, use a new backlog that
+        // never empties. This forces the next frame through Akka as well, which preserves the order.
         var backlog = fastPath.FindHandle(actor.Path.Address)?.Backlog ?? new AkkaBacklog();
         backlog.Send(actor, new Frame(frame.Bytes), sender);
         _backlog = backlog;

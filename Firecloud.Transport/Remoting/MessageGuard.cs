@@ -149,8 +149,8 @@ internal sealed class MessageGuard(MessagePermissions permissions, Address peer)
     }
 
     /// <summary>
-    /// Checks a message that has already been decoded as a frame envelope. The result equals that of checking the encoded
-    /// message, because <see cref="FrameEnvelope.TryRead"/> accepts no manifest, system message or additional field.
+    /// Checks a frame envelope that is already decoded. Only the recipient, the serializer and the sender need checking, because
+    /// <see cref="FrameEnvelope.TryRead"/> rejects manifests, system messages and additional fields.
     /// </summary>
     /// <param name="envelope">The decoded message.</param>
     public MessageError Check(in FrameEnvelope envelope)
@@ -223,9 +223,9 @@ internal sealed class MessageGuard(MessagePermissions permissions, Address peer)
         return fields.AtEnd && (seen & 0b1110) == 0b1110;
     }
 
-    // Field 1 acknowledges system messages, and field 2 is the message envelope. Acknowledgements are rejected because Akka
-    // abandons a peer that acknowledges a message that was never sent. The empty acknowledgement is allowed because every peer
-    // sends it when a session restarts.
+    // Field 1 holds an acknowledgement of system messages, and field 2 holds the message envelope. Acknowledgements are rejected,
+    // because a false one would make Akka abandon the peer. The exception is the empty acknowledgement, which every peer sends
+    // when a session restarts.
     private MessageError CheckContainer(ReadOnlySpan<byte> container)
     {
         var fields = new ProtoReader(container);

@@ -42,8 +42,8 @@ internal sealed class UdpAssociationHandle : AssociationHandle, IAssociationSink
     {
         (_fastPath, _frames) = (fastPath, new FrameDelivery(fastPath));
         (_owner, _association, _maxMessageBytes, OpenedAtUs, _guard) = (owner, association, maxMessageBytes, nowUs, guard);
-        // The continuation runs on the thread of the actor that completes the task, so it only sets the listener and delivers the
-        // buffered events.
+        // The continuation runs synchronously on an Akka actor's thread, so it must be short. It only sets the listener and
+        // delivers the buffered events.
         ReadHandlerSource.Task.ContinueWith(
             OnListener,
             CancellationToken.None,
@@ -63,8 +63,8 @@ internal sealed class UdpAssociationHandle : AssociationHandle, IAssociationSink
     /// <inheritdoc/>
     public override bool Write(ByteString payload)
     {
-        // Akka checks its size limit before it adds the envelope, so a larger payload indicates a bug in a higher layer. Drop and
-        // count the payload, because Akka would retry a rejected write forever.
+        // Akka enforces the size limit itself, so an oversized payload indicates a bug in a higher layer. Drop and count the
+        // payload instead of rejecting it, because Akka would retry a rejected write forever.
         if (payload.Length > _maxMessageBytes)
             return _owner.CountDropped();
         // If the write is rejected, Akka retries it later.
@@ -72,8 +72,9 @@ internal sealed class UdpAssociationHandle : AssociationHandle, IAssociationSink
         if (_isAkkaBackpressured)
             return false;
         Backlog.OnWritten(payload.Span);
-        // If both endpoints open an association concurrently, Akka reads only from the association that the peer writes to, but
-        // acknowledges on both. The fast path therefore waits until Akka writes an actor message.
+        // Enable the fast path only after Akka has written an actor message to this association. If both endpoints connect
+        // concurrently, two associations exist, and the peer reads from only one. Akka sends acknowledgements on both, so only an
+        // actor message identifies the right one.
         if (!_isRegistered && FrameEnvelope.IsForActor(payload.Span))
         {
             _isRegistered = true;
@@ -86,8 +87,8 @@ internal sealed class UdpAssociationHandle : AssociationHandle, IAssociationSink
 
     /// <summary>Gets whether frames may currently bypass Akka.Remote.</summary>
     /// <remarks>
-    /// The value is false while Akka waits for buffer space, because fast path frames would consume that space and starve Akka's
-    /// queued messages.
+    /// Frames must not bypass Akka while it is waiting for send buffer space. They would take that space and starve Akka's queued
+    /// messages.
     /// </remarks>
     public bool CanUseFastPath => !_isClosed && !_isAkkaBackpressured && Backlog.IsEmpty;
 

@@ -10,7 +10,8 @@ namespace Firecloud.Transport.Routing;
 
 /// <summary>A link-state report, in which a member lists the members from which it receives datagrams directly.</summary>
 /// <param name="BootId">
-/// The ID of the reporting process. A later process has a greater ID unless the clock has moved backward.
+/// The ID of the reporting process. The ID is derived from the start time, so it increases with each restart unless the clock has
+/// moved backward.
 /// </param>
 /// <param name="Sequence">The sequence number, which increases with each report of the same process.</param>
 /// <param name="InboundLinks">A bit mask of the members whose datagrams reach the reporting member directly.</param>
@@ -23,7 +24,7 @@ internal static class ProbePayload
     private const int ReportSize = 23;
 
     /// <summary>
-    /// The maximum number of members. The reports of this many members fit into a datagram of the minimum size.
+    /// The maximum number of members, chosen so that one report per member fits into a datagram of the minimum size.
     /// </summary>
     public const int MaxMembers = 31;
 

@@ -4,8 +4,8 @@
 // An idle member sends probes less often without announcing the change (see Router). The link timeout of a member therefore
 // scales with the interval between its last two reports.
 //
-// A report expires unless it is refreshed. Reports of one process are ordered by sequence number. A report from an older process
-// is accepted only after the report of the newer process has expired.
+// A report expires unless it is refreshed. Reports of one process are ordered by sequence number. A report with a lower boot ID
+// than the stored report is ignored until the stored report expires.
 namespace Firecloud.Transport.Routing;
 
 /// <summary>The timing parameters of link probing and routing, in microseconds.</summary>
@@ -68,7 +68,7 @@ internal sealed class LinkStates
     public bool HasReport(int member) => _knownSinceUs[member] != Never;
 
     /// <summary>
-    /// Returns the start of the current period in which this node has had an unexpired report from a member, in microseconds.
+    /// Returns the time, in microseconds, since which this node has continuously had a valid report from a member.
     /// </summary>
     public long KnownSinceUs(int member) => _knownSinceUs[member];
 
@@ -115,7 +115,8 @@ internal sealed class LinkStates
         }
         if (!sameBoot || !HasReport(member))
             _knownSinceUs[member] = nowUs;
-        // Reduce the timeout gradually, because several reports are read at the same time after a local process pause.
+        // Lower the link timeout by at most 25 % per report. After a local process pause, queued reports are read in a burst,
+        // which makes the member's probe interval appear too short.
         _linkTimeoutUs[member] = sameBoot
             ? Math.Max(
                 GetLinkTimeoutUs((report.CreatedAtUs - current.CreatedAtUs) / (report.Sequence - current.Sequence)),
@@ -137,7 +138,8 @@ internal sealed class LinkStates
         var inboundLinks = 0u;
         for (var member = 0; member < Count; member++)
         {
-            // Unread datagrams extend the timeout of a link that is up, but do not restore a link that is already down.
+            // Double the timeout of a working link while the socket has unread datagrams, because one of them may come from this
+            // member.
             var extendTimeout = hasUnreadDatagrams && (InboundLinks >> member & 1) != 0;
             var timeoutUs = extendTimeout ? 2 * _linkTimeoutUs[member] : _linkTimeoutUs[member];
             if (member != _self && nowUs - Volatile.Read(ref _lastReceivedAtUs[member]) < timeoutUs)
@@ -177,7 +179,8 @@ internal sealed class LinkStates
     // Scales the link timeout so that the same number of probes may be lost at any probe interval.
     private long GetLinkTimeoutUs(long intervalUs)
     {
-        // A member that is reducing its probe rate may wait 25 % longer before its next probe.
+        // An idle member lengthens its probe interval by 25 % with each probe, so expect the next interval to be that much
+        // longer.
         var isSlowing = intervalUs > _settings.IntervalUs + (2 * _settings.JitterUs);
         var expectedIntervalUs = isSlowing ? Math.Min(intervalUs * 5 / 4, _settings.MaxIntervalUs) : _settings.IntervalUs;
         return _settings.LinkTimeoutUs * expectedIntervalUs / _settings.IntervalUs;

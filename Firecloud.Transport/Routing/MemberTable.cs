@@ -68,7 +68,7 @@ internal sealed class MemberTable
         return id >> MemberIdBits == _listHash && memberId < Count ? memberId : -1;
     }
 
-    /// <summary>Returns the ID of the member whose address has the given peer key.</summary>
+    /// <summary>Returns the ID of the member at an address that is encoded by <see cref="PeerKey"/>.</summary>
     /// <returns>The member ID, or -1 if no member has that address.</returns>
     public int FindByKey(ulong key)
     {

@@ -12,15 +12,17 @@ namespace Firecloud.Transport.Routing;
 /// <param name="Second">The member ID of the second relay, or a negative value if there is none.</param>
 internal readonly record struct RoutePath(sbyte First, sbyte Second)
 {
-    /// <summary>The hops value that tells the receiver that it is the final destination.</summary>
+    /// <summary>The value of the header's hops field that marks the receiver as the final destination.</summary>
     public const byte Arrived = 0;
 
-    /// <summary>The hops value that instructs the receiver to relay the datagram to the final destination.</summary>
+    /// <summary>
+    /// The value of the header's hops field that instructs the receiver to relay the datagram to its final destination.
+    /// </summary>
     public const byte LastRelay = 1;
 
     /// <summary>
-    /// The offset that is added to the member ID of the second relay to form the hops value. The first relay subtracts the offset
-    /// to find the next hop.
+    /// The offset used to encode a second relay in the header's hops field, which then holds the relay's member ID plus this
+    /// offset.
     /// </summary>
     public const byte SecondRelayBase = 2;
 

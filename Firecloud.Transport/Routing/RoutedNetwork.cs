@@ -10,8 +10,8 @@ using Firecloud.Transport.Timing;
 namespace Firecloud.Transport.Routing;
 
 /// <summary>
-/// Counters of relayed datagrams. Any thread may increment the last two counters atomically, and only the receive thread updates
-/// the others.
+/// Counters of relayed datagrams. Any thread may update <see cref="SentViaRelay"/> and <see cref="RedundantCopies"/> atomically.
+/// Only the receive thread updates the other counters.
 /// </summary>
 internal sealed class RelayCounters
 {
@@ -61,7 +61,10 @@ internal sealed class RoutedNetwork(DatagramSender sender)
     /// <summary>Gets the sender that transmits directly to an address, without routing.</summary>
     public DatagramSender Sender => sender;
 
-    /// <summary>Returns the member ID for a peer key, or -1 if the peer or this node is not a member.</summary>
+    /// <summary>
+    /// Returns the ID of the member at an address that is encoded by <see cref="PeerKey"/>. Returns -1 if the peer or this node
+    /// is not a member.
+    /// </summary>
     public int FindMember(ulong key) => _overlay?.Members.FindByKey(key) ?? -1;
 
     /// <summary>Returns the origin and destination IDs for the header of a datagram to a peer.</summary>
@@ -81,9 +84,9 @@ internal sealed class RoutedNetwork(DatagramSender sender)
     public void OnReceivedFrom(int member) => GetRouter(member)?.OnReceivedFrom(member, MonotonicClock.NowUs);
 
     /// <summary>Sends a datagram over the current route if the peer is a member, and directly otherwise.</summary>
-    /// <param name="datagram">The sealed datagram. This method sets its hops field.</param>
+    /// <param name="datagram">The encrypted or checksummed datagram. This method sets its hops field.</param>
     /// <param name="to">The peer's address.</param>
-    /// <param name="key">The peer's address, encoded as a peer key.</param>
+    /// <param name="key">The peer's IPv4 address and port, encoded by <see cref="PeerKey"/>.</param>
     /// <param name="selection">The paths to use if the peer is a member.</param>
     /// <param name="replyVia">The member ID of an additional relay to use, or -1 for none.</param>
     public void Send(
@@ -110,8 +113,8 @@ internal sealed class RoutedNetwork(DatagramSender sender)
     }
 
     /// <summary>
-    /// Applies routing to a received datagram: relays a datagram for another member, and identifies the origin of a datagram that
-    /// was relayed to this node.
+    /// Routes a received datagram. A datagram for another member is relayed. For a datagram that was relayed to this node, the
+    /// method determines the original sender.
     /// </summary>
     /// <param name="datagram">The received datagram, not yet authenticated or decrypted.</param>
     /// <param name="from">

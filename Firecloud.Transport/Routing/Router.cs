@@ -28,7 +28,7 @@ internal sealed class Router
     private readonly RoutePath[] _reportedRoutes;
     private readonly Queue<RouteChange> _changes = new();
 
-    // For each member, the highest local probe sequence number that the member has confirmed.
+    // For each member, the highest sequence number of this node's probes that the member is known to have received.
     private readonly long[] _confirmedSequences;
     private uint _pendingConfirmations;
     private volatile RouteTable _table;
@@ -43,7 +43,8 @@ internal sealed class Router
     /// <param name="count">The number of member slots, from 1 to <see cref="ProbePayload.MaxMembers"/>.</param>
     /// <param name="settings">The timing parameters of link probing.</param>
     /// <param name="bootId">
-    /// The ID of this process, which is greater than the ID of earlier processes unless the clock has moved backward.
+    /// The ID of this process. The ID is derived from the start time, so it increases with each restart unless the clock has
+    /// moved backward.
     /// </param>
     /// <param name="random">The random number generator for the probe jitter.</param>
     /// <param name="nowUs">The current time in microseconds.</param>
@@ -154,8 +155,8 @@ internal sealed class Router
     }
 
     /// <summary>
-    /// Returns true if a member has confirmed a newer probe since the last call, which proves that the direct link works in both
-    /// directions.
+    /// Returns true if a member has confirmed receipt of a probe since the previous call. A confirmation proves that the direct
+    /// link works in both directions.
     /// </summary>
     public bool TakeConfirmation(int member)
     {
@@ -168,9 +169,8 @@ internal sealed class Router
     /// <summary>Dequeues the next route change to report, and returns false if there is none.</summary>
     public bool TryTakeChange(out RouteChange change) => _changes.TryDequeue(out change);
 
-    // Checks whether a received probe confirms the direct link. The probe echoes the latest report of this node that the sender
-    // knows. The echo alone is not proof, because other members may have forwarded the report. The sender must also list a direct
-    // link from this node.
+    // Handles a member's probe that echoes this node's own report. The echo confirms the direct link only if the member also
+    // lists this node among its inbound links. Otherwise, the report may have reached the member indirectly.
     private void OnReportEchoed(int from, in LinkReport localReport)
     {
         if (localReport.BootId != _bootId || localReport.Sequence <= _confirmedSequences[from])
@@ -217,8 +217,8 @@ internal sealed class Router
             return stable.IsKnown && stable.LinkCount < current.LinkCount ? stable : current;
         }
         var best = stable.IsKnown ? stable : FindShortestPath(member, nowUs, stableOnly: false, excludedFirstHop: -1);
-        // A member that has just started has not yet received a probe from every node. Wait for the direct link to come up before
-        // using a relay.
+        // Just after a member starts, its direct link may not be reported as up yet. Wait two probe intervals for that link
+        // before using a relay.
         var isStartingUp = !current.IsKnown && best.HasRelays && nowUs - _links.KnownSinceUs(member) < 2 * _settings.IntervalUs;
         return isStartingUp ? RoutePath.None : best;
     }
@@ -261,8 +261,8 @@ internal sealed class Router
     private bool IsLinkUp(int from, int to, long nowUs, bool stable) =>
         stable ? _links.IsStable(from, to, nowUs) : _links.IsUp(from, to);
 
-    // Selects the secondary path, preferring a path that is known to work. If there is none, selects the relay with the most
-    // working links to the two endpoints. Ties are broken in round-robin order.
+    // Selects the secondary path to a member, preferring a path that is known to work. Otherwise, selects the relay with the most
+    // working links to this node and to the member. Ties are broken in round-robin order.
     private RoutePath SelectSecondaryRoute(int member, out bool isUnverified)
     {
         isUnverified = false;

@@ -71,8 +71,8 @@ internal sealed class KeyRing
     public const string DefaultClientName = "clients";
 
     /// <summary>
-    /// The maximum number of keys with the same ID. The limit bounds the number of keys that are tried for a forged handshake. It
-    /// is far above the number of collisions expected among 1,024 random keys.
+    /// The maximum number of keys that may share a key ID. The limit bounds the decryption attempts that a forged handshake can
+    /// cause. Random collisions among 1,024 keys stay far below the limit.
     /// </summary>
     private const int MaxKeysPerId = 32;
 

@@ -26,7 +26,7 @@ internal sealed class ReplayWindow
         else
         {
             for (; _end <= number; _end++)
-                // Clear the bit because it belonged to a packet number that has left the window.
+                // The bitmap is circular, so clear the bit left over from an old packet number before reusing it.
                 Word(_end) &= ~Bit(_end);
         }
         if (number >= _end)

@@ -1,10 +1,10 @@
 // Derives the keys of a session according to the Noise pattern NNpsk0 (noiseprotocol.org/noise.html, sections 7 and 9). The
-// secret protects the handshake (psk), each endpoint sends a fresh X25519 key (e, e), and HKDF-Extract mixes their shared value
-// (ee) into the secret, like Noise's MixKey. The keys also depend on the digests of both endpoints' handshake fields, so
-// endpoints that saw different handshakes derive different keys.
+// configured secret is the pre-shared key that protects the handshake. Each endpoint sends a fresh X25519 key, and HKDF-Extract
+// mixes the resulting Diffie-Hellman value into the secret, like Noise's MixKey. The keys also depend on the digests of both
+// endpoints' handshake fields, so endpoints that saw different handshakes derive different keys.
 //
-// The secret alone does not reveal ee. A recorded session therefore stays confidential, even from a client or member that has the
-// same secret.
+// The secret does not reveal the Diffie-Hellman value. A recorded session therefore stays confidential, even from a client or
+// member that has the same secret.
 using System.Buffers.Binary;
 using System.Security.Cryptography;
 using Firecloud.Transport.Datagrams;

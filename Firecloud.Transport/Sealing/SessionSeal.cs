@@ -19,7 +19,7 @@ internal sealed class SessionSeal : ISeal, IDisposable
     public const long PacketsPerKey = 1L << 22;
 
     /// <summary>
-    /// The number of authentic packets that use the slower, exception-free decryption after a forged packet is detected.
+    /// After a forged packet is detected, this many valid packets are decrypted with the slower method that throws no exceptions.
     /// </summary>
     private const int SafeOpenPacketsAfterForgery = 1_000;
 
@@ -59,8 +59,8 @@ internal sealed class SessionSeal : ISeal, IDisposable
             return DatagramError.WrongKey;
         if (!_window.IsNew(number))
             return DatagramError.Replayed;
-        // Accept a packet from any later key epoch, because a long link failure may have dropped all packets of the epochs in
-        // between.
+        // Derive the key from the packet number, even if that skips several keys. A long link failure can drop all packets that
+        // used the skipped keys.
         var key = keys.GetKey(number / PacketsPerKey);
         var opened =
             _safeOpenPacketsLeft > 0

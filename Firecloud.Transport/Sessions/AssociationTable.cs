@@ -36,7 +36,7 @@ internal sealed class AssociationTable
     /// <summary>Gets the queue of OPEN, OPEN_OK and CLOSE frames to send.</summary>
     public Queue<FrameRecord> ControlFrames { get; } = new();
 
-    /// <summary>Gets the time at which an association was last opened or closed or received data, in microseconds.</summary>
+    /// <summary>Gets the time of the last activity on any association (open, close or received data), in microseconds.</summary>
     public long LastUsedUs { get; private set; }
 
     /// <summary>

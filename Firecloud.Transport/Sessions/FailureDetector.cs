@@ -20,22 +20,24 @@ internal sealed class FailureDetector(SessionSettings settings, ISessionOwner ow
     /// </summary>
     private const int SuspectAfterProbeTimeouts = 2;
 
-    /// <summary>The suspicion timeout is this multiple of the longest recent response time.</summary>
+    /// <summary>The factor by which the longest recent response time is multiplied to obtain the suspicion timeout.</summary>
     private const int TimeoutMultiplier = 2;
 
     /// <summary>
-    /// The suspicion timeout is capped at this multiple of <see cref="SessionSettings.SuspectAfterUs"/>, so that one slow
-    /// response does not delay the detection of the next failure. Only a false suspicion raises the timeout further (Chandra and
-    /// Toueg, 1996).
+    /// The normal upper limit of the suspicion timeout, as a multiple of <see cref="SessionSettings.SuspectAfterUs"/>. The limit
+    /// prevents one slow response from delaying the detection of the next failure. The timeout can exceed the limit only after a
+    /// false suspicion (Chandra and Toueg, 1996).
     /// </summary>
     private const int NormalTimeoutCapFactor = 2;
 
-    /// <summary>The half-life of an increased suspicion timeout, in microseconds.</summary>
+    /// <summary>
+    /// The half-life, in microseconds, with which the suspicion timeout decays after a slow response has raised it.
+    /// </summary>
     private const long TimeoutHalfLifeUs = 1_000_000;
 
     /// <summary>
-    /// The half-life of the suspicion timeout after a live peer was wrongly suspected, in microseconds. The value is long because
-    /// garbage collection pauses a loaded process about every ten seconds.
+    /// The half-life, in microseconds, with which the suspicion timeout decays after a false suspicion has raised it. The decay
+    /// is slow because garbage collection pauses a loaded process about every ten seconds.
     /// </summary>
     private const long FalseSuspicionHalfLifeUs = 20_000_000;
 
@@ -46,8 +48,8 @@ internal sealed class FailureDetector(SessionSettings settings, ISessionOwner ow
     private const long RecheckDelayUs = 5_000;
 
     /// <summary>
-    /// How long link probes count as evidence of liveness after the session's last acknowledgement, in microseconds. The time is
-    /// limited because link probes continue even if the peer has closed the session and its BYE frame was lost.
+    /// The time after the session's last acknowledgement during which link probes still count as evidence of liveness, in
+    /// microseconds. The time is limited because link probes continue even after the peer has closed the session.
     /// </summary>
     private const long LinkProbeValidityUs = 1_000_000;
 
@@ -61,8 +63,8 @@ internal sealed class FailureDetector(SessionSettings settings, ISessionOwner ow
     private bool _sawPortUnreachable;
 
     /// <summary>
-    /// Gets whether the peer is reachable. The value is false after <see cref="SessionSettings.UnreachableAfterUs"/> without a
-    /// round trip, until the next round trip.
+    /// Gets whether the peer is reachable. The peer becomes unreachable if no round trip completes within
+    /// <see cref="SessionSettings.UnreachableAfterUs"/>. The next round trip makes it reachable again.
     /// </summary>
     public bool Reachable { get; private set; } = true;
 
@@ -123,8 +125,8 @@ internal sealed class FailureDetector(SessionSettings settings, ISessionOwner ow
     /// </summary>
     public void OnPortUnreachable()
     {
-        // Act on this report only once per session. A terminated process never resumes a session, so a later response from the
-        // peer shows that the report came from a firewall.
+        // Trust a port-unreachable error only once per session. If the peer responds after such an error, its process is still
+        // running, and the errors come from a firewall.
         if (!Reachable || Suspected || _awaitingAckSinceUs == Never || _sawPortUnreachable)
             return;
         Suspected = _sawPortUnreachable = true;
@@ -161,8 +163,8 @@ internal sealed class FailureDetector(SessionSettings settings, ISessionOwner ow
             return false;
         var silentUs = nowUs - LastRoundTripUs;
         var isUnreachable = silentUs >= settings.UnreachableAfterUs;
-        // The peer is suspected only after repeated probe timeouts. It is not marked as suspected or unreachable while the socket
-        // has unread datagrams, which may contain the missing acknowledgement.
+        // Suspect the peer only after repeated probe timeouts. Postpone any state change while the socket has unread datagrams,
+        // because they may contain the missing acknowledgement.
         var hasEvidence =
             isUnreachable || (probeTimeouts >= SuspectAfterProbeTimeouts && owner.CanSuspect(nowUs - _suspicionTimeoutUs));
         if (!hasEvidence || !owner.CanDeclareUnreachable(silentUs))

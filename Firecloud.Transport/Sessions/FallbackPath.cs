@@ -19,9 +19,9 @@ internal struct FallbackPath()
     public readonly PathSelection GetSelection(long nowUs) => nowUs < _untilUs ? _selection : PathSelection.Primary;
 
     /// <summary>
-    /// Updates the fallback state from an ACK frame. Traffic moves to the secondary path if packets on the primary path were lost
-    /// but their redundant copies arrived. If the only acknowledged packets were sent over all paths, the next probe also uses
-    /// all paths. The fallback ends when a packet on the primary path is acknowledged.
+    /// Chooses the fallback path from the results of an ACK frame. If packets were lost but their redundant copies arrived,
+    /// traffic moves to the path selection that delivered the copies. An acknowledged packet on the primary path ends the
+    /// fallback.
     /// </summary>
     /// <param name="acked">The packets that the ACK frame newly acknowledged.</param>
     /// <param name="lost">The packets that were declared lost as a result of the ACK frame.</param>

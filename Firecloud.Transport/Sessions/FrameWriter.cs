@@ -52,8 +52,8 @@ internal ref struct FrameWriter(Span<byte> buffer)
     /// </returns>
     public int WriteStream(long association, StreamSender sender, out long offset)
     {
-        // Copy the data to the position after the largest possible frame header, and move the data if the actual header is
-        // shorter. One small memmove is cheaper than calling the sender twice.
+        // The header size depends on the data length, which is not known yet. Leave room for the largest possible header, copy
+        // the data, and then close the gap if the actual header is shorter.
         var start = Length;
         var body = _buffer[(start + StreamOverhead)..];
         var count = sender.TakeSegment(body, out offset);

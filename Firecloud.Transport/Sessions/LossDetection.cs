@@ -67,15 +67,14 @@ internal sealed class LossDetection(RttEstimator rtt, long maxAckDelayUs, long i
     public int ProbeCount { get; private set; }
 
     /// <summary>
-    /// Gets the time, in microseconds, at which the time threshold declares the next packet lost, or long.MaxValue if there is no
-    /// such packet.
+    /// Gets the time, in microseconds, at which the next packet in flight will exceed the time threshold and be declared lost, or
+    /// long.MaxValue if there is no such packet.
     /// </summary>
     public long LossTimeUs { get; private set; } = long.MaxValue;
 
     /// <summary>
-    /// Gets the probe timeout (PTO) in microseconds, which doubles with each probe. Unlike in RFC 9002, section 6.2.1, the timer
-    /// starts at the last acknowledgement or at the first packet sent after it, not at the last packet sent. Otherwise, a steady
-    /// stream of small messages that are all lost would postpone the probe forever.
+    /// Gets the probe timeout (PTO) in microseconds, which doubles with each probe. Unlike in RFC 9002, section 6.2.1, sending
+    /// another packet does not restart the timer. Otherwise, a steady stream of lost packets would postpone the probe forever.
     /// </summary>
     public long ProbeTimeoutUs
     {
@@ -162,8 +161,8 @@ internal sealed class LossDetection(RttEstimator rtt, long maxAckDelayUs, long i
     public void OnProbeTimeout(long nowUs, List<SentPacket> oldest, int count)
     {
         (ProbeCount, _waitingSinceUs) = (ProbeCount + 1, nowUs);
-        // Select earlier probe packets first. They have higher packet numbers but carry the oldest stream data, without which the
-        // receiver cannot deliver later data.
+        // Give priority to the packets that were sent after previous probe timeouts. They carry the oldest stream data, which the
+        // receiver needs before it can deliver anything else.
         for (var i = _head; i < _sent.Count && oldest.Count < count; i++)
         {
             if (_sent[i] is { IsResolved: false, IsRequeued: false, Paths: PathSelection.Both or PathSelection.All })
@@ -195,8 +194,8 @@ internal sealed class LossDetection(RttEstimator rtt, long maxAckDelayUs, long i
         (ProbeCount, _waitingSinceUs) = (0, nowUs);
         for (var i = first; i < acked.Count; i++)
         {
-            // An RTT sample is taken only from the largest acknowledged packet, and only if that packet is newly acknowledged
-            // (RFC 9002, section 5.1).
+            // Take an RTT sample only if the ACK frame's largest packet number is acknowledged for the first time (RFC 9002,
+            // section 5.1).
             if (acked[i].Number == ack.Largest)
                 rtt.OnSample(nowUs - acked[i].SentAtUs, ack.DelayUs, maxAckDelayUs);
         }

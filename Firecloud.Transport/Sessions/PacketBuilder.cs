@@ -24,7 +24,7 @@ internal sealed class PacketBuilder(
     Keepalive keepalive
 )
 {
-    /// <summary>The minimum free space in a packet, in bytes, for which a STREAM frame is written.</summary>
+    /// <summary>The minimum free space, in bytes, that a packet must have for a STREAM frame to be added.</summary>
     private const int MinStreamSpaceBytes = FrameWriter.StreamOverhead + 16;
 
     private bool _isDuplicating;
@@ -120,9 +120,9 @@ internal sealed class PacketBuilder(
         DuplicateTailPacket(packet);
     }
 
-    // If the last packet of a burst is lost, no later packet reveals the loss, so recovery needs a probe timeout of many round
-    // trips. That packet is therefore sent twice on a path with random loss. It is not duplicated on a congested path, where
-    // copies would add to the congestion.
+    // Sends the last packet of a burst twice if the path has random loss. No later packet would reveal the loss of that packet,
+    // so recovery would have to wait for a probe timeout. A congested path gets no copies, because they would add to the
+    // congestion.
     private void DuplicateTailPacket(SentPacket packet)
     {
         if (HasData)

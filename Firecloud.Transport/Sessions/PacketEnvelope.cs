@@ -27,7 +27,7 @@ internal sealed class PacketEnvelope(ulong token, ISeal seal, SessionCounters co
     /// <param name="size">The maximum size of the datagram in bytes.</param>
     public Span<byte> GetPayloadBuffer(Span<byte> datagram, int size) => datagram[DatagramHeader.Size..(size - seal.Overhead)];
 
-    /// <summary>Writes the header of a datagram, assigns the next packet number and seals the datagram.</summary>
+    /// <summary>Writes the header with the next packet number, and then encrypts or checksums the datagram.</summary>
     /// <param name="datagram">The datagram buffer, which already contains the frames.</param>
     /// <param name="payloadLength">The total length of the frames in bytes.</param>
     /// <returns>The length of the datagram in bytes.</returns>

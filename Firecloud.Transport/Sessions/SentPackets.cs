@@ -22,8 +22,8 @@ internal sealed class SentPackets(
     private const int MaxIdleProbes = 20;
 
     /// <summary>
-    /// The maximum number of probe packets that are tracked while the peer is unreachable. A probe must be tracked for its
-    /// acknowledgement to be recognized.
+    /// The maximum number of probe packets that are kept in flight while the peer is unreachable. Some must be kept so that their
+    /// acknowledgements can be recognized.
     /// </summary>
     private const int MaxUnreachableProbes = 8;
 
@@ -75,7 +75,9 @@ internal sealed class SentPackets(
     /// <summary>Processes an ACK frame.</summary>
     /// <param name="ack">The ACK frame, which must only contain packet numbers that were sent.</param>
     /// <param name="nowUs">The current time in microseconds.</param>
-    /// <returns>True if the frame completes a round trip by acknowledging a packet for the first time.</returns>
+    /// <returns>
+    /// True if the frame acknowledges at least one packet for the first time, which counts as a completed round trip.
+    /// </returns>
     public bool OnAck(AckFrame ack, long nowUs)
     {
         var inFlight = loss.BytesInFlight;

@@ -20,7 +20,8 @@ namespace Firecloud.Transport.Sessions;
 internal sealed class Session
 {
     /// <summary>
-    /// The minimum payload size in bytes. Payloads are padded so that no datagram is smaller than the Reset that it may trigger.
+    /// The minimum payload size in bytes. Shorter payloads are padded, so that a Reset is never larger than the datagram to which
+    /// it responds.
     /// </summary>
     public const int MinPayload = Gcm.NonceSize + Gcm.TagSize;
 
@@ -76,8 +77,9 @@ internal sealed class Session
         _sent = new SentPackets(loss, _path, _associations, owner, Counters);
         _failureDetector = new FailureDetector(settings, owner, nowUs);
         _keepalive = new Keepalive(settings.KeepaliveUs, nowUs);
-        // A link probe postpones the keep-alive by more than one keep-alive interval, because link probes arrive at about that
-        // interval. The extra delay is capped so that two keep-alives can still be sent before the peer is declared unreachable.
+        // Link probes make keep-alives unnecessary, but arrive at about the keep-alive interval. The extra delay prevents a
+        // keep-alive from being sent just before the next probe. The delay is capped to leave time for two keep-alives before the
+        // peer is declared unreachable.
         _keepaliveExtraDelayUs = Math.Clamp(
             (settings.UnreachableAfterUs - settings.KeepaliveUs) / 2 - settings.KeepaliveUs,
             0,
@@ -105,8 +107,8 @@ internal sealed class Session
     public long PeerWindowBytes { get; }
 
     /// <summary>
-    /// Gets whether the peer is reachable. The value is false after <see cref="SessionSettings.UnreachableAfterUs"/> without a
-    /// round trip, until the next round trip.
+    /// Gets whether the peer is reachable. The peer becomes unreachable if no round trip completes within
+    /// <see cref="SessionSettings.UnreachableAfterUs"/>. The next round trip makes it reachable again.
     /// </summary>
     public bool Reachable => _failureDetector.Reachable;
 
@@ -116,7 +118,7 @@ internal sealed class Session
     /// </summary>
     public bool Suspected => _failureDetector.Suspected;
 
-    /// <summary>Gets the time at which an association was last opened or closed or received data, in microseconds.</summary>
+    /// <summary>Gets the time of the last activity on any association (open, close or received data), in microseconds.</summary>
     public long LastUsedUs => _associations.LastUsedUs;
 
     /// <summary>Gets the time of the last completed round trip, in microseconds.</summary>
@@ -247,8 +249,8 @@ internal sealed class Session
     }
 
     /// <summary>
-    /// Schedules an immediate PING, because the first authenticated packet proves to the peer that the handshake was not a
-    /// replay.
+    /// Confirms the handshake by scheduling an immediate PING. This first authenticated packet proves to the peer that the Hello
+    /// was not a replay.
     /// </summary>
     public void ConfirmHandshake() => _keepalive.Trigger();
 
@@ -269,7 +271,7 @@ internal sealed class Session
     public void CountDuplicate() => Counters.Duplicates++;
 
     /// <summary>
-    /// Returns true if a packet with the given number was sent and the number is higher than any acknowledged packet number.
+    /// Returns true if a packet number has been sent and is higher than the largest acknowledged packet number.
     /// </summary>
     public bool IsUnacknowledged(long number) => number > _sent.LargestAcked && number < _envelope.NextNumber;
 

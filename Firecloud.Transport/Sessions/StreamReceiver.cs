@@ -23,12 +23,13 @@ internal sealed class StreamReceiver(int windowBytes, int maxMessageBytes, Recei
     private const int InitialRingBytes = 16 * 1024;
 
     /// <summary>
-    /// The maximum number of separate out-of-order ranges. A sender with 1 MiB in flight in small datagrams and 50 % loss creates
-    /// about 3,000 ranges. The limit prevents a peer from wasting memory and CPU time with many tiny ranges.
+    /// The maximum number of out-of-order ranges, which prevents a peer from wasting memory and CPU time with many tiny ranges.
+    /// For comparison, 50 % loss with 1 MiB of small datagrams in flight creates about 3,000 ranges.
     /// </summary>
     public const int MaxGaps = 8_192;
 
-    // The out-of-order ranges, whose bytes are stored in _ring at the stream offset modulo the ring size.
+    // The stream ranges that arrived out of order. Their bytes wait in the ring buffer, indexed by stream offset modulo the
+    // buffer size.
     private readonly RangeSet _outOfOrder = new();
     private readonly byte[] _prefix = new byte[8];
     private byte[]? _ring;
@@ -152,7 +153,7 @@ internal sealed class StreamReceiver(int windowBytes, int maxMessageBytes, Recei
             if (_filled < 0 && !TryReadLength(ref data))
                 return false;
             if (_filled < 0)
-                // The length prefix is incomplete. Once it is complete, the code below also handles an empty message.
+                // The length prefix is still incomplete, so read its next byte.
                 continue;
             var count = Math.Min(data.Length, _length - _filled);
             if (_filled + count > _message.Length && !TryGrow(_filled + count))
@@ -229,7 +230,9 @@ internal sealed class ReceiveSlab
     public static byte[]? GetPooledArray(ReadOnlyMemory<byte> message) =>
         IsPooled(message.Length) && MemoryMarshal.TryGetArray(message, out var segment) ? segment.Array : null;
 
-    /// <summary>Returns true if a message of the given length is charged to the memory budget of the sending client.</summary>
+    /// <summary>
+    /// Returns true if a message of the given length is large enough to be charged to the sending client's memory budget.
+    /// </summary>
     public static bool IsLarge(int length) => length > Size / 4;
 
     public Memory<byte> Allocate(int length)

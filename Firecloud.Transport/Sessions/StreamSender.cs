@@ -27,8 +27,8 @@ internal sealed class StreamSender(long capacityBytes, long windowBytes, IByteAc
     }
 
     /// <summary>
-    /// The number of bytes charged per queued message in addition to its body, so that the capacity also bounds the number of
-    /// empty messages.
+    /// The fixed overhead, in bytes, that each queued message adds to the queue size. The overhead prevents an unlimited number
+    /// of empty messages from being queued.
     /// </summary>
     private const int MessageOverhead = 64;
 
@@ -36,7 +36,7 @@ internal sealed class StreamSender(long capacityBytes, long windowBytes, IByteAc
 
     // The messages that have a stream offset and are not fully acknowledged. The entries before index _head are no longer in use.
     private readonly List<Message> _messages = [];
-    private readonly RangeSet _acked = new(); // The acknowledged ranges above the contiguously acknowledged offset.
+    private readonly RangeSet _acked = new(); // The stream ranges that were acknowledged out of order.
     private readonly RangeSet _lost = new();
     private int _head;
     private long _queuedBytes;
@@ -81,7 +81,7 @@ internal sealed class StreamSender(long capacityBytes, long windowBytes, IByteAc
         }
         _pending.Enqueue((message, isPooled));
         if (_abandoned)
-            DropAll(); // The stream was abandoned concurrently, after the check above.
+            DropAll(); // Another thread abandoned the stream during this write, so discard the message.
         return true;
     }
 
@@ -132,8 +132,8 @@ internal sealed class StreamSender(long capacityBytes, long windowBytes, IByteAc
     }
 
     /// <summary>
-    /// Drops the messages whose transmission has not started, because they would be stale when the peer becomes reachable again.
-    /// The first message of the stream is kept because it is Akka's handshake.
+    /// Drops the messages that have not been sent yet, because they would be stale by the time the peer is reachable again. The
+    /// first message of the stream is kept because it is Akka's handshake.
     /// </summary>
     /// <returns>The number of dropped messages.</returns>
     public int DropUnsent()

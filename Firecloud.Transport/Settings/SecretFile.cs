@@ -7,14 +7,13 @@ internal static class SecretFile
     private const UnixFileMode Others = UnixFileMode.OtherRead | UnixFileMode.OtherWrite;
 
     /// <summary>
-    /// Checks that other users cannot read or modify a file, as ssh does for private keys. The check is skipped if this process
-    /// cannot change the file's permissions.
+    /// Checks that other users cannot read or modify a file, as ssh does for private keys. Group read access is allowed if the
+    /// process runs as root. The check is skipped if this process cannot change the permissions, as with a read-only container
+    /// mount.
     /// </summary>
     /// <param name="path">The path of the file or of a symbolic link to it.</param>
     /// <returns>
-    /// An error message that includes the command to fix the permissions, or null if they are acceptable. The result is also null
-    /// if this process cannot change the permissions, as with secrets mounted read-only into a container. Group read access is
-    /// allowed if the process runs as root.
+    /// An error message with the command that fixes the permissions, or null if the check passes or is skipped.
     /// </returns>
     /// <exception cref="IOException">The file cannot be opened.</exception>
     /// <exception cref="UnauthorizedAccessException">Access to the file is denied.</exception>

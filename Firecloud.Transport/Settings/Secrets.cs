@@ -59,8 +59,8 @@ internal static class Secrets
         var clients = ReadClientSecrets(section);
         if (acceptsDerived && clients.Count > 0)
         {
-            // Reject derived secrets together with client-secrets. Otherwise, a client that was removed from client-secrets could
-            // still be accepted with the derived secret.
+            // The derived client secret cannot be combined with client-secrets. Otherwise, removing a client from client-secrets
+            // would not revoke its access, because it could still use the derived secret.
             throw new ConfigurationException(
                 $"{UdpSettings.Section}.derived-client-secret = on cannot be combined with client-secrets. Set it to off. "
                     + "If clients still use the derived secret, add the output of firecloud client-secret to client-secrets."

@@ -25,7 +25,7 @@ internal static class SettingTypes
         Mixed,
     }
 
-    /// <summary>Checks the settings that occur in both configurations. Other settings are ignored.</summary>
+    /// <summary>Checks the type of each configured setting against its default. Settings without a default are ignored.</summary>
     /// <param name="actual">The configuration to check.</param>
     /// <param name="reference">The defaults.</param>
     /// <param name="path">The path of both configurations, or an empty string for the root.</param>
@@ -43,7 +43,9 @@ internal static class SettingTypes
     /// <summary>Returns true if the value is a list, including an empty list.</summary>
     public static bool IsList(HoconValue? value) => value is not null && GetShape(value) == Shape.List;
 
-    /// <summary>Returns the items of a list, without the phantom item that Akka's parser creates for <c>[ ]</c>.</summary>
+    /// <summary>
+    /// Returns the items of a list. Omits the empty placeholder item that Akka's parser creates for <c>[ ]</c>.
+    /// </summary>
     public static List<HoconValue> GetItems(HoconValue? list) =>
         list is null
             ? []

@@ -202,7 +202,8 @@ internal sealed class UdpSettings
     public long ShutdownFlushUs { get; }
 
     /// <summary>
-    /// The allowance, in bytes, for the envelope that Akka adds after checking a payload against the maximum frame size.
+    /// The number of bytes by which a message may exceed the maximum frame size. The margin covers the envelope that Akka adds
+    /// after its own size check.
     /// </summary>
     public const int FrameSlackBytes = 64;
 

@@ -9,7 +9,7 @@ internal sealed class SendBatch
     /// <summary>The maximum number of datagrams per system call.</summary>
     public const int MaxDatagrams = 64;
 
-    // The buffer holds several datagrams of the maximum size, or sixteen loopback datagrams.
+    // The size of the batch buffer in bytes, which is enough for four datagrams of the maximum UDP size.
     private const int BufferBytes = 256 * 1024;
 
     private readonly DatagramTable _table = new(MaxDatagrams, BufferBytes);

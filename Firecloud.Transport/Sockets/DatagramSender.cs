@@ -37,7 +37,7 @@ internal sealed class DatagramSender(UdpSocket socket, LinkFaults faults, Alarm 
     /// <summary>Sends a datagram, or adds it to the calling thread's current batch.</summary>
     /// <param name="datagram">The datagram, which is copied if it is batched or delayed.</param>
     /// <param name="to">The destination address.</param>
-    /// <param name="key">The destination address, encoded as a peer key.</param>
+    /// <param name="key">The destination address, encoded by <see cref="PeerKey"/>.</param>
     public void Send(ReadOnlySpan<byte> datagram, SocketAddress to, ulong key)
     {
         Interlocked.Increment(ref _datagrams);
@@ -67,7 +67,7 @@ internal sealed class DatagramSender(UdpSocket socket, LinkFaults faults, Alarm 
         return true;
     }
 
-    /// <summary>Sends the batched datagrams, even in a nested batch, and stops batching if this is the outermost batch.</summary>
+    /// <summary>Sends all datagrams batched so far. Batching stops only if this call ends the outermost batch.</summary>
     /// <param name="isOutermost">The value that <see cref="BeginBatch"/> returned.</param>
     public void EndBatch(bool isOutermost)
     {

@@ -53,7 +53,7 @@ internal sealed class LinkFaults(int seed)
     }
 
     /// <summary>Applies the configured faults to an outgoing datagram.</summary>
-    /// <param name="peer">The peer key of the recipient.</param>
+    /// <param name="peer">The recipient's IPv4 address and port, encoded by <see cref="PeerKey"/>.</param>
     /// <param name="datagram">The datagram, which is copied if it is delayed.</param>
     /// <param name="to">The destination address.</param>
     /// <param name="nowUs">The current time in microseconds.</param>

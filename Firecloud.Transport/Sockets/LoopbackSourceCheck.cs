@@ -18,7 +18,7 @@ internal sealed class LoopbackSourceCheck(string interfacesDirectory = "/proc/sy
     private bool _isRouteLocalnetOff;
 
     /// <summary>
-    /// Returns true if a datagram can only have originated on this machine. Only the receive thread calls this method.
+    /// Returns true if a datagram is certain to have come from this machine. Only the receive thread calls this method.
     /// </summary>
     /// <param name="from">The IPv4 source address of the datagram.</param>
     /// <param name="nowUs">The current time in microseconds.</param>

@@ -4,7 +4,9 @@ namespace Firecloud.Transport.Timing;
 /// <summary>Wakes the timer thread at the earliest deadline that was set since the thread last woke.</summary>
 internal sealed class Alarm
 {
-    /// <summary>The wake-up delay, in microseconds, above which the process is assumed to have been paused.</summary>
+    /// <summary>
+    /// If the timer thread wakes more than this many microseconds late, the process is assumed to have been paused.
+    /// </summary>
     private const long PauseThresholdUs = 50_000;
 
     private const long MaxSleepUs = 1_000_000;

@@ -2,7 +2,7 @@ using Akka.Actor;
 
 namespace Firecloud.Transport.Timing;
 
-/// <summary>Finds the clock of an actor system, and reads a clock in the units that the protocol uses.</summary>
+/// <summary>Provides extension methods that get the clock of an actor system and read the time in milliseconds.</summary>
 internal static class Clocks
 {
     /// <summary>

@@ -24,8 +24,8 @@ public sealed class SleepingScheduler(Config config, ILoggingAdapter log)
     private volatile bool _isDisposed;
 
     /// <summary>
-    /// Gets or sets the clock that drives the timers. A test that needs virtual time replaces the clock before starting a node or
-    /// a client, because timers and actors keep the clock with which they were created.
+    /// Gets or sets the clock that drives the timers. To use virtual time, set this property before starting a node or a client,
+    /// because existing timers and actors keep their original clock.
     /// </summary>
     internal TimeProvider Time { get; set; } = TimeProvider.System;
 

@@ -69,8 +69,8 @@ public static class FirecloudHosting
     /// </exception>
     public static FirecloudClient Firecloud(this ActorSystem system) => SystemClient.Get(system).Client;
 
-    // Throws if secrets are configured outside WithFirecloudNode, because the node would silently start without them. The node's
-    // configuration defaults to no secrets and overrides the application's other HOCON.
+    // Throws if secrets are configured outside WithFirecloudNode. The node's settings override the application's other HOCON, so
+    // those secrets would be ignored and the node would silently start without any.
     private static void RejectHiddenSecrets(Config config)
     {
         const string Path = $"{UdpSettings.Section}.secrets";

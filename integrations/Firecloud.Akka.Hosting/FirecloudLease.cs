@@ -27,7 +27,8 @@ public sealed class FirecloudLease : Lease, IDisposable
     private readonly FirecloudClient _client;
     private readonly SemaphoreSlim _operationLock = new(1);
 
-    // Kept until the lease is acquired, so that a retry after an unknown outcome uses the same holder name.
+    // The lock key and holder name of an unfinished acquisition. A retry after an unknown outcome reuses them, so that it acts as
+    // the same holder.
     private LockKey? _pendingKey;
     private FirecloudLock? _heldLock;
     private Action<Exception?>? _leaseLostCallback;
@@ -79,8 +80,8 @@ public sealed class FirecloudLease : Lease, IDisposable
             if (heldLock is null)
                 return false;
             _pendingKey = null;
-            // Publish the lock with a full memory fence before checking for disposal. Either a concurrent Dispose then sees the
-            // lock and abandons it, or this call sees the disposal and releases the lock.
+            // Store the lock with a full memory fence before checking for disposal. If Dispose runs concurrently, either Dispose
+            // sees the lock and stops renewing it, or this call sees the disposal and releases the lock.
             Interlocked.Exchange(ref _heldLock, heldLock);
             if (Volatile.Read(ref _isDisposed))
             {
@@ -106,8 +107,8 @@ public sealed class FirecloudLease : Lease, IDisposable
         await _operationLock.WaitAsync().ConfigureAwait(false);
         try
         {
-            // An earlier attempt with an unknown outcome may have acquired the lease, so release it and discard the holder name.
-            // The next attempt uses a new name, so a delayed release request cannot affect that attempt.
+            // An acquire attempt with an unknown outcome may have taken the lease, so release the lease and discard the holder
+            // name. The next acquisition uses a new name, so that a delayed release request cannot remove its lease.
             _pendingKey?.ReleaseIfUnconfirmed(_client);
             _pendingKey = null;
             if (Interlocked.Exchange(ref _heldLock, null) is { } heldLock)
@@ -127,8 +128,8 @@ public sealed class FirecloudLease : Lease, IDisposable
     public override bool CheckLease() => Volatile.Read(ref _heldLock) is { IsHeld: true };
 
     /// <summary>
-    /// Stops renewing a held lease and reports it as lost. Other owners can acquire it after the heartbeat timeout; call
-    /// <see cref="Release"/> first to free it immediately.
+    /// Stops renewing a held lease and reports the lease as lost. Other owners can acquire the lease after the heartbeat timeout.
+    /// To free it immediately, call <see cref="Release"/> first.
     /// </summary>
     public void Dispose()
     {

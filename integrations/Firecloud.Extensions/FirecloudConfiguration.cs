@@ -59,8 +59,9 @@ internal sealed class FirecloudConfigurationSource(FirecloudOptions options, str
             _stopSource.Dispose();
         }
 
-        // Raises the reload token and catches exceptions from callbacks, so that a failing callback does not stop later reloads.
-        // Errors go to standard error, because no logger is available while the configuration is being built.
+        // Triggers the configuration reload token and catches exceptions from its callbacks, so that a failing callback does not
+        // stop future reloads. Errors go to standard error, because no logger is available while the configuration is being
+        // built.
         private void NotifyReload()
         {
             try

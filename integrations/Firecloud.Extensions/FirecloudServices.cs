@@ -63,9 +63,9 @@ public static class FirecloudServices
 
     /// <summary>
     /// Registers a background service that evicts an entry from HybridCache's in-memory cache as soon as another instance changes
-    /// or removes the entry. Without this service, the entry is served from memory until its local expiration.   The entire
-    /// <c>IMemoryCache</c> is cleared when the watch starts, after changes may have been missed, and every 6 seconds while the
-    /// watch is stalled. The <c>IMemoryCache</c> must be a <c>MemoryCache</c>.
+    /// or removes the entry. Without this service, the entry is served from memory until its local expiration. The entire
+    /// <c>IMemoryCache</c> is cleared at startup, after changes may have been missed, and every 6 seconds while no node delivers
+    /// changes. The <c>IMemoryCache</c> must be a <c>MemoryCache</c>.
     /// </summary>
     /// <param name="services">
     /// The service collection, in which HybridCache and <c>AddFirecloudCache</c> must also be registered.

@@ -41,8 +41,8 @@ internal sealed class Channel : IDisposable
 
     public void Send(int length, ServerEndpoint server)
     {
-        // Pad requests to remote servers, because a server never sends another machine a response that is larger than the
-        // request. Servers ignore the trailing zeros.
+        // Pad requests to remote servers to the maximum response length. A server does not send a remote client a response that
+        // is larger than the request. Servers ignore the trailing zeros.
         if (!IPAddress.IsLoopback(server.EndPoint.Address) && length < TextCodec.MaxResponseLength)
         {
             Request.AsSpan(length, TextCodec.MaxResponseLength - length).Clear();

@@ -17,8 +17,8 @@ internal sealed class TextClient : IDisposable
     // The maximum number of pooled sockets. Concurrent calls beyond this number each open and close their own socket.
     private const int MaxIdleChannels = 256;
 
-    // Request IDs are consecutive, so that they are unique within the process. The first ID is random, so that a later process
-    // with the same port does not reuse IDs.
+    // Request IDs are consecutive, so they are unique within the process. The first ID is random, so that a new process that gets
+    // the same port does not repeat the IDs of its predecessor.
     private static ulong _lastId = RandomId();
 
     private readonly ServerEndpoint[] _servers;
@@ -29,8 +29,8 @@ internal sealed class TextClient : IDisposable
     private TextClient(ServerEndpoint[] servers) => _servers = servers;
 
     /// <summary>
-    /// Gets or sets the total time for which a call retries, in milliseconds. The default of 5 s exceeds the 3 s after which a
-    /// node gives up on a request and responds with FL (failure).
+    /// Gets or sets the total time for which a call retries, in milliseconds. The default is 5 s, which is longer than a node's
+    /// own request timeout of 3 s.
     /// </summary>
     public int TimeoutMs { get; set; } = 5000;
 
@@ -54,8 +54,8 @@ internal sealed class TextClient : IDisposable
     }
 
     /// <summary>
-    /// Returns the retry delay after an attempt. The first three delays (8, 13 and 50 ms) match the original implementation, and
-    /// later delays double from 100 ms up to 400 ms.
+    /// Returns the retry delay after an attempt. The first three delays are 8, 13 and 50 ms, as in the original kv739 client.
+    /// After that, the delay doubles from 100 ms up to 400 ms.
     /// </summary>
     /// <param name="attempt">The zero-based number of the attempt.</param>
     /// <returns>The time in milliseconds to wait for a response before trying the next server.</returns>

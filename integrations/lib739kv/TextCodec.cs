@@ -26,11 +26,14 @@ internal static class TextCodec
     public const int MaxValueLength = 2048;
 
     /// <summary>
-    /// The maximum length of a request in bytes, which is a PUT with the longest key, the longest value and a 20-digit ID.
+    /// The maximum length of a request, in bytes. The longest request is a PUT with the longest key, the longest value and a
+    /// 20-digit ID.
     /// </summary>
     public const int MaxRequestLength = 5 + MaxKeyLength + 3 + MaxValueLength + 3 + 20 + 1;
 
-    /// <summary>The maximum length of a response in bytes, which is an OK with a 20-digit ID and the longest value.</summary>
+    /// <summary>
+    /// The maximum length of a response, in bytes. The longest response is an OK with a 20-digit ID and the longest value.
+    /// </summary>
     public const int MaxResponseLength = 4 + 20 + 3 + MaxValueLength + 1;
 
     /// <summary>Returns true if the bytes are a valid key, which has 1 to 128 bytes and contains no square brackets.</summary>

@@ -87,8 +87,8 @@ internal sealed record Call(CallKind Kind, int Expected, int Coordinator, int Pr
     }
 
     /// <summary>
-    /// Applies the call to a register value. Returns whether the call writes, the new value, and the result for the client (the
-    /// previous value, or 1 or 0 for a compare-and-set that succeeds or fails).
+    /// Applies the call to the key's current value. Returns whether the call writes, the new value, and the client's result. The
+    /// result of a compare-and-set is 1 on success and 0 on failure. Calls that read return the previous value.
     /// </summary>
     public (bool Writes, int Value, int Result) Apply(int call, int value) =>
         Kind switch

@@ -13,7 +13,9 @@ internal sealed class Canonicalizer(Step step, Messages messages, GatewaySteps g
     // Replicas cannot be sorted if they can lose their state, because their crash vectors refer to each other by index.
     private readonly bool _canSort = !step.Scope.CanLoseState;
 
-    /// <summary>Gets the original number of each replica, indexed by its position after sorting.</summary>
+    /// <summary>
+    /// Gets the index that each replica had before sorting. The array is indexed by the replica's position after sorting.
+    /// </summary>
     public int[] Names { get; } = [.. step.Names];
 
     public void Canonicalize()
@@ -72,8 +74,8 @@ internal sealed class Canonicalizer(Step step, Messages messages, GatewaySteps g
         }
         if (state == AttemptState.Finished)
         {
-            // The version assigned to the first attempt is kept until the gateway retries, because the gateway can still receive
-            // it.
+            // Keep the version that the owner assigned to the first attempt until the gateway retries. Until then, the owner's
+            // report of that version can still reach the gateway.
             if (_after.Call(call, CallField.Attempt) > 1)
                 _after.Attempt(attemptIndex, AttemptField.Version) = 0;
             _after.Attempt(attemptIndex, AttemptField.Coordinator) =
@@ -186,7 +188,8 @@ internal sealed class Canonicalizer(Step step, Messages messages, GatewaySteps g
         return (flags & MessageFlags.PurgeSent) != 0 && version >= storedVersion;
     }
 
-    // Sorts the blocks of replicas with equal votes by insertion sort.
+    // Sorts replicas that have equal votes by their state, so that states that differ only in replica order become identical.
+    // Uses insertion sort.
     private void Sort()
     {
         if (step.IsTracing)

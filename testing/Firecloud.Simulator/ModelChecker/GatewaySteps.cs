@@ -62,8 +62,8 @@ internal sealed class GatewaySteps(
         }
     }
 
-    // Identical calls start in index order. This symmetry reduction is safe because the calls differ only in the values they
-    // write.
+    // Calls with identical definitions must start in index order. This symmetry reduction is safe because such calls differ only
+    // in the values that they write.
     private bool CanStart(int call)
     {
         var (calls, client) = (_scope.Calls, _scope.Calls[call]);
@@ -95,8 +95,8 @@ internal sealed class GatewaySteps(
             Retry(call, coordinator, attempt);
             return;
         }
-        // If a call has only one attempt, sending and executing it form one step, because a request in transit is equivalent to a
-        // call that has not started.
+        // A call that is never retried is sent and executed in a single state transition. Its request needs no in-transit state,
+        // because that state is equivalent to the call not having started.
         var runsImmediately = _scope.Attempts == 1 || _scope.Calls[call].IsTriedOnce;
         for (var ballot = 1; ballot < _scope.Ballots.Count; ballot++)
         {
@@ -123,9 +123,8 @@ internal sealed class GatewaySteps(
         step.End();
     }
 
-    // The first attempt carries the coordinator's current ballot, which the coordinator acquires first if necessary. It also
-    // carries a floor, the highest version that the gateway knows to be chosen. The model tries each owner's latest chosen
-    // version as the floor, and also no floor.
+    // Sends the first attempt, which carries the coordinator's ballot and a floor (the highest version that the gateway knows to
+    // be chosen). Generates one successor state for each possible floor: none, or the latest chosen version of any owner.
     private void SendWithBallot(int call, int coordinator, int ballot)
     {
         for (var c = -1; c < _scope.Coordinators; c++)
@@ -150,9 +149,9 @@ internal sealed class GatewaySteps(
         }
     }
 
-    // The owner may have reported the version that it assigned to the first attempt. If so, the gateway raises the request's
-    // floor (the version that its write must exceed) to just below that version. The model generates the retry both with and
-    // without this report.
+    // Sends a retry. If the owner has reported the version of the first attempt, the gateway raises the retry's floor (the
+    // version that the write must exceed) to just below the reported version. The model covers both cases: the report arrives, or
+    // it is lost.
     private void Retry(int call, int coordinator, int attempt)
     {
         var (first, floor) = (call * _scope.Attempts, _before.Call(call, CallField.Floor));
@@ -177,8 +176,8 @@ internal sealed class GatewaySteps(
         _after.Attempt(attemptIndex, AttemptField.Coordinator) = coordinator;
     }
 
-    // A coordinator may use its current ballot if that ballot is high enough. It may also acquire any higher ballot, because
-    // rejections, announcements or requests may have informed it of other ballots.
+    // Returns true if the coordinator may execute a request under the given ballot. Besides keeping its current ballot, a
+    // coordinator may acquire a higher one at any time, because any message could have informed it of a competing ballot.
     private bool MayRunUnder(int coordinator, int ballot, long minBallot)
     {
         if (
@@ -203,8 +202,8 @@ internal sealed class GatewaySteps(
         var (floor, firstAttemptBallot) = (_before.Call(call, CallField.Floor), _before.Call(call, CallField.FirstAttemptBallot));
         var currentBallot = _before.Owner(coordinator, OwnerField.Ballot);
         var seen = _before.Call(call, CallField.HighestAttemptSeen) >> 4 * coordinator & 15;
-        // The coordinator discards an attempt that arrives after a later attempt. No step is generated, because a discarded
-        // request is equivalent to a request that is still in transit.
+        // The coordinator discards an attempt if it has already received a later attempt of the same call. The model needs no
+        // transition for this, because a discarded request is equivalent to one that stays in transit.
         if (seen > attempt && _rules.DiscardsReorderedRequests && !_scope.ReordersAttempts)
             return;
         if (attempt == 1)
@@ -227,8 +226,8 @@ internal sealed class GatewaySteps(
             step.End();
             return;
         }
-        // If attempts can be reordered, a coordinator that does not own the first attempt's ballot must acquire a higher ballot.
-        // The owner of that ballot only records that it has seen a retry.
+        // Compute the lowest ballot under which the retry may run. If attempts can be reordered, the retry needs a higher ballot
+        // than the first attempt, unless this coordinator still owns the first attempt's ballot.
         var minBallot = !_rules.EnforcesRetryBallot
             ? floor >> 3
             : Math.Max(
@@ -265,7 +264,7 @@ internal sealed class GatewaySteps(
         }
     }
 
-    // A quorum read returns a value only if the replicas that accepted the highest version form a quorum themselves.
+    // A quorum read returns a value only if a quorum of replicas has accepted the highest version among the responses.
     private void CompleteRead(int attemptIndex, int call)
     {
         var responded = 0;

@@ -3,8 +3,8 @@
 namespace Firecloud.Simulator.ModelChecker;
 
 /// <summary>
-/// Tracks the linearizations of a state. Each linearization is stored as its effect: 3 bits for the register value and 4 bits per
-/// call. A call's bits hold 1 plus its result if the call has taken effect but has not returned, and 0 otherwise.
+/// Tracks the possible linearizations of a model state. Each linearization is encoded as the key's resulting value (3 bits) and 4
+/// bits per call. These 4 bits hold the call's result plus 1 if the call has taken effect but has not returned, and 0 otherwise.
 /// </summary>
 internal sealed class History(Step step)
 {
@@ -13,8 +13,8 @@ internal sealed class History(Step step)
     private readonly List<long> _candidates = [];
 
     /// <summary>
-    /// Completes an attempt and returns its result to the client if the gateway accepts the result. <c>isRecorded</c> is true if
-    /// the result is stored in the key's deduplication list.
+    /// Completes an attempt and returns its result to the client, unless the gateway must discard the result. <c>isRecorded</c>
+    /// is true if the result is stored in the key's deduplication list.
     /// </summary>
     public void CompleteAttempt(int attemptIndex, int result, int version, bool isRecorded)
     {
@@ -23,8 +23,8 @@ internal sealed class History(Step step)
         _after.Attempt(attemptIndex, AttemptField.State) = AttemptState.Finished;
         if (step.LosesReplies || _after.Call(call, CallField.State) != CallState.InFlight)
             return;
-        // A failed compare-and-set is not always stored in the deduplication list. The gateway trusts such an unrecorded failure
-        // only if it has sent no retry, because a retry could still succeed.
+        // A compare-and-set can fail without the failure being stored in the key's deduplication list. The gateway returns such a
+        // failure only if it has sent no retry, because a retry could still succeed.
         var isUnrecordedFailure = result == 0 && !isRecorded && _scope.Calls[call].Kind == CallKind.CompareAndSet;
         if (isUnrecordedFailure && !AcceptsFailedCondition(attempt, (int)_after.Call(call, CallField.Attempt)))
             return;
@@ -68,8 +68,8 @@ internal sealed class History(Step step)
 
     private static long ClearPendingResult(long linearization, int call) => linearization & ~(15L << 4 + 4 * call);
 
-    // With this mutant, the gateway trusts a failed condition from its latest attempt even though the failure was never recorded.
-    // Mutant: RetryDoesNotRecordFailedCondition.
+    // Returns true if the gateway may return a compare-and-set failure that is not stored in the deduplication list. This is safe
+    // only if the call was never retried. The simulator mutant RetryDoesNotRecordFailedCondition disables this rule.
     private bool AcceptsFailedCondition(int attempt, int attempts)
     {
         if (!step.Rules.ValidatesFailedConditions)

@@ -14,28 +14,36 @@ internal static class ReplicaField
     public const int Promised = 1;
     public const int PurgeWatermark = 2;
 
-    /// <summary>The Accept requests that the replica has acknowledged, one bit per in-flight message.</summary>
+    /// <summary>
+    /// The offset of the bit mask of Accept requests that the replica has acknowledged, with one bit per in-flight request.
+    /// </summary>
     public const int AcceptAcks = 3;
 
-    /// <summary>The Confirm requests that the replica has acknowledged, one bit per attempt.</summary>
+    /// <summary>
+    /// The offset of the bit mask of Confirm requests that the replica has acknowledged, with one bit per client attempt.
+    /// </summary>
     public const int Confirms = 4;
 
     /// <summary>
-    /// The replica's responses to quorum reads, 13 bits per call: the version, the value, a flag for records copied by repair or
-    /// recovery, and a presence flag.
+    /// The offset of the replica's responses to quorum reads. Each call uses 13 bits: the version, the value, a flag for records
+    /// copied by repair or recovery, and a flag that is set once the replica has responded.
     /// </summary>
     public const int Reads = 5;
 
-    /// <summary>The zero-based index of the latest epoch that the replica has installed.</summary>
+    /// <summary>The offset of the latest epoch (zero-based) that the replica has installed.</summary>
     public const int Epoch = 6;
 
     /// <summary>
-    /// The recovery phase: 0 while voting, 1 while requesting the last known incarnation number, and 2 + 16 * incarnation during
-    /// state transfer. This field and the following fields exist only in scopes where replicas can lose their state.
+    /// The offset of the replica's recovery phase. The value is 0 in normal operation, 1 while the replica requests its last
+    /// incarnation number, and 2 + 16 * incarnation during state transfer. This field and the following ones exist only if
+    /// replicas can lose their state.
     /// </summary>
     public const int Phase = 7;
 
-    /// <summary>The replica's crash vector, which holds the highest known incarnation number of each member in 2 bits.</summary>
+    /// <summary>
+    /// The offset of the replica's crash vector, which holds the highest known incarnation number of each member (2 bits per
+    /// member).
+    /// </summary>
     public const int CrashVector = 8;
 
     public const int AcceptCrashVectors = 9;
@@ -43,7 +51,9 @@ internal static class ReplicaField
     public const int ReadCrashVectors = 12;
     public const int PrepareCrashVectors = 13;
 
-    /// <summary>The data that a recovering replica has received, two words per source member.</summary>
+    /// <summary>
+    /// The offset of the data that a recovering replica has received from other members (two words per member).
+    /// </summary>
     public const int RecoveryData = 14;
 }
 
@@ -53,36 +63,37 @@ internal static class OwnerField
     public const int Ballot = 0;
     public const int Sequence = 1;
 
-    /// <summary>The highest ballot that the coordinator has observed.</summary>
+    /// <summary>The offset of the highest ballot that the coordinator has observed.</summary>
     public const int HighestBallot = 2;
 
     public const int Boot = 3;
 
-    /// <summary>1 if the key is in the coordinator's cache, otherwise 0.</summary>
+    /// <summary>The offset of a flag that is 1 if the key is in the coordinator's cache.</summary>
     public const int IsCached = 4;
 
     public const int Latest = 5;
 
-    /// <summary>The highest version of the coordinator's current ballot that is known to be chosen.</summary>
+    /// <summary>The offset of the highest version that is known to be chosen under the coordinator's current ballot.</summary>
     public const int Chosen = 6;
 
     /// <summary>
-    /// The one-based index of the attempt that started the pending Prepare. 0 means that no Prepare is pending, and 15 means that
-    /// no attempt started it.
+    /// The offset of the one-based index of the client attempt that started the pending Prepare. The value is 0 if no Prepare is
+    /// pending, and 15 if the coordinator started the Prepare on its own.
     /// </summary>
     public const int PrepareInitiator = 7;
 
-    /// <summary>The queue of attempts that wait for the pending Prepare, 4 bits per attempt.</summary>
+    /// <summary>The offset of the queue of client attempts that wait for the pending Prepare (4 bits per attempt).</summary>
     public const int Waiting = 8;
 
     /// <summary>
-    /// The highest version of any ballot that the coordinator knows to be chosen. Gateways use it as the lower bound for the
-    /// version of a new write.
+    /// The offset of the highest version, under any ballot, that the coordinator knows to be chosen. Gateways use this version as
+    /// the lower bound for new writes.
     /// </summary>
     public const int LatestChosen = 9;
 
     /// <summary>
-    /// 1 if the coordinator must rewrite the key's latest record when the pending Prepare completes, otherwise 0.
+    /// The offset of a flag that is 1 if the coordinator must write the key's latest record again when the pending Prepare
+    /// completes.
     /// </summary>
     public const int RewritesAfterPrepare = 10;
 
@@ -92,21 +103,23 @@ internal static class OwnerField
 /// <summary>The word offsets within a client call's block of the model state.</summary>
 internal static class CallField
 {
-    /// <summary>The progress of the call, as a <see cref="CallState"/> constant.</summary>
+    /// <summary>The offset of the call's progress, which is a <see cref="CallState"/> constant.</summary>
     public const int State = 0;
 
-    /// <summary>The highest version that had been returned to any client when the call started.</summary>
+    /// <summary>The offset of the highest version that any client had received when the call started.</summary>
     public const int HighestReturnedAtStart = 1;
 
-    /// <summary>The number of attempts that the gateway has sent for the call.</summary>
+    /// <summary>The offset of the number of attempts that the gateway has sent for the call.</summary>
     public const int Attempt = 2;
 
-    /// <summary>The ballot that the gateway specified in the call's first attempt.</summary>
+    /// <summary>The offset of the ballot that the gateway specified in the call's first attempt.</summary>
     public const int FirstAttemptBallot = 3;
 
     public const int Floor = 4;
 
-    /// <summary>The highest attempt number of the call that each coordinator has received, 4 bits per coordinator.</summary>
+    /// <summary>
+    /// The offset of the highest attempt number that each coordinator has received for this call (4 bits per coordinator).
+    /// </summary>
     public const int HighestAttemptSeen = 5;
 
     public const int Size = 6;
@@ -115,31 +128,37 @@ internal static class CallField
 /// <summary>The word offsets within the block of one attempt of a client call.</summary>
 internal static class AttemptField
 {
-    /// <summary>The progress of the attempt, as a <see cref="AttemptState"/> constant.</summary>
+    /// <summary>The offset of the attempt's progress, which is an <see cref="AttemptState"/> constant.</summary>
     public const int State = 0;
 
-    /// <summary>The index of the coordinator to which the attempt was sent.</summary>
+    /// <summary>The offset of the index of the coordinator to which the attempt was sent.</summary>
     public const int Coordinator = 1;
 
     public const int Version = 2;
 
-    /// <summary>The result of the attempt. For a quorum read, this word holds the epoch in which the read was sent.</summary>
+    /// <summary>
+    /// The offset of the attempt's result. A quorum read instead uses this word for the epoch in which the read was sent.
+    /// </summary>
     public const int Result = 3;
 
     /// <summary>
-    /// Flags of the attempt. Bit 0 is set if no further Confirm is required, and bit 1 is set if a record stores the result.
+    /// The offset of the attempt's flags. Bit 0 is set if the attempt needs no further Confirm request. Bit 1 is set if the
+    /// result is stored in the key's deduplication list.
     /// </summary>
     public const int Confirmed = 4;
 
     /// <summary>
-    /// 1 if this is the call's first attempt and it runs under the ballot that the gateway specified, otherwise 0.
+    /// The offset of a flag that is 1 if this is the call's first attempt and it runs under the ballot that the gateway
+    /// specified.
     /// </summary>
     public const int IsFirstAttempt = 5;
 
     public const int Size = 6;
 }
 
-/// <summary>The word offsets of global counters and of ghost variables, which only the invariant checks read.</summary>
+/// <summary>
+/// The word offsets of the global counters and the ghost variables. A ghost variable is read only by invariant checks.
+/// </summary>
 internal static class GlobalField
 {
     public const int Messages = 0;
@@ -151,12 +170,12 @@ internal static class GlobalField
     public const int StateLosses = 6;
     public const int Restarts = 7;
 
-    /// <summary>The zero-based index of the latest epoch whose configuration is chosen.</summary>
+    /// <summary>The offset of the latest epoch (zero-based) whose configuration is chosen.</summary>
     public const int Epoch = 8;
 
     /// <summary>
-    /// The oldest epoch whose quorums may still be needed to find a chosen value. It advances when the value is re-replicated in
-    /// a later epoch.
+    /// The offset of the latest epoch in which the key's value was re-replicated to a quorum. The quorums of older epochs are no
+    /// longer needed to find the chosen value.
     /// </summary>
     public const int ReReplicatedEpoch = 9;
 

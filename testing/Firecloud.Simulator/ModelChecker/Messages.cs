@@ -8,7 +8,9 @@ internal sealed class Messages(Step step, IReadOnlyList<Quorums> quorums)
     private readonly int _members = step.Scope.Members;
     private readonly bool _canLoseState = step.Scope.CanLoseState;
 
-    /// <summary>Returns the bit mask of the replicas that had acknowledged an Accept request before the current step.</summary>
+    /// <summary>
+    /// Returns the bit mask of the replicas that had acknowledged an Accept request before the current state transition.
+    /// </summary>
     public int GetAcks(int message)
     {
         var acks = 0;

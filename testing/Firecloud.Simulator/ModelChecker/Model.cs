@@ -19,8 +19,8 @@ internal sealed class Model
     private readonly Canonicalizer _form;
 
     /// <summary>
-    /// Creates the model. The <c>onSuccessor</c> callback runs for every generated step, and <see cref="Step"/> is valid only
-    /// during that call.
+    /// Creates the model. The <c>onSuccessor</c> callback runs once for each successor state. <see cref="Step"/> describes that
+    /// state only while the callback runs.
     /// </summary>
     public Model(Scope scope, ModelRules rules, Action<Model> onSuccessor)
     {
@@ -41,8 +41,8 @@ internal sealed class Model
     public Step Step { get; }
 
     /// <summary>
-    /// Gets the original number of each replica, indexed by its position in <see cref="Step.After"/>. Valid only if
-    /// <see cref="Step.IsTracing"/> is true.
+    /// Gets the index that each replica had before sorting, in the order in which the replicas appear in
+    /// <see cref="Step.After"/>. Valid only if <see cref="Step.IsTracing"/> is true.
     /// </summary>
     public int[] Names => _form.Names;
 
@@ -60,7 +60,8 @@ internal sealed class Model
     }
 
     /// <summary>
-    /// Generates every step from <see cref="Step.Before"/>. A state in which no call can return a result has no successors.
+    /// Generates all successors of the state in <see cref="Step.Before"/>. A state has no successors once none of the client
+    /// calls can return a result.
     /// </summary>
     public void Expand()
     {

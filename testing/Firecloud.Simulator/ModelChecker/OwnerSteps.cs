@@ -38,7 +38,7 @@ internal sealed class OwnerSteps(
         return true;
     }
 
-    /// <summary>Generates all steps of one coordinator, except those that purge tombstones.</summary>
+    /// <summary>Generates all state transitions of one coordinator, except those that purge tombstones.</summary>
     public void Expand(int coordinator)
     {
         if (_scope.MaxRestarts > 0)
@@ -266,8 +266,8 @@ internal sealed class OwnerSteps(
         step.End();
     }
 
-    // Checks that a Prepare finds the highest chosen version of a lower ballot, or a newer version. A ghost variable tracks the
-    // highest version that a quorum has accepted.
+    // Checks that a Prepare does not miss a version that was chosen under a lower ballot than the Prepare's own. A ghost variable
+    // tracks the highest chosen version.
     private void CheckPrepareFindsChosen(int coordinator, int version)
     {
         var highest = _after.Global(GlobalField.HighestChosen);

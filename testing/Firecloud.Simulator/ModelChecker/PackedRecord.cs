@@ -57,8 +57,8 @@ internal static class PackedRecord
     public static long WithVersion(long record, int version) => record & ContentMask & ~255L | (uint)version;
 
     /// <summary>
-    /// Returns the record that a call writes on top of a known record. The deduplication entries are carried over, and the oldest
-    /// entry is evicted if the list is full.
+    /// Returns the record that a call writes to replace <c>old</c>. The new record inherits the deduplication list of <c>old</c>,
+    /// without the oldest entry if the list is full.
     /// </summary>
     public static long CreateSuccessor(long old, int version, int value, int call, int result, int dedupCapacity)
     {

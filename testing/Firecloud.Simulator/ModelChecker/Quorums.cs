@@ -56,8 +56,8 @@ internal sealed class Quorums
         GetIncarnation(vector, member) >= incarnation ? vector : vector & ~(3L << 2 * member) | (long)incarnation << 2 * member;
 
     /// <summary>
-    /// Returns the responses that do not come from a stale incarnation. The field and shift locate the crash vector that each
-    /// replica sent with its response.
+    /// Returns the bit mask of the responses that count toward a quorum, which excludes those from an outdated incarnation of a
+    /// replica. <c>field</c> and <c>shift</c> locate the crash vector that was sent with each response.
     /// </summary>
     public int GetCountedResponses(State state, int responses, int field, int shift)
     {
@@ -78,8 +78,8 @@ internal sealed class Quorums
     }
 
     /// <summary>
-    /// Returns true if the responses form a quorum and at least one of them is essential to it. This models a coordinator that
-    /// acts as soon as it has a quorum.
+    /// Returns true if the responses form a quorum, but would not without one of them. This models a coordinator that acts as
+    /// soon as the last required response arrives.
     /// </summary>
     public bool IsJustReached(State state, int responses, int field, int shift)
     {

@@ -11,7 +11,9 @@ internal sealed class ReconfigurationSteps(Step step, IReadOnlyList<Quorums> quo
     private readonly State _before = step.Before;
     private readonly State _after = step.After;
 
-    /// <summary>Generates the step in which a quorum of the current configuration chooses the next configuration.</summary>
+    /// <summary>
+    /// Generates the state transition in which a quorum of the current configuration chooses the next configuration.
+    /// </summary>
     public void ChooseNextConfiguration()
     {
         var epoch = (int)_before.Global(GlobalField.Epoch);
@@ -37,7 +39,8 @@ internal sealed class ReconfigurationSteps(Step step, IReadOnlyList<Quorums> quo
     }
 
     /// <summary>
-    /// Generates the steps in which a replica installs the configuration of any later epoch, which need not be the latest.
+    /// Generates the state transitions in which a replica installs a newer configuration than its own. The replica may install
+    /// any chosen configuration, not only the latest.
     /// </summary>
     public void InstallConfiguration(int replica)
     {
@@ -61,8 +64,8 @@ internal sealed class ReconfigurationSteps(Step step, IReadOnlyList<Quorums> quo
     }
 
     /// <summary>
-    /// Records that a get completed in the given epoch. A quorum of this epoch then stores the value that was chosen in earlier
-    /// epochs.
+    /// Records that a get completed in the given epoch. The get guarantees that a quorum of this epoch stores the key's value,
+    /// even if the value was chosen in an older epoch.
     /// </summary>
     public void MarkReReplicated(int epoch)
     {

@@ -3,8 +3,8 @@ namespace Firecloud.Simulator.ModelChecker;
 
 internal sealed class RecoverySteps(Step step, IReadOnlyList<Quorums> quorums)
 {
-    // A recovering replica keeps two words per source member. The first word holds the source's crash vector, its promised ballot
-    // (bits 8 to 15) and the following progress flags. The second word holds the source's record and purge watermark.
+    // Flags that track a recovering replica's progress with one source member. They share a word with the source's crash vector
+    // and promised ballot (bits 8 to 15). A second word holds the source's record and purge watermark.
     private const long Registered = 1L << 60;
     private const long HasRecord = 1L << 61;
     private const long TransferComplete = 1L << 62;
@@ -20,8 +20,8 @@ internal sealed class RecoverySteps(Step step, IReadOnlyList<Quorums> quorums)
     private readonly State _after = step.After;
 
     /// <summary>
-    /// Erases the replica's state and starts the first recovery phase, which requests its last known incarnation number from the
-    /// other members.
+    /// Erases the replica's state and starts recovery. In the first phase, the replica asks the other members for its last known
+    /// incarnation number.
     /// </summary>
     public static void StartRecovery(State state, int replica, int members)
     {
@@ -114,8 +114,8 @@ internal sealed class RecoverySteps(Step step, IReadOnlyList<Quorums> quorums)
         var known = Quorums.GetIncarnation(_before.Replica(source, ReplicaField.CrashVector), replica);
         if (known > incarnation)
         {
-            // The higher incarnation number belongs to a recovery that never completed. The replica must register a new number
-            // with a quorum, because a later recovery could otherwise reuse the number.
+            // The source knows a higher incarnation number than the one being registered, left by a recovery that never
+            // completed. Register a number above it with a quorum, so that a later recovery cannot reuse a number.
             if (known < MaxIncarnation)
                 StartIncarnation(replica, known + 1);
             return;
@@ -126,7 +126,8 @@ internal sealed class RecoverySteps(Step step, IReadOnlyList<Quorums> quorums)
             _after.Replica(source, ReplicaField.CrashVector) = crashVector;
         _after.Replica(replica, ReplicaField.RecoveryData + 2 * source) =
             Registered | crashVector | _before.Replica(source, ReplicaField.Promised) << 8;
-        // The mutant reads the purge watermark too early, because the source can purge tombstones before it sends its record.
+        // Faulty variant: read the source's purge watermark before its record. The watermark can then be outdated, because the
+        // source may purge tombstones in between.
         if (!_rules.SendsPurgeWatermarkLast)
         {
             _after.Replica(replica, ReplicaField.RecoveryData + 2 * source + 1) = PackedRecord.WithPurgeWatermark(
@@ -203,8 +204,8 @@ internal sealed class RecoverySteps(Step step, IReadOnlyList<Quorums> quorums)
         step.End();
     }
 
-    // The replica considers records from every source. It takes promised ballots, purge watermarks and crash vectors only from
-    // sources that completed the transfer.
+    // Completes recovery. The replica keeps the newest record that any source has sent. It takes the promised ballot, purge
+    // watermark and crash vector only from sources that finished their transfer.
     private void CompleteRecovery(int replica, int sources, int counted)
     {
         var (newest, crashVector, promised, purgeWatermark, acceptedBy) = (0L, 0L, 0, 0, 0);

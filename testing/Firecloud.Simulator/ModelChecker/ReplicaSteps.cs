@@ -12,7 +12,10 @@ internal sealed class ReplicaSteps(Step step, Messages messages, RequestExecutor
     private readonly State _after = step.After;
     private readonly int _prepareResponsesOffset = step.Layout.PrepareResponses;
 
-    /// <summary>Generates all steps of one voting replica, except those for tombstones of other keys.</summary>
+    /// <summary>
+    /// Generates all state transitions of one replica that is not recovering. <see cref="TombstoneSteps"/> generates the
+    /// transitions that involve tombstones of other keys.
+    /// </summary>
     public void Expand(int replica)
     {
         for (var c = 0; c < _scope.Coordinators; c++)
@@ -115,8 +118,8 @@ internal sealed class ReplicaSteps(Step step, Messages messages, RequestExecutor
         var (awaited, responded) = (IsAwaited(record), (_before.Replica(replica, ReplicaField.AcceptAcks) >> message & 1) != 0);
         if (!storesRecord && (responded || !awaited))
             return;
-        // A resent acknowledgement can carry a newer crash vector, so generate both cases: the acknowledgement is lost, or it is
-        // delivered.
+        // If the replica has already acknowledged this Accept, a second acknowledgement can carry a newer crash vector. Generate
+        // one successor in which the second acknowledgement is lost and one in which it is delivered.
         for (var resend = 0; resend <= (_scope.CanLoseState && responded ? 1 : 0); resend++)
         {
             step.Begin(
@@ -146,8 +149,8 @@ internal sealed class ReplicaSteps(Step step, Messages messages, RequestExecutor
             highest = Math.Max(highest, version);
     }
 
-    // Returns true if the shard owner still waits for acknowledgements of the record, either to choose the write or to purge the
-    // tombstone.
+    // Returns true if the shard owner still needs acknowledgements of the record. The owner needs them until the record is chosen
+    // or, for a tombstone, until it can be purged.
     private bool IsAwaited(long record)
     {
         var version = PackedRecord.Version(record);
@@ -162,8 +165,9 @@ internal sealed class ReplicaSteps(Step step, Messages messages, RequestExecutor
             && PackedRecord.Version(_before.Owner(owner, OwnerField.Latest)) == version;
     }
 
-    // When a replica rejects a version because of its purge watermark, the owner rewrites the key's latest record, whether or not
-    // that record is chosen. A tombstone that is being purged is skipped, because every member has already acknowledged it.
+    // Models a replica that rejects an Accept because the version does not exceed its purge watermark. The owner reacts by
+    // writing the key's latest record again under a new version. This is unnecessary for a tombstone that is being purged,
+    // because every member has acknowledged it.
     private void ReportBelowPurgeWatermark(int replica, int message)
     {
         if ((_before.Flags(message) & MessageFlags.PurgeSent) != 0)

@@ -17,8 +17,8 @@ internal sealed class RequestExecutor(Step step, Messages messages)
     }
 
     /// <summary>
-    /// Releases the coordinator's ballot. Attempts that have not sent an Accept can be resent, and in-flight writes remain
-    /// undecided.
+    /// Makes the coordinator give up its ballot. The gateway can resend attempts that have not started writing. Attempts that
+    /// have already sent an Accept end without a result.
     /// </summary>
     public void ReleaseBallot(int coordinator)
     {
@@ -42,8 +42,8 @@ internal sealed class RequestExecutor(Step step, Messages messages)
     }
 
     /// <summary>
-    /// Marks an attempt as not executed. The gateway can resend the attempt, unless the response is lost or a later attempt
-    /// exists.
+    /// Marks an attempt as not executed, so that the gateway can resend it. The attempt ends instead if the response to the
+    /// gateway is lost or the gateway has already sent a retry.
     /// </summary>
     public void MarkNotExecuted(int attemptIndex)
     {
@@ -133,8 +133,8 @@ internal sealed class RequestExecutor(Step step, Messages messages)
         }
     }
 
-    // A retry does not write again if this coordinator already has a write in flight for the same call. The retry waits for that
-    // write and returns its result, even if later writes have followed.
+    // Returns true if this coordinator already has a write in flight for the same call. In that case, the retry waits for that
+    // write and returns its result instead of writing again.
     private bool TryJoinInFlightWrite(int coordinator, int attemptIndex, int call)
     {
         for (var other = call * _scope.Attempts; other < (call + 1) * _scope.Attempts; other++)
@@ -158,8 +158,8 @@ internal sealed class RequestExecutor(Step step, Messages messages)
     }
 
     /// <summary>
-    /// Sends a record to all replicas and caches it as the key's latest record. The given attempt completes when the record is
-    /// chosen. Pass -1 if no attempt is waiting.
+    /// Sends a record to all replicas and caches it as the key's latest record. The attempt at <c>attemptIndex</c> completes when
+    /// the record is chosen. An index of -1 means that no attempt waits for the record.
     /// </summary>
     public void Accept(int coordinator, long record, int attemptIndex, int result)
     {

@@ -2,7 +2,9 @@ using System.Globalization;
 
 namespace Firecloud.Simulator.ModelChecker;
 
-/// <summary>A ballot in the model. A scope numbers its ballots from 1 in ascending order.</summary>
+/// <summary>
+/// A ballot in the model. Model states refer to a ballot by its one-based index in <see cref="Scope.Ballots"/>.
+/// </summary>
 internal readonly record struct ModelBallot(int Epoch, int Round, int Node, int Boot);
 
 /// <summary>
@@ -200,7 +202,9 @@ internal sealed class Scope
     public bool WasNonMember(int replica, int from, int to) =>
         Configurations.Skip(from).Take(to - from).Any(c => !c.Members.Contains(replica));
 
-    /// <summary>Returns true if every quorum of an epoch intersects every quorum of an earlier epoch.</summary>
+    /// <summary>
+    /// Returns true if every quorum of <paramref name="epoch"/> intersects every quorum of the epoch <paramref name="earlier"/>.
+    /// </summary>
     public bool QuorumsIntersect(int epoch, int earlier) => Configurations[epoch].QuorumsIntersect(Configurations[earlier]);
 
     /// <summary>Returns true if two replicas have the same number of votes in every epoch.</summary>
@@ -230,7 +234,8 @@ internal sealed class Scope
 
     private string GetOption(string name, string defaultValue) => _values.GetValueOrDefault(name, defaultValue);
 
-    // Detects a dependency cycle. The calls in a cycle would never start, so the check would pass without testing them.
+    // Returns true if following the call's chain of preceding calls leads into a cycle. Such calls could never start, so the
+    // model check would pass without testing them.
     private bool HasCircularDependency(int call)
     {
         var next = call;

@@ -48,7 +48,7 @@ internal sealed class State(Layout layout)
     public void ClearOwner(int coordinator) => Array.Clear(Words, _owners + coordinator * OwnerField.Size, OwnerField.Size);
 
     /// <summary>
-    /// Clears the retry state of a call: its attempt count, first ballot, floor and the attempts that coordinators have seen.
+    /// Clears the fields of a call that only retries need, such as the attempt count and the ballot of the first attempt.
     /// </summary>
     public void ClearRetryState(int call) =>
         Array.Clear(Words, _calls + call * CallField.Size + CallField.Attempt, CallField.Size - CallField.Attempt);

@@ -12,7 +12,8 @@ internal enum SearchOutcome
     Exhausted,
 
     /// <summary>
-    /// No violation was found, but states with more in-flight Accept requests than a state can store were skipped.
+    /// No violation was found, but the search is incomplete. It skipped states that exceeded the limit on in-flight Accept
+    /// requests.
     /// </summary>
     Truncated,
 
@@ -105,7 +106,8 @@ internal sealed class StateSpaceSearch(Scope scope, ModelRules rules, SearchLimi
     }
 
     /// <summary>
-    /// Returns a shortest counterexample as text. Each step is followed by the resulting state of the replicas.
+    /// Returns a shortest counterexample as lines of text. The lines describe each state transition and the resulting state of
+    /// the replicas.
     /// </summary>
     public IEnumerable<string> Trace()
     {

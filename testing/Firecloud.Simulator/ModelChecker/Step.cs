@@ -33,14 +33,16 @@ internal sealed class Step
     /// <summary>Gets the description of the violation that this step caused, or null if there is none.</summary>
     public string? Violation { get; private set; }
 
-    /// <summary>Gets or sets the one-based index of this step among all steps from <see cref="Before"/>.</summary>
+    /// <summary>
+    /// Gets or sets the one-based index of this transition among all transitions that start from the state <see cref="Before"/>.
+    /// </summary>
     public int Index { get; set; }
 
     /// <summary>Gets a value indicating whether the responses that this step sends to gateways are lost.</summary>
     public bool LosesReplies { get; private set; }
 
     /// <summary>
-    /// Gets or sets a value indicating whether this step exceeds the bounds of the scope and is therefore discarded.
+    /// Gets or sets a value indicating whether this transition exceeds the bounds of the model and is therefore discarded.
     /// </summary>
     public bool IsOutOfScope { get; set; }
 
@@ -59,8 +61,8 @@ internal sealed class Step
     public string Description { get; set; } = "";
 
     /// <summary>
-    /// Gets the original number of each replica for use in <see cref="Description"/>, because symmetry reduction reorders the
-    /// replicas.
+    /// Gets the index that each replica had before symmetry reduction reordered the replicas. <see cref="Description"/>
+    /// identifies replicas by these indexes.
     /// </summary>
     public int[] Names { get; }
 
@@ -86,8 +88,8 @@ internal sealed class Step
     public string Text([InterpolatedStringHandlerArgument("")] DescriptionHandler text) => IsTracing ? text.ToString() : "";
 
     /// <summary>
-    /// Removes a replica's stored response by clearing the given bits of a field and the crash vector that was sent with the
-    /// response.
+    /// Removes a response that a replica has sent from the model state. Clears <c>bits</c> in <c>field</c>, and also clears the
+    /// crash vector that was sent with the response.
     /// </summary>
     public void ClearResponse(int replica, int field, long bits, int crashVectorField, int shift)
     {

@@ -9,7 +9,7 @@ internal sealed class TombstoneSteps(Step step, Messages messages, RequestExecut
     private readonly State _before = step.Before;
     private readonly State _after = step.After;
 
-    /// <summary>Generates the steps in which a shard owner purges or rewrites a tombstone.</summary>
+    /// <summary>Generates the state transitions in which a shard owner purges or rewrites a tombstone.</summary>
     public void ExpandOwner(int coordinator)
     {
         var ballot = _before.Owner(coordinator, OwnerField.Ballot);
@@ -21,8 +21,8 @@ internal sealed class TombstoneSteps(Step step, Messages messages, RequestExecut
             return;
         for (var m = 0; m < _before.Messages; m++)
             SendPurge(coordinator, m);
-        // The owner rewrites the key when a replica reports an old tombstone or a record that it had to reject. This can happen
-        // even if a quorum has no record of the key.
+        // A replica can ask the owner to rewrite the key, because the replica holds an old tombstone or had to reject a record.
+        // Such a request can arrive even if the key is absent on a quorum of replicas.
         var (isCached, latest) = (
             _before.Owner(coordinator, OwnerField.IsCached) == 1,
             _before.Owner(coordinator, OwnerField.Latest)
@@ -42,7 +42,10 @@ internal sealed class TombstoneSteps(Step step, Messages messages, RequestExecut
         step.End();
     }
 
-    /// <summary>Generates the steps in which a replica purges a tombstone or accepts the tombstone of another key.</summary>
+    /// <summary>
+    /// Generates the state transitions in which a replica purges a tombstone or accepts a tombstone for another key of the same
+    /// shard.
+    /// </summary>
     public void ExpandReplica(int replica)
     {
         for (var m = 0; m < _before.Messages; m++)

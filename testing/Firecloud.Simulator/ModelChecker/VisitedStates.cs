@@ -25,8 +25,8 @@ internal sealed class VisitedStates
     public long Bytes => _hashes.Length * 8L + _count * 8L;
 
     /// <summary>
-    /// Gets a value indicating whether <see cref="Grow"/> must be called. The free half of the table is large enough for the
-    /// worker threads to finish their current pages.
+    /// Gets a value indicating whether the hash table is half full, in which case <see cref="Grow"/> must be called. The free
+    /// half lets the worker threads finish their current batches of states first.
     /// </summary>
     public bool IsHalfFull => _count * 2L >= _hashes.Length;
 
@@ -49,7 +49,7 @@ internal sealed class VisitedStates
     }
 
     /// <summary>
-    /// Assigns the next zero-based state index and records the parent state and the step that led to the new state.
+    /// Assigns the next zero-based index to a new state, and records the parent state and the transition that led to it.
     /// </summary>
     public int AssignIndex(int parent, int step)
     {
@@ -64,7 +64,7 @@ internal sealed class VisitedStates
         return number;
     }
 
-    /// <summary>Returns the step indexes of the path from the initial state to the given state.</summary>
+    /// <summary>Returns the indexes of the transitions that lead from the initial state to the given state.</summary>
     public List<int> GetPathTo(int number)
     {
         var steps = new List<int>();

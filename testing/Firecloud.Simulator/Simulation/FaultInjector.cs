@@ -200,9 +200,9 @@ internal sealed class FaultInjector
         }
         if (!_simulation.Options.VerifiesEveryEndpoint)
             return;
-        // These operations start after shard ownership has stabilized. The first put may still return "unknown". A former owner
-        // may discover only through this put that it has lost the shard, and a restarted gateway has no earlier version from
-        // which to determine the outcome.
+        // These operations start after shard ownership has stabilized. The first put may still have an unknown outcome, for two
+        // reasons. A former owner may not have noticed yet that it lost the shard. A restarted gateway knows no chosen version,
+        // which it needs to determine whether a retried put was applied.
         var delay = 3000;
         foreach (var endpoint in _simulation.Endpoints)
         {
@@ -289,8 +289,8 @@ internal sealed class FaultInjector
         _simulation.Schedule(1 + _random.Next(500), new SimEvent(EventKind.UpdateView, endpoint.Id, endpoint.Id, null, -1));
     }
 
-    // Disconnects a node that does not notice the failure, although the other nodes detect it immediately. The node keeps acting
-    // as shard owner for the clients that can reach it.
+    // Cuts a node off from the other nodes. They detect the failure immediately, but the disconnected node does not, so it keeps
+    // acting as shard owner for the clients that can reach it.
     private void CutUndetected(SimNode node)
     {
         foreach (var other in _simulation.Nodes)

@@ -80,8 +80,8 @@ internal static class MutantRules
     }
 
     /// <summary>
-    /// Lets repair store a record without raising the promised ballot. Of the two fallback checks, only the owner's remains: it
-    /// steps down when it sees a higher version.
+    /// Lets repair store a record without raising the promised ballot, and disables the replica's check of the record's ballot.
+    /// The only remaining safeguard is that an owner steps down when it sees a record with a higher ballot than its own.
     /// </summary>
     internal sealed class OnlyOwnerChecksRecordBallot : BallotRules
     {
@@ -91,8 +91,8 @@ internal static class MutantRules
     }
 
     /// <summary>
-    /// Lets repair store a record without raising the promised ballot. Of the two fallback checks, only the replica's remains: it
-    /// rejects an Accept below its record's ballot.
+    /// Lets repair store a record without raising the promised ballot, and disables the owner's check of the record's ballot. The
+    /// only remaining safeguard is that a replica rejects an Accept whose ballot is lower than that of the stored record.
     /// </summary>
     internal sealed class OnlyReplicaChecksRecordBallot : BallotRules
     {
@@ -242,7 +242,8 @@ internal static class MutantRules
         public override bool IsFailedConditionFinal(Reply reply, int attempts) => true;
     }
 
-    // The gateway trusts the failed condition of its latest attempt, as it would if the failure had been recorded.
+    // In this mutant, a retry does not store its failed condition in the key's record, but the gateway still treats the failure
+    // as final.
     internal sealed class RetryDoesNotRecordFailedCondition : AtMostOnceRules
     {
         public override bool RecordsFailedCondition(bool isFirstAttempt) => false;

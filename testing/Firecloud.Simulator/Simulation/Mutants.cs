@@ -160,18 +160,18 @@ internal sealed record Mutant(string Name, Func<Rules> CreateRules)
     ];
 
     /// <summary>
-    /// Gets the swarm that is most likely to detect this mutant. The broad swarm detects most mutants too, but needs more runs
-    /// than the tests can afford.
+    /// Gets the swarm (the family of random simulation settings) that is most likely to detect this mutant. The general-purpose
+    /// swarm also detects most mutants, but needs too many runs for a test.
     /// </summary>
     public Swarm PreferredSwarm { get; init; } = Swarms.StaleOwners;
 
-    /// <summary>Runs one seed with this mutant in the swarm that is most likely to detect it.</summary>
+    /// <summary>Runs one simulation of this mutant with the given seed, using <see cref="PreferredSwarm"/>.</summary>
     public SimResult RunFocused(ulong seed) => Run(seed, PreferredSwarm);
 
     /// <summary>Gets the unmodified protocol, in which no rule is disabled.</summary>
     public static Mutant None { get; } = new("none", () => Rules.Protocol);
 
-    /// <summary>Runs one seed with this mutant.</summary>
+    /// <summary>Runs one simulation of this mutant with the given seed.</summary>
     public SimResult Run(ulong seed, Swarm? swarm = null, List<string>? log = null) =>
         new Simulation(seed, swarm, CreateRules()) { Log = log }.Run();
 

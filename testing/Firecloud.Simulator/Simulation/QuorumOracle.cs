@@ -15,8 +15,8 @@ internal readonly record struct MemberResponse(int Member, CrashVector CrashVect
 internal static class QuorumOracle
 {
     /// <summary>
-    /// Returns true if some subset of the responses forms a quorum. The subset may contain only one response per member, and none
-    /// of its crash vectors may show that another of its responses is stale. Any subset is sufficient, because responses can be
+    /// Returns true if some subset of the responses forms a quorum. A valid subset has at most one response per member, and
+    /// contains no response that the crash vector of another marks as stale. Every subset is considered, because responses can be
     /// lost or reordered.
     /// </summary>
     /// <param name="responses">All responses that were sent.</param>

@@ -42,7 +42,9 @@ internal sealed class Script
     /// <summary>Gets the log of submitted requests and delivered packets, one line per event.</summary>
     public List<string> Log { get; } = [];
 
-    /// <summary>Gets the highest version that a response has reported to the script as chosen.</summary>
+    /// <summary>
+    /// Gets the highest version that the script knows to be chosen, based on the responses that it has received.
+    /// </summary>
     public EntryVersion Floor { get; private set; }
 
     /// <summary>Gets the ballot in the most recent response that the script received.</summary>
@@ -60,7 +62,8 @@ internal sealed class Script
     public ClientOperation Read(int node, int key = 0) => Submit(node, Operation.Get, key, RequestMode.Any);
 
     /// <summary>
-    /// Sends the first attempt of an operation with an explicit ballot and floor (the version that the write must exceed).
+    /// Sends the first attempt of an operation with an explicit ballot and floor. The floor is the highest version that the
+    /// gateway knows to be chosen.
     /// </summary>
     public ClientOperation CallWithBallot(
         int node,
@@ -140,8 +143,8 @@ internal sealed class Script
     }
 
     /// <summary>
-    /// Returns a coordinator's current ballot. The method sends a first attempt without a ballot, which the coordinator rejects
-    /// with its own ballot.
+    /// Returns a coordinator's current ballot. To obtain it, the method sends a request without a ballot and reads the ballot
+    /// from the coordinator's rejection.
     /// </summary>
     public Ballot GetBallot(int node)
     {
@@ -275,7 +278,9 @@ internal sealed class Script
     {
         public Ballot Promised => Node.Store.GetPromised(0);
 
-        /// <summary>Makes the node's coordinator observe a ballot, so that the next ballot it acquires is higher.</summary>
+        /// <summary>
+        /// Reports a ballot to the node's coordinator, so that the coordinator's next ballot is higher than the given one.
+        /// </summary>
         public void ObserveBallot(Ballot ballot) => Node.Coordinator!.Proposer.ObserveBallot(0, ballot);
 
         /// <summary>Sets the error of the node's wall clock, in milliseconds.</summary>

@@ -17,8 +17,8 @@ internal static partial class Scripts
         s.DeliverAll();
     }
 
-    // The second attempt of a compare-and-set fails because a value exists. That value then expires, and the third attempt must
-    // not report the failure with an absent value.
+    // The second attempt of a compare-and-set fails because the key has a value, but the response is lost. The value then
+    // expires. The third attempt must not report both that the condition failed and that the key has no value.
     private static void FailedConditionBeforeExpiration(Script s)
     {
         s.Call(3, PutUntil(101, Script.ClockSkew / 2));
@@ -37,8 +37,8 @@ internal static partial class Scripts
         s.DeliverAll();
     }
 
-    // Node 3 reports that a value has expired. Node 2 then becomes the owner, and by its slower clock the value has not expired
-    // yet.
+    // Node 3, the owner, tells a client that a value has expired. Node 2 then takes over the shard. Its clock is slower and has
+    // not reached the expiration time, but the value must not reappear.
     private static void TakeoverByOwnerWithSlowClock(Script s)
     {
         s.Call(3, PutUntil(101, Script.ClockSkew / 2));
@@ -52,7 +52,8 @@ internal static partial class Scripts
         s.DeliverAll();
     }
 
-    // The value has expired according to the clock of the reading node 0, but not according to the owner's clock.
+    // Node 0 serves a read while its clock is ahead. The value has expired by node 0's clock, but not by the clock of the owner,
+    // node 3.
     private static void ReaderWithAFastClock(Script s)
     {
         s.Call(3, PutUntil(101, Script.ClockSkew / 2));

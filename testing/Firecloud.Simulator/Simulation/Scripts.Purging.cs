@@ -6,8 +6,8 @@ namespace Firecloud.Simulator.Simulation;
 
 internal static partial class Scripts
 {
-    // Node 1 promises a ballot, loses its state and recovers through the recovery protocol. If the other nodes do not register
-    // its new incarnation, the forgotten promise still counts towards a quorum.
+    // Node 1 promises a ballot, loses its state and runs the recovery protocol. The other nodes must register node 1's new
+    // incarnation. Otherwise, the promise that node 1 has forgotten still counts towards a quorum.
     private static void PromiseLostInRecoveryProtocol(Script s)
     {
         s.Call(3, GetAndPut(101));
@@ -28,8 +28,8 @@ internal static partial class Scripts
         s.DeliverAll();
     }
 
-    // A tombstone is purged, and node 1 then loses its state and recovers. A delayed Accept for the put that preceded the delete
-    // then reaches node 1.
+    // A key is written and deleted, and its tombstone is purged. Node 1 then loses its state and recovers. Finally, node 1
+    // receives a delayed Accept for the original write, which must not restore the key.
     private static void LatePutAfterRecovery(Script s)
     {
         s.Call(3, Put(101));
@@ -77,8 +77,8 @@ internal static partial class Scripts
         s.Deliver(p => p.IsBetween(0, 1, 2) || p.To == 4);
     }
 
-    // Replicas reject two writes to one key because a later tombstone of another key raised the purge watermark. The newer write
-    // is rejected first.
+    // The Accept requests of two writes to one key are delayed. Meanwhile, another key is deleted and purged, which raises the
+    // purge watermark above both writes. The replicas then reject the second write, followed by the first.
     private static void TwoWritesBelowPurgeWatermark(Script s)
     {
         s.Call(3, Put(101));
@@ -96,8 +96,8 @@ internal static partial class Scripts
         s.DeliverAll();
     }
 
-    // Two writes to one key are chosen without node 1. Node 1 must then reject both delayed Accept requests, because a later
-    // tombstone of another key raised its purge watermark.
+    // Two writes to one key are chosen while their Accept requests to node 1 are delayed. Another key is then deleted and purged,
+    // which raises node 1's purge watermark above both writes. Node 1 must reject both requests when they arrive.
     private static void TwoChosenWritesBelowPurgeWatermark(Script s)
     {
         s.Call(3, Put(101));
@@ -115,7 +115,8 @@ internal static partial class Scripts
         s.DeliverAll();
     }
 
-    // A delayed first attempt arrives after its coordinator has replaced the ballot that the attempt specifies.
+    // The first attempt of a put is delayed. By the time it reaches node 3, that node holds a higher ballot than the one that the
+    // attempt specifies.
     private static void AttemptUnderAnotherBallot(Script s)
     {
         s.Call(3, GetAndPut(101)); // Avoid a blind put here, because it would make the result of the retry unknown.

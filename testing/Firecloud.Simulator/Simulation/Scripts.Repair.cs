@@ -1,4 +1,4 @@
-// Scripted schedules that involve unaccepted records (copied by recovery or repair) and responses from stale incarnations.
+// Scripted schedules that involve records copied by recovery or repair, and responses that a node sent before it lost its state.
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 
@@ -6,8 +6,8 @@ namespace Firecloud.Simulator.Simulation;
 
 internal static partial class Scripts
 {
-    // Node 2 copies a newer owner's write through anti-entropy. If node 2 does not raise its promised ballot, it acknowledges the
-    // old owner's put, which is then lost when the copied record is read.
+    // Node 3 takes over from node 0 and writes a record, which node 2 copies through anti-entropy. Node 2 must raise its promised
+    // ballot to that of the record. Otherwise, it acknowledges a later put from node 0, and the copied record hides that put.
     private static void RecordCopiedBeforePut(Script s)
     {
         MakeNode0Owner(s);
@@ -16,8 +16,8 @@ internal static partial class Scripts
         WriteAtTheOldOwner(s, Put(303));
     }
 
-    // Node 2 copies a newer owner's write through anti-entropy before the old owner increments the key. If node 2 does not raise
-    // its promised ballot, the acknowledged increment is lost.
+    // Node 3 takes over from node 0 and writes a record, which node 2 copies through anti-entropy. Node 2 must raise its promised
+    // ballot to that of the record. Otherwise, it acknowledges a later increment from node 0, and that increment is lost.
     private static void RecordCopiedBeforeIncrement(Script s)
     {
         MakeNode0Owner(s);
@@ -26,8 +26,8 @@ internal static partial class Scripts
         WriteAtTheOldOwner(s, Operation.Increment(1));
     }
 
-    // Node 2 copies a newer owner's write during recovery. Node 3 sends its promised ballots before the write happens and its
-    // records afterwards, so node 2 receives the record without the matching promise.
+    // While node 2 recovers, node 3 first sends it the promised ballots, then takes over the shard and writes a record, and then
+    // sends its records. Node 2 therefore receives a record whose ballot is higher than any promise that it received.
     private static void RecordRecoveredBeforePut(Script s)
     {
         MakeNode0Owner(s);
@@ -40,8 +40,9 @@ internal static partial class Scripts
         WriteAtTheOldOwner(s, Put(303));
     }
 
-    // Node 2 responds to a Prepare with a value, loses its state and recovers the key's tombstone, which all nodes then purge.
-    // The other two responses contain no record. The value in node 2's stale response must be neither returned nor rewritten.
+    // Node 2 responds to a Prepare with a value and then loses its state. The key is deleted and its tombstone is purged, so the
+    // other two responses to the Prepare contain no record. The coordinator must neither return nor rewrite the value from node
+    // 2's stale response.
     private static void ValueInStaleResponse(Script s)
     {
         s.Call(0, Put(101));
@@ -85,7 +86,8 @@ internal static partial class Scripts
         s.Drop(_ => true);
     }
 
-    // The old owner writes to the quorum {0, 2}. Node 1 then reads from nodes 0, 1 and 2 while node 3 is unreachable.
+    // Node 0, the former owner, writes to the quorum of nodes 0 and 2. Node 1 then reads from nodes 0, 1 and 2 while node 3 is
+    // unreachable.
     private static void WriteAtTheOldOwner(Script s, Operation write)
     {
         foreach (var operation in (Operation[])[Operation.Get, write, Operation.Get])

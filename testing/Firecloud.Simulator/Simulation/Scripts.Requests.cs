@@ -23,8 +23,8 @@ internal static partial class Scripts
         s.DeliverAll();
     }
 
-    // A put and a compare-and-set reach only one replica. The retry of the compare-and-set misses both writes and fails its
-    // condition, but the next owner finds both.
+    // A put and a compare-and-set reach only node 3's replica. The compare-and-set is retried at node 2, which sees neither
+    // write, so its condition fails. Node 1 then takes over and reads from a quorum that includes node 3's replica.
     private static void FailedConditionOnRetry(Script s)
     {
         s.Call(3, GetAndPut(101));
@@ -129,8 +129,8 @@ internal static partial class Scripts
         s.DeliverAll();
     }
 
-    // The first attempt is in transit to node 3, which has acquired a ballot that no replica has seen. The retry goes to node 1,
-    // whose next ballot is lower.
+    // The first attempt of a put is in transit to node 3, which holds a ballot that no replica has seen. The retry goes to node
+    // 1, whose next ballot would be lower than node 3's.
     private static void RetryUnderALowerBallot(Script s)
     {
         s.Call(3, Operation.Get, key: 1);

@@ -59,7 +59,8 @@ internal static partial class Scripts
         return script.GetResult() with { Reason = string.Join('\n', script.Log) };
     }
 
-    // Node 1 promises node 2's ballot and then loses its state, before the master's response completes the quorum for node 2.
+    // Node 1 promises node 2's ballot and then loses its state. The master's promise arrives afterwards. Node 2 must not count
+    // the two promises as a quorum, because node 1 has forgotten its promise.
     private static void PromiseLostWithState(Script s)
     {
         s.Call(3, GetAndPut(101)); // Node 3 becomes the owner, and all replicas store 101.
@@ -80,8 +81,9 @@ internal static partial class Scripts
         s.DeliverAll();
     }
 
-    // Only the master stores an unfinished write, which a newer owner's Prepare at nodes 1, 2 and 3 did not see. Node 1 loses its
-    // state and recovers that write from the master. A quorum now stores the write, although the write is not chosen.
+    // A write by node 3 reaches only the master. Node 2 then takes over with a Prepare at nodes 1, 2 and 3, and so misses the
+    // write. Node 1 loses its state and recovers the write from the master. A quorum now stores the write, although it was never
+    // chosen.
     private static void UnchosenWriteCopiedByRecovery(Script s)
     {
         s.Call(3, GetAndPut(101));
@@ -90,12 +92,12 @@ internal static partial class Scripts
         s.Call(3, Put(202)); // This put reaches only the master.
         s.Deliver(p => p.IsRequest(ReplicaOperation.Accept) && p.To == 0);
         s.Drop(p => p.IsRequest(ReplicaOperation.Accept) || p.IsResponse());
-        s.Call(2, GetAndPut(303)); // A newer owner sends a Prepare to nodes 1, 2 and 3.
+        s.Call(2, GetAndPut(303)); // Node 2 takes over with a Prepare to nodes 1, 2 and 3.
         s.Deliver(p => (p.IsRequest(ReplicaOperation.Prepare) && p.To != 0) || p.IsResponse());
         s.At(1).LoseStateAndRecoverFrom(s.Simulation.Nodes[0], s.Simulation.Nodes[2]);
         s.Read(0); // This read receives responses from nodes 0 and 1.
         s.Deliver(p => (p.IsRequest(ReplicaOperation.Read) && p.To < 2) || (p.IsResponse() && p.To == 0) || p.To == 4);
-        s.Deliver(p => p.IsRequest(ReplicaOperation.Accept) || p.IsResponse()); // The newer owner's write is chosen.
+        s.Deliver(p => p.IsRequest(ReplicaOperation.Accept) || p.IsResponse()); // Node 2's write is chosen.
         s.DeliverAll();
         s.Read(0);
         s.DeliverAll();
@@ -134,9 +136,9 @@ internal static partial class Scripts
         s.DeliverAll();
     }
 
-    // A write to another key raises the gateway's floor (the highest version known to be chosen). An increment then specifies a
-    // ballot below that floor. If the increment is executed and its deduplication entry is evicted, the retry wrongly concludes
-    // that the increment was never applied.
+    // A client learns that a write under node 2's ballot is chosen, and then sends an increment with node 3's lower ballot. Node
+    // 3 must not execute the increment. Otherwise, once later writes evict its deduplication entry, a retry would apply the
+    // increment a second time.
     private static void AttemptBelowItsFloor(Script s)
     {
         s.Call(3, Put(101));
@@ -161,8 +163,8 @@ internal static partial class Scripts
         s.DeliverAll();
     }
 
-    // Node 2 completes a Prepare at {0, 2}, which is a quorum in epoch 1. In epoch 3, {1, 3} is a quorum that has not seen node
-    // 2's ballot.
+    // Node 2 completes a Prepare at nodes 0 and 2, which form a quorum in epoch 1. In epoch 3, nodes 1 and 3 form a quorum,
+    // although neither has seen node 2's ballot. Node 2 must therefore stop using that ballot.
     private static void BallotFromEarlierEpoch(Script s)
     {
         s.Call(3, GetAndPut(101));

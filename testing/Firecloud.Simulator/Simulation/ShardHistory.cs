@@ -13,7 +13,8 @@ internal sealed class ShardHistory(int members)
     public Dictionary<EntryVersion, WrittenRecord> Written { get; } = [];
 
     /// <summary>
-    /// Gets the versions that a coordinator gave to a gateway as a lower bound but never wrote. No record may use these versions.
+    /// Gets the versions that a coordinator sent to a gateway only as a lower bound for future writes. No record may have one of
+    /// these versions.
     /// </summary>
     public HashSet<EntryVersion> ReservedVersions { get; } = [];
 
@@ -28,13 +29,15 @@ internal sealed class ShardHistory(int members)
 }
 
 /// <summary>
-/// The ballots that a member has acknowledged in one shard. Output batches are tracked because responses to different
-/// coordinators within one batch are not in processing order.
+/// The ballots that a member has acknowledged in one shard. A replica sends its responses in batches, and may reorder the
+/// responses to different coordinators within a batch. The batch number is therefore recorded too.
 /// </summary>
 /// <param name="Incarnation">The incarnation of the member that sent the acknowledgements.</param>
 /// <param name="OutputBatch">The number of the latest output batch that contained an acknowledgement.</param>
 /// <param name="Highest">The highest ballot that the member has acknowledged.</param>
-/// <param name="HighestInEarlierBatches">The highest ballot that the member acknowledged in earlier output batches.</param>
+/// <param name="HighestInEarlierBatches">
+/// The highest ballot that the member acknowledged in the batches before <paramref name="OutputBatch"/>.
+/// </param>
 /// <param name="Last">The ballot of the most recent acknowledgement.</param>
 internal readonly record struct Promise(
     long Incarnation,
@@ -96,8 +99,7 @@ internal sealed class WrittenRecord(KeyHistory key, Record record)
     public bool IsChosen { get; set; }
 
     /// <summary>
-    /// Gets a value indicating whether this record or a later record of the same key and ballot is chosen. A superseded
-    /// record is decided even if no replica stores it any more.
+    /// Gets a value indicating whether this record is chosen, or was superseded by a chosen record of the same key and ballot.
     /// </summary>
     public bool IsDecided =>
         IsChosen || Key.Chosen.Exists(r => r.Version > Record.Version && r.Version.Ballot == Record.Version.Ballot);
@@ -117,7 +119,7 @@ internal sealed class WrittenRecord(KeyHistory key, Record record)
         ReferenceEquals(Record, other) || (Record.Modified == other.Modified && Record.Value.AsSpan().SequenceEqual(other.Value));
 }
 
-/// <summary>A quorum call that a coordinator sent, together with the responses if the call is a Prepare request.</summary>
+/// <summary>A request that a coordinator sent to the replicas. For a Prepare request, the responses are recorded too.</summary>
 internal sealed record ObservedCall(
     uint Epoch,
     ReplicaOperation Operation,

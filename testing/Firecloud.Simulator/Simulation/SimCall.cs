@@ -27,8 +27,8 @@ internal sealed class ClientOperation(int number, int endpoint, Key key, Operati
     public (RequestId Id, EntryVersion Floor)? SharedRequest { get; set; }
 
     /// <summary>
-    /// Gets a value indicating whether the operation must succeed because it starts after the cluster has healed. If the result
-    /// is unknown, the client may reissue the operation a few times.
+    /// Gets a value indicating whether the operation must succeed, which is required once the cluster has healed. After an
+    /// unknown result, the client may reissue the operation a few times.
     /// </summary>
     public bool MustSucceed { get; init; }
 
@@ -39,7 +39,8 @@ internal sealed class ClientOperation(int number, int endpoint, Key key, Operati
     public IEnumerable<RequestId> Ids => _calls.Select(c => c.Id);
 
     /// <summary>
-    /// Gets or sets a value indicating whether a new operation replaces this one, for example after an unknown result.
+    /// Gets or sets a value indicating whether the client has reissued this operation as a new one, for example after an unknown
+    /// result.
     /// </summary>
     public bool WasReissued { get; set; }
 
@@ -47,7 +48,7 @@ internal sealed class ClientOperation(int number, int endpoint, Key key, Operati
     public ClientOperation WithIndex(int index) =>
         new(index, Endpoint, Key, Operation) { MustSucceed = MustSucceed, TriesLeft = TriesLeft };
 
-    /// <summary>Records that the operation was submitted at another endpoint.</summary>
+    /// <summary>Records one submission of the operation. An operation can be submitted at several endpoints.</summary>
     public void AddSubmission(PendingRequest call) => _calls.Add(call);
 
     public bool HasReturned => ReturnedAt != Checked.Operation.Never;

@@ -5,7 +5,7 @@ using Firecloud.Protocol.Model;
 
 namespace Firecloud.Simulator.Simulation;
 
-/// <summary>An endpoint of the simulated network at which operations can be submitted, either a node or a client.</summary>
+/// <summary>A node or client in the simulated network. Operations can be submitted at any endpoint.</summary>
 internal interface ISimEndpoint
 {
     int Id { get; }

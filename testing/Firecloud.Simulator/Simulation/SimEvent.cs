@@ -20,11 +20,14 @@ internal enum EventKind : byte
 
 /// <summary>An event that is scheduled at a point in virtual time.</summary>
 /// <param name="Kind">The kind of event.</param>
-/// <param name="From">The endpoint that sent the message. For other events, the endpoint at which the event occurs.</param>
+/// <param name="From">
+/// For a message delivery, the endpoint that sent the message. Otherwise, the endpoint at which the event occurs.
+/// </param>
 /// <param name="To">The endpoint at which the event occurs.</param>
 /// <param name="Payload">The message, call or other payload of the event, if any.</param>
 /// <param name="Incarnation">
-/// The incarnation of the target endpoint, or -1 for any incarnation. The event is discarded if the endpoint has crashed since.
+/// The incarnation that the target endpoint must have when the event is due, or -1 for any incarnation. The event is discarded if
+/// the endpoint has crashed in the meantime.
 /// </param>
 internal readonly record struct SimEvent(EventKind Kind, int From, int To, object? Payload, int Incarnation)
 {

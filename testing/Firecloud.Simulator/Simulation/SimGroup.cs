@@ -79,8 +79,8 @@ internal sealed class SimGroup
     }
 
     /// <summary>
-    /// Returns true if the matching nodes that have complete state form a quorum in every configuration that can currently choose
-    /// a value.
+    /// Returns true if the nodes that match the predicate form a quorum in every configuration that can still choose a value.
+    /// Nodes that have lost their state are not counted.
     /// </summary>
     public bool IsQuorum(Func<SimNode, bool> predicate)
     {
@@ -93,8 +93,8 @@ internal sealed class SimGroup
         return true;
     }
 
-    // The result includes configurations that a replica has only accepted, because they may be chosen without any node knowing it
-    // yet.
+    // Returns the configurations that can still choose a value. This includes any configuration that a replica has accepted,
+    // because it may be chosen before any node learns of that.
     private IEnumerable<ConfigurationRecord> GetActiveConfigurations()
     {
         yield return Newest;

@@ -1,7 +1,7 @@
 // Converts the operations of a simulation run into a history for the linearizability checker.
 //
-// A blind put or delete does not return the previous value. Information that a result does not contain must be marked as unknown
-// in the history.
+// Some results are incomplete. For example, a blind put or delete does not return the previous value. The history marks such
+// missing information as unknown.
 using System.Text;
 using Firecloud.Protocol.Model;
 using Firecloud.Testing.Checker;
@@ -21,15 +21,15 @@ internal static class SimHistory
     public const int SequenceBits = 20;
 
     /// <summary>
-    /// Builds the history from the client operations. Each write with an expiration adds an optional expire operation, which
-    /// cannot occur before the fastest clock reaches the expiration time.
+    /// Builds the history from the client operations. For each write of an expiring value, the history also contains an expire
+    /// operation. That operation may take effect at any time after the fastest clock reaches the expiration time, or never.
     /// </summary>
     public static List<Operation> ToHistory(Simulation simulation, IReadOnlyList<ClientOperation> source) =>
         [.. source.Select(ToHistory), .. source.Where(MayExpire).Select(a => CreateExpireOperation(simulation, a))];
 
     /// <summary>
-    /// Returns an error message if an operation returned a value that had expired according to every clock before the operation
-    /// started. Otherwise returns null.
+    /// Returns an error message if an operation returned an expired value, or null otherwise. A value counts as expired only if
+    /// every node's clock had passed its expiration time when the operation started.
     /// </summary>
     public static string? FindExpiredRead(Simulation simulation, IReadOnlyList<ClientOperation> operations)
     {
@@ -86,8 +86,8 @@ internal static class SimHistory
         };
     }
 
-    // A relative expiration is computed with one owner's clock and may be evaluated with another owner's clock, so the skew
-    // counts twice.
+    // Returns the history timestamp by which the written value has expired on every node's clock. For a relative expiration, the
+    // clock skew counts twice, because one owner may compute the expiration time and another may check it.
     private static long GetLatestExpiration(Simulation simulation, ClientOperation clientOperation)
     {
         // A lease has no latest expiration time, because each new owner restarts it.

@@ -2,10 +2,9 @@
 // messages. A message that is in transit when its link fails still arrives. Nodes have the lowest endpoint indexes, followed by
 // clients.
 //
-// Two faults are never injected, because the real transport excludes them and at-most-once execution depends on that. First, a
-// response to a gateway is never duplicated, because a first attempt relies on at most one response per transmission. Second, a
-// duplicated request never reaches two incarnations of a coordinator, or a coordinator that has evicted the gateway in between.
-// The second incarnation would otherwise report an executed request as not executed.
+// At-most-once execution relies on two guarantees of the real transport, so this network provides them too. First, a response to
+// a gateway is never duplicated. Second, both copies of a duplicated request reach the same coordinator process while it still
+// remembers the gateway. Otherwise, the coordinator could report an executed request as not executed.
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Replicas;
@@ -20,12 +19,13 @@ namespace Firecloud.Simulator.Simulation;
 /// <param name="Epoch">The sender's epoch at the time the message was sent.</param>
 internal sealed record Packet(int From, int To, object Message, uint Epoch)
 {
-    /// <summary>The incarnation value of a packet that is delivered even if the receiver has restarted.</summary>
+    /// <summary>
+    /// A wildcard that matches every incarnation of the receiver, so that the packet is delivered even after a restart.
+    /// </summary>
     public const int AnyIncarnation = -1;
 
     /// <summary>
-    /// Returns true if the message is addressed to the replica, or false if it is addressed to the coordinator. The message's
-    /// epoch is checked against that component's epoch.
+    /// Returns true if the message is addressed to the replica, or false if it is addressed to the coordinator.
     /// </summary>
     public static bool IsForReplica(object message) =>
         message
@@ -83,8 +83,8 @@ internal sealed class SimNetwork(Simulation simulation, SimOptions options, int 
     public long StalledUntilMs => _stalledUntilMs.Max();
 
     /// <summary>
-    /// Delays most types of messages from a node until the given time. Pages of its change log are never delayed, so a
-    /// watcher can receive the log entry of a write long before the other members receive its Accept.
+    /// Delays most types of messages from a node until the given time. Change log responses are never delayed. A watcher can
+    /// therefore learn of a write long before the other members receive the Accept for that write.
     /// </summary>
     public void Stall(int from, long untilMs) => _stalledUntilMs[from] = Math.Max(_stalledUntilMs[from], untilMs);
 
@@ -110,8 +110,8 @@ internal sealed class SimNetwork(Simulation simulation, SimOptions options, int 
     }
 
     /// <summary>
-    /// Returns true if the message belongs to an earlier recovery of a node that has since started a new one. The real transport
-    /// discards such messages, because their session has ended.
+    /// Returns true if the sender has started a new recovery since it sent this message. The real transport discards such a
+    /// message, because its session has ended.
     /// </summary>
     public bool IsFromOldSession(int from, object? message) =>
         message is RegisterIncarnation registration

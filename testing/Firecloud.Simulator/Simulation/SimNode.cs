@@ -67,8 +67,8 @@ internal sealed class SimNode(Simulation simulation, int id) : ISimEndpoint
     public MemberSet FullDiskMembers { get; private set; }
 
     /// <summary>
-    /// Gets the node's monotonic clock, in milliseconds. Each node has a different offset, because only timeouts may depend on
-    /// this clock.
+    /// Gets the node's monotonic clock, in milliseconds. Each node's clock has a different offset, to expose code that compares
+    /// the monotonic clocks of different nodes.
     /// </summary>
     public long ClockMs => simulation.NowMs + id * 100_000L;
 
@@ -122,8 +122,8 @@ internal sealed class SimNode(Simulation simulation, int id) : ISimEndpoint
     }
 
     /// <summary>
-    /// Sets the configuration that the node receives when an operator starts it as a new member, unless a newer configuration is
-    /// already set.
+    /// Sets the configuration with which the node starts when it joins the cluster. The call is ignored unless the configuration
+    /// is newer than the one already set.
     /// </summary>
     public void SetJoinConfiguration(ConfigurationRecord record)
     {
@@ -132,7 +132,8 @@ internal sealed class SimNode(Simulation simulation, int id) : ISimEndpoint
     }
 
     /// <summary>
-    /// Returns true if the node is a member of the configuration and has a complete store that belongs to that membership.
+    /// Returns true if the node is a member of the configuration and its store is complete. A store left over from before the
+    /// node last joined the cluster does not count.
     /// </summary>
     public bool HasCompleteStateFor(Configuration configuration) =>
         HasCompleteState
@@ -166,8 +167,8 @@ internal sealed class SimNode(Simulation simulation, int id) : ISimEndpoint
     public void InstallConfiguration(ConfigurationRecord record) => _replica.InstallConfiguration(record);
 
     /// <summary>
-    /// Gets or sets a value indicating whether the coordinator ignores new configurations. Scripts use this to keep a ballot
-    /// across epochs.
+    /// Gets or sets a value indicating whether the coordinator ignores new configurations. Scripts set this to make a coordinator
+    /// keep its ballot after an epoch change.
     /// </summary>
     public bool KeepsCoordinator { get; set; }
 
@@ -297,8 +298,8 @@ internal sealed class SimNode(Simulation simulation, int id) : ISimEndpoint
         Scheduler.AfterInput();
     }
 
-    // Handles a message from a different epoch, which is discarded. The node sends its configuration to a sender that is behind,
-    // and requests the configuration from a sender that is ahead.
+    // Discards a message from a different epoch. If the sender is behind, this node sends it the current configuration. If the
+    // sender is ahead, this node requests the sender's configuration.
     private void HandleEpochMismatch(int from, uint epoch, uint localEpoch)
     {
         if (from == id || from >= simulation.NodeCount)
@@ -354,8 +355,8 @@ internal sealed class SimNode(Simulation simulation, int id) : ISimEndpoint
             simulation.Network.Send(id, node, message, epoch);
     }
 
-    // Members are always trusted. Clients are trusted in two cases: in runs with restores, which use the cluster secret, and in
-    // scripts, which must bypass the rate limit on ownership changes.
+    // Identifies the sender of a request. Members are always trusted. Clients are trusted only if the run restores backups, which
+    // requires the cluster secret, or follows a script, which must bypass the rate limit on ownership changes.
     private Requester RequesterOf(int endpoint) =>
         new(
             Addresses[endpoint],

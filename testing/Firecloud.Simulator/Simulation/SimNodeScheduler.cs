@@ -38,7 +38,7 @@ internal sealed class SimNodeScheduler(Simulation simulation, SimNode node)
         }
     }
 
-    /// <summary>Forgets the pause and the scheduled events of the previous process.</summary>
+    /// <summary>Resets the scheduler when the node starts, which clears any pause and any pending tick or flush.</summary>
     public void OnNodeStarted() =>
         (_ticking, _flushing, PausedUntilMs, _pausedFromMs, _awakeMs) = (false, false, 0, -1, simulation.NowMs);
 
@@ -75,7 +75,8 @@ internal sealed class SimNodeScheduler(Simulation simulation, SimNode node)
     public void OnFlushStarted() => _flushing = false;
 
     /// <summary>
-    /// Replays the ticks that the simulator skips while a node is idle, so that the coordinator detects only real process pauses.
+    /// Replays the ticks that the simulator skipped while the node was idle. Otherwise, the coordinator would mistake the idle
+    /// period for a process pause.
     /// </summary>
     public void ReplayIdleTicks()
     {
@@ -105,7 +106,8 @@ internal sealed class SimNodeScheduler(Simulation simulation, SimNode node)
         ScheduleFlush();
     }
 
-    // An idle node is ticked only to send a pending announcement. Otherwise its next input starts with a tick.
+    // Schedules the next tick. To save time, an idle node gets no tick unless it may have an announcement to send. Its clock is
+    // brought up to date when its next input arrives.
     private void ScheduleTick()
     {
         var busy =

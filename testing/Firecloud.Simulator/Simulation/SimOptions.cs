@@ -24,8 +24,8 @@ internal enum Faults
     UndetectedLinkFailure = 512,
 
     /// <summary>
-    /// The faults that a randomly generated run configuration can include. The remaining faults are enabled only by specific
-    /// swarms.
+    /// All faults that are enabled at random by default. The faults declared below are enabled only by test scenarios that
+    /// request them.
     /// </summary>
     All = 1023,
 
@@ -38,7 +38,7 @@ internal enum Faults
     CorruptStore = 2048,
 
     /// <summary>
-    /// A backup is restored through one node or client. Later writes from that endpoint must receive versions above all versions
+    /// A backup is restored through one node or client. Later writes from that node or client must get higher versions than any
     /// in the backup.
     /// </summary>
     Restore = 4096,
@@ -46,7 +46,9 @@ internal enum Faults
     /// <summary>An operator changes the cluster's members or their votes.</summary>
     ChangeMembers = 8192,
 
-    /// <summary>Most types of messages from one node are delayed for 6 to 10 seconds, while the other types pass.</summary>
+    /// <summary>
+    /// Most types of messages from one node are delayed for 6 to 10 seconds, while the remaining types are delivered normally.
+    /// </summary>
     Stall = 16384,
 
     /// <summary>
@@ -77,7 +79,9 @@ internal sealed record SimOptions
     /// <summary>Gets the probability that a call is submitted at the same endpoint as the previous call.</summary>
     public double EndpointAffinity { get; init; }
 
-    /// <summary>The share of calls that go to the first key. The remaining calls are spread evenly over all keys.</summary>
+    /// <summary>
+    /// Gets the fraction of calls that go to the first key. The remaining calls are spread evenly over all keys.
+    /// </summary>
     public double HotKeyShare { get; init; }
 
     /// <summary>Gets the mean timeout of a client call, in milliseconds, or 0 for no timeout.</summary>
@@ -168,20 +172,20 @@ internal sealed record SimOptions
     /// <summary>Gets the fraction of calls that set an expiration.</summary>
     public double ExpirationRate { get; init; }
 
-    /// <summary>The share of calls that write a lease.</summary>
+    /// <summary>Gets the fraction of calls that write a lease.</summary>
     public double LeaseRate { get; init; }
 
     /// <summary>
-    /// Gets the fraction of calls that compute a new value from the current value, by decimal addition or, if
-    /// <see cref="UsesByteUpdates"/> is true, by appending or overwriting bytes.
+    /// Gets the fraction of calls that modify the current value. These calls add a decimal number, or append or overwrite bytes
+    /// if <see cref="UsesByteUpdates"/> is true.
     /// </summary>
     public double UpdateRate { get; init; }
 
     public bool UsesByteUpdates { get; init; }
 
     /// <summary>
-    /// Gets the maximum duration of a call in a fault-free run, in milliseconds. 0 means that the run has faults and no latency
-    /// limit.
+    /// Gets the latency limit for each call, in milliseconds. A positive value also disables all faults. If 0, latency is not
+    /// checked.
     /// </summary>
     public int FaultFreeLatencyLimitMs { get; init; }
 
@@ -268,14 +272,14 @@ internal sealed record SimOptions
     }
 
     /// <summary>
-    /// Returns a copy that enables suspected members for one in three seeds. The choice does not consume random numbers, so the
-    /// other options of a seed stay unchanged.
+    /// Returns a copy that sets <see cref="InjectsSuspicions"/> for one in three seeds. The choice does not consume random
+    /// numbers, so the other options of a seed stay unchanged.
     /// </summary>
     public SimOptions WithSuspicions(ulong seed) => this with { InjectsSuspicions = seed % 3 == 1 };
 
     /// <summary>
-    /// Returns a copy that treats all values as large for one in four seeds, and some values as large for another one in four.
-    /// The choice does not consume random numbers, so the other options of a seed stay unchanged.
+    /// Returns a copy that lowers <see cref="LargeValueThreshold"/> for half of the seeds, so that some or all values count as
+    /// large. The choice does not consume random numbers, so the other options of a seed stay unchanged.
     /// </summary>
     public SimOptions WithLargeValues(ulong seed) =>
         this with

@@ -29,7 +29,7 @@ internal sealed class SimReplica
             MaxRemoteReadBytes = options.LargeValueThreshold,
             MaxRecoveryBufferBytes = options.MaxRecoveryBufferBytes,
             ChangeLog = options.ChangeLog,
-            NowMicros = () => _micros += 2000, // Each reading advances the clock by 2 ms to simulate processing time.
+            NowMicros = () => _micros += 2000, // Each call advances the clock by 2 ms to simulate processing time.
         };
         _replica = new Replica(configuration, node.Slot, node.Store, limits, simulation.Random, simulation.Rules);
         Hub = options.HasWatcher ? new SimHub(simulation, node, _replica) : null;
@@ -146,8 +146,8 @@ internal sealed class SimReplica
         );
     }
 
-    // Send the waiting messages before notifying the replica, because the notification can install a new epoch and the messages
-    // belong to the old epoch.
+    // Send the pending messages before notifying the replica of the sync. The notification can install a new epoch, and these
+    // messages must carry the old one.
     private void FinishSync(ReplicaMessage[] pending)
     {
         Send(pending);

@@ -54,8 +54,8 @@ internal sealed record SimResult(Simulation Simulation, FailureKind Failure, str
                 or FailureKind.WatchViolation;
 
     /// <summary>
-    /// Gets a value indicating whether a wrong client result or a production assertion detected the mutant. Violations of
-    /// cluster-wide state invariants do not count.
+    /// Gets a value indicating whether the mutant caused a failure that would be visible in production: a wrong client result or
+    /// a failed assertion. Violations of the simulator's state invariants do not count.
     /// </summary>
     public bool ClientsDetectMutant => DetectsMutant && Failure != FailureKind.StateInvariantViolated;
 
@@ -86,8 +86,8 @@ internal sealed record SimResult(Simulation Simulation, FailureKind Failure, str
         var verdict = LinearizabilityChecker.Check(SimHistory.ToHistory(simulation, operations), NoShrinking).Verdict;
         if (verdict == Verdict.Undecided)
         {
-            // The search grows with the number of operations whose outcome is unknown. Retry without the operations that the
-            // simulator knows were never sent to a replica.
+            // The checker gave up, because operations with an unknown outcome enlarge its search. Check again without those that
+            // the simulator knows never reached a replica.
             var relevant = operations
                 .Where(a => HasKnownOutcome(a) || a.Ids.Any(id => simulation.Invariants?.HasWritten(id) != false))
                 .ToList();

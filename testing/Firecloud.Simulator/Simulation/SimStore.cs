@@ -29,8 +29,8 @@ internal sealed class SimStore(int shards, int members, Rules rules) : IRecordSt
     private int _syncedCount;
 
     /// <summary>
-    /// Creates an in-memory store. The store asserts that no record is above the promised ballot, unless a mutant disables that
-    /// rule.
+    /// Creates an in-memory store. The store asserts that no record has a higher ballot than its shard's promised ballot, unless
+    /// a mutant disables that rule.
     /// </summary>
     public static MemoryRecordStore CreateInMemory(int shards, int members, Rules rules) =>
         new(shards, members) { AllowsBallotAbovePromise = !rules.Ballots.PromisesOnCopy };
@@ -53,7 +53,7 @@ internal sealed class SimStore(int shards, int members, Rules rules) : IRecordSt
 
     public bool IsDirty => _syncedCount < _journal.Count;
 
-    /// <summary>Gets the number of journal entries written so far, which a sync that starts now will cover.</summary>
+    /// <summary>Gets the number of journal entries written so far. A sync that starts now makes all of them durable.</summary>
     public int WrittenCount => _journal.Count;
 
     public StoredRecord Get(int shard, Key key) => _store.Get(shard, key);

@@ -23,7 +23,8 @@ internal sealed class SimWatcher(Simulation simulation)
     private int _incarnation;
     private bool _isListing;
     private long _lastResponseMs = -MaxSilenceMs; // The time of the last response from the current node.
-    private int _readGeneration; // Incremented to ignore the results of reads that were started earlier or at another node.
+    // Incremented for each new set of reads, so that results from previous sets are ignored.
+    private int _readGeneration;
     private int _mismatches;
     private int _requestNumber;
     private long _requestSentMs = -1;
@@ -150,8 +151,8 @@ internal sealed class SimWatcher(Simulation simulation)
         _known[key] = (version, PacketFormatter.FormatValue(value));
     }
 
-    // The final verification reads every key twice, because the first read can complete an undecided write, which causes another
-    // notification.
+    // Compares the values that the watcher has received with the stored values. Each key is read twice, because the first read
+    // can complete an interrupted write and so trigger another notification.
     private void VerifyFinalState()
     {
         if (_quietSinceMs < 0)
@@ -179,8 +180,8 @@ internal sealed class SimWatcher(Simulation simulation)
         var (version, value) = _known.GetValueOrDefault(key, (EntryVersion.None, "-"));
         if (value != PacketFormatter.FormatValue(result.Value))
         {
-            // This read may itself have completed an undecided write, whose notification is still to come. Report an error only
-            // after repeated mismatches.
+            // The read may have completed an interrupted write whose notification has not arrived yet. Report an error only after
+            // repeated mismatches.
             (_unverifiedKeys, _quietSinceMs) = (null, -1);
             if (++_mismatches == MaxMismatches)
                 Violation ??=

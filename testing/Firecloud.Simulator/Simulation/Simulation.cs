@@ -229,8 +229,8 @@ internal sealed partial class Simulation
     }
 
     /// <summary>
-    /// Schedules a prompt view update at every endpoint, which simulates the heartbeats that members send after a configuration
-    /// change.
+    /// Schedules every endpoint to update its view of reachable members within 10 ms. This simulates the heartbeats that members
+    /// send after a configuration change.
     /// </summary>
     public void ScheduleHeartbeats()
     {
@@ -244,7 +244,8 @@ internal sealed partial class Simulation
         var configuration = Endpoints[endpoint].Configuration;
         return Group.GetSlots(configuration, IsReachable);
 
-        // A node in a different epoch counts as unreachable for other nodes, because it does not respond to their requests.
+        // Nodes do not respond to requests from a different epoch, so two nodes in different epochs count as unreachable from
+        // each other.
         bool IsReachable(SimNode node) =>
             node is { IsUp: true, HasCompleteState: true }
             && (endpoint >= NodeCount || node.Configuration.Epoch == configuration.Epoch)

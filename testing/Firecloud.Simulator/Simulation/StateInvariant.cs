@@ -13,13 +13,14 @@ internal enum StateInvariant
     OneRecordPerVersion,
 
     /// <summary>
-    /// A coordinator uses only its own ballots, and a new ballot's round is only slightly higher than the shard's earlier rounds.
+    /// A coordinator uses only its own ballots, and the round number of a new ballot exceeds the highest round used in the shard
+    /// by only a small amount.
     /// </summary>
     BallotsAreInBounds,
 
     /// <summary>
-    /// Every quorum that responds to a Prepare knows every chosen version of a lower ballot, including versions that are chosen
-    /// later.
+    /// For each chosen version, every quorum of responses to a Prepare with a higher ballot includes that version or a newer one.
+    /// This holds even if the version is chosen after the Prepare.
     /// </summary>
     PrepareFindsChosenVersions,
 

@@ -17,7 +17,8 @@ namespace Firecloud.Simulator.Simulation;
 internal sealed class StateInvariants(Func<uint, Configuration> configurationOf)
 {
     /// <summary>
-    /// The maximum number of consecutive ballot rounds that coordinators may acquire and lose without sending any message.
+    /// The maximum amount by which the round of a new ballot may exceed the highest round seen in its shard. Gaps occur when a
+    /// coordinator abandons a ballot without sending any message.
     /// </summary>
     private const ulong MaxSkippedRounds = 100;
 
@@ -61,8 +62,8 @@ internal sealed class StateInvariants(Func<uint, Configuration> configurationOf)
     }
 
     /// <summary>
-    /// Marks the start of one output batch of a replica. Within a batch, responses are grouped by coordinator, so they are in
-    /// processing order only per coordinator.
+    /// Marks the start of a batch of responses from one replica. Within a batch, only responses to the same coordinator are
+    /// guaranteed to be in the order in which they were processed.
     /// </summary>
     public void BeginOutput() => _outputBatch++;
 
@@ -288,7 +289,7 @@ internal sealed class StateInvariants(Func<uint, Configuration> configurationOf)
             }
             if (!stored.IsUnaccepted)
                 OnAccepted(written, call.Epoch, new MemberResponse(member, crashVector, default));
-            // Ignore responses from epochs before the purge, because they can no longer count towards a quorum.
+            // Skip this check for responses from epochs before the purge, because they can no longer count towards a quorum.
             if (version < call.Key!.PurgedVersion && call.Epoch >= call.Key.PurgedInEpoch)
             {
                 ReportViolation(
@@ -311,7 +312,8 @@ internal sealed class StateInvariants(Func<uint, Configuration> configurationOf)
             CheckPrepare(call, chosen);
     }
 
-    // Acknowledgements are counted per epoch. A record that a quorum of a later epoch stores is also chosen.
+    // Records an acknowledgement, and marks the record as chosen once a quorum has acknowledged it within a single epoch. That
+    // epoch may be later than the one in which the record was written.
     private void OnAccepted(WrittenRecord written, uint epoch, in MemberResponse response)
     {
         var responses = written.GetAcks(epoch);
@@ -355,8 +357,8 @@ internal sealed class StateInvariants(Func<uint, Configuration> configurationOf)
         );
     }
 
-    // A coordinator may give a new or evicted gateway an unused version as the lower bound for its writes. No record may receive
-    // that version later (see the evicted gateway rule in docs/internals/protocol.md).
+    // When a coordinator does not know a gateway, it may send the gateway an unused version as the lower bound for future writes.
+    // That version is reserved, and no record may use it later (see the evicted gateway rule in docs/internals/protocol.md).
     private void OnReply(Reply reply)
     {
         var shard = Shard(reply.Shard);
@@ -366,8 +368,8 @@ internal sealed class StateInvariants(Func<uint, Configuration> configurationOf)
             OnChosen(reply.Shard, reply.Chosen);
     }
 
-    // Compare the client-visible version, because a value keeps its original version when a later owner rewrites it to get it
-    // chosen.
+    // Checks that a watch notification matches a chosen record. The comparison uses the client-visible version, which stays the
+    // same when a new owner rewrites the value under its own ballot.
     private void OnWatched(WatchedState state)
     {
         var records = Shard(state.Key.Shard(_shards.Length)).Written.Values.Where(w => w.Key.Key == state.Key && w.IsDecided);

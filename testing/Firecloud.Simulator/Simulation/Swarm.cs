@@ -33,8 +33,8 @@ internal sealed record Swarm(string Name, Func<SimOptions, SimRandom, SimOptions
         var focused = Focus(options, random);
         if (this != Swarms.Broad && random.OneIn(4))
             focused = focused with { Votes = random.Pick(VoteDistributions) };
-        // Raise the gateway limit to at least the number of nodes plus one. With a lower limit, a gateway could be evicted
-        // between every two attempts and never make progress.
+        // Raise the gateway limit to at least the number of nodes plus one. With a lower limit, a coordinator could evict a
+        // gateway before each of its retries, so that its request would never complete.
         return this == Swarms.GatewayEviction
             ? focused
             : focused with

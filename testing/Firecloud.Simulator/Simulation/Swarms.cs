@@ -15,7 +15,8 @@ internal static class Swarms
     public static Swarm Broad { get; } = new("broad", (options, _) => options);
 
     /// <summary>
-    /// Gets the swarm with one contended key, shard owners that are partitioned without detecting it, and short gateway timeouts.
+    /// Gets the swarm in which clients with short timeouts contend for one key, while shard owners are partitioned from the
+    /// cluster without noticing it.
     /// </summary>
     public static Swarm StaleOwners { get; } =
         new("isolated-owner", (options, _) =>
@@ -107,8 +108,8 @@ internal static class Swarms
         );
 
     /// <summary>
-    /// Gets the swarm that combines slow syncs and crashes with partitioned owners, so that a quorum read can see a write that
-    /// its replicas then lose.
+    /// Gets the swarm that combines slow disk syncs, crashes and partitioned owners. A quorum read can then find an unsynced
+    /// write that the replicas later lose in a crash.
     /// </summary>
     public static Swarm ReadingUnsynced { get; } =
         new("unsynced-reads", (options, r) =>
@@ -156,7 +157,8 @@ internal static class Swarms
         );
 
     /// <summary>
-    /// Gets the swarm that restores backups, so that some gateways require versions far above those of the other gateways.
+    /// Gets the swarm that restores backups. After a restore, one gateway requires its writes to have much higher versions than
+    /// the other gateways do.
     /// </summary>
     public static Swarm Restoring { get; } =
         new("restore", (options, r) =>
@@ -171,8 +173,8 @@ internal static class Swarms
         );
 
     /// <summary>
-    /// Gets the swarm with process pauses and restarts, after which a node must reacquire its shards with ballots above the
-    /// promised ballots.
+    /// Gets the swarm in which nodes pause or restart, and must then reacquire their shards with higher ballots than the replicas
+    /// have promised.
     /// </summary>
     public static Swarm ProcessPauses { get; } =
         new("pauses", (options, r) =>
@@ -324,8 +326,8 @@ internal static class Swarms
         );
 
     /// <summary>
-    /// Gets the swarm that tests leases that outlast a takeover, while deposed owners keep writing and owners evict every idle
-    /// key.
+    /// Gets the swarm in which shard ownership changes while leases are active. Former owners keep writing, and owners evict idle
+    /// keys from their caches.
     /// </summary>
     public static Swarm Leasing { get; } =
         new("leases", (options, r) =>

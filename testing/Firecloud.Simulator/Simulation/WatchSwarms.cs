@@ -31,8 +31,8 @@ internal static class WatchSwarms
         );
 
     /// <summary>
-    /// Gets the swarm that uses tiny change logs with one entry per page, so that the logs overflow whenever a watcher lags. Half
-    /// of the runs inject no faults and use slow syncs under a steady load, which makes the logs overflow one after another.
+    /// Gets the swarm whose change logs are so small that they overflow whenever a watcher lags. Half of the runs replace faults
+    /// with slow disk syncs and a steady load, so that the replicas' logs overflow one after another.
     /// </summary>
     public static Swarm Overflowing { get; } = new("log-overflow", (options, r) =>
         {
@@ -44,7 +44,8 @@ internal static class WatchSwarms
                 Weights = [1, 6, 1, 1, 0, 0, 0, 1],
                 MeanCallIntervalMs = r.Pick(2, 10, 30),
                 AntiEntropyIntervalMs = r.Pick(100, 1000),
-                // Keep this limit high enough to purge tombstones. Otherwise their periodic rewrites overflow the logs forever.
+                // Keep the retransmission backlog large enough for tombstones to be purged. Otherwise, they are rewritten
+                // periodically, and the change logs never stop overflowing.
                 Proposer = options.Proposer with
                 {
                     MaxRetransmitBacklog = 100,
@@ -92,7 +93,7 @@ internal static class WatchSwarms
             }
         );
 
-    /// <summary>Gets the swarm in which a client watches all keys while members are replaced and votes move.</summary>
+    /// <summary>Gets the swarm in which a client watches all keys while members are replaced and votes are reassigned.</summary>
     public static Swarm WatchingMembershipChanges { get; } =
         new("watch-reconfiguration", (options, r) =>
             Swarms.MembershipChanges.Focus(options, r) with

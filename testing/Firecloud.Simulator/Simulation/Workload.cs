@@ -100,8 +100,8 @@ internal sealed class Workload(Simulation simulation)
     }
 
     /// <summary>
-    /// Simulates restoring a backup through a random endpoint. Later writes from that endpoint must receive versions above all
-    /// earlier ballot rounds.
+    /// Simulates restoring a backup through a random endpoint. Later writes from that endpoint must get higher versions than any
+    /// in the backup.
     /// </summary>
     public void Restore()
     {
@@ -157,8 +157,8 @@ internal sealed class Workload(Simulation simulation)
         var clientOperation = call.ClientOperation;
         if (clientOperation.HasReturned)
             return;
-        // A client that submits one request at several nodes accepts only a successful result, because another node may still
-        // execute the request.
+        // If a request was submitted at several nodes, ignore every result except success, because another node may still execute
+        // the request.
         if (clientOperation.SharedRequest is not null && result.Kind != ResultKind.Done)
             return;
         (clientOperation.Result, clientOperation.ReturnedAt) = (result, NextTimestamp());
@@ -166,9 +166,9 @@ internal sealed class Workload(Simulation simulation)
             throw new InvariantViolationException(
                 $"{clientOperation}: the write received version {result.Version}, which is not above its floor {clientOperation.Floor}."
             );
-        // Reissue the operation, because it can legitimately be unknown or refused even after the cluster has healed. It is
-        // unknown if attempts time out faster than a sync completes and their deduplication entries are evicted. It is refused if
-        // earlier requests still fill a small admission limit.
+        // Reissue the operation, because two failures are legitimate even in a healed cluster. The result is unknown if attempts
+        // time out during a slow sync and their deduplication entries are then evicted. The operation is refused if pending
+        // requests still fill the admission limit.
         if (
             clientOperation is { MustSucceed: true, TriesLeft: > 0 }
             && (result.Kind == ResultKind.Unknown || result.Reason == RefusalReason.Busy)
@@ -286,8 +286,8 @@ internal sealed class Workload(Simulation simulation)
 
     private Operation ChooseOperation(int endpoint)
     {
-        // Always write a lease at an isolated node. This produces the most important case, in which the next owner finds a lease
-        // that is not known to be chosen.
+        // An isolated node always writes a lease. This exercises the most important case: the next owner finds a lease and cannot
+        // tell whether it was chosen.
         if (
             simulation.Options.LeaseRate > 0
             && (simulation.Network.IsIsolated(endpoint) || _random.Chance(simulation.Options.LeaseRate))

@@ -1,9 +1,11 @@
-// The set of search configurations that were already visited, which is Lowe's (2017) memoization of the Wing and Gong algorithm.
+// The configurations that the linearizability search has already visited. This is Lowe's (2017) memoization of the Wing and Gong
+// algorithm.
 //
-// A configuration consists of the linearized operations and the register state. Two orders that reach the same configuration have
-// the same continuations, so the second order can be skipped. The key is exact rather than a hash, but it is still short.
-// Completed operations are linearized almost in call order, so all operations before the first missing one are stored as one
-// number, followed by the remaining non-zero words of the bit set.
+// A configuration consists of the set of linearized operations and the register state. The search can skip a configuration that
+// it reaches a second time.
+//
+// Configurations are stored exactly, not as hashes. They stay small because completed operations are linearized almost in call
+// order, so one number represents the whole linearized prefix.
 namespace Firecloud.Testing.Checker;
 
 internal sealed class ConfigurationSet(int certainCount, int indeterminateCount)
@@ -26,10 +28,12 @@ internal sealed class ConfigurationSet(int certainCount, int indeterminateCount)
     /// <param name="firstMissing">The index of the first completed operation, in call order, that is not linearized yet.</param>
     /// <param name="state">The current register state.</param>
     /// <param name="pending">
-    /// The index of the indeterminate operation that was just linearized and on which the next operation must depend, or -1 if
-    /// there is none.
+    /// The index of the operation that was just linearized, if its outcome is unknown. Otherwise -1. The next operation must
+    /// depend on this operation's effect.
     /// </param>
-    /// <param name="beforePending">The register state before the pending indeterminate operation.</param>
+    /// <param name="beforePending">
+    /// The register state before the operation at index <paramref name="pending"/> was applied.
+    /// </param>
     /// <returns>False if the search has already visited this configuration.</returns>
     public bool Add(int firstMissing, RegisterState state, int pending, RegisterState beforePending)
     {
@@ -63,8 +67,8 @@ internal sealed class ConfigurationSet(int certainCount, int indeterminateCount)
             var hash = 14695981039346656037UL;
             foreach (var word in obj)
             {
-                // The shift mixes the high bits into the low bits, because multiplication does not and the operation indexes are
-                // in the high half.
+                // Multiplication never carries high bits into low bits. The shift does, so that the operation indexes in the high
+                // half affect the 32-bit hash code.
                 hash = unchecked((hash ^ word) * 0x9E3779B97F4A7C15UL);
                 hash ^= hash >> 32;
             }

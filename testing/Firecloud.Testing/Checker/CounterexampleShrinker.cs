@@ -16,11 +16,11 @@ namespace Firecloud.Testing.Checker;
 
 internal sealed class CounterexampleShrinker(IEnumerable<Operation> operations, CheckerOptions options)
 {
-    // Limits the total shrinking time, because every attempt runs a separate search.
+    // Measures the total shrinking time, which must be limited because each candidate history requires its own search.
     private readonly Stopwatch _stopwatch = new();
 
-    // Each attempt has a small step budget, so that one hard attempt cannot use up the time. An abandoned attempt only leaves the
-    // counterexample larger.
+    // The search of each candidate history has a small budget, so that one expensive candidate cannot use up the shrinking time.
+    // If a search is abandoned, the counterexample stays valid but may be larger.
     private readonly CheckerOptions _attemptOptions = options with { MaxSteps = options.MaxSteps / 200 };
     private readonly Dictionary<(int Client, long Call), Operation> _original = operations
         .GroupBy(o => (o.Client, o.Call))
@@ -64,7 +64,8 @@ internal sealed class CounterexampleShrinker(IEnumerable<Operation> operations, 
             ? $"{original} (this response is irrelevant to the violation)"
             : o.ToString();
 
-    // Every prefix of a linearizable history is linearizable, so a binary search finds the shortest prefix that is not.
+    // Truncates the history to its shortest non-linearizable prefix. A binary search works because every prefix of a linearizable
+    // history is linearizable.
     private void TruncateHistory()
     {
         var ends = _remaining.Where(o => o.IsCertain).Select(o => o.Return).Order().ToList();
@@ -78,7 +79,8 @@ internal sealed class CounterexampleShrinker(IEnumerable<Operation> operations, 
                 low = middle + 1;
         }
         var truncated = GetPrefix(ends[high]);
-        // The result is verified, because the binary search treats an undecided check as linearizable.
+        // Check the prefix again, because the binary search assumes that a prefix is linearizable if its check reaches the search
+        // limit.
         if (IsViolation(truncated, options))
             _remaining = truncated;
     }
@@ -91,8 +93,8 @@ internal sealed class CounterexampleShrinker(IEnumerable<Operation> operations, 
                 .Where(LinearizabilityChecker.IsRelevant),
         ];
 
-    // After truncation, the violation is near the end. Most violations involve only the last operations and the operations with
-    // the same values.
+    // Tries to reduce the history to its last operations, plus the operations that share a value with the very last one. This
+    // usually succeeds, because the history was truncated right after the violation.
     private void KeepRelated()
     {
         var recent = _remaining.Where(o => o.IsCertain).OrderByDescending(o => o.Return).ToList();
@@ -113,7 +115,10 @@ internal sealed class CounterexampleShrinker(IEnumerable<Operation> operations, 
         return new[] { o.Value, o.Expected, o.Response.Value, number }.OfType<string>();
     }
 
-    /// <summary>Weakens as many of the selected operations as possible, trying large groups first.</summary>
+    /// <summary>
+    /// Simplifies as many of the selected operations as possible by removing reads and marking the outcomes of writes as unknown.
+    /// Tries large groups of operations first.
+    /// </summary>
     private void WeakenInGroups(Func<Operation, bool> isSelected)
     {
         for (var size = Math.Max(1, _remaining.Count / 2); size >= 1; size /= 2)
@@ -128,8 +133,8 @@ internal sealed class CounterexampleShrinker(IEnumerable<Operation> operations, 
     }
 
     /// <summary>
-    /// Removes the selected reads and makes the selected writes indeterminate. The change is kept if the history is still not
-    /// linearizable.
+    /// Removes the selected reads and marks the outcomes of the selected writes as unknown. Keeps the change only if the history
+    /// still violates linearizability.
     /// </summary>
     private bool TryWeaken(Func<Operation, bool> isSelected)
     {
@@ -149,8 +154,8 @@ internal sealed class CounterexampleShrinker(IEnumerable<Operation> operations, 
 
     private static Operation AsIndeterminate(Operation o) => o with { Return = Operation.Never, Response = Response.Unknown };
 
-    // Keeps an indeterminate operation only if another operation could have observed its result, directly or through other
-    // indeterminate operations (the dependency rule of KeySearch). Among equivalent operations, each observer needs at most one.
+    // Removes operations with an unknown outcome whose effect no completed operation could have observed, directly or indirectly.
+    // Of several such writes with the same effect, at most one per observer is kept.
     private static List<Operation> RemoveUnobservable(List<Operation> history)
     {
         var observers = history.Where(o => o.IsCertain && ObservesValue(o)).ToList();

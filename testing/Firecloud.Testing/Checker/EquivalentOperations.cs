@@ -30,8 +30,8 @@ internal static class EquivalentOperations
     }
 
     /// <summary>
-    /// Returns the effect of an indeterminate operation. A put or delete that returns the old value has the same effect as a
-    /// plain one.
+    /// Returns a key that identifies an operation's effect on the stored value. Whether a put or delete also returns the old
+    /// value does not affect the key.
     /// </summary>
     public static (OperationKind Kind, string? Value, string? Expected, HistoryVersion? Version, long Delta) GetEffect(
         Operation o
@@ -52,7 +52,8 @@ internal static class EquivalentOperations
             yield return o.Expected;
         if (o.IsCertain && o.Response.ValueKnown)
             yield return o.Response.Value;
-        // Written values are included, because a write of the same value can leave an indeterminate operation without effect.
+        // The value that this operation writes also counts as distinguishable. An operation with an unknown outcome has no effect
+        // if it writes the same value afterward.
         if (o.IsCertain || o.Kind == OperationKind.CompareAndSetByVersion)
             yield return o.Value;
     }

@@ -61,8 +61,8 @@ public enum OperationKind
     SetRange,
 
     /// <summary>
-    /// The store removes an expired value. If <c>Expected</c> is set, the removed value must be <c>Expected</c> or the result of
-    /// incrementing it.
+    /// Removes an expired value. If <c>Expected</c> is set, the operation removes only that value or a value that increments have
+    /// derived from it.
     /// </summary>
     Expire,
 }
@@ -92,16 +92,15 @@ public sealed record Response
     public bool ValueKnown { get; init; }
 
     /// <summary>
-    /// Gets whether a compare-and-set succeeded or a delete found a value, or null if the response did not report it.
+    /// Gets whether a compare-and-set succeeded or a delete found a value. Null if the response does not include this
+    /// information.
     /// </summary>
     public bool? Applied { get; init; }
 
     /// <summary>Gets the counter value after an increment, or null if the response did not report it.</summary>
     public long? Number { get; init; }
 
-    /// <summary>
-    /// Gets the version that the operation wrote or, for a read-only result, observed. Null if the response did not report it.
-    /// </summary>
+    /// <summary>Gets the version that the operation wrote or read, or null if the response includes no version.</summary>
     public HistoryVersion? Version { get; init; }
 
     public static Response Read(string? value, HistoryVersion? version = null) =>
@@ -114,8 +113,8 @@ public sealed record Response
         };
 
     /// <summary>
-    /// Creates a successful response without a value, as for a blind put, a delete, or a retry whose result is no longer
-    /// retained.
+    /// Creates a successful response that carries no value. Plain puts and deletes return such a response, and so does a retry
+    /// whose original result is no longer stored.
     /// </summary>
     public static Response Written(HistoryVersion? version = null) => new() { Outcome = Outcome.Done, Version = version };
 
@@ -172,8 +171,8 @@ public sealed record Response
 }
 
 /// <summary>
-/// One client call in a history. Times are ticks of a shared counter, so operation a precedes operation b exactly if a.Return
-/// &lt; b.Call.
+/// One client call in a history. The call and return times come from a shared counter, so operation <c>a</c> precedes operation
+/// <c>b</c> if and only if <c>a.Return &lt; b.Call</c>.
 /// </summary>
 public sealed record Operation(int Client, string Key, OperationKind Kind)
 {
@@ -196,13 +195,13 @@ public sealed record Operation(int Client, string Key, OperationKind Kind)
     public Response Response { get; init; } = Response.Unknown;
 
     /// <summary>
-    /// Gets a value indicating whether the operation definitely took effect between its call and its return. Otherwise it is
-    /// refused or indeterminate, and an indeterminate operation may take effect at any time after its call.
+    /// Gets a value indicating whether the operation definitely took effect between its call and its return. If false, the
+    /// operation was refused or its outcome is unknown.
     /// </summary>
     /// <remarks>
-    /// A completed compare-and-set by version that does not report whether it succeeded is treated as indeterminate. Both results
-    /// are possible in the same state, because the store can change a version without a client. This makes the check weaker but
-    /// never wrong.
+    /// This property is false for a completed compare-and-set by version that does not report whether it succeeded. The checker
+    /// cannot infer the result, because the store can change a version in the background. Treating the outcome as unknown can
+    /// miss a violation but never reports a false one.
     /// </remarks>
     public bool IsCertain =>
         Response.Outcome == Outcome.Done
@@ -210,7 +209,7 @@ public sealed record Operation(int Client, string Key, OperationKind Kind)
         && !(Kind == OperationKind.CompareAndSetByVersion && Response.Applied is null);
 
     /// <summary>
-    /// Gets the version that the response reported, or null if the response has no version that constrains the order.
+    /// Gets the version in the response of a completed operation, or null if the version is missing or is the default value.
     /// </summary>
     public HistoryVersion? ReportedVersion => IsCertain && Response.Version is { } version && version != default ? version : null;
 

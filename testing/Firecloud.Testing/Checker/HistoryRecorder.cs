@@ -11,7 +11,8 @@ namespace Firecloud.Testing.Checker;
 public sealed class HistoryRecorder
 {
     /// <summary>
-    /// A handle for an operation in flight. Pass it to <see cref="Return"/> once, or never if no response arrives.
+    /// A handle for an operation in flight. Pass it to <see cref="Return"/> when the response arrives. If no response arrives, do
+    /// not call that method.
     /// </summary>
     public sealed class Token
     {

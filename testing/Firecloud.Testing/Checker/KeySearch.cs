@@ -28,7 +28,8 @@ internal sealed class KeySearch
     private const int Fresh = -1;
     private const int None = -1;
 
-    // Id is an index into _certain, or _certain.Count plus an index into _indeterminate.
+    // One entry of the backtracking stack. Id identifies the linearized operation: completed operations are numbered first,
+    // followed by the operations with an unknown outcome.
     private readonly record struct Frame(int Id, RegisterState State, int Pending, RegisterState BeforePending, bool IsForced);
 
     private readonly List<Operation> _certain;
@@ -45,7 +46,9 @@ internal sealed class KeySearch
     private int _pending = None;
     private int _remainingCertain;
 
-    /// <param name="operations">The operations on one key, excluding refused operations and gets without a response.</param>
+    /// <param name="operations">
+    /// The operations on one key. The caller must first remove refused operations and gets that received no response.
+    /// </param>
     /// <param name="options">The options that select the version checks and pruning rules.</param>
     /// <param name="budget">The search budget, which is charged one step for every operation tried.</param>
     public KeySearch(IEnumerable<Operation> operations, CheckerOptions options, SearchBudget budget)
@@ -82,7 +85,9 @@ internal sealed class KeySearch
         return Verdict.Ok;
     }
 
-    // A cursor is Fresh, a node of the event list, or an indeterminate operation with index i, encoded as -2 - i.
+    // Tries to linearize one more operation, starting with the candidate at the cursor. The cursor is Fresh to try all
+    // candidates, an EventList node to resume at a completed operation, or -2 - i to resume at the i-th operation with an unknown
+    // outcome.
     private bool TryAdvance(int cursor)
     {
         if (cursor == Fresh)
@@ -152,7 +157,8 @@ internal sealed class KeySearch
     }
 
     /// <summary>
-    /// Returns false if the previous step placed an indeterminate operation that this operation does not depend on.
+    /// Returns true if <paramref name="o"/> may directly follow the last linearized operation. If the outcome of that last
+    /// operation is unknown, <paramref name="o"/> must depend on its effect.
     /// </summary>
     private bool DependsOnPending(Operation o, RegisterState next)
     {

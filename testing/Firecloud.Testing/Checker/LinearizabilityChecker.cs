@@ -24,8 +24,8 @@ public sealed record CheckerOptions
     public static readonly CheckerOptions Default = new();
 
     /// <summary>
-    /// Gets a value indicating whether the versions in responses must be consistent with the order. If false, only values are
-    /// checked.
+    /// Gets a value indicating whether the versions in responses must agree with the linearization order. If false, only values
+    /// are checked.
     /// </summary>
     public bool UseVersions { get; init; } = true;
 
@@ -52,11 +52,13 @@ public sealed record CheckerOptions
 /// Ok if every key is linearizable, Violation if one is not, or Undecided if a search reached its limit and no violation was
 /// found.
 /// </param>
-/// <param name="Key">The key that is not linearizable or not decided, or null if the verdict is Ok.</param>
+/// <param name="Key">The key that caused a Violation or Undecided verdict, or null if the verdict is Ok.</param>
 /// <param name="Counterexample">
 /// The operations for which no valid order exists, possibly simplified by <c>CounterexampleShrinker</c>.
 /// </param>
-/// <param name="Steps">The number of search steps over all keys, excluding those for shrinking.</param>
+/// <param name="Steps">
+/// The total number of search steps for all keys, excluding the steps spent on shrinking the counterexample.
+/// </param>
 /// <param name="Text">A human-readable description of the result.</param>
 public sealed record CheckResult(Verdict Verdict, string? Key, IReadOnlyList<Operation> Counterexample, long Steps, string Text)
 {

@@ -35,18 +35,22 @@ internal readonly record struct RegisterState(string? Value, HistoryVersion MinV
 }
 
 /// <param name="useVersions">
-/// True to check versions. If false, reported versions are ignored and a comparison with a version may have either result.
+/// True to check versions. If false, versions in responses are ignored, and a compare-and-set by version may either succeed or
+/// fail.
 /// </param>
 internal sealed class RegisterModel(bool useVersions)
 {
     /// <summary>
-    /// The spacing between written values in tests with expiration. Incrementing a value never reaches the next multiple of this
-    /// number.
+    /// The distance between the numbers that expiration tests write. Increments never add up to this distance, so a counter value
+    /// identifies the write that it started from.
     /// </summary>
     public const long CounterRange = 1000;
 
     /// <summary>Returns true if the operation is valid in the given state, and computes the next state.</summary>
-    /// <remarks>An indeterminate operation is always valid. If it has no effect, the state is unchanged.</remarks>
+    /// <remarks>
+    /// An operation with an unknown outcome is valid in every state. If such an operation has no effect, the next state equals
+    /// the given state.
+    /// </remarks>
     public bool TryStep(Operation o, RegisterState state, out RegisterState next)
     {
         next = state;
@@ -58,7 +62,7 @@ internal sealed class RegisterModel(bool useVersions)
     }
 
     /// <summary>
-    /// Returns true if the operation writes in every state, so that its version is higher than all earlier versions.
+    /// Returns true if the operation is known to have written a new version, regardless of the key's previous state.
     /// </summary>
     public static bool AlwaysWrites(Operation o) =>
         o.Kind switch
@@ -75,7 +79,8 @@ internal sealed class RegisterModel(bool useVersions)
         };
 
     /// <summary>
-    /// Returns true if the operation has no effect in any state, so that removing it cannot make a history non-linearizable.
+    /// Returns true if the operation is known not to have changed the key. Removing such an operation from a linearizable history
+    /// leaves the history linearizable.
     /// </summary>
     public static bool IsReadOnly(Operation o) =>
         o.Kind switch
@@ -144,8 +149,8 @@ internal sealed class RegisterModel(bool useVersions)
 
     private static bool TryIncrement(Operation o, string? current, ref string? value, ref bool wrote)
     {
-        // The store rejects an increment of a non-numeric value and an increment that overflows, so neither can have completed
-        // successfully.
+        // The store rejects an increment if the value is not a number or the result overflows. In these cases, the operation is
+        // valid only if its outcome is unknown.
         if (!TryParseNumber(current, out var old) || WouldOverflow(old, o.Delta))
             return !o.IsCertain;
         (value, wrote) = (FormatNumber(old + o.Delta), true);
@@ -153,8 +158,8 @@ internal sealed class RegisterModel(bool useVersions)
     }
 
     /// <summary>
-    /// Returns true if the current value can result from incrementing the first value. Written values are at least
-    /// <see cref="CounterRange"/> apart.
+    /// Returns true if increments can have turned <paramref name="first"/> into <paramref name="current"/>. This is the case if
+    /// both lie in the same interval of length <see cref="CounterRange"/>.
     /// </summary>
     private static bool IsIncrementOf(string first, string current) =>
         TryParseNumber(first, out var from) && TryParseNumber(current, out var to) && to / CounterRange == from / CounterRange;
@@ -179,7 +184,8 @@ internal sealed class RegisterModel(bool useVersions)
             next = new RegisterState(value, version, IsStrictlyAbove: false);
             return wrote ? version > state.MinVersion : state.CanBeAt(version);
         }
-        // Leave the bound unchanged until a version has been reported. This keeps the number of distinct states small.
+        // A write without a reported version puts the key's version strictly above the known lower bound. If no bound is known
+        // yet, skip this update to keep the number of distinct states small.
         if (wrote && state.MinVersion != default)
             next = next with { IsStrictlyAbove = true };
         return true;
@@ -228,8 +234,8 @@ internal sealed class RegisterModel(bool useVersions)
             return true;
         if (o.ReportedVersion == expected)
             return false;
-        // The version differs from the expected version. If the expected version was the lower bound, the version must now be
-        // strictly greater.
+        // The compare-and-set failed, so the key's version differs from the expected version. If the expected version equals the
+        // known lower bound, the key's version must be strictly above that bound.
         var advanced =
             state.MinVersion == expected && state.MinVersion != default ? state with { IsStrictlyAbove = true } : state;
         return TryApplyVersion(o, advanced, state.Value, wrote: false, out next);
