@@ -47,9 +47,10 @@ public sealed class FirecloudNode : IExtension, ILocalGateway
         );
         // Wait for the coordinator, so that every request enters the same mailbox in the order of submission. The reference and
         // the mailbox remain valid if the actor restarts.
-        _coordinator = coordinatorCreated.Task.Wait(StartTimeout)
-            ? coordinatorCreated.Task.Result
-            : throw new InvalidOperationException("The node's supervisor did not finish starting within one minute.");
+        var created = coordinatorCreated.Task;
+        _coordinator = Task.WaitAny([created], StartTimeout) == 0 && created.IsCompletedSuccessfully
+            ? created.Result
+            : throw CreateStartFailure(created.Exception?.InnerException);
         LocalGateways.Add(system, this);
     }
 
@@ -89,6 +90,7 @@ public sealed class FirecloudNode : IExtension, ILocalGateway
     /// <exception cref="StoreRefusedException">
     /// The data directory cannot be used. The message gives the reason and the remedy.
     /// </exception>
+    /// <exception cref="InvalidOperationException">The node's actors could not be started.</exception>
     public static FirecloudNode Start(ActorSystem system) => system.WithExtension<FirecloudNode, Provider>();
 
     /// <summary>Returns the node that runs in an actor system, or null if no node was started there.</summary>
@@ -213,6 +215,14 @@ public sealed class FirecloudNode : IExtension, ILocalGateway
         if (stored is var (record, identity) && ValidateMembership(settings, record, identity) is { } error)
             throw new StoreRefusedException(error);
     }
+
+    private static InvalidOperationException CreateStartFailure(Exception? cause) =>
+        new(
+            cause is null
+                ? "The node's actors did not start within one minute."
+                : $"The node's actors failed to start. Create the actor system with FirecloudNode.SystemConfig. Cause: {cause.Message}",
+            cause
+        );
 
     private static IOpenStore OpenStore(NodeSettings settings, ulong boot)
     {

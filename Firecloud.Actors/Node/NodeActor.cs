@@ -63,6 +63,20 @@ internal sealed class NodeActor : UntypedActor
 
     protected override void PreStart()
     {
+        try
+        {
+            CreateChildren();
+        }
+        catch (Exception e)
+        {
+            // FirecloudNode.Start waits for the coordinator, and must receive the cause instead of a timeout.
+            _coordinatorCreated.TrySetException(e);
+            throw;
+        }
+    }
+
+    private void CreateChildren()
+    {
         var system = Context.System;
         var provider = ((ExtendedActorSystem)system).Provider;
         var fastPath = FrameFastPath.For(system);

@@ -204,7 +204,7 @@ internal static class MemberChange
             }
         }
         var votes = record.Configuration.Votes;
-        return $"The reachable members have {votes.CountVotes(activeMembers)} votes, but {votes.Quorum} of {votes.Total} are required, not counting the departing member. "
+        return $"The change would lose the quorum, which is {votes.Quorum} of {votes.Total} votes. The reachable members, including any departing member, hold {votes.CountVotes(activeMembers)}. "
             + "Restore the unreachable members first.";
     }
 

@@ -139,7 +139,7 @@ public class MemberChangeTests
         "a:1",
         "e:1",
         new[] { 0, 1, 2 },
-        "The reachable members have 4 votes, but 3 of 5 are required, not counting the departing member."
+        "The change would lose the quorum, which is 3 of 5 votes. The reachable members, including any departing member, hold 4."
     )]
     [InlineData(
         MembershipCommand.Remove,
