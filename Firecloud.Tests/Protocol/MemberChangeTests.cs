@@ -123,7 +123,7 @@ public class MemberChangeTests
         "a:1",
         "e:1",
         new[] { 0, 1 },
-        "The reachable members have 1 votes, but 3 of 5 are required"
+        "which is 3 of 5 votes. The reachable members, including any departing member, hold 1."
     )]
     [InlineData(
         MembershipCommand.Add,
