@@ -19,8 +19,8 @@ catch (BadInputException e)
     return ExitCodes.BadInput;
 }
 
-// Disable System.CommandLine's exception handler, because it returns exit code 1, which this program reserves for a negative
-// result. Disable its signal handler too, because that handler would end the process 2 s after a signal.
+// Disable two System.CommandLine defaults. Its exception handler returns exit code 1, which here means a negative result such as
+// a missing key. Its signal handler would end the process 2 s after a signal.
 var invocation = new InvocationConfiguration { EnableDefaultExceptionHandler = false, ProcessTerminationTimeout = null };
 var isNode = parsed.CommandResult.Command.Name == ServeCommand.Name;
 
@@ -32,8 +32,8 @@ if (!isNode && parsed.CommandResult.Command != root)
     StandardOutput.RedirectConsole();
 try
 {
-    // Only asynchronous client commands need CommandCancellation to handle signals. A node installs its own handlers, and a
-    // synchronous command does not contact the cluster, so a signal can safely terminate it.
+    // Only commands that contact the cluster, which are all asynchronous, need CommandCancellation. A node installs its own
+    // signal handlers, and a signal can safely terminate any other command.
     return isNode || parsed.Action is SynchronousCommandLineAction
         ? await parsed.InvokeAsync(invocation)
         : await CommandCancellation.RunAsync(stop => parsed.InvokeAsync(invocation, stop));

@@ -14,7 +14,7 @@ internal static class DotnetSdk
     /// <summary>Runs a command that builds projects outside the solution.</summary>
     public static Task<ProcessResult> RunAsync(ProcessStartInfo info)
     {
-        // Remove the MSBuild variables, because they were inherited from the "dotnet test" command that started this process.
+        // Remove the MSBuild environment variables that this process inherited from "dotnet test".
         var inherited = info.Environment.Keys.Where(name => name.StartsWith("MSBUILD", StringComparison.OrdinalIgnoreCase));
         foreach (var name in inherited.ToList())
             info.Environment.Remove(name);

@@ -17,8 +17,8 @@ namespace Firecloud.Server;
 /// </remarks>
 public sealed class FirecloudServers : IAsyncDisposable
 {
-    // The servers stop in reverse order, so that client connections close before the HTTP server flushes telemetry to a possibly
-    // slow collector.
+    // The servers stop in the reverse of their start order. Client connections therefore close before the HTTP server flushes its
+    // telemetry, which can be slow.
     private readonly Stack<IAsyncDisposable> _running = [];
 
     private FirecloudServers() { }
@@ -50,7 +50,7 @@ public sealed class FirecloudServers : IAsyncDisposable
         if (FirecloudNode.Find(system) != node)
             throw new ArgumentException("The node does not run in the specified actor system.", nameof(node));
         var (servers, settings) = (new FirecloudServers(), node.Settings);
-        // The servers share one registry, so that failed logins on either port count towards the same limit.
+        // The Redis and HTTP servers share one user registry, so that failed logins on either port count towards the same limit.
         var users = new UserRegistry(settings.Resp.Users, system.Time());
         try
         {

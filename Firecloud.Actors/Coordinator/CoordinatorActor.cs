@@ -32,7 +32,7 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
 
     private const int IdleAfterMs = 1000;
 
-    // The limit applies per frame. The client library sends at most 500 requests in a frame.
+    // The client library sends at most 500 requests in a frame, so it never reaches this limit.
     private const int MaxRequestsPerClientFrame = 1024;
     private static readonly TimeSpan RecheckDelay = TimeSpan.FromMilliseconds(5);
 
@@ -108,7 +108,8 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
     protected override void OnReceive(object message)
     {
         _coordinator.Wake(NowMs);
-        // Update the clock for every message, because after a process pause the next tick is queued behind older messages.
+        // Update the wall clock for every message instead of only on ticks. After a process pause, other messages are processed
+        // before the next tick.
         _coordinator.WallMs = WallMs;
         if (message is not (Tick or Flush))
             OnActivity();
@@ -145,7 +146,8 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
                 break;
             case Recheck:
                 _isRecheckScheduled = false;
-                break; // The flush that is scheduled below performs the check.
+                // The Flush message that is sent at the end of this method checks for hedged requests and queued replies.
+                break;
             case ConfigurationInstalled installed:
                 (_node, _membershipView) = (_node.WithConfiguration(installed.Record), null);
                 _coordinator.Adopt(_node.Configuration);
@@ -180,8 +182,8 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
         Self.Tell(Flush.Instance, ActorRefs.NoSender);
     }
 
-    // Ticks immediately when an idle node receives work, because the last tick may be old and new timeouts must start from the
-    // current time.
+    // Records that the node has received work. If the node was idle, also ticks the coordinator, so that new timeouts start from
+    // the current time.
     private void OnActivity()
     {
         _lastActivityMs = NowMs;
@@ -311,8 +313,8 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
         _coordinator.OnRequests(batch, new ReplyTarget(sender), new Requester(address, address.Host, isTrusted));
     }
 
-    // Validates the key and the value size. Members and local callers may use reserved keys. Their requests for the membership
-    // record are exempt from the size limits, because small limits would otherwise block membership changes and restores.
+    // Validates the key and value sizes. Only members and local callers may use reserved keys. The membership record has no size
+    // limit, because a small limit would block membership changes and restores.
     private string? Validate(Key key, Operation operation, bool allowReservedKeys) =>
         allowReservedKeys && key == ConfigurationRecord.Key
             ? null

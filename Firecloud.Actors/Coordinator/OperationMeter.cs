@@ -12,7 +12,7 @@ internal sealed class OperationMeter
 {
     private const int WindowMs = 10_000;
     private const int SummaryIntervalMs = 1000;
-    private const long MaxLatencyMicros = 600_000_000; // This value equals the longest allowed operation timeout.
+    private const long MaxLatencyMicros = 600_000_000; // Ten minutes is the longest allowed operation timeout.
 
     private readonly OperationStatistics?[] _statisticsByKind = new OperationStatistics?[
         Enum.GetValues<OperationKind>().Max(k => (int)k) + 1

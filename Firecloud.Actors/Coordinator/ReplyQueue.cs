@@ -15,7 +15,10 @@ internal sealed class ReplyQueue(Func<Address, bool> hasCapacity, Action<IActorR
 
     public bool IsEmpty => _queues.Count == 0;
 
-    /// <summary>Sends a reply batch, or queues the batch if the gateway has earlier queued replies or no send capacity.</summary>
+    /// <summary>
+    /// Sends a reply batch to a gateway. The batch is queued instead if the transport has no send capacity or other replies to
+    /// that gateway are already queued.
+    /// </summary>
     public void Send(IActorRef gateway, ReplyBatch batch)
     {
         var address = gateway.Path.Address;

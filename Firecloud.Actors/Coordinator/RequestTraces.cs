@@ -32,11 +32,14 @@ internal sealed class RequestTraces
         return activity;
     }
 
-    /// <summary>Tracks the activity of a submitted request, or ends the activity if the request is not in flight.</summary>
+    /// <summary>
+    /// Tracks the trace activity of a request that was just submitted. If the request has already completed, ends the activity
+    /// instead.
+    /// </summary>
     public void OnSubmitted(PendingRequest pending, Activity? activity)
     {
-        // A request is not in flight in two cases: it completed synchronously, or the gateway was full and refused it without
-        // assigning an ID.
+        // The request may already be finished: either it completed synchronously, or a full gateway refused it before assigning
+        // an ID.
         var isInFlight = _submitted is not null && pending.Id != default;
         _submitted = null;
         if (activity is not null && !(isInFlight && TryAdd(pending.Id, activity, pending.Key)))
@@ -51,7 +54,7 @@ internal sealed class RequestTraces
         End(Remove(pending.Id)?.SetTag("firecloud.outcome", $"{result.Kind}"));
     }
 
-    /// <summary>Starts an owner activity for each traced request in a batch from another gateway.</summary>
+    /// <summary>Starts a trace activity on the shard owner for each traced request that another gateway has sent.</summary>
     public void StartOwnerActivities(RequestBatch batch)
     {
         if (!Source.HasListeners())
@@ -65,7 +68,7 @@ internal sealed class RequestTraces
         }
     }
 
-    /// <summary>Ends the owner activities of the requests that a reply batch completes.</summary>
+    /// <summary>Ends the shard owner's trace activity for each request that has a reply in the batch.</summary>
     public void End(ReplyBatch batch)
     {
         if (_inFlight.Count == 0)
@@ -76,7 +79,7 @@ internal sealed class RequestTraces
         }
     }
 
-    /// <summary>Starts a replica activity for each item of a replica request that belongs to a traced read or write.</summary>
+    /// <summary>Starts a trace activity for each call to a replica that is made on behalf of a traced read or write.</summary>
     public void StartReplicaActivities(int member, NodeContext node, ReplicaRequest request)
     {
         if (_inFlight.Count == 0)
@@ -94,7 +97,7 @@ internal sealed class RequestTraces
         }
     }
 
-    /// <summary>Ends the replica activities of the items in a replica response.</summary>
+    /// <summary>Ends the trace activities of the replica calls that a response completes.</summary>
     public void OnResponse(ReplicaResponse response)
     {
         if (_replicaCalls.Count == 0)

@@ -10,8 +10,8 @@ namespace Firecloud.Actors.Coordinator;
 internal sealed class StartupRequestBuffer(long startedMs)
 {
     /// <summary>
-    /// The time after startup during which requests are buffered, in milliseconds. After this time a node without a quorum
-    /// refuses requests immediately, because a quorum may not exist.
+    /// The length of the startup period during which requests are buffered, in milliseconds. After this period, a node that
+    /// cannot reach a quorum refuses requests immediately.
     /// </summary>
     public const int StartupPeriodMs = 2000;
 

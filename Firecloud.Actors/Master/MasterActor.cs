@@ -124,7 +124,9 @@ internal sealed class MasterActor : UntypedActor, IWithTimers
                 _changes.OnPage(page);
                 break;
             case AdminReply:
-                break; // The member could not return a page. The re-replication retries the request.
+                // An AdminReply means that a member could not return a page of keys. Ignore it, because re-replication retries
+                // the scan request.
+                break;
             case StatusRequest:
                 QueryTransportStatistics(asFrame: true);
                 break;
@@ -137,8 +139,8 @@ internal sealed class MasterActor : UntypedActor, IWithTimers
         }
     }
 
-    // Local actors may always send admin commands. The dead-letter actor is not treated as local, because Akka reports it as the
-    // sender of a remote message that has no sender.
+    // Local actors may always send admin commands. The dead-letter actor does not count as local, because Akka substitutes it
+    // when a remote message has no sender.
     private bool IsAuthorizedAdmin(IActorRef sender)
     {
         if (sender.Path.Address == Self.Path.Address && !sender.Equals(Context.System.DeadLetters))

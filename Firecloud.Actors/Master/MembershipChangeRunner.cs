@@ -103,8 +103,8 @@ internal sealed class MembershipChangeRunner(NodeContext node, IActorRef self)
         SendPending();
     }
 
-    // Plans the change, and refuses the request if the resulting configuration would be invalid. The planner reports that case by
-    // throwing ArgumentException, which is safe to catch because planning has no side effects.
+    // Plans a membership change. If the resulting configuration would be invalid, the planner throws ArgumentException and the
+    // request is refused. Catching the exception is safe because planning has no side effects.
     private PlannedChange Plan(ConfigurationRecord record, MemberRequest request)
     {
         try

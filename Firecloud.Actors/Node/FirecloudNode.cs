@@ -45,8 +45,8 @@ public sealed class FirecloudNode : IExtension, ILocalGateway
             Props.Create(() => new NodeActor(context, store, reopenStore, onContextChanged, coordinatorCreated)),
             ActorNames.Node
         );
-        // Wait for the coordinator, so that every request enters the same mailbox in the order of submission. The reference and
-        // the mailbox remain valid if the actor restarts.
+        // Wait until the coordinator exists, so that all requests go directly to its mailbox and keep their order. The actor
+        // reference remains valid if the coordinator restarts.
         var created = coordinatorCreated.Task;
         _coordinator = Task.WaitAny([created], StartTimeout) == 0 && created.IsCompletedSuccessfully
             ? created.Result
@@ -121,8 +121,8 @@ public sealed class FirecloudNode : IExtension, ILocalGateway
         var provider = ConfigurationFactory.ParseString(
             $"akka.actor.provider = {(settings.JoinsCluster ? "cluster" : "remote")}"
         );
-        // Anonymous access is disabled by default if a user list is configured. An empty list also disables it, so that removing
-        // the last user does not open the node to anonymous clients.
+        // If a user list is configured, anonymous access is disabled by default. This also applies to an empty list, so that
+        // removing the last user does not open the node to anonymous clients.
         var isAuto = SettingTypes.Find(user, "firecloud.anonymous-access")?.GetString() is null or "auto";
         if (isAuto && SettingTypes.Find(user, "firecloud.resp.users") is not null)
             user = ConfigurationFactory.ParseString("firecloud.anonymous-access = none").WithFallback(user);
@@ -177,8 +177,8 @@ public sealed class FirecloudNode : IExtension, ILocalGateway
     public Task<NodeStatus> StatusAsync(TimeSpan timeout) => _supervisor.Ask<NodeStatus>(new StatusRequest(), timeout);
 
     /// <summary>
-    /// Forces a stalled recovery to continue without a quorum of complete stores. Data that exists only on the missing members is
-    /// lost.
+    /// Forces a stalled recovery to continue although too few members with intact data are reachable to form a quorum. Data that
+    /// exists only on the missing members is lost.
     /// </summary>
     /// <param name="timeout">The maximum time to wait for the result.</param>
     /// <returns>A human-readable description of the result.</returns>
@@ -247,8 +247,8 @@ public sealed class FirecloudNode : IExtension, ILocalGateway
         );
         if (isInConfiguredSlot && (isCurrentStore || !identity.IsComplete))
             return null;
-        // The member's store has moved to a new address. The node may start, and waits until the cluster configuration contains
-        // the new address.
+        // An existing member was restarted at a new address with its current store. The node may start, and then waits until the
+        // cluster configuration contains the new address.
         if (slot < 0 && configuredMember != Firecloud.Protocol.Model.Member.Vacant && isCurrentStore)
             return null;
         if (isInConfiguredSlot)

@@ -40,8 +40,8 @@ internal sealed class KeyScan(FirecloudNode node)
     /// <summary>Reads the next page of keys, starting at a cursor.</summary>
     /// <param name="cursor">The cursor returned with the previous page, or 0 to start a new scan.</param>
     /// <param name="count">
-    /// The approximate number of keys to examine before filtering. The number may be exceeded because Merkle tree leaves are read
-    /// completely.
+    /// The approximate number of keys to examine before filtering. The scan may examine more keys, because it always finishes the
+    /// current Merkle tree leaf.
     /// </param>
     /// <param name="maxPages">
     /// The number of pages to request from each member. When this limit is reached, the method returns at the next Merkle tree

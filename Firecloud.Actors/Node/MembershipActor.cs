@@ -31,7 +31,7 @@ internal sealed class MembershipActor : UntypedActor, IWithTimers
 
     private NodeContext _node;
 
-    // This ID is used only if this node bootstraps the cluster.
+    // The ID to give the cluster if this node bootstraps it.
     private readonly ulong _newClusterId = (ulong)Random.Shared.NextInt64(1, long.MaxValue);
     private ClusterBootstrap _bootstrap;
     private readonly ILoggingAdapter _log = Context.GetLogger();
@@ -41,14 +41,15 @@ internal sealed class MembershipActor : UntypedActor, IWithTimers
     private long _lastHeartbeatMs;
     private MemberSet _immediateHeartbeatsSent;
 
-    // These are the store watermarks that were sent with the previous heartbeat.
+    // The write progress of each member's store, as reported in the last heartbeat that this node sent.
     private IReadOnlyList<StoreWatermark> _lastSentWatermarks = [];
 
     // Holds the most recent heartbeat from each member, by member index.
     private Firecloud.Protocol.Messages.Heartbeat?[] _lastHeartbeats;
     private MembershipViewChanged? _lastView;
 
-    // False if the view must be published again because the local actors have discarded their copy.
+    // Set to false when a configuration is installed. The other local actors then discard their membership view, so it must be
+    // published again.
     private bool _isViewPublished = true;
     private bool _hasJoinedAkkaCluster;
 
@@ -140,8 +141,8 @@ internal sealed class MembershipActor : UntypedActor, IWithTimers
                 continue;
             var address = _node.Peers[i].Membership.Path.Address;
             _memberByAddress[address] = i;
-            // Initialize the new reachability view with the existing sessions, because the transport reports each session only
-            // once. Otherwise, a session with an unresponsive member would never be reset.
+            // Copy the existing sessions into the new reachability view, because the transport reports each session only once.
+            // The view must know a session in order to reset it when the member stops responding.
             if (PeerDirectory.For(Context.System).IsReachable(address))
                 _reachability.SetLinkState(i, true);
         }
@@ -191,8 +192,8 @@ internal sealed class MembershipActor : UntypedActor, IWithTimers
         return bootstrap;
     }
 
-    // Sends heartbeats when they are due. After the store has made progress, a heartbeat is due on the next tick even in an idle
-    // cluster, because members use the reported progress (the store watermarks) to detect a stale store.
+    // Sends heartbeats when they are due. An idle cluster sends them less often, but new writes trigger a heartbeat on the next
+    // tick. Members need the write progress in heartbeats to detect a stale store.
     private void SendHeartbeatsIfDue()
     {
         var watermarks = _bootstrap.CreateHeartbeat().StoreWatermarks;
@@ -217,8 +218,8 @@ internal sealed class MembershipActor : UntypedActor, IWithTimers
         _reachability.OnRequestSent(member, NowMs);
     }
 
-    // Sends a heartbeat immediately when a member that is marked unreachable sends one, because that member may have just
-    // installed the current epoch. This happens at most once per member and epoch, to prevent an endless exchange.
+    // Sends an immediate heartbeat to a member that is marked unreachable but has just contacted this node. The member may have
+    // just installed the current epoch. To prevent an endless exchange, this is done only once per member and epoch.
     private void SendFirstImmediateHeartbeat(int member)
     {
         if ((_reachability.Reachable | _immediateHeartbeatsSent).Contains(member))
@@ -235,8 +236,8 @@ internal sealed class MembershipActor : UntypedActor, IWithTimers
             .Membership.Tell(_node.EncodeWithoutClusterId(_bootstrap.OnHeartbeat(heartbeat)), ActorRefs.NoSender);
     }
 
-    // Handles a frame from a different epoch. A sender with an older epoch receives the local configuration, and a sender with a
-    // newer epoch is asked for its configuration.
+    // Handles a frame from a different epoch. If the sender is behind this node, sends it the local configuration. If the sender
+    // is ahead, requests its configuration.
     private void OnEpochMismatch(Frame frame)
     {
         if (Sender.IsNobody())
@@ -319,7 +320,8 @@ internal sealed class MembershipActor : UntypedActor, IWithTimers
         if (!_memberByAddress.TryGetValue(address, out var member) || member == _node.Self)
             return;
         _reachability.SetLinkState(member, reachable);
-        // Send another heartbeat on the next tick, because the first one may arrive before the receiving actor has started.
+        // Repeat the heartbeat on the next tick. The heartbeat that is sent below may arrive before the peer's membership actor
+        // has started.
         _lastHeartbeatMs = 0;
         if (reachable)
             SendHeartbeat(member);

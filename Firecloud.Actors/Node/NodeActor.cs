@@ -69,7 +69,7 @@ internal sealed class NodeActor : UntypedActor
         }
         catch (Exception e)
         {
-            // FirecloudNode.Start waits for the coordinator, and must receive the cause instead of a timeout.
+            // Pass the exception to FirecloudNode.Start, which would otherwise wait for the coordinator until it times out.
             _coordinatorCreated.TrySetException(e);
             throw;
         }
@@ -81,8 +81,8 @@ internal sealed class NodeActor : UntypedActor
         var provider = ((ExtendedActorSystem)system).Provider;
         var fastPath = FrameFastPath.For(system);
         _events = Context.ActorOf(Props.Create(() => new NodeEventsActor(_node.Configuration, _node.Self)), "events");
-        // A disk-backed replica needs a mailbox for blocking actors, because a disk read can block the receive thread for longer
-        // than the other members' failure detection timeout.
+        // A disk-backed replica must not run on the network receive thread. A slow disk read could block that thread until the
+        // other members consider this node failed.
         var replicaMailbox = _node.Settings.Storage.IsOnDisk ? BlockingActorMailbox.Id : Mailboxes.DefaultMailboxId;
         var replica = Context.ActorOf(
             Props

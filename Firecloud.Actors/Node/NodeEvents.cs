@@ -9,7 +9,10 @@ namespace Firecloud.Actors.Node;
 public interface INodeEvent;
 
 /// <summary>Indicates that the node has installed the membership of a new epoch.</summary>
-/// <param name="Epoch">The epoch, which increases with each step of a membership change, a forced recovery and a restore.</param>
+/// <param name="Epoch">
+/// The epoch number. It increases whenever a membership change, a forced recovery or a restore installs a new set of members or
+/// votes.
+/// </param>
 /// <param name="Votes">The votes of each member, by its <c>host:port</c> address.</param>
 public sealed record MembershipChanged(uint Epoch, IReadOnlyDictionary<string, int> Votes) : INodeEvent;
 
@@ -18,7 +21,8 @@ public sealed record MembershipChanged(uint Epoch, IReadOnlyDictionary<string, i
 public sealed record MemberReachable(string Address) : INodeEvent;
 
 /// <summary>
-/// Indicates that a previously reachable member has stopped responding, was removed, or has not yet responded in a new epoch.
+/// Indicates that a member is no longer reachable. The member has stopped responding, was removed, or has not responded since the
+/// epoch changed.
 /// </summary>
 /// <param name="Address">The member's <c>host:port</c> address.</param>
 public sealed record MemberUnreachable(string Address) : INodeEvent;

@@ -6,8 +6,8 @@ namespace Firecloud.Actors.Node;
 
 /// <summary>Converts the node's internal notifications to <see cref="INodeEvent"/>s and publishes the changes.</summary>
 /// <remarks>
-/// Only this actor publishes node events, so no change can be lost between sending the current state to a new subscriber and
-/// subscribing it.
+/// Only this actor publishes node events. A new subscriber therefore receives the current state and then every later change, with
+/// no gap in between.
 /// </remarks>
 internal sealed class NodeEventsActor : UntypedActor
 {

@@ -1,6 +1,6 @@
 // Scan requests come from operations that read all keys, such as backup and export. This actor passes one request at a time to
-// the replica, so that a vote is delayed by at most one page read. The actor also encodes the pages, which keeps that work off
-// the replica's thread.
+// the replica, so that scans delay a Paxos request by at most one page read. The actor also encodes the pages, which keeps that
+// work off the replica's thread.
 using Akka.Actor;
 using Firecloud.Actors.Shared;
 using Firecloud.Protocol.Messages;
@@ -14,7 +14,8 @@ internal sealed class ScanActor(NodeContext node, IActorRef replica) : UntypedAc
 {
     private const int MaxWaiting = 64;
 
-    // A timeout is needed because a replica never responds if its store has failed or was recreated.
+    // A replica whose store has failed or was recreated may never respond to a pending scan request, so the request must time
+    // out.
     private const int ReplicaTimeoutMs = 5000;
 
     // The replica is processing the request at the head of the queue.
@@ -33,8 +34,8 @@ internal sealed class ScanActor(NodeContext node, IActorRef replica) : UntypedAc
             case ConfigurationInstalled installed:
                 _node = _node.WithConfiguration(installed.Record);
                 break;
-            // Accept only the page with the current nonce. Any other page may have been read before the current request arrived,
-            // and could be stale.
+            // The nonce identifies the current request. A page with a different nonce belongs to an earlier request and may be
+            // stale.
             case ScanResponse page when page.Nonce == _currentNonce && _queue.Count > 0:
                 Respond(page with { Nonce = _queue.Peek().Request.Nonce });
                 break;

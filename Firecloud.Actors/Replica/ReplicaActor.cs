@@ -27,7 +27,7 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
     private const int DiskChecksPerSizeUpdate = 10;
     private const int TickMs = 20;
 
-    // This is about half the interval between expiration checks and between disk space checks.
+    // An idle replica ticks about twice per expiration check and per disk space check.
     private const int IdleTickMs = 125;
 
     private readonly IOpenStore _store;
@@ -115,8 +115,8 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
         // An exception that reports a corrupt store is not caught here, so that the supervisor can restart the replica.
     }
 
-    // Returns true for Confirm requests, which read only in-memory state, and for flushes, which only start a sync. Running these
-    // messages inline saves a thread switch for reads at the shard owner.
+    // Returns true if a message can be handled without blocking on the disk. Confirm requests read only in-memory state, and a
+    // flush only starts a sync. These messages run on the sender's thread, which saves a thread switch on reads.
     private static bool CanRunWithoutDiskAccess(object message) =>
         message switch
         {
@@ -155,8 +155,8 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
                 _replica.OnConfigurationCommitted(update.Record);
                 break;
             case StaleStoreDetected stale:
-                // Treat a stale store, such as one restored from a snapshot, as corrupt. Like a store with a truncated log, it
-                // has lost Paxos promises.
+                // A stale store, such as one restored from a snapshot, has lost Paxos promises. Treat it as corrupt, so that the
+                // replica recovers from the other members.
                 if (stale.StoreId == _store.Identity.Id)
                     throw new StoreCorruptedException(
                         $"The store in {_node.Settings.Storage.DataDirectory} is stale and cannot be trusted. {stale.Reason}"
@@ -268,7 +268,8 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
         _replica.OnTick(now, _node.Time.UnixMs());
         if (_replica.CanVote)
             ReportAntiEntropy(_replica.AntiEntropy);
-        // Only recovery and repair need frequent ticks. The idle tick interval is short enough for the remaining periodic work.
+        // Tick frequently only while the replica is recovering or repairing data. All other periodic work can run at the idle
+        // interval.
         _ticker.IsBusy = !_replica.CanVote || _replica.AntiEntropy.MissingRecords > 0 || _replica.HasPendingStateRequests;
     }
 
@@ -321,7 +322,7 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
         var output = _replica.Flush();
         foreach (var outgoing in output.Immediate)
         {
-            // Switch the context first, because the following messages must be encoded with the new epoch.
+            // Update the node context before sending, because the remaining messages must be encoded with the new epoch.
             if (outgoing.Message is ReplicaConfigurationInstalled installed)
                 _node = _node.WithConfiguration(installed.Record);
             Send(ResolveRecipient(outgoing));
@@ -342,7 +343,8 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
             messages.ForEach(Send);
             _replica.OnSynced();
             if (_replica.HasOutput)
-                // Flush synchronously, so that the notification of a new epoch is sent before any other message is processed.
+                // Flush now instead of queuing a Flush message. If the sync installed a new epoch, the other actors must be
+                // notified before the replica processes another message.
                 OnFlush();
             return;
         }

@@ -84,10 +84,12 @@ internal sealed class AccessPolicy
 
     private readonly bool _hasSecret;
 
-    /// <param name="anonymous">The value of <c>anonymous-access</c>, or null for auto.</param>
-    /// <param name="kv739">The value of <c>kv739</c>, or null for auto.</param>
+    /// <param name="anonymous">The value of the <c>anonymous-access</c> setting, or null if the setting is <c>auto</c>.</param>
+    /// <param name="kv739">Whether the kv739 text protocol is enabled, or null if the setting is <c>auto</c>.</param>
     /// <param name="hasSecret">True if a shared secret is configured for the cluster members.</param>
-    /// <param name="resp">The settings with the users and the client CA.</param>
+    /// <param name="resp">
+    /// The RESP settings, which contain the user accounts and the certificate authority for client certificates.
+    /// </param>
     public AccessPolicy(AccessLevel? anonymous, bool? kv739, bool hasSecret, RespSettings resp)
     {
         _hasSecret = hasSecret;
@@ -137,7 +139,7 @@ internal sealed class AccessPolicy
     /// Returns the principal of a UDP peer. If the cluster has no secret, peers cannot be authenticated, so every peer is treated
     /// as a member.
     /// </summary>
-    /// <param name="peer">The identity that the peer has proved, or null if it has no session.</param>
+    /// <param name="peer">The authenticated identity of the peer, or null if the peer has no session.</param>
     public Principal? ForPeer(PeerIdentity? peer) =>
         !_hasSecret || peer is { Client: null } ? Member
         : peer is { Client: { } name } ? new Principal(name, AccessLevel.Write, [])

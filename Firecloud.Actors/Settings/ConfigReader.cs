@@ -50,7 +50,7 @@ internal sealed class ConfigReader(Config config, string path)
     /// the runtime.
     /// </summary>
     /// <param name="key">The name of the setting, relative to the section.</param>
-    /// <param name="max">The upper bound, in bytes, for the limit that is calculated when the setting is 0.</param>
+    /// <param name="max">The maximum default limit, in bytes. This maximum applies only when the setting is 0.</param>
     public long ReadMemoryLimit(string key, long max) =>
         ReadLongBytes(key, 0, TiB) switch
         {

@@ -128,14 +128,14 @@ public sealed class NodeSettings
     public int HeartbeatIntervalMs { get; }
 
     /// <summary>
-    /// Gets the heartbeat response timeout, in milliseconds, which is at least three heartbeat intervals. When the timeout
-    /// expires, the session is reset even if other datagrams still arrive.
+    /// Gets the time to wait for a heartbeat response, in milliseconds. After this time the session with the member is reset,
+    /// even if other datagrams from the member still arrive.
     /// </summary>
     public int UnresponsiveTimeoutMs => Math.Max(2000, 3 * HeartbeatIntervalMs);
 
     /// <summary>
-    /// Gets a value indicating whether the node serves the kv739 text protocol. Null enables the protocol only if no secret or
-    /// login is required.
+    /// Gets a value indicating whether the node serves the kv739 text protocol. If the value is null, the protocol is enabled
+    /// only on a node that requires no authentication.
     /// </summary>
     public bool? Kv739 { get; }
 

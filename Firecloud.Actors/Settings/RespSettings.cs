@@ -143,8 +143,8 @@ public sealed class RespSettings
     public int IdleTimeoutMs { get; }
 
     /// <summary>
-    /// Gets a value indicating whether protected mode is enabled. In protected mode, a node with no users or client certificates
-    /// configured serves only local clients.
+    /// Gets a value indicating whether protected mode is enabled. In this mode, the node serves only local clients unless users
+    /// or client certificates are configured.
     /// </summary>
     public bool IsProtected { get; }
 
@@ -175,7 +175,8 @@ public sealed class RespSettings
     public string ClientCrl { get; }
 
     /// <summary>
-    /// Gets a value indicating whether a client is logged in without a password if its certificate subject matches a user name.
+    /// Gets a value indicating whether a client certificate can replace a password. If true, a client is logged in as the user
+    /// whose name matches the certificate subject.
     /// </summary>
     public bool SubjectIsUser { get; }
 

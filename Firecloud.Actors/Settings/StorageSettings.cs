@@ -79,7 +79,10 @@ public sealed class StorageSettings
     /// </summary>
     public long ScrubBytesPerSecond { get; }
 
-    /// <summary>Returns the directories of this node's corrupt stores that were moved aside and have not been deleted.</summary>
+    /// <summary>
+    /// Returns the directories that hold corrupt stores of this node. The node moves a corrupt store aside instead of deleting
+    /// it.
+    /// </summary>
     internal IReadOnlyList<string> GetMovedAsideDirectories() => IsOnDisk ? StoreDirectory.GetMovedAside(DataDirectory) : [];
 
     internal RocksStoreOptions CreateStoreOptions(int self, Configuration configuration) =>
@@ -96,8 +99,8 @@ public sealed class StorageSettings
             ScrubBytesPerSecond = ScrubBytesPerSecond,
         };
 
-    // Resolves a symbolic link, so that renaming a corrupt store and creating its replacement both happen on the disk that the
-    // link points to.
+    // Resolves a symbolic link. A corrupt store must be renamed and recreated on the disk that the link points to, not next to
+    // the link.
     private static string ResolveSymbolicLink(string directory)
     {
         directory = Path.TrimEndingDirectorySeparator(directory);

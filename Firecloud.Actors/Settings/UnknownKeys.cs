@@ -44,7 +44,7 @@ internal static class UnknownKeys
             ? value.GetObject().Items.SelectMany(item => Walk(item.Value, $"{path}.{QuoteIfNeeded(item.Key)}"))
             : [(path, value)];
 
-    // Quotes a key that contains a dot, a comma or a space, as .NET type names do.
+    // Quotes a key that contains a dot, a comma or a space, such as a .NET type name.
     private static string QuoteIfNeeded(string key) => key.AsSpan().ContainsAny("., ") ? $"\"{key}\"" : key;
 
     // Computes the Levenshtein edit distance, keeping only two rows of the matrix.

@@ -4,8 +4,7 @@ using Firecloud.Protocol.Messages;
 namespace Firecloud.Actors.Shared;
 
 /// <summary>
-/// Sends periodic ticks to an actor, frequently while the actor is busy and less often while it is idle, because every tick wakes
-/// a thread.
+/// Sends periodic ticks to an actor. An idle actor receives ticks less often, because every tick wakes a thread.
 /// </summary>
 /// <param name="timers">The timer scheduler of the actor that receives the ticks.</param>
 /// <param name="busyIntervalMs">The tick interval while the actor is busy, in milliseconds.</param>

@@ -84,7 +84,7 @@ internal sealed class SharedNodeState(ILoggingAdapter log, TimeProvider time)
 
 /// <summary>
 /// Provides an actor with the settings, configuration, peers and codec for one epoch. When a new configuration is installed, each
-/// actor replaces its context by calling <see cref="WithConfiguration"/>, starting with the replica.
+/// actor replaces its context by calling <see cref="WithConfiguration"/>. The replica actor does so first.
 /// </summary>
 internal sealed class NodeContext
 {

@@ -60,7 +60,7 @@ public sealed class NodeCounters
     public long DivergentKeys { get; internal set; }
 
     /// <summary>
-    /// Gets the number of shards that differed in the most recent anti-entropy round with each member, by member index.
+    /// Gets, for each member index, the number of shards that differed from that member in the most recent anti-entropy round.
     /// </summary>
     public IReadOnlyList<int> DifferingShards { get; internal set; } = [];
 
@@ -73,7 +73,7 @@ public sealed class NodeCounters
     public StoreStatus? Store { get; internal set; }
 
     /// <summary>
-    /// Gets or sets the store watermark that this node has recorded for each member. Only tests read this property.
+    /// Gets or sets the highest write progress that this node has seen from each member's store. Only tests read this property.
     /// </summary>
     internal IReadOnlyList<Firecloud.Protocol.Messages.StoreWatermark> StoreWatermarks { get; set; } = [];
 

@@ -9,7 +9,9 @@ namespace Firecloud.Actors.Shared;
 /// <param name="Suspected">
 /// The reachable members that are suspected because their responses are overdue. Requests prefer other members.
 /// </param>
-/// <param name="Voting">The members that most recently reported that they can vote, including this node.</param>
+/// <param name="Voting">
+/// The members that can vote, according to their latest heartbeat responses. Includes this node if it can vote.
+/// </param>
 /// <param name="State">The voting state of this node.</param>
 /// <param name="ClusterId">The cluster ID, or 0 if this node has not joined a cluster.</param>
 /// <param name="Full">The members whose disks are too full to accept new values.</param>
@@ -38,7 +40,8 @@ internal sealed record MembershipViewChanged(
     public MemberSet Usable => Reachable & Voting;
 
     /// <summary>
-    /// Gets the usable members that became available only recently. Other members are preferred as shard owners.
+    /// Gets the reachable voting members that became available only recently. They are avoided as shard owners while they warm
+    /// up.
     /// </summary>
     public MemberSet WarmingUp { get; init; }
 }
@@ -71,8 +74,7 @@ internal sealed record ConfigurationInstalled(ConfigurationRecord Record, StoreO
 internal sealed record LocalMemberRemoved(ConfigurationRecord Record);
 
 /// <summary>
-/// Notifies the replica that its store is stale, which means that the store is older than a state that other members have already
-/// seen.
+/// Notifies the replica that its store is stale. A stale store has lost writes that it had already reported to other members.
 /// </summary>
 /// <param name="StoreId">The ID of the stale store. See <see cref="StoreIdentity.Id"/>.</param>
 /// <param name="Reason">A human-readable description of the evidence that the store is stale.</param>

@@ -71,12 +71,12 @@ internal sealed class WatchActor(NodeContext node) : UntypedActor, IWithTimers
         }
         if (_isFlushScheduled)
             return;
-        // Defer the flush behind the queued messages, so that their responses are batched.
+        // Queue the flush behind the messages that are already in the mailbox, so that all their responses are sent in one batch.
         _isFlushScheduled = true;
         Self.Tell(Flush.Instance, ActorRefs.NoSender);
     }
 
-    // Frames come from other members, and from clients through the client router, which forwards only watch requests.
+    // A frame is either a change log response from another member or a watch request from a client.
     private void OnFrame(Frame frame, long now)
     {
         if (!_node.TryDecode(frame, out var message) || message is not (WatchRequest or ChangesResponse))

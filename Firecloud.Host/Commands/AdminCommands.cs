@@ -6,8 +6,8 @@ using Firecloud.Protocol.Messages;
 namespace Firecloud.Host.Commands;
 
 /// <summary>
-/// Defines the <c>recover --force</c> and <c>bootstrap</c> commands, with which an operator overrides the safety checks that
-/// block a node from recovering or from bootstrapping a cluster.
+/// Defines the <c>recover --force</c> and <c>bootstrap</c> commands. An operator uses them to override the safety checks that
+/// make a node wait for unavailable members.
 /// </summary>
 internal static class AdminCommands
 {

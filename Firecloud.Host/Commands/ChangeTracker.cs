@@ -13,7 +13,7 @@ namespace Firecloud.Host.Commands;
 /// <summary>The state of an accepted membership change or forced recovery, according to the status of one node.</summary>
 internal enum ChangeState
 {
-    /// <summary>The change is in progress, or the status is too old to show its result.</summary>
+    /// <summary>The change is in progress, or the reporting node has not learned of the change yet.</summary>
     Pending,
 
     /// <summary>The change completed successfully.</summary>
@@ -31,8 +31,8 @@ internal enum ChangeState
 internal readonly record struct ChangeProgress(ChangeState State, string? Detail = null);
 
 /// <summary>
-/// Waits for a change that the cluster has accepted. If the wait fails, the outcome is reported as unknown, because the change
-/// may still complete.
+/// Waits for a membership change or forced recovery to complete. If the wait fails, the outcome is reported as unknown, because
+/// the operation may still complete.
 /// </summary>
 internal static class ChangeTracker
 {
@@ -58,8 +58,8 @@ internal static class ChangeTracker
             return new ChangeProgress(ChangeState.Pending);
         var goal = MemberChange.FormatMembers(committed.Goal ?? committed.Configuration);
         var actual = string.Join(", ", status.Members.Select(m => $"{m.Address}={m.Votes}"));
-        // An abort has no target membership, so there is nothing to compare. Any target in a later status belongs to a change
-        // that another operator started.
+        // Skip the comparison with the target membership for an abort command, which has no target. If the status shows a target,
+        // it belongs to a new change that another operator has started.
         var isAbort = request.Command == MembershipCommand.Abort;
         if (!isAbort && status.Goal == goal)
             return new ChangeProgress(ChangeState.Pending, status.Change);
@@ -90,7 +90,7 @@ internal static class ChangeTracker
     /// <summary>Polls all members until the status of one member shows that the change is complete.</summary>
     /// <returns>The first status that shows the completed change.</returns>
     /// <exception cref="FirecloudException">
-    /// The change did not complete while this method waited, so its outcome is unknown.
+    /// The change was abandoned, or the wait ended before the change completed. The outcome is unknown.
     /// </exception>
     public static async Task<NodeStatus> WaitAsync(
         FirecloudClient client,
@@ -173,8 +173,8 @@ internal static class ChangeTracker
         }
         catch (OperationCanceledException)
         {
-            // It is safe to report a refusal, because nothing has been sent yet. Once a change has been sent, cancellation throws
-            // FirecloudException instead of OperationCanceledException.
+            // Nothing has been sent yet, so it is safe to report that nothing changed. Cancellation after the request was sent
+            // throws FirecloudException instead.
             return Printer.PrintFailure("refused", "The command was interrupted. Nothing was changed.", json, ExitCodes.Refused);
         }
     }

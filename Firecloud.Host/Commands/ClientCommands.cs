@@ -295,7 +295,8 @@ internal static class ClientCommands
     }
 
     /// <summary>
-    /// Adds a parse error if the list of nodes is empty, and for each entry that is not a valid host:port address.
+    /// Validates a list of node addresses. Reports a parse error for an empty list and for each entry that is not a valid
+    /// host:port address.
     /// </summary>
     public static void ValidateNodes(OptionResult result, string[] nodes)
     {

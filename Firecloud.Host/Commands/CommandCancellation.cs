@@ -21,9 +21,9 @@ internal static class CommandCancellation
 
     /// <summary>Runs a command and returns the exit code of the process.</summary>
     /// <remarks>
-    /// After a signal, the command has <see cref="CleanupTimeout"/> to report its outcome. The exit code is 128 plus the signal
-    /// number if the command is then cancelled, is refused or does not finish in time. That exit code does not indicate whether
-    /// in-flight writes were applied.
+    /// After a signal, the command must report its outcome within <see cref="CleanupTimeout"/>. If it is cancelled, is refused or
+    /// takes too long, the exit code is 128 plus the signal number. That exit code does not indicate whether in-flight writes
+    /// were applied.
     /// </remarks>
     public static async Task<int> RunAsync(Func<CancellationToken, Task<int>> command)
     {
@@ -43,8 +43,8 @@ internal static class CommandCancellation
                 code = ExitCodes.SignalBase + _signal;
             }
         }
-        // After Ctrl-C, send SIGINT again so that this process is terminated by the signal. A shell aborts a loop or script only
-        // if the command was terminated by SIGINT, and not if it merely exits with code 130.
+        // After Ctrl-C, raise SIGINT again so that the signal terminates this process. A shell aborts a loop or script only when
+        // a command is terminated by SIGINT. Exit code 130 alone does not have that effect.
         if (code == ExitCodes.SignalBase + Libc.SigInt && OperatingSystem.IsLinux() && Terminal.IsForeground)
         {
             if (_signal == Libc.SigInt || _callerMissedCtrlC)
@@ -70,8 +70,8 @@ internal static class CommandCancellation
     }
 
     /// <summary>
-    /// Sends SIGINT to this process group at exit, so that the calling script is interrupted too. Call this method when Ctrl-C
-    /// reached only the child's process group.
+    /// Arranges for SIGINT to be sent to this process group at exit, so that the calling script is also interrupted. Call this
+    /// method if Ctrl-C was delivered only to a child process that was running in the foreground.
     /// </summary>
     public static void PropagateCtrlCToCaller() => _callerMissedCtrlC = true;
 

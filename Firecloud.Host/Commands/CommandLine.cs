@@ -5,9 +5,9 @@ namespace Firecloud.Host.Commands;
 
 /// <summary>Parses the command line so that no key or value is mistaken for syntax.</summary>
 /// <remarks>
-/// System.CommandLine gives a meaning to many ordinary strings: /h, @file, [name], -hello (bundled options), --json:x, and true
-/// or false after a flag. This class separates options from operands by the rules of getopt, and passes all operands after "--".
-/// If the arguments name no command, they are the arguments of <c>serve</c>.
+/// System.CommandLine treats many ordinary strings as syntax, such as /h, @file, [name], -hello and --json:x. This class
+/// therefore separates options from operands by the rules of getopt, and places all operands after "--". If no command is given,
+/// <c>serve</c> is assumed.
 /// </remarks>
 internal static class CommandLine
 {
@@ -15,8 +15,7 @@ internal static class CommandLine
     private const string EndOfOptionsHint =
         "To pass it as a key or value, put it after --, for example: firecloud put -- KEY -VALUE.";
 
-    // These arguments and options accept the empty string as data. For all others, an empty string is rejected as a missing name
-    // or path.
+    // The arguments and options for which an empty string is a valid value. All others reject an empty string.
     private static readonly string[] NamesThatAllowEmpty = ["KEY", "VALUE", "PREFIX", "COMMAND", "--expected"];
 
     /// <summary>Parses the arguments of the process.</summary>
@@ -91,7 +90,7 @@ internal static class CommandLine
                     $"'{helpName}' prints help and cannot be combined with other arguments. {EndOfOptionsHint}"
                 );
         }
-        // Without a command, the program runs a node, unless an option of the root command such as --version is present.
+        // Default to the serve command if no command is given. Options of the root command, such as --version, are the exception.
         if (command == root && !root.Options.Any(o => options.Contains(o.Name)))
             (command, path) = (serve, [serve.Name]);
         if (command.Name == LockCommand.Name && (i == args.Length || operands.Count > 1))

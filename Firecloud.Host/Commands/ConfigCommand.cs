@@ -61,8 +61,8 @@ internal static partial class ConfigCommand
         foreach (var (path, value) in GetLeafSettings(effective).OrderBy(s => s.Path, StringComparer.Ordinal))
         {
             var source = pathsBySource.Find(l => l.Paths.Contains(path)).Source ?? DefaultSource;
-            // Omit the defaults of the transport settings that the node derives from firecloud.members, because those defaults
-            // are never used.
+            // Omit the default host name, port and member list of the transport. The node always replaces them with values
+            // derived from firecloud.members.
             if (source == DefaultSource && DerivedSettings.Contains(path))
                 continue;
             yield return $"{$"{path} = {FormatValue(path, value)}", -70} # {source}";
@@ -75,7 +75,7 @@ internal static partial class ConfigCommand
     private static string FormatValue(string path, HoconValue value)
     {
         if (value.IsObject())
-            return Redacted; // An object here is a named client secret.
+            return Redacted; // The only setting with an object value is a named client secret.
         if (value.IsString())
             return FormatString(path, value.GetString());
         return $"[{string.Join(", ", SettingTypes.GetItems(value).Select(item => FormatValue(path, item)))}]";

@@ -67,8 +67,8 @@ internal static class InitCommand
                 Printer.PrintError(e.Message);
                 return TryDelete(directories) ? ExitCodes.BadInput : ExitCodes.Unknown;
             }
-            // Print only after all files have been written. A failure to print results in exit code 6, which tells the caller
-            // that the command completed and only its output was lost.
+            // Print only after all files have been written. If printing fails, the exit code (6) then correctly reports that the
+            // command completed and only its output was lost.
             directories.ForEach(Console.WriteLine);
             return ExitCodes.Success;
         });
@@ -136,8 +136,7 @@ internal static class InitCommand
             throw new ConfigurationException(
                 $"The directory {outputDirectory} is not empty. Specify a different directory or delete its contents."
             );
-        // Give the first member a second vote to break ties, but only if the number of members is even, because an odd number
-        // cannot tie.
+        // If the number of members is even, give the first member a second vote to break ties.
         var votes = members.Select((_, i) => i == 0 && members.Count % 2 == 0 ? 2 : 1);
         var areHostsUnique = members.Select(m => m.Host).Distinct().Count() == members.Count;
         var password = RandomNumberGenerator.GetHexString(32, lowercase: true);

@@ -8,7 +8,8 @@ namespace Firecloud.Host.Commands;
 /// </summary>
 internal static class KeyValueArguments
 {
-    private const int MaxValueBytes = 8 << 20; // The largest allowed value of firecloud.limits.value.
+    // This is the highest value that the firecloud.limits.value setting allows.
+    private const int MaxValueBytes = 8 << 20;
 
     private static readonly Option<bool> KeyBase64Option = new("--key-base64")
     {
@@ -81,7 +82,7 @@ internal static class KeyValueArguments
         if (!parseResult.GetValue(StdinOption))
             return parseResult.GetValue(value) is { } text ? StoreValue.FromString(text) : default(StoreValue?);
         var bytes = new byte[MaxValueBytes + 1];
-        // The read cannot be cancelled, so it runs on another thread and only the wait for it is cancelled.
+        // Reading standard input cannot be cancelled. Read on another thread, so that cancellation can at least end the wait.
         var length = await Task.Run(() => ReadInput(bytes), cancellationToken).WaitAsync(cancellationToken);
         return length <= MaxValueBytes
             ? StoreValue.FromByteArray(bytes[..length])

@@ -207,7 +207,7 @@ internal static class MemberCommands
         }
         if (!reply.Done)
             return Printer.PrintFailure("refused", reply.Message, json, ExitCodes.Refused);
-        // A dry run commits no record, so there is nothing to wait for.
+        // Return immediately if --no-wait was specified or nothing was committed, as in a dry run.
         if (reply.Committed is not { } committed || parseResult.GetValue(NoWait))
         {
             var steps = new JsonArray([.. reply.Message.Split('\n').Select(s => (JsonNode)s)]);
@@ -239,8 +239,8 @@ internal static class MemberCommands
         }
         catch (IOException)
         {
-            // Ignore the output error for now and keep waiting. The exit code for failed output (6) implies that the membership
-            // change completed, so the error is reported later, when printing the result fails too.
+            // Ignore the write error and keep waiting for the membership change. Failing now would return exit code 6, which
+            // implies that the change completed. The error occurs again when the final result is printed.
         }
     }
 

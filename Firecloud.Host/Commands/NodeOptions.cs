@@ -7,8 +7,8 @@ using Firecloud.Host.Settings;
 namespace Firecloud.Host.Commands;
 
 /// <summary>
-/// Reads the settings of a node from, in order of precedence, the command line, the environment and a configuration file. All
-/// other settings default to the values in reference.conf.
+/// Reads the settings of a node. The command line takes precedence over the environment, and the environment over the
+/// configuration file. Defaults come from reference.conf.
 /// </summary>
 internal static class NodeOptions
 {

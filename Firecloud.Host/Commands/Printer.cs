@@ -12,8 +12,8 @@ using Firecloud.Transport.Logs;
 namespace Firecloud.Host.Commands;
 
 /// <summary>
-/// Prints results as text or JSON and returns the exit code. Stored data is escaped wherever it shares the output with other
-/// text. In JSON, bytes that are not UTF-8 are printed as base64.
+/// Prints results as text or JSON and returns the exit code. Keys and values are escaped when they are printed alongside other
+/// text. In JSON, data that is not valid UTF-8 is printed as Base64.
 /// </summary>
 /// <remarks>
 /// A failure to write a result throws an <see cref="IOException"/>. A failure to write an error message is ignored, because the
@@ -102,7 +102,9 @@ internal static class Printer
     public static int PrintNumber(FirecloudResult<long> outcome, bool json) =>
         Print(outcome, json, number => PrintResult(json, ExitCodes.Success, $"{number}", ("number", number)));
 
-    /// <summary>Prints a failure as unknown if the operation may have taken effect, and otherwise as refused.</summary>
+    /// <summary>
+    /// Prints a failure. The status is "unknown" if the operation may have taken effect, and "refused" otherwise.
+    /// </summary>
     public static int PrintFailure(FirecloudException e, bool json) =>
         e.IsOutcomeUnknown
             ? PrintFailure("unknown", e.Message, json, ExitCodes.Unknown)
@@ -191,8 +193,8 @@ internal static class Printer
         : Utf8.IsValid(presentBytes.Span) ? (name, Encoding.UTF8.GetString(presentBytes.Span))
         : (name + "Base64", Convert.ToBase64String(presentBytes.Span));
 
-    // Escapes a value, or returns the placeholder if there is no value. If a stored value has the same text as a placeholder, its
-    // first byte is escaped so that a reader can distinguish the two.
+    // Escapes a value, or returns the placeholder text if there is no value. A stored value that looks like a placeholder, such
+    // as "(absent)", has its first byte escaped so that the two can be distinguished.
     private static byte[] EscapeValue(ReadOnlyMemory<byte>? value, string placeholder)
     {
         if (value is not { } bytes)

@@ -31,7 +31,7 @@ internal static class SecretOptions
 
     /// <param name="command">The command to add the options to.</param>
     /// <param name="isNodeCommand">
-    /// True if the command runs a node. A node validates the secret file later, together with any other secrets in its settings.
+    /// True if the command runs a node. In that case the secret file is validated at node startup instead of during parsing.
     /// </param>
     public static void AddTo(Command command, bool isNodeCommand = false)
     {

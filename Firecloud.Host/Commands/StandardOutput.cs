@@ -20,7 +20,10 @@ internal static class StandardOutput
     /// <exception cref="IOException">The output device is full, or the reader has closed the pipe.</exception>
     public static void Write(ReadOnlySpan<byte> bytes) => Stream.Write(bytes);
 
-    /// <summary>Calls an action when the reader closes the output, even if nothing is being written.</summary>
+    /// <summary>
+    /// Calls an action when the reading end of standard output is closed. The closure is detected even while this process writes
+    /// nothing.
+    /// </summary>
     public static void OnClosed(Action action)
     {
         if (!OperatingSystem.IsLinux())
@@ -29,8 +32,8 @@ internal static class StandardOutput
 
         void Wait()
         {
-            // Block until the reader closes the output. With no events requested, poll reports only errors and hangups. It
-            // returns -1 when a signal interrupts it, in which case the call is repeated.
+            // Block until the reader closes the pipe. Because no events are requested, poll returns only on an error or a hangup.
+            // Retry if a signal interrupts the call.
             var request = new Libc.PollRequest(Descriptor: 1, Requested: 0, Returned: 0);
             while (Libc.poll(ref request, 1, Timeout.Infinite) < 0) { }
             action();
@@ -39,14 +42,15 @@ internal static class StandardOutput
 
     private static Stream Open()
     {
-        // The console stream of .NET silently ignores a broken pipe, so open the file descriptor directly, except on Windows.
+        // The .NET console stream silently ignores a broken pipe. On Unix, open the file descriptor directly to detect that
+        // error.
         if (OperatingSystem.IsWindows())
             return Console.OpenStandardOutput();
         try
         {
             var output = new FileStream(new SafeFileHandle(1, ownsHandle: false), FileAccess.Write, bufferSize: 0);
-            // Use the console stream for a regular file. A FileStream tracks its own position, so it would overwrite data that
-            // others write to the same file (2>&1).
+            // If the output is a regular file, use the console stream. A FileStream tracks its own position, so it would
+            // overwrite error messages that are redirected to the same file.
             return output.CanSeek ? Console.OpenStandardOutput() : output;
         }
         catch (Exception e) when (e is IOException or UnauthorizedAccessException or ArgumentException)

@@ -91,8 +91,8 @@ internal static class StatusCommand
             while (true)
             {
                 var survey = await SurveyAsync(client, seeds, requestTimeout, cancellationToken);
-                // Add the discovered members to the seeds of the next poll, so that polling still works if the nodes that the
-                // user specified fail.
+                // Also query the discovered members in the next poll, so that polling continues if the nodes on the command line
+                // go down.
                 if (survey.Members.Count > 0)
                     seeds = [.. survey.Members.Select(m => m.Address), .. nodes];
                 var faults = ClusterChecks.FindFaults(survey.Nodes);

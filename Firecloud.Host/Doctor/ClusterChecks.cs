@@ -75,7 +75,7 @@ internal static class ClusterChecks
                 "Check the end of the node's log, and start the node if it is not running."
             );
 
-    // Returns the addresses of the nodes that report the target as reachable, or of those that report it as unreachable.
+    // Returns the addresses of the nodes that report the given reachability for the target node.
     private static string GetObservers(NodeProbeResult target, List<NodeProbeResult> nodes, bool isReachable) =>
         string.Join(
             ", ",
@@ -104,8 +104,8 @@ internal static class ClusterChecks
         }
         else if (status.State != "voting")
         {
-            // Report the state explicitly. A node that does not vote can look healthy, because it still serves requests by
-            // forwarding them to a quorum of the other members.
+            // Report a non-voting node as a fault. Such a node can look healthy, because it still serves requests by forwarding
+            // them to the other members.
             yield return new Finding(
                 node.Node,
                 $"The node is not voting (state: {status.State}). {status.NotVotingReason}".TrimEnd(),
@@ -177,8 +177,7 @@ internal static class ClusterChecks
         }
     }
 
-    // Reports the nodes whose value of a property differs from the most common value. Used for properties that must be equal on
-    // all nodes.
+    // Checks a property that must be equal on all nodes, and reports each node that differs from the most common value.
     private static IEnumerable<Finding> FindMismatches(
         IEnumerable<NodeProbeResult> nodes,
         Func<NodeStatus, string> describe,
@@ -244,8 +243,8 @@ internal static class ClusterChecks
         }
     }
 
-    // Reports nodes whose clock differs from the local clock. A node reads its clock at some point between the request and the
-    // response, so only a reading outside that interval counts as skew.
+    // Reports nodes whose clock differs from the local clock. To exclude network delay, only a time before the request was sent
+    // or after the response arrived counts as skew.
     private static IEnumerable<Finding> FindClockSkew(List<NodeProbeResult> nodes)
     {
         foreach (var node in nodes.Where(n => n.Status!.ClockMs > 0))

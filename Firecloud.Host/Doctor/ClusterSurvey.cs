@@ -8,7 +8,7 @@ namespace Firecloud.Host.Doctor;
 
 /// <summary>The statuses of all members of a cluster, discovered from the member lists of the specified nodes.</summary>
 /// <param name="Nodes">
-/// The results for the members in slot order, followed by the results for specified nodes that are not members.
+/// The status result of each member, in member order. Nodes that the user specified but that are not members come last.
 /// </param>
 /// <param name="Members">The newest member list that any node reported. The list is empty if no node responded.</param>
 internal sealed record ClusterSurvey(IReadOnlyList<NodeProbeResult> Nodes, IReadOnlyList<MemberStatus> Members)
@@ -63,8 +63,8 @@ internal sealed record ClusterSurvey(IReadOnlyList<NodeProbeResult> Nodes, IRead
     }
 
     /// <summary>
-    /// Creates a survey of the specified nodes and the current members. Former members that appear only in outdated member lists
-    /// are omitted.
+    /// Builds a survey from status results. The survey covers the seed nodes and the current members, and omits former members
+    /// that appear only in outdated member lists.
     /// </summary>
     /// <param name="seeds">The addresses of the nodes that were queried first.</param>
     /// <param name="results">The results for all addresses that were contacted.</param>

@@ -116,8 +116,8 @@ internal static class MachineChecks
         return findings;
     }
 
-    // Returns an error message for the first file that the current user cannot write, or null if there is no such file. Such
-    // files remain after a node has run as another user, such as root.
+    // Returns an error message for the first file that the current user cannot write, or null if all files are writable. A node
+    // that was run as another user, such as root, leaves such files behind.
     private static string? FindUnwritableFile(string dataDirectory)
     {
         foreach (var file in Directory.EnumerateFiles(dataDirectory, "*", SearchOption.AllDirectories))
@@ -173,8 +173,8 @@ internal static class MachineChecks
                 );
             using (var stream = new FileStream(file, FileMode.CreateNew, FileAccess.Write, FileShare.Delete))
             {
-                // Unlink the probe file immediately, because the node refuses to start if a leftover file is in its data
-                // directory.
+                // Delete the test file while it is still open, so that it cannot be left behind. A node refuses to start if its
+                // data directory contains an unexpected file.
                 File.Delete(file);
                 var stopwatch = Stopwatch.StartNew();
                 for (var i = 0; i < SyncCount; i++)

@@ -7,13 +7,13 @@ namespace Firecloud.Host.Jobs;
 
 /// <summary>Describes how a job ended. A job is a supervised command together with all of its descendant processes.</summary>
 /// <param name="ExitCode">The exit code of the command, or 128 + n if signal n terminated the command.</param>
-/// <param name="WasRevoked">True if the job lost its permission to run (the lock) before all of its processes had ended.</param>
+/// <param name="WasRevoked">True if the lock was lost before all processes of the job had ended.</param>
 /// <param name="HadLeftoverProcesses">
 /// True if the command exited while other processes of the job were still running. Those processes were terminated.
 /// </param>
 /// <param name="ExceededGrace">True if processes were killed because the grace period had ended.</param>
 /// <param name="InterceptedCtrlC">
-/// True if SIGINT from the terminal ended the command and did not reach the caller's process group.
+/// True if Ctrl-C ended the command while the command had the terminal. In that case, the calling script did not receive SIGINT.
 /// </param>
 internal sealed record JobResult(
     int ExitCode,
@@ -39,7 +39,8 @@ internal sealed class Job(TimeSpan gracePeriod, Func<bool> mayRun, Action<string
 {
     private const int PollMs = 20;
 
-    // The time for which remaining processes may keep running after the command exits, so that a filter such as tee can finish.
+    // The time that child processes may keep running after the command exits, in milliseconds. This lets a filter such as tee
+    // finish its output.
     private const int DrainMs = 500;
     private const int KillWarningDelayMs = 5000;
     private const int SetChildSubreaper = 36; // PR_SET_CHILD_SUBREAPER
@@ -71,8 +72,8 @@ internal sealed class Job(TimeSpan gracePeriod, Func<bool> mayRun, Action<string
     /// <exception cref="Win32Exception">The program cannot be executed.</exception>
     public JobResult Run(string path, string[] arguments, (string Name, string Value) variable)
     {
-        // Reset SIGCHLD to its default action, so that this class can collect the command's exit status. If SIGCHLD were ignored,
-        // the kernel would reap the command first. The .NET runtime would do the same when running as PID 1.
+        // Reset SIGCHLD to its default action, so that waitpid can return the command's exit status. Otherwise the kernel (if
+        // SIGCHLD is ignored) or the .NET runtime (if this process is PID 1) would reap the command first.
         _ = Libc.signal(Libc.SigChld, Libc.SigDefault);
         _ = Libc.prctl(SetChildSubreaper, 1, 0, 0, 0);
         // Ignore the job-control stop signals, because this process could neither renew the lock nor kill the job while it is
@@ -82,8 +83,8 @@ internal sealed class Job(TimeSpan gracePeriod, Func<bool> mayRun, Action<string
         // Record the descendants that already exist, so that they are not treated as part of the job. Examples are the watchdog
         // and the reader of a process substitution such as "> >(tee log)".
         _unrelatedProcessIds = [.. ProcessTable.GetDescendants([]).Select(p => p.Id)];
-        // Give the terminal to the command at startup only if both input and output are attached to the terminal. In other cases,
-        // such as a pipeline, the caller keeps the terminal until the command tries to use it.
+        // Make the command the terminal's foreground process group only if neither input nor output is redirected. Otherwise, as
+        // in a pipeline, wait until the command tries to use the terminal.
         _wantsTerminal = !Console.IsInputRedirected && !Console.IsOutputRedirected;
         if (!mayRun())
             return new JobResult(0, WasRevoked: true, false, false, false);
@@ -91,8 +92,8 @@ internal sealed class Job(TimeSpan gracePeriod, Func<bool> mayRun, Action<string
         watchdog?.Arm(_leaderId);
         var result = Supervise();
         watchdog?.Disarm();
-        // Take the terminal back if its foreground process group no longer exists. If the group still exists, the shell has
-        // already reclaimed the terminal and must keep it.
+        // Make this process the terminal's foreground group again if the current foreground group has exited. A foreground group
+        // that still exists belongs to the shell, which has already taken the terminal back.
         if (_hadTerminal && Terminal.ForegroundGroup is > 0 and var group && !Libc.GroupExists(group))
             Terminal.ForegroundGroup = Libc.getpgrp();
         return result;
@@ -154,13 +155,13 @@ internal sealed class Job(TimeSpan gracePeriod, Func<bool> mayRun, Action<string
             sentTerm |= signal == Libc.SigTerm;
             killAt = Math.Min(killAt, now + (long)gracePeriod.TotalMilliseconds);
             SendSignal(signal);
-            // Resume the job too, because a stopped process does not handle the signal until it continues.
+            // Also send SIGCONT, because a stopped process does not handle a termination signal until it is resumed.
             SendSignal(Libc.SigCont);
         }
     }
 
-    // Reading /proc is not atomic, but an empty result is reliable even while processes fork and exit. Every descendant is a
-    // child of this process or descends from one, and a child stays in /proc until Reap collects it.
+    // Returns true if all processes of the job have ended. Reading /proc is not atomic, but it cannot miss a running job. Every
+    // descendant is, or descends from, a direct child of this process, and a child stays in /proc until Reap collects it.
     private bool HasEnded() => !Libc.GroupExists(_leaderId) && ProcessTable.GetDescendants(_unrelatedProcessIds).Count == 0;
 
     private void SendSignal(int signal)
@@ -194,7 +195,7 @@ internal sealed class Job(TimeSpan gracePeriod, Func<bool> mayRun, Action<string
             return;
         Terminal.ForegroundGroup = _leaderId;
         (_wantsTerminal, _hadTerminal) = (false, true);
-        // Resume the job, because the kernel has stopped it if it tried to use the terminal while in the background.
+        // Resume the job. The kernel stops a background job that tries to use the terminal.
         _ = Libc.kill(-_leaderId, Libc.SigCont);
     }
 }

@@ -5,7 +5,10 @@ using System.Text;
 
 namespace Firecloud.Host.Jobs;
 
-/// <summary>Starts a program as a shell would, in a new process group and with the state that this process inherited.</summary>
+/// <summary>
+/// Starts a program in a new process group, as a shell would. The program receives the environment, signal dispositions and
+/// open-file limit that this process was started with.
+/// </summary>
 /// <remarks>
 /// <see cref="System.Diagnostics.Process"/> is unsuitable: it searches the application and working directories before PATH,
 /// cannot create a process group, re-encodes the environment and leaves SIGPIPE ignored.
@@ -33,7 +36,7 @@ internal static class Launcher
     private static readonly int[] AlwaysResetSignals = [Libc.SigPipe, 32, 33];
 
     /// <summary>Resolves a program name through PATH. A name that contains a slash is returned unchanged.</summary>
-    /// <returns>The first executable match. If no match is executable, the first match, or null if there is no match.</returns>
+    /// <returns>The first executable file that matches; otherwise the first non-executable match; otherwise null.</returns>
     public static string? Find(string name)
     {
         if (name.Contains('/', StringComparison.Ordinal))
@@ -52,8 +55,8 @@ internal static class Launcher
     /// <param name="arguments">The program name and its arguments.</param>
     /// <param name="variable">An environment variable to add or replace.</param>
     /// <param name="defaultSignals">
-    /// The signals to reset to their default action in the program. These are signals that this process ignores but that its
-    /// caller did not ignore.
+    /// The signals to reset to their default action in the program. Pass the signals that this process chose to ignore after it
+    /// started.
     /// </param>
     /// <exception cref="Win32Exception">The program cannot be executed.</exception>
     public static int Start(string path, string[] arguments, (string Name, string Value) variable, int[] defaultSignals)
@@ -108,8 +111,8 @@ internal static class Launcher
         nint[] argv = [.. arguments.Select(Libc.ToCString).Select(CopyToNative), 0];
         nint[] envp = [.. environment.Select(CopyToNative), 0];
 
-        // The program must inherit the caller's open-file limit, but posix_spawn has no attribute for resource limits. Apply the
-        // caller's limit to this process during the call, and restore the previous limit afterwards.
+        // The program must inherit the open-file limit that this process was started with, but posix_spawn cannot set resource
+        // limits. Temporarily apply that limit to this process while spawning.
         var limit = new ulong[2];
         var hasLimit = Libc.prlimit(0, OpenFilesLimit, null, limit) == 0;
         if (hasLimit && input is null && GetCallerOpenFileLimit(limit[1]) is { } soft)
@@ -124,10 +127,9 @@ internal static class Launcher
         return error == 0 ? id : throw new Win32Exception(error);
     }
 
-    // Returns the soft open-file limit that this process was started with, or null if the limit is unknown. The .NET runtime
-    // raises the soft limit before any managed code runs, so the original value must come from scripts/firecloud or from the
-    // parent process. The parent's value is used only if its hard limit equals ours. A different hard limit means that the limits
-    // were changed between fork and exec.
+    // Returns the soft open-file limit that this process was started with, or null if it is unknown. The .NET runtime raises the
+    // limit at startup, so the original value is taken from scripts/firecloud or from the parent process. The parent's value is
+    // ignored if the parent has a different hard limit, because the limits were then changed between fork and exec.
     private static ulong? GetCallerOpenFileLimit(ulong hard)
     {
         var passed = Environment.GetEnvironmentVariable($"{ScriptPrefix}OPEN_FILES");

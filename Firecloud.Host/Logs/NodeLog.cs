@@ -51,9 +51,9 @@ internal sealed class NodeLog : AkkaLog
             : (0, line);
 
     /// <summary>
-    /// Derives a logger category from an Akka log source, for example "links" from
-    /// "akka.udp://firecloud@a:1/user/firecloud/links" or "remoting" from "remoting (akka://firecloud)". Suffixes that identify
-    /// an individual client are removed, because the logger factory caches every category forever.
+    /// Derives a logger category from an Akka log source. For example, "akka.udp://firecloud@a:1/user/firecloud/links" becomes
+    /// "links". Suffixes that identify an individual client are removed, because the logger factory caches every category
+    /// forever.
     /// </summary>
     public static string GetCategory(string source)
     {

@@ -49,8 +49,8 @@ internal static partial class EnvironmentSettings
         ];
     }
 
-    // Rejects a security-related variable whose name has the wrong case or the wrong underscores. The variable would otherwise be
-    // ignored, and the node would start without the intended protection.
+    // Rejects a security-related variable whose name is misspelled only in its case or underscores. The variable would otherwise
+    // be ignored, and the node would start without the intended protection.
     private static void RejectMisspelledNames(List<string> names)
     {
         foreach (var expected in SecurityVariables.Except(names))

@@ -5,8 +5,7 @@ using Microsoft.Extensions.Logging;
 namespace Firecloud.Host.Startup;
 
 /// <summary>
-/// Waits for host name resolution at startup, because a machine that is booting may start its services before its own name
-/// resolves.
+/// Waits at startup until the node's host name resolves. A booting machine may start its services before name resolution works.
 /// </summary>
 internal static class HostNameResolution
 {

@@ -8,8 +8,8 @@ internal static class MinimumMemoryCheck
 {
     private const long MiB = 1 << 20;
 
-    // In a container, the runtime limits its heap to 75% of the memory limit, for example to 192 MiB of 256 MiB. A node runs
-    // under load with a container limit of 256 MiB, but is killed with a limit of 192 MiB.
+    // A node needs a container limit of 256 MiB under load, and is killed at 192 MiB. The runtime gives the heap 75% of that
+    // limit, so this threshold lies between the two heap sizes (192 MiB and 144 MiB).
     private const long MinHeapBytes = 160 * MiB;
 
     /// <summary>Returns an error message if the heap limit is too low, or null if the limit is sufficient.</summary>

@@ -6,18 +6,15 @@ using Firecloud.Server.Kv739;
 namespace Firecloud.Host.Startup;
 
 /// <summary>
-/// Warms up a node by sending it one request of each kind before the node reports that it is serving. The first requests run cold
-/// code and take up to 100 ms, which exceeds the timeout of some clients.
+/// Sends a node one request of each kind before the node reports that it is ready. The first requests are slow because they run
+/// cold code. They can take up to 100 ms, which exceeds the timeout of some clients.
 /// </summary>
 internal static class WarmUp
 {
     private const int TimeoutMs = 2000;
     private const long TimeToLiveMs = 1000;
 
-    /// <summary>
-    /// Runs the warm-up requests. A request is retried while the node has no quorum or is not ready; any other result, including
-    /// a refusal, is final.
-    /// </summary>
+    /// <summary>Runs the warm-up requests. A request is retried only while the node has no quorum or is not ready.</summary>
     public static async Task RunAsync(FirecloudNode node)
     {
         node.IsWarmingUp = true;

@@ -10,7 +10,7 @@ using Xunit;
 
 namespace Firecloud.IntegrationTests.Bench;
 
-/// <summary>Checks the requests that the benchmark sends to etcd and the responses that it counts as successes.</summary>
+/// <summary>Checks which requests the benchmark sends to etcd, and which responses the benchmark counts as successes.</summary>
 public sealed class EtcdConnectionTests
 {
     private static readonly Dataset Data = new(3);

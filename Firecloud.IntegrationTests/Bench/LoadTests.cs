@@ -12,7 +12,7 @@ public sealed class LoadTests
     [Theory]
     [InlineData(0.5)]
     [InlineData(0.99)]
-    public void KeyChooser_draws_ranks_from_a_Zipf_distribution(double skew)
+    public void KeyChooser_key_popularity_follows_a_Zipf_distribution(double skew)
     {
         const int keys = 1000,
             draws = 400_000;
@@ -52,7 +52,7 @@ public sealed class LoadTests
     [InlineData(2)]
     [InlineData(3)]
     [InlineData(10_000)]
-    public void KeyChooser_returns_only_key_indexes_below_the_key_count(int keys)
+    public void KeyChooser_returns_only_valid_key_indexes(int keys)
     {
         var chooser = new KeyChooser(keys, 0.99, seed: 7, KeyChooser.Zeta(keys, 0.99));
         for (var i = 0; i < 10_000; i++)
@@ -60,11 +60,11 @@ public sealed class LoadTests
     }
 
     [Fact]
-    public async Task PacedCallers_record_a_delay_for_every_call_that_is_due_while_the_store_is_paused()
+    public async Task OpenLoopGenerator_records_a_delay_for_every_call_scheduled_during_a_store_pause()
     {
-        // One client starts a call every millisecond, and the store responds immediately except for one pause of 200 ms. In a
-        // closed loop, only one call would observe the pause. At a fixed rate, the pause delays every call that was scheduled
-        // during it, and about half of those calls are delayed by 100 ms or more.
+        // The client starts a call every millisecond. The store responds immediately, except during one pause of 200 ms. About
+        // 200 calls are scheduled during the pause, and about half of them wait 100 ms or more. A closed-loop client would record
+        // only one slow call.
         using var window = new MeasurementWindow();
         var store = new PausingStore(pauseAfterCalls: 100, TimeSpan.FromMilliseconds(200));
         var callers = new OpenLoopGenerator([store], new Workload { Rate = 1000 }, window, seed: 1);
@@ -90,7 +90,7 @@ public sealed class LoadTests
     }
 
     [Fact]
-    public async Task ClosedCallers_start_the_next_batch_only_after_all_calls_have_completed()
+    public async Task ClosedLoopGenerator_starts_the_next_batch_only_after_all_calls_have_completed()
     {
         using var window = new MeasurementWindow();
         var store = new ManualStore();

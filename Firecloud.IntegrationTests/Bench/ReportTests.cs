@@ -23,7 +23,7 @@ public sealed class ReportTests
     }
 
     [Fact]
-    public void RatioTable_shows_Firecloud_relative_to_the_other_store_and_leaves_unmeasured_cells_empty()
+    public void RatioTable_shows_a_ratio_only_when_both_stores_were_measured()
     {
         var (puts, gets) = (new Workload { Clients = 64 }, new Workload { ReadFraction = 1, Clients = 64 });
         Result[] results =
@@ -47,7 +47,7 @@ public sealed class ReportTests
     }
 
     [Fact]
-    public void GrowthPoints_replace_a_remeasured_curve_and_keep_the_other_curves()
+    public void GrowthPoints_replace_only_the_curve_that_was_measured_again()
     {
         var earlier = GrowthPoints.Read(null);
         foreach (var x in (int[])[1, 10])
@@ -64,7 +64,7 @@ public sealed class ReportTests
     }
 
     [Fact]
-    public void Replace_updates_a_marked_section_and_returns_null_if_the_marker_is_missing()
+    public void ReplaceSection_replaces_text_only_between_matching_markers()
     {
         const string page = "a\n<!-- begin x -->\nold\n<!-- end x -->\nb\n";
         Assert.Equal("a\n<!-- begin x -->\nnew\n<!-- end x -->\nb\n", ReportDirectory.ReplaceSection(page, "x", "new\n"));
@@ -88,7 +88,7 @@ public sealed class ReportTests
 
     // The plot can render its labels only if a font is installed on the machine.
     [Fact]
-    public void Plot_shows_the_title_the_legend_and_the_original_values_at_the_ticks()
+    public void Plot_contains_the_expected_text_labels()
     {
         var svg = XDocument.Parse(new Plot("a < b", "x", "y", [new Line("line", [(1, 100), (10, 2000)])]).ToSvg());
         var labels = svg.Descendants().Where(e => e.Name.LocalName == "text").Select(e => e.Value.Trim());

@@ -39,7 +39,7 @@ public sealed class TargetsTests
     }
 
     [Fact]
-    public void TargetsTable_compares_the_median_of_the_per_round_ratios_with_the_target()
+    public void TargetsTable_compares_the_median_ratio_with_the_target()
     {
         var (ours, theirs, absent) = (Figure("ours"), Figure("theirs"), Figure("absent"));
         PerformanceTarget[] rows =

@@ -39,7 +39,7 @@ public sealed class DeployFilesTests
     }
 
     [Fact]
-    public void Kubernetes_manifest_refers_only_to_objects_that_it_defines()
+    public void Kubernetes_manifest_has_no_dangling_references()
     {
         var labels = $"{StatefulSetSpec["template"]["metadata"]["labels"]}";
         foreach (var resource in _objects)

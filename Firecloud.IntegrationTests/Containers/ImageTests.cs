@@ -136,7 +136,8 @@ public sealed class ImageTests(ITestOutputHelper output) : IAsyncLifetime
     [AttributeUsage(AttributeTargets.Method)]
     private sealed class ContainersFactAttribute : FactAttribute
     {
-        // The podman arguments for a trial container that uses the host's root file system and therefore needs no image.
+        // The podman arguments that check whether this machine can run containers. The container uses the host's root file
+        // system, so no image is needed.
         private static readonly string[] TrialRunArguments = ["run", "--rm", "--network", "podman", "--rootfs", "/:O", "true"];
 
         public ContainersFactAttribute() =>

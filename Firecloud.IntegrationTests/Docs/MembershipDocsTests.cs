@@ -7,14 +7,13 @@ using Xunit.Abstractions;
 namespace Firecloud.IntegrationTests.Docs;
 
 /// <summary>
-/// Runs the membership commands in docs/operations/deployment.md as written, with the addresses replaced by those of a test
-/// cluster.
+/// Runs the membership commands from docs/operations/deployment.md against a test cluster. Only the node addresses are changed.
 /// </summary>
 public sealed partial class MembershipDocsTests(ITestOutputHelper output)
 {
     private const string Program = "/opt/firecloud/Firecloud.Host";
 
-    // Maps the last octet of each new node's address in the document to the member slot that the node is configured with.
+    // The member slot of each node that deployment.md adds to the cluster, keyed by the last octet of the node's IP address.
     private static readonly Dictionary<int, int> SlotsByLastOctet = new()
     {
         [5] = 3,
@@ -29,7 +28,7 @@ public sealed partial class MembershipDocsTests(ITestOutputHelper output)
         var page = await File.ReadAllTextAsync(Path.Combine(Command.Root, "docs", "operations", "deployment.md"));
         var section = page[page.IndexOf("## Change the members", StringComparison.Ordinal)..];
         section = section[..section.IndexOf("## What happens", StringComparison.Ordinal)];
-        await cluster.CrashAsync(3); // The document assumes that this node has failed.
+        await cluster.CrashAsync(3); // The example in deployment.md assumes that the fourth node has failed.
         var commands = section.Split('\n').Where(l => l.StartsWith(Program, StringComparison.Ordinal)).ToList();
         Assert.Equal(7, commands.Count);
         foreach (var command in commands)

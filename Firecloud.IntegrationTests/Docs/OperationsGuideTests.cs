@@ -6,7 +6,7 @@ using Xunit.Abstractions;
 
 namespace Firecloud.IntegrationTests.Docs;
 
-/// <summary>Runs the setup commands in docs/operations/deployment.md as written against four simulated machines.</summary>
+/// <summary>Runs the setup commands from docs/operations/deployment.md on four simulated machines.</summary>
 public sealed partial class OperationsGuideTests(ITestOutputHelper output) : IDisposable
 {
     private readonly string _directory = Directory.CreateTempSubdirectory("firecloud-machines-").FullName;
@@ -27,8 +27,8 @@ public sealed partial class OperationsGuideTests(ITestOutputHelper output) : IDi
         var verifyCommands = blocks[4].Split('\n');
         var status = Assert.Single(verifyCommands, l => l.EndsWith(" status", StringComparison.Ordinal));
 
-        // The solution build has already run the analyzers. With the analyzers disabled, this build can reuse the output of
-        // scripts/test.sh.
+        // Disable the analyzers so that this build can reuse the build output of scripts/test.sh. The solution build already runs
+        // the analyzers.
         AssertSucceeded(
             await DotnetSdk.RunInRepositoryAsync(Command.Program("env", "RunAnalyzers=false", "bash", "-ec", blocks[0]))
         );

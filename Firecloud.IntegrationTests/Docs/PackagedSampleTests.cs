@@ -104,7 +104,8 @@ public sealed partial class PackagedSampleTests(SharedCluster shared, PackedSamp
         Assert.True(run.ExitCode == 0, $"{run}");
         Assert.Matches(@"^hello, version 1\.\S+\s+visit \d+\s+$", run.Output);
 
-        // With deps.json, the .NET host would detect the missing assembly before Firecloud does.
+        // Delete deps.json. Otherwise, the .NET host would report the missing assembly before Firecloud's own dependency check
+        // runs.
         File.Delete(Path.ChangeExtension(program, ".deps.json"));
         File.Delete(Path.Combine(directory, "out", "Google.Protobuf.dll"));
         var broken = await PackedSamples.RunAsync(directory, program);
@@ -122,8 +123,9 @@ public sealed partial class PackagedSampleTests(SharedCluster shared, PackedSamp
         AssertConsoleSampleOutput(await PackedSamples.RunAsync(samples.Folder, program, _node));
     }
 
-    // Trimming without dynamic code has the same restrictions as Native AOT and builds faster. The build still takes about a
-    // minute, so the default test run relies on the trimming and AOT analyzers of the solution build.
+    // This test uses trimming as a faster substitute for Native AOT: with dynamic code disabled, the restrictions are the same.
+    // The build still takes about a minute, so the test is excluded from the default run. That run relies on the trimming and AOT
+    // analyzers instead.
     [Fact, Trait("Category", "Soak")]
     public async Task Console_sample_runs_when_it_is_trimmed()
     {

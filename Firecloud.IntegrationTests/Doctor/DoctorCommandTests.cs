@@ -38,8 +38,8 @@ public sealed class DoctorCommandTests
     [LabFact]
     public async Task Doctor_reports_problems_with_the_machine_setup()
     {
-        // This script runs the doctor as a user that does not own the data files, with an MTU that is too small and a configured
-        // receive buffer that exceeds the kernel's limit.
+        // This script runs the doctor command with three problems: the user does not own the data files, the MTU is too small,
+        // and the configured receive buffer exceeds the kernel's limit.
         const string WrongUserScript = """
             chown nobody "$1/data" && touch "$1/data/CURRENT" && ip link set lo mtu 1000
             exec setpriv --reuid nobody --regid nogroup --clear-groups dotnet "$0" doctor --config "$1/node.conf"
@@ -50,7 +50,7 @@ public sealed class DoctorCommandTests
         Assert.Matches(@"does not have write access to \S+/data/CURRENT", report);
         AssertReported("chown -R nobody");
 
-        // This script runs the doctor on a 64 MiB disk on which each fsync takes 50 ms.
+        // This script runs the doctor command on a 64 MiB disk where each fsync takes 50 ms.
         const string SlowDiskScript = """
             mount -t tmpfs -o size=64m tmpfs "$1/data"
             strace -f -qqq -o /dev/null -e trace=fsync -e inject=fsync:delay_exit=50000 dotnet "$0" doctor --config "$1/node.conf"

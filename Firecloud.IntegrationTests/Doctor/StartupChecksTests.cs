@@ -48,7 +48,7 @@ public sealed class StartupChecksTests : IDisposable
     }
 
     [Fact]
-    public async Task Doctor_reports_a_port_conflict_between_listeners_without_creating_a_directory()
+    public async Task Doctor_reports_a_port_conflict_and_does_not_create_the_data_directory()
     {
         var port = FreePorts.Tcp(1)[0];
         var run = await DoctorAsync(
@@ -75,8 +75,8 @@ public sealed class StartupChecksTests : IDisposable
         var before = Snapshot();
         var runs = await Task.WhenAll(DoctorAsync(data, "firecloud.shards = 7"), DoctorAsync(data, ""));
         Assert.Contains("shards, but 7 are configured", runs[0].Output, StringComparison.Ordinal);
-        // The doctor may legitimately report a slow disk or a small kernel buffer on the test machine. The test therefore accepts
-        // exit code 1 and asserts only that no startup check failed.
+        // The doctor command may report a slow disk or a small kernel buffer on the test machine, so exit code 1 is allowed. The
+        // test asserts only that no startup check failed.
         Assert.True(runs[1] is { ExitCode: 0 or 1, Errors: "" }, $"{runs[1]}");
         Assert.DoesNotContain("before you start the node", runs[1].Output, StringComparison.Ordinal);
         Assert.Equal(before, Snapshot());

@@ -19,7 +19,7 @@ public sealed class EtcdLabClientTests
     private static readonly Operation Put = Operation.Put(0, "key", Value);
 
     [Fact]
-    public async Task Put_is_refused_while_the_member_is_down_and_the_next_put_reconnects_without_backoff()
+    public async Task Put_reconnects_without_backoff_after_a_refused_connection()
     {
         using var member = Bind();
         await using var client = new EtcdLabClient([UrlOf(member)]);
@@ -32,19 +32,21 @@ public sealed class EtcdLabClientTests
     }
 
     [Fact]
-    public async Task Put_is_unknown_and_not_retried_when_the_member_dies_after_receiving_it()
+    public async Task Put_outcome_is_unknown_when_the_member_crashes_after_receiving_the_request()
     {
         using var member = Bind();
         member.Listen();
         await using var client = new EtcdLabClient([UrlOf(member)]);
         var put = client.RunAsync(Put, Timeout);
         using (await ReceivePutAsync(member))
-            member.Close(); // A retry would now be refused, which would wrongly report the write as not applied.
+            // Stop listening. If the client retried, the connection would be refused and the client would wrongly report the
+            // write as not applied.
+            member.Close();
         Assert.Equal(LabResult.Unknown("connection lost"), await put);
     }
 
     [Fact]
-    public async Task Put_is_unknown_when_the_member_does_not_respond()
+    public async Task Put_outcome_is_unknown_when_the_member_does_not_respond()
     {
         using var member = Bind();
         member.Listen();
@@ -76,7 +78,7 @@ public sealed class EtcdLabClientTests
 
     private static string UrlOf(Socket member) => $"http://{member.LocalEndPoint}";
 
-    // Accepts a connection and returns the connection after the value of the put request has arrived.
+    // Accepts a TCP connection, reads until the put request's value is received, and returns the connection.
     private static async Task<Socket> ReceivePutAsync(Socket member)
     {
         var connection = await member.AcceptAsync().WaitAsync(Timeout);

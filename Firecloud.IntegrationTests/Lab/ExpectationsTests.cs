@@ -5,15 +5,15 @@ using Xunit;
 namespace Firecloud.IntegrationTests.Lab;
 
 /// <summary>
-/// Tests how the fault-injection harness computes which clients must be served, and the longest interval without a successful
-/// operation.
+/// Tests two calculations of the fault-injection harness: which clients must be served during a fault, and the longest interval
+/// without a successful operation.
 /// </summary>
 public class ExpectationsTests
 {
     private static readonly int[] WeightedVotes = [2, 1, 1, 1];
     private static readonly int[] EqualVotes = [1, 1, 1, 1];
 
-    // Transport/RouterTests obtains the same counts from the real routers.
+    // The expected counts match those that Transport/RouterTests measures with the real routers.
     [Theory]
     [InlineData(true, 212)]
     [InlineData(false, 200)]
@@ -61,7 +61,7 @@ public class ExpectationsTests
     }
 
     [Fact]
-    public void Node_must_serve_during_a_fault_transition_only_if_it_serves_in_both_states()
+    public void Node_must_serve_while_a_fault_is_being_applied_only_if_it_can_serve_before_and_after()
     {
         var changes = new[] { new AppliedFault(1000, 1100, Split()), new AppliedFault(5000, 5200, Heal()) };
         var expected = ExpectedAvailability.Compute(WeightedVotes, changes, [], -500, 9000);
@@ -112,15 +112,16 @@ public class ExpectationsTests
     }
 
     [Fact]
-    public void Gaps_are_measured_separately_during_the_fault_and_after_healing()
+    public void Availability_gaps_are_measured_separately_during_and_after_a_fault()
     {
         var changes = new[] { new AppliedFault(0, 0, Split()), new AppliedFault(500_000, 500_000, Heal()) };
-        // The client of node M succeeds every 10 ms, except during the 200 ms before and the 60 ms after the partition heals at
-        // 500 ms.
+        // The partition heals at 500 ms. The client of node M completes an operation every 10 ms, except between 300 ms and 560
+        // ms.
         var samples = SuccessesEvery10Ms(0, 0, 300_000)
             .Append(SuccessSample(0, 490_000, 560_000))
             .Concat(SuccessesEvery10Ms(0, 570_000, 900_000))
-            // The client of node c is refused from 5 ms until 90 ms after the partition heals. One of the refusals takes 150 ms.
+            // Node c refuses its client's requests from 5 ms to 590 ms, which is 90 ms after the partition heals. One refusal
+            // takes 150 ms.
             .Append(RefusedSample(3, 5_000, 155_000))
             .Append(RefusedSample(3, 160_000, 161_000))
             .Concat(SuccessesEvery10Ms(3, 590_000, 900_000))
@@ -139,11 +140,11 @@ public class ExpectationsTests
     }
 
     [Fact]
-    public void Errors_are_unexpected_only_while_the_client_must_be_served()
+    public void Errors_count_as_unexpected_only_while_the_node_should_be_available()
     {
         var changes = new[] { new AppliedFault(100_000, 110_000, Split()), new AppliedFault(500_000, 510_000, Heal()) };
-        // For the client of node c, the second error overlaps the start of the partition and the third error occurs while the
-        // node is reconnecting. Both errors are expected.
+        // The client of node c (index 3) receives four errors. The second and third are expected: one overlaps the start of the
+        // partition, and the other occurs while the node is reconnecting.
         Sample[] samples =
         [
             RefusedSample(3, 10_000, 20_000),
@@ -159,7 +160,7 @@ public class ExpectationsTests
     }
 
     [Fact]
-    public void Gap_covers_the_entire_run_when_a_client_is_never_served()
+    public void Availability_gap_covers_the_entire_run_when_a_client_is_never_served()
     {
         var expected = ExpectedAvailability.Compute(WeightedVotes, [], [], 0, 900_000);
         var result = GapAnalyzer.Analyze(1, 4, [], expected, 900_000);

@@ -3,9 +3,7 @@ using Xunit;
 
 namespace Firecloud.IntegrationTests.Lab;
 
-/// <summary>
-/// Marks a test that needs Linux network namespaces. If they are unavailable, the test is skipped and reports the reason.
-/// </summary>
+/// <summary>Marks a test that needs Linux network namespaces. The test is skipped if namespaces are unavailable.</summary>
 [AttributeUsage(AttributeTargets.Method)]
 internal sealed class LabFactAttribute : FactAttribute
 {

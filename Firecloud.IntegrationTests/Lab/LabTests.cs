@@ -8,12 +8,13 @@ using Xunit.Abstractions;
 namespace Firecloud.IntegrationTests.Lab;
 
 /// <summary>
-/// Runs two fault-injection scenarios at half length. Together they cover relaying, a partition, a kill and a restart.
+/// Runs two fault-injection scenarios at half their normal duration. Together they cover message relaying, a partition, a process
+/// kill and a restart.
 /// </summary>
 [Collection("Exclusive")]
 public sealed class ShortLabTests(ITestOutputHelper output) : LabTests(output, timeScale: 0.5);
 
-/// <summary>Runs four fault-injection scenarios at full length.</summary>
+/// <summary>Runs four fault-injection scenarios for their full duration.</summary>
 [Collection("Exclusive"), Trait("Category", "Soak")]
 public sealed class FullLabTests(ITestOutputHelper output) : LabTests(output, timeScale: 1)
 {
@@ -26,7 +27,9 @@ public sealed class FullLabTests(ITestOutputHelper output) : LabTests(output, ti
         AssertAvailabilityAsync("split", served: "Ma");
 }
 
-/// <summary>Runs node processes in separate network namespaces through fault scenarios and checks their availability.</summary>
+/// <summary>
+/// Runs fault scenarios against node processes in separate network namespaces, and checks the availability of the nodes.
+/// </summary>
 public abstract class LabTests(ITestOutputHelper output, double timeScale)
 {
     // If the test machine pauses for this long or longer, errors and availability gaps cannot be attributed to the nodes.
@@ -43,7 +46,7 @@ public abstract class LabTests(ITestOutputHelper output, double timeScale)
     [LabFact]
     public async Task LabSlot_cleanup_removes_the_resources_of_a_killed_run()
     {
-        // Simulate a killed run, which leaves its directory, network devices and processes behind but releases its lock.
+        // Simulate a test run that was killed. Its lock is released, but its directory, network devices and processes remain.
         var slot = await LabSlot.AcquireAsync();
         Directory.CreateDirectory(slot.WorkDirectory);
         await RunIpAsync("netns", "add", slot.Namespace(0));
@@ -64,9 +67,9 @@ public abstract class LabTests(ITestOutputHelper output, double timeScale)
     private static async Task RunIpAsync(params string[] arguments) =>
         Assert.Equal(0, (await Command.RunAsync(Command.Program("ip", arguments))).ExitCode);
 
-    // mayBeUnknown is the number of unknown outcomes allowed per client. They come from writes that were in flight when the shard
-    // owner was killed. Later writes to the same key can evict the deduplication entry of such a write. Its retry then cannot
-    // determine whether the first attempt was applied. See the deduplication watermark rule in docs/internals/protocol.md.
+    // mayBeUnknown is the number of unknown outcomes allowed per client. An unknown outcome can occur when the shard owner is
+    // killed during a write. If later writes to the key evict that write's deduplication entry, the retry cannot determine
+    // whether the first attempt was applied. See the deduplication watermark rule in docs/internals/protocol.md.
     protected async Task AssertAvailabilityAsync(string name, string served, int mayBeUnknown = 0)
     {
         var result = await RunScenarioAsync(name);

@@ -9,7 +9,7 @@ namespace Firecloud.IntegrationTests.Lab;
 public sealed class TimelineSvgTests
 {
     [Fact]
-    public void Timeline_shows_the_labels_and_one_bar_per_bucket_with_successes_or_errors()
+    public void Timeline_shows_labels_and_one_bar_per_nonempty_time_bucket()
     {
         const long endUs = 1_000_000;
         AppliedFault[] changes = [new(300_000, 310_000, new Fault(FaultKind.Kill, "kill M") { Nodes = [0] })];

@@ -24,7 +24,7 @@ internal sealed class NativeFactAttribute : FactAttribute
             if (!Command.IsInstalled(program))
                 return $"{program} is not installed. Install it, or run scripts/test.sh, which tries to install it.";
         }
-        // No other project references the Native AOT compiler package, so building the tests does not restore it.
+        // Building the tests does not restore the Native AOT compiler package, so check that the package is in the NuGet cache.
         var compiler =
             $"runtime.linux-{RuntimeInformation.ProcessArchitecture.ToString().ToLowerInvariant()}.microsoft.dotnet.ilcompiler";
         return Directory.Exists(Path.Combine(GetNuGetPackageDirectory(), compiler))

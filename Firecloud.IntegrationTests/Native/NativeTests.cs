@@ -51,7 +51,7 @@ public sealed class NativeTests(SharedCluster shared) : IClassFixture<SharedClus
     }
 
     [NativeFact]
-    public async Task C_library_applies_each_put_at_most_once_with_eight_threads()
+    public async Task C_library_applies_concurrent_puts_at_most_once()
     {
         var program = await CompileAsync();
         var cluster = shared.Cluster;
@@ -60,7 +60,7 @@ public sealed class NativeTests(SharedCluster shared) : IClassFixture<SharedClus
     }
 
     [NativeFact]
-    public async Task C_library_applies_each_put_at_most_once_with_eight_threads_when_the_master_is_killed()
+    public async Task C_library_applies_concurrent_puts_at_most_once_when_the_master_is_killed()
     {
         var program = await CompileAsync();
         await using var cluster = await ProcessCluster.StartAsync(onDisk: true);
@@ -109,7 +109,7 @@ public sealed class NativeTests(SharedCluster shared) : IClassFixture<SharedClus
     [NativeFact]
     public async Task Makefile_reports_a_missing_SDK_or_C_compiler()
     {
-        // Create a PATH that contains the tools that the Makefile recipe uses, but neither dotnet nor a C compiler.
+        // Create a PATH with only sh and grep, so that make finds neither dotnet nor a C compiler.
         var tools = Directory.CreateDirectory(Path.Combine(_directory, "tools")).FullName;
         foreach (var tool in new[] { "sh", "grep" })
             File.CreateSymbolicLink(Path.Combine(tools, tool), $"/bin/{tool}");

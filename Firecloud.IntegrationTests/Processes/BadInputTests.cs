@@ -7,7 +7,8 @@ using Xunit;
 namespace Firecloud.IntegrationTests.Processes;
 
 /// <summary>
-/// Checks that invalid settings and arguments are rejected with a message that states the value and the allowed range or remedy.
+/// Checks that invalid settings and arguments are rejected. Each error message must state the invalid value and how to correct
+/// it.
 /// </summary>
 public sealed class BadInputTests
 {
@@ -41,7 +42,7 @@ public sealed class BadInputTests
         "The allowed range is 1 B to 8388608 B"
     )]
     [InlineData($"node = 0, {Members}, request-timeout = soon", "firecloud.request-timeout = soon", "10 ms to 600000 ms")]
-    public async Task Node_exits_2_and_reports_the_value_and_remedy_for_an_invalid_setting(
+    public async Task Node_exits_with_code_2_and_explains_an_invalid_setting(
         string settings,
         string value,
         string remedy
@@ -69,7 +70,7 @@ public sealed class BadInputTests
     [InlineData("get key --node nonsense", "'nonsense' is not a valid address", "Use the form host:port")]
     [InlineData("get key --timeout 5", "--timeout 5", "Specify 10 to 600000 milliseconds")]
     [InlineData("cas key value", "Specify exactly one of", "--absent")]
-    public async Task Command_exits_2_and_reports_the_value_and_remedy_for_an_invalid_argument(
+    public async Task Command_exits_with_code_2_and_explains_an_invalid_argument(
         string arguments,
         string value,
         string remedy
@@ -80,7 +81,7 @@ public sealed class BadInputTests
     }
 
     [Fact]
-    public async Task Node_exits_5_and_reports_the_address_when_its_UDP_port_is_in_use()
+    public async Task Node_exits_with_code_5_when_its_UDP_port_is_in_use()
     {
         using var occupied = new UdpClient(new IPEndPoint(IPAddress.Loopback, 0));
         var address = occupied.Client.LocalEndPoint!.ToString()!;
@@ -93,7 +94,7 @@ public sealed class BadInputTests
     }
 
     [Fact]
-    public async Task Node_exits_5_and_reports_the_required_memory_when_the_heap_limit_is_too_low()
+    public async Task Node_exits_with_code_5_when_the_heap_limit_is_too_low()
     {
         var info = Command.Host("0", "127.0.0.1:1");
         // 144 MiB, the heap limit that .NET sets in a 192 MiB container.
@@ -102,7 +103,7 @@ public sealed class BadInputTests
     }
 
     [Fact]
-    public async Task Node_exits_5_when_the_Redis_listen_address_is_not_local()
+    public async Task Node_exits_with_code_5_when_the_Redis_listen_address_is_not_local()
     {
         var file = Path.GetTempFileName();
         try
@@ -126,7 +127,7 @@ public sealed class BadInputTests
     }
 
     [Fact]
-    public async Task Client_command_exits_3_and_lists_the_nodes_when_none_responds()
+    public async Task Client_command_exits_with_code_3_when_no_node_responds()
     {
         var run = await Command.RunAsync(Command.Host("get", "key", "--node", "127.0.0.1:1", "--timeout", "300"));
         AssertFailure(3, "None of the nodes 127.0.0.1:1 responded within 300 ms", "Check that the nodes are running", run);

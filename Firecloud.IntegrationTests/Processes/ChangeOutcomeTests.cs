@@ -17,15 +17,15 @@ using Xunit;
 namespace Firecloud.IntegrationTests.Processes;
 
 /// <summary>
-/// Checks the outcomes that commands report when they change the cluster. "Done" must mean that the requested state was reached,
-/// and "refused" that nothing changed. Any other case must be reported as unknown.
+/// Checks the outcomes reported by commands that change the cluster. A command must report "done" only if the change completed,
+/// and "refused" only if nothing changed. Otherwise, it must report an unknown outcome.
 /// </summary>
 public sealed class ChangeOutcomeTests
 {
     private static readonly TimeSpan Timeout = TimeSpan.FromSeconds(20);
 
     [Fact]
-    public async Task MemberRemove_exits_0_when_it_is_sent_to_the_member_being_removed()
+    public async Task MemberRemove_succeeds_when_sent_to_the_member_being_removed()
     {
         await using var cluster = await InProcessCluster.StartAsync();
         var run = await Command.RunAsync(
@@ -36,7 +36,7 @@ public sealed class ChangeOutcomeTests
     }
 
     [Fact]
-    public async Task MemberAdd_exits_4_when_another_operator_aborts_it()
+    public async Task MemberAdd_exits_with_code_4_when_another_operator_aborts_it()
     {
         await using var cluster = await InProcessCluster.StartAsync([1], spares: 1);
         var add = Command.RunAsync(Command.Host("member", "add", cluster.GetEndpoint(1), "--node", cluster.GetEndpoint(0)));
@@ -48,7 +48,7 @@ public sealed class ChangeOutcomeTests
     }
 
     [Fact]
-    public async Task MemberReplace_exits_4_on_a_signal_before_the_new_member_votes()
+    public async Task MemberReplace_exits_with_code_4_when_interrupted_before_the_new_member_can_vote()
     {
         await using var cluster = await InProcessCluster.StartAsync([1, 1, 1], spares: 1);
         await cluster.CrashAsync(2);
@@ -66,7 +66,7 @@ public sealed class ChangeOutcomeTests
     }
 
     [Fact]
-    public async Task MemberChange_refuses_an_invalid_or_differently_spelled_address()
+    public async Task Membership_commands_reject_an_invalid_or_non_canonical_address()
     {
         await using var cluster = await InProcessCluster.StartAsync([1]);
         var member = cluster.GetEndpoint(0);
@@ -90,7 +90,7 @@ public sealed class ChangeOutcomeTests
     }
 
     [Fact]
-    public async Task MasterMove_is_refused_when_it_would_exceed_the_max_votes()
+    public async Task MasterMove_is_refused_when_the_new_master_would_exceed_the_vote_limit()
     {
         await using var cluster = await InProcessCluster.StartAsync([100, 100]);
         var reply = await cluster
@@ -102,7 +102,7 @@ public sealed class ChangeOutcomeTests
     }
 
     [Fact]
-    public async Task Recover_exits_0_only_after_the_node_votes_again()
+    public async Task Recover_command_reports_success_only_after_the_node_can_vote_again()
     {
         await using var cluster = await InProcessCluster.StartAsync([2, 1]);
         await cluster.CrashAsync(0);
@@ -114,7 +114,7 @@ public sealed class ChangeOutcomeTests
     }
 
     [Fact]
-    public async Task Load_exits_4_when_it_is_interrupted_after_writing()
+    public async Task Load_command_exits_with_code_4_when_interrupted_after_writing_keys()
     {
         await using var cluster = await InProcessCluster.StartAsync([1]);
         await using var load = ServerProcess.StartHost(
@@ -164,7 +164,7 @@ public sealed class ChangeOutcomeTests
     }
 
     [Fact]
-    public async Task AdminCommand_reports_an_unknown_outcome_only_when_it_was_sent_and_got_no_response()
+    public async Task AdminCommand_timeout_is_an_unknown_outcome_only_if_the_command_was_sent()
     {
         var address = $"127.0.0.1:{FreePorts.Udp(1)[0]}";
         var config = ConfigurationFactory.ParseString(
@@ -180,7 +180,8 @@ public sealed class ChangeOutcomeTests
             Assert.False(notSent.IsOutcomeUnknown);
 
             system.ActorOf(Props.Create(() => new UnresponsiveNode()), ActorNames.Node);
-            // The request is lost if it arrives before the actor has created its child or before the association is open.
+            // Retry until the fake node responds. A request is lost if the fake master actor does not exist yet or the Akka
+            // association is not open yet.
             for (var attempt = 1; ; attempt++)
             {
                 var probe = client.Nodes.RequestAsync(address, "master", new ConfigurationRequest(), TimeSpan.FromSeconds(1));

@@ -26,8 +26,8 @@ public sealed class CliFixture : IAsyncLifetime
     }
 
     /// <summary>
-    /// Creates the start info for a bash script that runs in an empty directory with default signal dispositions. The script
-    /// invokes the Firecloud CLI as $FC.
+    /// Creates the start info for a bash script. The script runs in an empty directory with default signal handling, and can
+    /// invoke the Firecloud CLI as $FC.
     /// </summary>
     internal ProcessStartInfo Script(string script)
     {
@@ -47,8 +47,8 @@ public sealed class CliFixture : IAsyncLifetime
 
 /// <summary>A script that a test interacts with while it runs.</summary>
 /// <remarks>
-/// CliWrap is unsuitable here. It closes standard input when the process exits, and it reports the exit only after all
-/// descendants have closed the output pipes. These tests observe descendants that outlive the process.
+/// This class does not use CliWrap, because the tests observe child processes that outlive the script. CliWrap closes standard
+/// input when the script exits, and reports the exit only after all child processes have closed the output pipes.
 /// </remarks>
 internal sealed class RunningScript(ProcessStartInfo command) : IDisposable
 {

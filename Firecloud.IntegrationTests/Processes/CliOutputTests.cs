@@ -12,7 +12,7 @@ public sealed class CliOutputTests(CliFixture cli) : IClassFixture<CliFixture>
     [Theory]
     [InlineData("INT", 130)]
     [InlineData("HUP", 129)]
-    public async Task Watch_escapes_data_and_ends_silently_on_a_signal(string signal, int code)
+    public async Task Watch_escapes_control_characters_and_exits_silently_on_a_signal(string signal, int code)
     {
         Assert.True((await cli.Client.PutAsync("watched\tkey", "a\ndeleted\tother\u001b[2J\\")).IsDone);
         using var watch = cli.Start("exec $FC watch watched");
@@ -35,7 +35,7 @@ public sealed class CliOutputTests(CliFixture cli) : IClassFixture<CliFixture>
     }
 
     [Fact]
-    public async Task Scan_and_cas_escape_stored_data()
+    public async Task Scan_and_cas_commands_escape_special_characters_in_their_output()
     {
         Assert.True((await cli.Client.PutAsync("scan\nkey", new byte[] { 0xFF, (byte)'\n' })).IsDone);
         var result = await cli.RunAsync(
@@ -47,7 +47,7 @@ public sealed class CliOutputTests(CliFixture cli) : IClassFixture<CliFixture>
     }
 
     [Fact]
-    public async Task Restore_rejects_a_pipe()
+    public async Task Restore_rejects_a_pipe_as_the_backup_file()
     {
         var result = await cli.RunAsync("$FC backup file && $FC restore --force <(cat file)");
         Assert.True(result.ExitCode == 2 && result.Errors.Contains("not a regular file", StringComparison.Ordinal), $"{result}");
@@ -65,7 +65,7 @@ public sealed class CliOutputTests(CliFixture cli) : IClassFixture<CliFixture>
     [InlineData("status --timeout 60000", 143)]
     [InlineData("status --watch", 0)]
     [InlineData("restore file", 143)]
-    public async Task Command_ends_on_a_signal_while_no_node_responds(string arguments, int code)
+    public async Task Command_exits_on_SIGTERM_while_waiting_for_an_unresponsive_node(string arguments, int code)
     {
         using var unresponsiveNode = new UdpClient(new IPEndPoint(IPAddress.Loopback, 0));
         using var command = cli.Start($"exec $FC {arguments} --node {unresponsiveNode.Client.LocalEndPoint}");
@@ -73,8 +73,8 @@ public sealed class CliOutputTests(CliFixture cli) : IClassFixture<CliFixture>
         var clock = Stopwatch.StartNew();
         await command.SignalAsync("TERM");
         Assert.Equal(code, await command.ExitCodeAsync());
-        // The command must exit in less than 3 s. After 3 s, the cleanup timeout would end even a command that ignores the
-        // signal.
+        // The command must exit in less than 3 s. At 3 s, the CLI's cleanup timeout forces an exit, which would hide a command
+        // that ignores the signal.
         Assert.InRange(clock.Elapsed.TotalSeconds, 0, 2.9);
     }
 
@@ -87,7 +87,7 @@ public sealed class CliOutputTests(CliFixture cli) : IClassFixture<CliFixture>
     }
 
     [Fact]
-    public async Task Put_ends_silently_on_a_signal_while_it_reads_its_input()
+    public async Task Put_exits_silently_on_SIGTERM_while_reading_standard_input()
     {
         using var put = cli.Start("exec $FC put blocked --stdin");
         // The input exceeds the pipe's capacity, so this write completes only after the command has started reading.

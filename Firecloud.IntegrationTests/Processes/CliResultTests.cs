@@ -6,26 +6,27 @@ using Xunit;
 namespace Firecloud.IntegrationTests.Processes;
 
 /// <summary>
-/// Checks that the output and exit code of a CLI command reflect its outcome, including with binary data and when the output
-/// cannot be written.
+/// Checks that the output and exit code of a CLI command reflect its outcome. The tests also cover binary data and failures to
+/// write the output.
 /// </summary>
 public sealed class CliResultTests(InProcessNode node) : IClassFixture<InProcessNode>
 {
     [Fact]
-    public async Task Command_exits_6_when_its_result_cannot_be_written_to_standard_output()
+    public async Task Command_exits_with_code_6_when_its_result_cannot_be_written_to_standard_output()
     {
         Assert.True((await node.Client.PutAsync("there", new string('x', 200_000))).IsDone);
         await AssertOutputFailureAsync("get there > /dev/full");
         await AssertOutputFailureAsync("incr counted > /dev/full");
         Assert.Equal("1", (await node.Client.GetAsync("counted")).Result!.Text);
         await AssertOutputFailureAsync("export - | head -c 1000 > /dev/null; exit ${PIPESTATUS[0]}");
-        // A refused command keeps exit code 3 even if its output fails, because that code already means that nothing was changed.
+        // A refused command exits with code 3 even if it cannot write its output. Code 3 indicates to the caller that nothing was
+        // changed.
         var refused = await RunInShellAsync("get there --node 127.0.0.1:1 --timeout 100 --json > /dev/full");
         Assert.True(refused.ExitCode == 3, $"{refused}");
     }
 
     [Fact]
-    public async Task Put_and_get_round_trip_binary_data_and_reject_arguments_that_are_not_UTF8()
+    public async Task Put_and_get_support_binary_data_but_not_as_a_raw_argument()
     {
         const string Bytes = "printf '\\xff\\x00\\n\\xfe'";
         var done = await RunInShellAsync($"put binary --stdin < <({Bytes}) && cmp <({Bytes}) <(dotnet $HOST get binary --raw)");

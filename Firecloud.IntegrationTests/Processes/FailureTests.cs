@@ -25,13 +25,13 @@ public sealed class FailureTests(SharedCluster shared)
     }
 
     [Fact]
-    public async Task Node_that_restarts_without_its_state_recovers_from_the_others_and_votes_again()
+    public async Task Node_that_lost_its_state_votes_again_after_recovering_from_its_peers()
     {
         var cluster = await shared.HealthyAsync();
         await cluster.PutAtAsync(2, "before", "kept");
         await cluster.Node(2).KillAsync();
-        // Wait until the old process is reported as unreachable. Otherwise, its stale "voting" status could be mistaken for the
-        // status of the restarted node.
+        // Wait until the other nodes report node 2 as unreachable. Otherwise, the stale "voting" status of the killed process
+        // could be mistaken for the status of the restarted process.
         await cluster.UntilUnreachableAsync(2);
         cluster.Start(2);
         foreach (var node in cluster.RunningNodes.ToArray())

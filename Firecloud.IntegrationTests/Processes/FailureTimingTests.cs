@@ -6,12 +6,15 @@ using Xunit;
 
 namespace Firecloud.IntegrationTests.Processes;
 
-/// <summary>Checks that node processes detect a failure, and refuse requests without a quorum, within one second.</summary>
+/// <summary>
+/// Checks that nodes detect a failed peer within one second, and that they refuse requests within one second when they have no
+/// quorum.
+/// </summary>
 [Collection("Exclusive")]
 public sealed class FailureTimingTests
 {
     [Fact]
-    public async Task Cluster_serves_without_the_master_and_refuses_within_a_second_after_losing_its_quorum()
+    public async Task Cluster_refuses_requests_within_a_second_after_losing_its_quorum()
     {
         await using var cluster = await ProcessCluster.StartAsync();
         await cluster.PutAtAsync(0, "before", "kept");
@@ -49,7 +52,7 @@ public sealed class FailureTimingTests
     }
 
     [Fact]
-    public async Task Node_exits_0_on_SIGTERM_and_the_others_detect_it_within_a_second()
+    public async Task Node_shutdown_on_SIGTERM_is_detected_by_its_peers_within_a_second()
     {
         await using var cluster = await ProcessCluster.StartAsync();
         await cluster.PutAtAsync(3, "before", "kept");
@@ -62,7 +65,8 @@ public sealed class FailureTimingTests
         await FailureTests.AssertAllLiveNodesServeAsync(cluster);
     }
 
-    // Nodes 0 and 1 are down, so the remaining nodes have too few votes to restore the state of node 1.
+    // Restarts node 1 with an empty store. Node 0 is still down, so nodes 2 and 3 have too few votes to restore the state of node
+    // 1.
     private static async Task AssertRestartedNodeDoesNotVoteAsync(ProcessCluster cluster)
     {
         await cluster.RestartAsync(1);

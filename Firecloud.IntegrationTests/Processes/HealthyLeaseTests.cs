@@ -11,15 +11,15 @@ using Xunit;
 
 namespace Firecloud.IntegrationTests.Processes;
 
-/// <summary>Checks that load from other clients does not cause a holder to lose its lease or lock in a healthy cluster.</summary>
+/// <summary>Checks that clients keep their leases and locks while other clients put a healthy cluster under load.</summary>
 [Collection(nameof(SharedDiskCluster))]
 public sealed class HealthyLeaseTests(SharedDiskCluster shared)
 {
     private const int Holders = 8;
     private const int Callers = 16;
 
-    // The delay between the calls of one caller. It limits the load to a realistic rate of several hundred operations per second
-    // instead of saturating the cluster.
+    // The delay between consecutive calls of each caller. The delay limits the load to several hundred operations per second, so
+    // the cluster is not saturated.
     private static readonly TimeSpan DelayBetweenCalls = TimeSpan.FromMilliseconds(10);
 
     [Fact]

@@ -3,20 +3,21 @@ using Xunit;
 
 namespace Firecloud.IntegrationTests.Processes;
 
-/// <summary>Checks that every increment that is reported as done was applied exactly once, even when nodes are killed.</summary>
+/// <summary>Checks that every successful increment is applied exactly once, even when nodes are killed.</summary>
 [Collection(nameof(SharedDiskCluster))]
 public sealed class IncrementFailoverTests(SharedDiskCluster shared)
 {
     private const int Clients = 16;
 
-    // The long timeout keeps a busy machine from causing refusals. The soak run checks that failover takes less than a second.
+    // This test uses a long timeout so that a busy machine does not cause refused requests. The soak test below checks that
+    // failover takes less than a second.
     [Fact]
-    public Task Increments_are_applied_once_when_an_owner_is_killed() =>
+    public Task Increments_are_applied_once_when_a_shard_owner_is_killed() =>
         RunAsync(increments: 1000, kills: 1, TimeSpan.FromSeconds(15));
 
     [Fact]
     [Trait("Category", "Soak")]
-    public Task Increments_from_16_clients_are_applied_once_while_owners_are_killed_in_turn()
+    public Task Increments_are_applied_once_while_shard_owners_are_killed_one_at_a_time()
     {
         var setting = Environment.GetEnvironmentVariable("FIRECLOUD_INCREMENTS") ?? "8000";
         var increments = int.Parse(setting, System.Globalization.CultureInfo.InvariantCulture);
@@ -31,7 +32,7 @@ public sealed class IncrementFailoverTests(SharedDiskCluster shared)
         var clients = await Task.WhenAll(Enumerable.Range(0, 4).Select(_ => FirecloudClient.ConnectAsync(cluster.Addresses)));
         for (var kill = 0; kill < kills; kill++)
         {
-            // The node is killed after a quarter of the round's increments and is restarted after half of them.
+            // In each round, kill a node after a quarter of the increments, and restart the node after half of the increments.
             var perRound = increments / kills;
             remaining = perRound;
             var counting = Task.WhenAll(

@@ -56,7 +56,7 @@ public sealed class InitCommandTests : IDisposable
     }
 
     [Fact]
-    public async Task Init_writes_all_files_when_its_output_fails()
+    public async Task Init_writes_all_files_even_if_standard_output_is_not_writable()
     {
         const string Script = """dotnet "$0" init "$1" a b c > /dev/full""";
         var run = await Command.RunAsync(Command.Program("bash", "-c", Script, Command.HostDll, _directory));
@@ -64,10 +64,10 @@ public sealed class InitCommandTests : IDisposable
     }
 
     [Fact]
-    public async Task Init_leaves_no_files_when_a_later_directory_cannot_be_created()
+    public async Task Init_leaves_no_files_when_one_directory_cannot_be_created()
     {
-        // The host name is valid, but creating the third directory fails. The directory is named after the host and port, and
-        // that name exceeds the maximum file name length.
+        // Make init fail on the third directory. Its name consists of this valid host name and the port, and exceeds the maximum
+        // file name length.
         var host = string.Join('.', Enumerable.Repeat(new string('x', 62), 4));
         var run = await Command.RunAsync(Command.Host("init", _directory, "a:1", "a:2", $"{host}:12345"));
         Assert.True(run.ExitCode == 2 && run.Errors.Contains("too long", StringComparison.Ordinal), $"{run}");

@@ -13,11 +13,11 @@ public sealed class KillAllTests(SharedDiskCluster shared, ITestOutputHelper out
     private const int LogBlockBytes = 32 << 10;
 
     [Fact]
-    public Task Cluster_loses_nothing_when_all_nodes_are_killed_under_load() => RunAsync(rounds: 1, clients: 4);
+    public Task Cluster_loses_no_writes_when_all_nodes_are_killed_under_load() => RunAsync(rounds: 1, clients: 4);
 
     [Fact]
     [Trait("Category", "Soak")]
-    public Task Cluster_loses_nothing_when_all_nodes_are_repeatedly_killed_under_load() =>
+    public Task Cluster_loses_no_writes_when_all_nodes_are_repeatedly_killed_under_load() =>
         RunAsync(
             int.Parse(Environment.GetEnvironmentVariable("FIRECLOUD_KILL_ROUNDS") ?? "3", CultureInfo.InvariantCulture),
             clients: 16
@@ -46,8 +46,8 @@ public sealed class KillAllTests(SharedDiskCluster shared, ITestOutputHelper out
         for (var node = 0; node < 4; node++)
         {
             await cluster.UntilAsync(node, s => s.Members.All(m => m.DifferingShards == 0) && s.Counters["divergent"] == 0);
-            // Every restart must have loaded the store from disk, so no node may have lost its state or moved its data directory
-            // aside.
+            // Every restart must have loaded the store from disk. No node may have lost its state or renamed its data directory
+            // as damaged.
             Assert.DoesNotContain("lost its state", cluster.Node(node).Log, StringComparison.Ordinal);
             Assert.Empty(
                 Directory.GetDirectories(

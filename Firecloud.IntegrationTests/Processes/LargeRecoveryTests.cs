@@ -14,7 +14,7 @@ public sealed class LargeRecoveryTests(ITestOutputHelper output)
     private const int ValueLength = 64 << 10;
     private const long MinHeapBytes = 160 << 20;
 
-    // The data must exceed the minimum heap size of a node, so this test cannot be made small enough for the default test run.
+    // The data set must be larger than a node's minimum heap. A test of that size is too slow for the default test run.
     private static readonly int DataSizeMiB = int.Parse(
         Environment.GetEnvironmentVariable("FIRECLOUD_RECOVERY_MIB") ?? "200",
         CultureInfo.InvariantCulture

@@ -7,7 +7,7 @@ namespace Firecloud.IntegrationTests.Processes;
 
 /// <summary>Sends concurrent requests whose total data exceeds a node's heap.</summary>
 /// <remarks>
-/// The data must exceed the minimum heap size of a node, so these tests cannot be made small enough for the default test run.
+/// The data must be larger than a node's minimum heap. Tests of that size are too slow for the default test run.
 /// </remarks>
 [Trait("Category", "Soak")]
 public sealed class LargeValueTests(ITestOutputHelper output)

@@ -7,7 +7,7 @@ namespace Firecloud.IntegrationTests.Processes;
 public sealed class LegacyArgumentsTests
 {
     [Fact]
-    public async Task Legacy_arguments_make_the_lowest_address_the_master_regardless_of_its_position()
+    public async Task Legacy_arguments_select_the_lowest_address_as_master_regardless_of_argument_order()
     {
         await using var cluster = await ProcessCluster.StartWithLegacyArgumentsAsync(2, 3, 0, 1);
         for (var node = 0; node < 4; node++)

@@ -12,7 +12,7 @@ public sealed class LockJobTests(CliFixture cli) : IClassFixture<CliFixture>
     [Theory]
     [InlineData("TERM", 143)]
     [InlineData("HUP", 129)]
-    public async Task Lock_is_held_after_a_signal_until_a_child_process_has_finished_its_cleanup(string signal, int code)
+    public async Task Lock_is_not_released_until_a_signaled_child_process_finishes_its_cleanup(string signal, int code)
     {
         using var job = cli.Start(
             """
@@ -31,7 +31,7 @@ public sealed class LockJobTests(CliFixture cli) : IClassFixture<CliFixture>
     }
 
     [Fact]
-    public async Task Lock_kills_leftover_processes_that_ignore_SIGTERM_but_spares_the_callers_children()
+    public async Task Lock_command_kills_only_the_leftover_processes_of_its_own_program()
     {
         using var job = cli.Start(
             """
@@ -48,7 +48,7 @@ public sealed class LockJobTests(CliFixture cli) : IClassFixture<CliFixture>
     }
 
     [Fact]
-    public async Task Lock_kills_orphans_in_other_sessions_when_the_lock_is_lost()
+    public async Task Lock_command_kills_detached_child_processes_when_the_lock_is_lost()
     {
         using var job = cli.Start("exec $FC lock lost --lease 3 -- sh -c '(setsid sleep 40 & echo pid $!); sleep 40'");
         var orphan = await job.ReadAfterAsync("pid ");
@@ -60,9 +60,9 @@ public sealed class LockJobTests(CliFixture cli) : IClassFixture<CliFixture>
     [Fact]
     public async Task Lock_kills_the_running_program_when_the_firecloud_process_is_killed()
     {
-        // The test must not kill firecloud before the watchdog is armed, which happens just after the command starts. The command
-        // therefore suspends itself first. Firecloud resumes the command only after arming the watchdog, so any output proves
-        // that the watchdog is armed.
+        // Firecloud arms its watchdog just after it starts the program, and the test must not kill firecloud before then. The
+        // program therefore suspends itself first. Firecloud resumes it only after arming the watchdog, so any output proves that
+        // the watchdog is armed.
         using var job = cli.Start("exec $FC lock killed -- sh -c 'kill -TSTP $$; sleep 120 & echo pid $!; wait'");
         var step = await job.ReadAfterAsync("pid ");
         await job.SignalAsync("KILL");
@@ -70,7 +70,7 @@ public sealed class LockJobTests(CliFixture cli) : IClassFixture<CliFixture>
     }
 
     [Fact]
-    public async Task Lock_resolves_programs_through_PATH_and_returns_shell_exit_codes()
+    public async Task Lock_command_uses_shell_conventions_for_PATH_lookup_and_exit_codes()
     {
         var result = await cli.RunAsync(
             """
@@ -87,7 +87,7 @@ public sealed class LockJobTests(CliFixture cli) : IClassFixture<CliFixture>
     [Theory]
     [InlineData("$FC")]
     [InlineData("bash $SCRIPT")]
-    public async Task Lock_passes_the_callers_process_state_to_the_command(string firecloud)
+    public async Task Lock_command_passes_the_environment_and_resource_limits_to_its_program(string firecloud)
     {
         var info = cli.Script(
             $$"""
@@ -108,7 +108,7 @@ public sealed class LockJobTests(CliFixture cli) : IClassFixture<CliFixture>
     }
 
     [Fact]
-    public async Task Lock_lets_the_command_read_the_terminal_and_Ctrl_C_reaches_the_caller()
+    public async Task Lock_command_preserves_terminal_input_and_Ctrl_C_handling()
     {
         using var terminal = cli.Start(
             """

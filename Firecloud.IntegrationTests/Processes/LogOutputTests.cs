@@ -13,9 +13,9 @@ public sealed class LogOutputTests
     [InlineData("exec \"$@\" > /dev/full 2>&1", "TERM")]
     // The log output is a full pipe that is never read.
     [InlineData("mkfifo $PIPE && exec 3<> $PIPE && rm $PIPE && head -c 65536 /dev/zero >&3 && exec \"$@\" >&3", "TERM")]
-    // Reset SIGHUP to its default action, because a test run under nohup would pass on the ignored signal to the node.
+    // Reset SIGHUP to its default action. If the tests run under nohup, the node would otherwise inherit an ignored SIGHUP.
     [InlineData("exec env --default-signal=HUP \"$@\"", "HUP")]
-    public async Task Node_responds_and_exits_0_on_a_signal_even_if_its_log_output_is_blocked(string shell, string signal)
+    public async Task Node_serves_and_shuts_down_cleanly_even_if_its_log_output_is_blocked(string shell, string signal)
     {
         var addresses = FreePorts.Udp(4).Select(p => $"127.0.0.1:{p}").ToArray();
         var host = Command.Host(["0", .. addresses, "--memory"]);
@@ -48,7 +48,7 @@ public sealed class LogOutputTests
     }
 
     [Fact]
-    public async Task Node_exits_0_or_143_on_SIGTERM_during_startup()
+    public async Task Node_exits_with_code_0_or_143_on_SIGTERM_during_startup()
     {
         // The delays cover several startup phases. During .NET runtime startup, the signal terminates the process. During Akka
         // startup, the signal causes a clean shutdown.

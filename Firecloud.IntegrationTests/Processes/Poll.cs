@@ -9,14 +9,17 @@ internal static class Poll
 {
     private static readonly TimeSpan Timeout = TimeSpan.FromSeconds(60);
 
-    /// <summary>Waits until the condition is true, and fails the test with the message after one minute.</summary>
+    /// <summary>
+    /// Waits until the condition is true. If the condition is still false after one minute, fails the test with the given
+    /// message.
+    /// </summary>
     public static async Task UntilAsync(Func<bool> condition, string message)
     {
         for (var clock = Stopwatch.StartNew(); !condition(); await Task.Delay(20))
             Assert.True(clock.Elapsed < Timeout, message);
     }
 
-    /// <summary>Waits until the load has completed the given number of additional operations.</summary>
+    /// <summary>Waits until the load generator has completed the given number of additional operations.</summary>
     public static Task UntilOperationsAsync(CheckedLoad load, int count)
     {
         var target = load.Operations + count;

@@ -36,8 +36,8 @@ public sealed class RollingRestartTests(SharedCluster shared, ITestOutputHelper 
         });
         output.WriteLine($"{result}");
         Assert.Equal(0, result.Refused);
-        // A few unknown outcomes are allowed for writes that were in flight at a killed node. Later writes to the same key can
-        // evict the deduplication entry that the retry needs. See the deduplication watermark rule in docs/internals/protocol.md.
+        // A write that was in flight on a killed node can end with an unknown outcome, because later writes to the key can evict
+        // its deduplication entry before the retry. See the deduplication watermark rule in docs/internals/protocol.md.
         Assert.True(result.Unknown <= 4, $"{result}");
         foreach (var liveNode in cluster.RunningNodes.ToArray())
         {

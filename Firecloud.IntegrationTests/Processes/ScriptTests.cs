@@ -8,7 +8,8 @@ using Xunit;
 namespace Firecloud.IntegrationTests.Processes;
 
 /// <summary>
-/// Tests the scripts in scripts/ with free ports, a temporary state directory and the host assembly of the test build.
+/// Tests the scripts in scripts/. The tests use free ports, a temporary state directory and the host assembly from the test
+/// build.
 /// </summary>
 public sealed class ScriptTests : IAsyncLifetime
 {
@@ -53,7 +54,7 @@ public sealed class ScriptTests : IAsyncLifetime
         AssertOutput(0, $"Server 2 ({_servers[2]}) is not running.", await RunAsync("kill.sh", _servers[2]));
         var log = await File.ReadAllTextAsync(Path.Combine(_stateDirectory, "node-2.log"));
         AssertOutput(0, $"n2 {_servers[2]}, 1 vote", await RunAsync("launch.sh", "2"));
-        // The log of the killed process was rotated.
+        // The restart must have rotated the log of the killed process to node-2.log.1.
         Assert.Equal(log, await File.ReadAllTextAsync(Path.Combine(_stateDirectory, "node-2.log.1")));
         AssertOutput(0, "hello", await RunAsync("firecloud", "get", "greeting"));
 

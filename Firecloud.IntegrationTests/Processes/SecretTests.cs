@@ -7,7 +7,8 @@ using Xunit;
 namespace Firecloud.IntegrationTests.Processes;
 
 /// <summary>
-/// Tests node and client processes that load their secret from a file that is named by an option or an environment variable.
+/// Tests node and client processes that load their secret from a file. A command-line option or an environment variable specifies
+/// the file.
 /// </summary>
 public sealed class SecretTests : IAsyncLifetime
 {
@@ -49,7 +50,7 @@ public sealed class SecretTests : IAsyncLifetime
     [Fact]
     public async Task Cluster_accepts_only_nodes_and_clients_that_have_the_secret()
     {
-        // One node reads the name of the secret file from its arguments, and the other from its environment.
+        // Node 0 gets the path of the secret file from --secret-file, and node 1 gets it from an environment variable.
         _cluster.Start(0);
         _cluster.Start(1);
         var printed = await Command.RunAsync(Command.Host("client-secret", "--secret-file", MembersFile));
@@ -59,7 +60,8 @@ public sealed class SecretTests : IAsyncLifetime
         await TestSecrets.WriteAsync(ClientsFile, printed.Output);
         Assert.Null(Secrets.FindWeakness((await Command.RunAsync(Command.Host("new-secret"))).Output.TrimEnd('\n')));
 
-        // Retry the first put until the two nodes have bootstrapped the cluster, which requires that they share a secret.
+        // Retry the first put until the two nodes have bootstrapped the cluster. Bootstrapping succeeds only if both nodes loaded
+        // the same secret.
         var put = await PutUntilDoneAsync();
         Assert.True(put is { ExitCode: 0, Output: "done\n" }, $"{put}\n{Logs}");
         var get = await Command.RunAsync(WithSecret(ClientsFile, "get", "k", "--node", _addresses[1]));
@@ -67,7 +69,8 @@ public sealed class SecretTests : IAsyncLifetime
 
         var adminRun = await Command.RunAsync(Command.Host("bootstrap", "--node", _addresses[0], "--secret-file", ClientsFile));
         Assert.Contains("Admin commands require the members' secret", $"{adminRun}", StringComparison.Ordinal);
-        // The outcome is refused (exit code 3), because the client's read-only probe fails and the command is never sent.
+        // Expect exit code 3 (refused). The client sends a read-only probe before an admin command. The probe is rejected, so the
+        // command is never sent.
         Assert.Equal(3, adminRun.ExitCode);
         await TestSecrets.WriteAsync(Path.Combine(_directory, "other"), TestSecrets.Other);
         foreach (var arguments in new string[][] { [], ["--secret-file", Path.Combine(_directory, "other")] })
@@ -82,7 +85,7 @@ public sealed class SecretTests : IAsyncLifetime
     }
 
     [Fact]
-    public async Task Commands_exit_2_and_name_the_secret_file_when_it_is_missing_or_not_private()
+    public async Task Commands_exit_with_code_2_when_the_secret_file_is_missing_or_readable_by_others()
     {
         var missingFile = Path.Combine(_directory, "nowhere");
         foreach (

@@ -81,7 +81,7 @@ public sealed class ServingTests(SharedCluster shared) : IAsyncLifetime
     }
 
     [Fact]
-    public async Task Cli_exits_1_for_a_missing_key_or_a_failed_condition_and_0_on_success()
+    public async Task Cli_exits_with_code_1_for_a_missing_key_or_a_failed_condition()
     {
         var (absent, put, cas, failedCas, increment, delete) = (
             await _cluster.RunAsync("get", "nothing"),
@@ -109,7 +109,7 @@ public sealed class ServingTests(SharedCluster shared) : IAsyncLifetime
     }
 
     [Fact]
-    public async Task Datagrams_from_Python_are_served_at_every_node_and_applied_once()
+    public async Task Text_protocol_applies_a_request_once_even_if_it_is_sent_to_every_node()
     {
         var ports = _cluster.Ports.Select(p => $"{p}");
         var client = await Command.RunAsync(Command.Program("python3", ["-", .. ports]), PythonClient);

@@ -24,7 +24,7 @@ public class SharedCluster : IAsyncLifetime
             await _cluster.DisposeAsync();
     }
 
-    /// <summary>Restarts the nodes that an earlier test stopped, and returns the cluster once every member votes.</summary>
+    /// <summary>Restarts any stopped nodes, waits until every member is able to vote, and returns the cluster.</summary>
     internal async Task<ProcessCluster> HealthyAsync()
     {
         foreach (var node in Enumerable.Range(0, 4).Except(Cluster.RunningNodes).ToArray())

@@ -5,17 +5,17 @@ using Xunit.Abstractions;
 namespace Firecloud.IntegrationTests.Processes;
 
 /// <summary>
-/// Kills nodes, including the master, and deletes their data directories one at a time while clients keep sending requests.
+/// Kills one node at a time, including the master, and deletes its data directory while clients keep sending requests.
 /// </summary>
 [Collection(nameof(SharedDiskCluster))]
 public sealed class WipedDiskTests(SharedDiskCluster shared, ITestOutputHelper output)
 {
     [Fact]
-    public Task Cluster_loses_nothing_when_the_master_loses_its_disk_under_load() => RunAsync(victims: [0], clients: 2);
+    public Task Cluster_loses_no_writes_when_the_master_disk_is_wiped_under_load() => RunAsync(victims: [0], clients: 2);
 
     [Fact]
     [Trait("Category", "Soak")]
-    public Task Cluster_loses_nothing_when_each_node_in_turn_loses_its_disk_under_load() =>
+    public Task Cluster_loses_no_writes_when_disks_are_wiped_one_at_a_time_under_load() =>
         RunAsync(victims: [0, 1, 2, 3], clients: 8);
 
     private async Task RunAsync(int[] victims, int clients)
@@ -44,7 +44,7 @@ public sealed class WipedDiskTests(SharedDiskCluster shared, ITestOutputHelper o
         {
             await cluster.UntilAsync(liveNode, s => s.Members.All(m => m.DifferingShards == 0) && s.Counters["divergent"] == 0);
         }
-        // The recovered nodes must have written their state to disk, so that it survives a restart of the whole cluster.
+        // Restart the whole cluster to verify that the recovered nodes wrote their state to disk.
         Assert.True((await cluster.Client.PutAsync($"{prefix}after", "value")).IsDone);
         await cluster.KillAllAsync();
         await shared.HealthyAsync();

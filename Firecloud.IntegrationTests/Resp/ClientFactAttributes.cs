@@ -1,5 +1,5 @@
-// Attributes for tests that need a Redis client library in another language. If the library is missing, the test is skipped with
-// a reason that names the library.
+// Attributes for tests that need a non-.NET Redis client library. If the library is missing, the test is skipped with a message
+// that names the library.
 using Firecloud.Testing.Processes;
 using Xunit;
 

@@ -70,8 +70,8 @@ public sealed class ClientScenarioTests(ITestOutputHelper output)
             if (node == 3)
                 break;
             await cluster.CrashAsync(0);
-            // Wait until the crash is detected, because a write that is forwarded to the crashed node could have an unknown
-            // outcome.
+            // Wait until the other nodes detect the crash. Otherwise, a write could be forwarded to the crashed node and end with
+            // an unknown outcome.
             await cluster.UntilUnreachableAsync(0);
         }
     }

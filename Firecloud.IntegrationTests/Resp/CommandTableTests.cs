@@ -9,7 +9,8 @@ namespace Firecloud.IntegrationTests.Resp;
 
 public sealed class CommandTableTests
 {
-    // The scenario sends CLIENT REPLY OFF and CLIENT REPLY SKIP as raw bytes, because these commands have no response.
+    // The CLIENT REPLY options that scenario.txt sends as raw bytes, because CLIENT REPLY OFF and CLIENT REPLY SKIP produce no
+    // response.
     private static readonly string[] OptionsSentAsRawBytes = ["OFF", "SKIP"];
 
     [Fact]
@@ -72,7 +73,7 @@ public sealed class CommandTableTests
     }
 
     [Fact]
-    public void RespErrors_use_no_prefix_that_Redis_clients_retry_automatically()
+    public void RespErrors_avoid_the_prefixes_that_trigger_automatic_retries_in_Redis_clients()
     {
         string[] retried = ["LOADING", "TRYAGAIN", "READONLY", "CLUSTERDOWN", "MASTERDOWN", "MOVED", "ASK"];
         Assert.Empty(RespErrors.Prefixes.Select(w => w.Prefix).Intersect(retried));
@@ -81,8 +82,8 @@ public sealed class CommandTableTests
     [Fact]
     public void CommandTable_documents_every_difference_from_Redis_in_the_scenario()
     {
-        // Skip the sections that use Firecloud-only commands. Redis cannot run those commands, so even the standard commands in
-        // these sections see different data.
+        // Skip the sections that use commands that Redis 7 lacks. Those commands fail on Redis, so later commands in the same
+        // section see different data.
         var sections = Scenario.Read().Where(s => !s.Title.StartsWith("Beyond Redis 7", StringComparison.Ordinal));
         foreach (var step in sections.SelectMany(s => s.Steps).Where(s => s.Expected.ContainsKey("redis")))
         {
@@ -95,7 +96,7 @@ public sealed class CommandTableTests
     }
 
     [Fact]
-    public void Scenario_covers_every_option_and_a_wrong_argument_count_of_every_command()
+    public void Scenario_tests_every_command_with_each_option_and_with_a_wrong_argument_count()
     {
         var steps = Scenario
             .Read()

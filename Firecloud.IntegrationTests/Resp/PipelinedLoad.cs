@@ -13,12 +13,12 @@ using EntryVersion = Firecloud.Protocol.Model.EntryVersion;
 
 namespace Firecloud.IntegrationTests.Resp;
 
-/// <summary>Runs pipelining clients that record one shared history.</summary>
+/// <summary>Runs Redis clients that send pipelined commands, and records all commands in one history.</summary>
 /// <param name="port">Returns a node's port, or 0 if the node is down.</param>
 /// <param name="nodes">The number of nodes.</param>
 /// <param name="seed">The seed that selects commands and keys.</param>
 /// <param name="isThrottled">
-/// True to run the clients at a reduced rate, except while the test waits for them to complete batches.
+/// True to slow down the clients. They still run at full speed while the test waits in <see cref="WaitForBatchesAsync"/>.
 /// </param>
 internal sealed class PipelinedLoad(Func<int, int> port, int nodes, int seed, bool isThrottled = false)
 {
@@ -27,8 +27,8 @@ internal sealed class PipelinedLoad(Func<int, int> port, int nodes, int seed, bo
     private const int Keys = 300;
     private const int Counters = 30;
 
-    // The number of batches for which the clients stay at full speed after a wait ends, so that the next fault hits requests in
-    // flight.
+    // The number of batches that still run at full speed after WaitForBatchesAsync returns. This keeps requests in flight when
+    // the test injects its next fault.
     private const int ExtraBatches = 200;
 
     private static readonly string[] RefusalPrefixes = ["-NOQUORUM ", "-BUSY ", "-TIMEDOUT ", "-NOTREADY "];

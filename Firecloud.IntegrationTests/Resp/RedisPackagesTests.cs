@@ -69,7 +69,7 @@ public sealed class RedisPackagesTests
 
     [Theory]
     [MemberData(nameof(Servers))]
-    public async Task StackExchange_Redis_single_key_transaction_commits_only_if_its_condition_holds(string server)
+    public async Task StackExchange_Redis_transaction_on_one_key_commits_only_if_its_condition_holds(string server)
     {
         await using var redis = await RedisOrFirecloud.StartAsync(server);
         var database = redis.Database;
@@ -174,7 +174,8 @@ internal sealed class RedisOrFirecloud(IAsyncDisposable server, ConnectionMultip
     }
 
     /// <summary>
-    /// Waits until the given time has passed on the server's clock, by polling a key that expires after that time.
+    /// Waits until the given time has passed on the server's clock. The method sets a key with that time to live and polls until
+    /// the key expires.
     /// </summary>
     /// <param name="seconds">The time to wait, in seconds.</param>
     /// <param name="whileWaiting">An action to run repeatedly during the wait, or null for none.</param>

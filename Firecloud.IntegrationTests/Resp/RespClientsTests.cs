@@ -31,7 +31,8 @@ public sealed class RespClientsTests
     [Fact]
     public async Task Redis_benchmark_completes_without_errors()
     {
-        // The benchmark keeps about 10,000 writes in flight, which a busy machine cannot complete within the default timeout.
+        // Raise the request timeout. The benchmark keeps about 10,000 writes in flight, and a busy machine cannot complete that
+        // many within the default timeout.
         await using var cluster = await InProcessCluster.StartWithRespAsync("", "firecloud.request-timeout = 60 s", []);
         var run = await Command.RunAsync(
             Command.Program(
@@ -95,7 +96,8 @@ public sealed class RespClientsTests
         {
             try
             {
-                // The client keeps a request for the crashed node queued until its own timeout, so the test retries sooner.
+                // Use a short timeout so that the loop retries quickly. StackExchange.Redis would keep a request for the crashed
+                // node queued for 20 s.
                 Assert.Equal("17", await database.StringGetAsync("key:17").WaitAsync(TimeSpan.FromSeconds(1)));
                 Assert.True(await database.StringSetAsync("key:17", "again"));
                 break;

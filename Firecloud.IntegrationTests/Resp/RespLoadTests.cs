@@ -27,12 +27,12 @@ public sealed class RespLoadTests(SharedCluster shared, ITestOutputHelper output
     }
 
     [Fact]
-    public async Task History_is_linearizable_when_processes_are_killed_under_throttled_pipelines() =>
+    public async Task History_is_linearizable_when_processes_are_killed_under_light_pipelined_load() =>
         await KillProcessesAsync(await shared.HealthyAsync(), shared.RespPorts, isThrottled: true);
 
     [Fact]
     [Trait("Category", "Soak")]
-    public async Task History_is_linearizable_when_processes_are_killed_under_unthrottled_pipelines()
+    public async Task History_is_linearizable_when_processes_are_killed_under_heavy_pipelined_load()
     {
         var ports = FreePorts.Tcp(4);
         await using var cluster = await ProcessCluster.StartAsync(respPorts: ports);
@@ -53,7 +53,7 @@ public sealed class RespLoadTests(SharedCluster shared, ITestOutputHelper output
                 cluster.Start(2);
                 await cluster.UntilAsync(2, s => s.Members.All(m => m is { Reachable: true, Voting: true }));
                 await load.WaitForBatchesAsync(200);
-                // Node 0 is the master and has two votes.
+                // Kill node 0, which is the master and has two votes.
                 await cluster.Node(0).KillAsync();
                 await load.WaitForBatchesAsync(300);
             })

@@ -21,7 +21,7 @@ public sealed class RespPushTests
         await other.ExecuteAsync("SET", "read", "1");
         Assert.Equal("+OK", await caching.ExecuteAsync("CLIENT", "TRACKING", "ON"));
         Assert.Equal("\"1\"", await caching.ExecuteAsync("GET", "read"));
-        // Enabling tracking again keeps the tracked keys.
+        // Repeating CLIENT TRACKING ON must not clear the set of tracked keys.
         Assert.Equal("+OK", await caching.ExecuteAsync("CLIENT", "TRACKING", "ON"));
         Assert.StartsWith(
             "-ERR BCAST",
@@ -40,13 +40,13 @@ public sealed class RespPushTests
     }
 
     [Fact]
-    public async Task Client_tracking_in_BCAST_mode_invalidates_unread_keys_that_match_a_prefix()
+    public async Task Client_tracking_in_BCAST_mode_invalidates_matching_keys_even_if_they_were_never_read()
     {
         await using var cluster = await InProcessCluster.StartWithRespAsync();
         await using var caching = await cluster.ConnectAsync(1, protocol: 3);
         await using var other = await cluster.ConnectAsync(2);
         Assert.Equal("+OK", await caching.ExecuteAsync("CLIENT", "TRACKING", "ON", "BCAST", "PREFIX", "a:", "PREFIX", "b:"));
-        // Adds a prefix and keeps the others.
+        // A second CLIENT TRACKING command adds the prefix "d:" and must keep the prefixes "a:" and "b:".
         Assert.Equal("+OK", await caching.ExecuteAsync("CLIENT", "TRACKING", "ON", "BCAST", "PREFIX", "d:"));
         foreach (var key in new[] { "c:1", "a:1", "b:1" })
             await other.ExecuteAsync("SET", key, "1");
@@ -65,7 +65,7 @@ public sealed class RespPushTests
     }
 
     [Fact]
-    public async Task Prefix_quota_limits_a_user_to_half_of_the_capacity_across_all_connections()
+    public async Task Prefix_subscription_quota_is_shared_by_all_connections_of_a_user()
     {
         var hash = PasswordHash.Create("sesame"u8.ToArray(), 1000);
         var (users, time) = ($"users = [\"ann {hash} read\", \"bob {hash} read\"]", new FakeTimeProvider());
@@ -152,14 +152,14 @@ public sealed class RespPushTests
     }
 
     [Fact]
-    public async Task Subscriber_gets_one_message_per_subscription_and_no_push_messages_in_RESP2()
+    public async Task Subscriber_receives_one_message_per_subscription_until_it_switches_to_RESP2()
     {
         await using var cluster = await InProcessCluster.StartWithRespAsync("", 2, 1);
         await using var client = await cluster.ConnectAsync(protocol: 3);
         await using var other = await cluster.ConnectAsync(1);
         await client.ExecuteAsync("SUBSCRIBE", "__keyspace@0__:user:7");
         await client.ExecuteAsync("PSUBSCRIBE", "__keyspace@0__:user:*");
-        // This expiration time is beyond the range of DateTimeOffset, and must not break the notification.
+        // This expiration time is outside the range of DateTimeOffset. The notifications must still be sent.
         Assert.Equal("+OK", await other.ExecuteAsync("SET", "user:7", "v", "PXAT", "9000000000000000000"));
         var messages = new[] { await client.ReadAsync(), await client.ReadAsync() };
         Assert.Equal(

@@ -4,7 +4,10 @@ using Xunit;
 namespace Firecloud.IntegrationTests.Resp;
 
 /// <summary>Runs the commands in scenario.txt against Firecloud and against Redis.</summary>
-/// <remarks>The scenario expects exact TTL values, so a pause of half a second between two commands fails the test.</remarks>
+/// <remarks>
+/// These tests must run alone. The scenario expects exact TTL values, so a half-second pause between two commands causes a
+/// failure.
+/// </remarks>
 [Collection("Exclusive")]
 public sealed class ScenarioTests
 {
@@ -20,7 +23,7 @@ public sealed class ScenarioTests
     [Theory]
     [InlineData(2)]
     [InlineData(3)]
-    public async Task Redis_returns_the_same_responses_except_for_the_marked_differences(int protocol)
+    public async Task Redis_returns_the_responses_in_the_scenario_file(int protocol)
     {
         await using var redis = await RealRedis.StartAsync();
         AssertNoMismatches(await Scenario.RunAsync(redis.Port, protocol, isRedis: true));

@@ -68,7 +68,7 @@ public class FullDiskTests
         using var disk = new SmallDisk(48);
         await using var cluster = await InProcessCluster.StartAsync(onDisk: true, settings: SmallDiskSettings);
         await cluster.CrashAsync(2);
-        // The node recovers onto the empty small disk.
+        // Restart node 2 with its data directory on the empty small disk. The node recovers its state from the other nodes.
         cluster.StartNode(2, $"firecloud.storage.data-dir = \"{disk.DataDirectory}\"");
         await cluster.UntilAsync(2, s => s.State == "voting");
         disk.FillAllBut(256 << 10);

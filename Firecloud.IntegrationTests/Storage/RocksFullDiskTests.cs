@@ -1,5 +1,5 @@
-// Tests the RocksDB store on a disk that another program fills. Deletes must keep working, and the store must resume normal
-// operation without being reopened when space is freed.
+// Tests the RocksDB store on a disk that another program fills. Deletes must keep working while the disk is full. When space is
+// freed, the store must resume normal operation without a restart.
 using System.Diagnostics;
 using Firecloud.Storage;
 using Firecloud.Testing.Data;
@@ -32,7 +32,7 @@ public sealed class RocksFullDiskTests : IDisposable
     }
 
     [SmallDiskFact]
-    public async Task Store_uses_its_reserve_for_deletes_on_a_full_disk_and_resumes_when_space_is_freed()
+    public async Task Store_uses_reserved_space_to_process_deletes_on_a_full_disk()
     {
         var store = Open();
         await PutAsync(store, 400, LargeValue);
@@ -60,7 +60,7 @@ public sealed class RocksFullDiskTests : IDisposable
         await PutAsync(store, 40, LargeValue);
         _disk!.FillAllBut(1 << 20);
         store.Poll();
-        _disk.FillAllBut(0); // Also consume the space that the store released from its reserve.
+        _disk.FillAllBut(0); // The store has released its reserved disk space. Fill that space as well.
         store.Poll();
         Assert.True(store.IsExhausted);
         store.Flush();
@@ -69,7 +69,8 @@ public sealed class RocksFullDiskTests : IDisposable
         Assert.True(store.IsExhausted);
         _disk.FillAllBut(-1);
         store.Poll();
-        // Space is free, but RocksDB has not retried the flush yet.
+        // The disk has free space again, but the store still reports IsExhausted because RocksDB has not retried the failed flush
+        // yet.
         Assert.Equal((false, true), (store.IsFull, store.IsExhausted));
         await WaitUntilAsync(() =>
         {

@@ -24,7 +24,7 @@ internal sealed class SmallDisk : IDisposable
     public long FreeBytes => new DriveInfo(_root).AvailableFreeSpace;
 
     /// <summary>
-    /// Writes a filler file so that only the given number of bytes stays free. A negative number deletes the filler file.
+    /// Fills the disk with one file until only the given number of bytes is free. Pass a negative number to delete the file.
     /// </summary>
     public void FillAllBut(long freeBytes)
     {

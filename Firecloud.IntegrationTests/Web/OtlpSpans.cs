@@ -9,7 +9,7 @@ namespace Firecloud.IntegrationTests.Web;
 /// <param name="Name">The name of the operation that the span represents.</param>
 internal sealed record OtlpSpan(string Trace, string Id, string Parent, string Name)
 {
-    // The field numbers of resource_spans, scope_spans and spans.
+    // The Protocol Buffers field numbers on the path from an export request to its spans: resource_spans, scope_spans and spans.
     private static readonly int[] SpanFieldPath = [1, 2, 2];
 
     /// <summary>Parses the spans of an ExportTraceServiceRequest (see trace/v1/trace.proto in opentelemetry-proto).</summary>

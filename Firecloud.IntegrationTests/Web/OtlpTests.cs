@@ -10,7 +10,7 @@ using Xunit;
 namespace Firecloud.IntegrationTests.Web;
 
 /// <summary>
-/// Checks that a node exports metrics and traces to the endpoint in the standard OpenTelemetry environment variables.
+/// Checks that a node exports metrics and traces to the collector that the standard OpenTelemetry environment variables specify.
 /// </summary>
 public sealed partial class OtlpTests : IDisposable
 {
@@ -30,7 +30,7 @@ public sealed partial class OtlpTests : IDisposable
     public void Dispose() => _collector.Close();
 
     [Fact]
-    public async Task Collector_receives_metrics_and_a_trace_that_spans_from_the_client_to_the_replicas()
+    public async Task Collector_receives_metrics_and_an_end_to_end_trace()
     {
         var environment = new Dictionary<string, string>
         {
@@ -65,8 +65,8 @@ public sealed partial class OtlpTests : IDisposable
         );
     }
 
-    // Returns one path per span. A path consists of the client's span ID, followed by the span names from the outermost span down
-    // to that span.
+    // Returns the ancestry of each span in the trace: the client's span ID, followed by the span names from the outermost span to
+    // the span itself.
     private IEnumerable<string[]> GetSpanPaths(string trace)
     {
         var spans = _received

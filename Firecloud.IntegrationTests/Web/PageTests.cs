@@ -61,7 +61,8 @@ public sealed class PageTests : IAsyncLifetime
         await WaitForValueAsync("good night");
         await page.ClickAsync("#key-delete");
         await WaitForTextAsync(page, "#key-result", "to permanently delete");
-        await Task.Delay(1000); // Wait, because the page ignores the second click of a double click.
+        // Wait before the confirming click. Otherwise, the page would treat it as part of a double click and ignore it.
+        await Task.Delay(1000);
         await page.ClickAsync("#key-delete");
         await WaitForValueAsync(null);
 
@@ -74,7 +75,7 @@ public sealed class PageTests : IAsyncLifetime
 
         await _cluster.CrashAsync(1);
         await WaitForTextAsync(page, "#events", $"{_cluster.GetEndpoint(1)}");
-        // With one member down, losing the master would lose the quorum, so the page must show a warning.
+        // One member is down, so the cluster would lose its quorum if the master also failed. The page must show a warning.
         await WaitForTextAsync(page, "#top[data-severity='warn'] #summary", "Another member failure could stop the cluster.");
         await CaptureDesktopAndPhoneAsync(page, "degraded");
         await _cluster.CrashAsync(2);
@@ -107,7 +108,7 @@ public sealed class PageTests : IAsyncLifetime
     private static Task WaitForTextAsync(IPage page, string selector, string text) =>
         page.Locator(selector).Filter(new() { HasText = text }).First.WaitForAsync();
 
-    // Also checks that the page needs no horizontal scrolling at either width.
+    // Takes screenshots at desktop and phone widths, and asserts that the page needs no horizontal scrolling at either width.
     private static async Task CaptureDesktopAndPhoneAsync(IPage page, string name)
     {
         var original = page.ViewportSize!;

@@ -10,10 +10,10 @@ public sealed class WebOutageTests(WebNodes nodes) : IClassFixture<WebNodes>
     private readonly InProcessCluster _cluster = nodes.Cluster;
 
     [Fact]
-    public async Task Node_without_a_quorum_is_live_but_not_ready_and_reports_the_failures_as_events()
+    public async Task Node_without_a_quorum_reports_the_outage_in_its_readiness_and_status_endpoints()
     {
         Assert.Equal((HttpStatusCode.OK, "serving\n"), await nodes.GetAsync("/readyz"));
-        // Wait until every node has responded once.
+        // Wait until the status endpoint has received a status from every node.
         while ((await GetFreshStatusAsync())["nodes"]!.AsArray().Any(n => n!["status"] is null)) { }
         foreach (var node in new[] { 1, 2, 3 })
             await _cluster.CrashAsync(node);

@@ -113,7 +113,7 @@ public sealed partial class WebServerTests(WebNodes nodes) : IClassFixture<WebNo
     }
 
     [Fact]
-    public async Task Members_endpoint_returns_the_plan_and_changes_nothing_in_a_dry_run()
+    public async Task Members_endpoint_dry_run_returns_the_plan_without_applying_it()
     {
         var command = $$"""{"action":"move-master","new":"{{_cluster.GetEndpoint(1)}}","dryRun":true}""";
         var reply = JsonNode.Parse((await SendAsync(HttpMethod.Post, "/api/v1/members", command)).Text)!;

@@ -6,8 +6,8 @@ namespace Firecloud.Protocol.Messages;
 internal enum AdminCommand : byte
 {
     /// <summary>
-    /// Completes recovery from the members that respond, even though the members with intact state do not form a quorum. Data may
-    /// be lost.
+    /// Forces recovery to complete from the members that respond, without waiting for a quorum of members with intact state. Data
+    /// may be lost.
     /// </summary>
     ForceRecovery = 1,
 
@@ -27,7 +27,7 @@ internal sealed record AdminReply(bool Done, string Message)
     /// <summary>True if the command may have taken effect although <see cref="Done"/> is false.</summary>
     public bool IsUnknown { get; init; }
 
-    /// <summary>True if the command was refused only because the node had no quorum, so that a retry may succeed.</summary>
+    /// <summary>True if the command was refused only because the node had no quorum. A retry may succeed.</summary>
     public bool IsRetryable { get; init; }
 
     /// <summary>

@@ -37,8 +37,8 @@ internal sealed record VersionsRequest(int From, ulong Nonce, IReadOnlyList<(int
 internal readonly record struct KeyVersion(Key Key, EntryVersion Version, ulong Digest);
 
 /// <summary>
-/// Contains the versions of as many requested leaves as fit into one message. A leaf that is too large for one message is
-/// returned in parts.
+/// Contains the keys and versions in the requested Merkle tree leaves, up to the message size limit. A leaf that is too large for
+/// one message is returned in parts.
 /// </summary>
 /// <param name="From">The member index of the responding replica.</param>
 /// <param name="Nonce">The nonce of the request.</param>
@@ -55,18 +55,16 @@ internal sealed record RecordsRequest(int From, ulong Nonce, IReadOnlyList<Key> 
 /// <param name="From">The member index of the responding replica.</param>
 /// <param name="Nonce">The nonce of the request.</param>
 /// <param name="Records">
-/// The requested records. The receiver stores them as copies, which do not count towards a quorum because they did not arrive in
-/// an Accept request.
+/// The requested records. The receiver marks them as copies. Unlike records stored by an Accept request, copies do not count
+/// towards a quorum.
 /// </param>
 internal sealed record RecordsResponse(int From, ulong Nonce, IReadOnlyList<KeyedRecord> Records);
 
-/// <summary>
-/// Asks a shard owner to rewrite the latest record of each listed key under a new version. Replicas send this request.
-/// </summary>
+/// <summary>A replica's request that a shard owner rewrite the latest record of each listed key under a new version.</summary>
 /// <param name="From">The member index of the requesting replica.</param>
 /// <param name="TooOld">
-/// The keys that the replica lacks but cannot copy, because their versions are no newer than a tombstone that the replica has
-/// purged.
+/// The keys that are missing on the replica and too old to copy. The replica has purged a tombstone of the same or a higher
+/// version, so a copy could resurrect a deleted key.
 /// </param>
 /// <param name="Tombstones">
 /// The keys whose tombstones the replica still stores, although they are old enough to have been purged.

@@ -1,10 +1,10 @@
 namespace Firecloud.Protocol.Messages;
 
 /// <summary>
-/// Limits the number of unacknowledged batches that are in flight to one receiver or to all replicas. While the window is full,
-/// new items accumulate and are later sent as one batch. A busy node therefore sends few large batches, and an idle node sends
-/// immediately without a timer.   This is Nagle's algorithm (RFC 896), with responses serving as acknowledgements. Safety does
-/// not depend on the window, because waiting is equivalent to network delay.
+/// Limits the number of unacknowledged batches in flight. While the window is full, new items accumulate and are later sent as
+/// one batch. A busy node therefore sends a few large batches, and an idle node sends immediately. This is Nagle's algorithm (RFC
+/// 896), with responses serving as acknowledgements. Safety does not depend on the window, because waiting is equivalent to
+/// network delay.
 /// </summary>
 /// <param name="maxInFlight">The maximum number of batches in flight. Must be at least 1.</param>
 internal sealed class BatchWindow(int maxInFlight)
@@ -25,8 +25,8 @@ internal sealed class BatchWindow(int maxInFlight)
     public void OnSent(ulong first, long nowMs) => _inFlight.Enqueue((first, nowMs));
 
     /// <summary>
-    /// Records a response to the item with the given number. The response acknowledges the item's batch and all earlier batches,
-    /// which have either arrived or been lost.
+    /// Records a response to the item with the given number. This removes the item's batch and all batches sent before it from
+    /// the window.
     /// </summary>
     public void OnResponse(ulong number)
     {

@@ -10,7 +10,7 @@ namespace Firecloud.Protocol.Messages;
 /// <param name="Record">The configuration record. The record must have been chosen by a quorum, not merely accepted.</param>
 internal sealed record ConfigurationUpdate(ConfigurationRecord Record);
 
-/// <summary>Requests the latest configuration from a member that is known to have a newer one.</summary>
+/// <summary>Requests the latest configuration from a member whose configuration is newer than the requester's.</summary>
 /// <param name="Epoch">The epoch of the requester's configuration.</param>
 /// <param name="Revision">The revision of the requester's configuration record.</param>
 internal sealed record ConfigurationUpdateRequest(uint Epoch, uint Revision);

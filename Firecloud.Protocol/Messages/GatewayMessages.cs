@@ -10,10 +10,10 @@ namespace Firecloud.Protocol.Messages;
 /// <param name="Key">The key to operate on.</param>
 /// <param name="Operation">The operation to execute.</param>
 /// <param name="Attempt">
-/// The attempt number, starting at 1. A request that another gateway may already have attempted starts at 2.
+/// The attempt number, starting at 1. Numbering starts at 2 if another gateway may already have sent the request.
 /// </param>
 /// <param name="FirstAttemptBallot">
-/// The ballot under which the first attempt was last sent, or none if the gateway knew no ballot.
+/// The ballot that the gateway specified when it last sent attempt 1, or none if the gateway knew no ballot for the shard.
 /// </param>
 /// <param name="Floor">The highest version of the shard that the gateway knew to be chosen before the first attempt.</param>
 /// <param name="Mode">The flags that control how the coordinator may handle the request.</param>
@@ -59,8 +59,8 @@ internal enum RequestMode : byte
     Forward = 4,
 
     /// <summary>
-    /// The request must execute under a ballot strictly higher than that of the first attempt, because attempts may have taken
-    /// different routes and can arrive out of order.
+    /// The request must execute under a higher ballot than the one that its first attempt specified. The gateway sets this flag
+    /// when attempts may have taken different routes and can arrive out of order.
     /// </summary>
     RequireHigherBallot = 8,
 }
@@ -86,8 +86,8 @@ internal enum ReplyStatus : byte
     Deposed = 4,
 
     /// <summary>
-    /// An earlier attempt may have been applied, but the deduplication list no longer covers it, so the outcome cannot be
-    /// determined.
+    /// The outcome cannot be determined. A previous attempt of the request may have been applied, but the record's deduplication
+    /// list does not reach back that far.
     /// </summary>
     Unknown = 5,
 
@@ -129,13 +129,16 @@ internal sealed record Reply
     /// <summary>Gets the shard of the request's key.</summary>
     public int Shard { get; init; }
 
-    /// <summary>Gets the ballot that the coordinator holds for the shard, or else the highest ballot that it has seen.</summary>
+    /// <summary>
+    /// Gets the coordinator's ballot if the coordinator owns the shard. Otherwise, gets the highest ballot that the coordinator
+    /// has seen for the shard.
+    /// </summary>
     public Ballot Ballot { get; init; }
 
     /// <summary>
-    /// Gets a chosen version of the shard, which the gateway uses as a lower bound for later requests. This is the version of the
-    /// record that produced the result, or else the latest known chosen version. With <see cref="ReplyStatus.BallotMismatch"/>,
-    /// it may instead be an unused version that is lower than all future versions.
+    /// Gets a version of the shard that the gateway uses as a lower bound for subsequent requests. This is the version of the
+    /// record that produced the result or, if there is no such record, the latest version known to be chosen. With
+    /// <see cref="ReplyStatus.BallotMismatch"/>, it may be an unused version that is lower than all future versions.
     /// </summary>
     public EntryVersion Chosen { get; init; }
 
@@ -152,8 +155,8 @@ internal sealed record Reply
     public byte[]? Value { get; init; }
 
     /// <summary>
-    /// Gets a value indicating whether <see cref="Value"/> is known. False if a retry arrives after the record has discarded the
-    /// value that the operation returns.
+    /// Gets a value indicating whether <see cref="Value"/> is available. It can be false for a retried request, because the
+    /// record may no longer contain the value that the original attempt returned.
     /// </summary>
     public bool ValueKnown { get; init; }
 
@@ -172,8 +175,8 @@ internal sealed record Reply
     public long LeaseMs { get; init; }
 
     /// <summary>
-    /// Gets a value indicating whether the outcome is stored in the key's record. A failed condition that is not stored is final
-    /// only if the gateway has not sent a second attempt.
+    /// Gets a value indicating whether the outcome is stored in the key's record. If it is not stored, another attempt of the
+    /// request could still succeed, so the gateway can trust a failed condition only if it sent a single attempt.
     /// </summary>
     public bool IsOutcomeRecorded { get; init; }
 

@@ -12,15 +12,15 @@ namespace Firecloud.Protocol.Messages;
 /// </param>
 internal sealed record Heartbeat(int From, ulong StoreId, ulong Fingerprint)
 {
-    /// <summary>Gets the latest synced batch of each member's store that the sender knows of, indexed by member.</summary>
+    /// <summary>Gets the latest write batch that each member is known to have synced to disk, indexed by member.</summary>
     public IReadOnlyList<StoreWatermark> StoreWatermarks { get; init; } = [];
 }
 
 /// <summary>Identifies the latest write batch that a member's store is known to have synced.</summary>
 /// <param name="StoreId">The ID of the store, or 0 if the store is unknown.</param>
 /// <param name="Batch">
-/// The number of the latest synced batch. A batch number is published only after the sync, so a store with a lower number is
-/// stale.
+/// The number of the latest synced batch. The number is published only after the sync, so a copy of the store whose last batch is
+/// below this number is stale.
 /// </param>
 internal readonly record struct StoreWatermark(ulong StoreId, ulong Batch)
 {
@@ -54,8 +54,7 @@ internal sealed record HeartbeatResponse(
 )
 {
     /// <summary>
-    /// Gets the latest batch number of the store <see cref="RequesterStoreId"/> that the responder knows of, or 0 if it knows of
-    /// none.
+    /// Gets the highest batch number that the responder has seen for the requester's store, or 0 if it has seen none.
     /// </summary>
     public ulong NewestBatch { get; init; }
 

@@ -4,12 +4,13 @@ using Firecloud.Protocol.Model;
 namespace Firecloud.Protocol.Messages;
 
 /// <summary>
-/// Instructs the actor that hosts a gateway to ensure that later requests receive versions above a given version, in every shard.
+/// Instructs a gateway's actor to raise the lower bound for new versions in every shard. Subsequent requests receive versions
+/// above that bound.
 /// </summary>
 /// <param name="Floor">The exclusive lower bound for new versions.</param>
 internal sealed record RaiseFloors(EntryVersion Floor);
 
-/// <summary>A message that an actor sends to itself to flush the output that the preceding batch of messages produced.</summary>
+/// <summary>A message that an actor sends to itself to flush its buffered output after processing a batch of messages.</summary>
 internal sealed class Flush
 {
     public static readonly Flush Instance = new();

@@ -36,7 +36,7 @@ internal enum MembershipCommand : byte
 /// </param>
 /// <param name="Address">The new address as host:port, or an empty string if the command introduces no address.</param>
 /// <param name="Number">
-/// The number of votes of the added member, or the target epoch for <see cref="MembershipCommand.RaiseEpoch"/>.
+/// The number of votes of the added member. For <see cref="MembershipCommand.RaiseEpoch"/>, the target epoch.
 /// </param>
 /// <param name="IsDryRun">True to list the planned steps without executing them.</param>
 /// <param name="IsForced">True to proceed even if a single failure during the change would make the cluster unavailable.</param>

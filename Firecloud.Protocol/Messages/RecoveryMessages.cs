@@ -1,4 +1,4 @@
-// Messages with which a replica that has lost its state recovers it from the other replicas (see "Recovery" in
+// Recovery messages. A replica that has lost its state uses them to rebuild that state from the other replicas (see "Recovery" in
 // docs/internals/protocol.md).
 //
 // The encoders are in Wire/. Fields may only be appended, to keep the wire format compatible.
@@ -18,7 +18,7 @@ internal readonly record struct KeyedRecord(Key Key, StoredRecord Stored);
 /// <param name="Nonce">The random ID of this recovery attempt, which the responses echo.</param>
 internal sealed record IncarnationRequest(int From, ulong Nonce);
 
-/// <summary>The response to a <see cref="IncarnationRequest"/>.</summary>
+/// <summary>The response to an <see cref="IncarnationRequest"/>.</summary>
 /// <param name="From">The member index of the responding replica.</param>
 /// <param name="Nonce">The nonce of the request.</param>
 /// <param name="CrashVector">

@@ -1,8 +1,8 @@
 namespace Firecloud.Protocol.Messages;
 
 /// <summary>
-/// The destination of a response. The host of a state machine passes a target in with each request, and the state machine returns
-/// the same target with the response.
+/// The destination of a response. The host passes a target to the state machine with each request, and the state machine attaches
+/// that target to the response.
 /// </summary>
 /// <remarks>
 /// The address is opaque to the protocol, because a node uses actor references and the simulator uses endpoint numbers.

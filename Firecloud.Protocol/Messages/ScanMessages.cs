@@ -67,7 +67,8 @@ internal sealed record ScanRequest(uint Epoch, ulong Nonce, ScanPosition After, 
 /// </param>
 /// <param name="After">The exclusive start position of the page, copied from the request.</param>
 /// <param name="UpTo">
-/// The inclusive end position of the page. A key within the range that is absent from the page is not stored on the member.
+/// The inclusive end position of the page. The page contains every key that the member stores up to this position, starting after
+/// the requested position.
 /// </param>
 /// <param name="Promised">The highest ballot that the member has promised in any shard that the page covers.</param>
 /// <param name="Entries">The stored records in scan order, including tombstones.</param>
@@ -89,7 +90,8 @@ internal sealed record ScanResponse(
 /// The version of the last write that a client requested. Internal rewrites do not change this version.
 /// </param>
 /// <param name="IsUnaccepted">
-/// True if the record was copied rather than received in an Accept request. Such a record does not count towards a quorum.
+/// True if the record was copied from another replica instead of being stored by an Accept request. Such a record does not count
+/// towards a quorum.
 /// </param>
 /// <param name="IsTombstone">True if the record marks the key as deleted.</param>
 /// <param name="ExpiresAt">The expiration time of the value in Unix milliseconds, or 0 if the value never expires.</param>

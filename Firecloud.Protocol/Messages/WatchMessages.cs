@@ -68,12 +68,12 @@ internal sealed record WatchRequest(byte[] Prefix, ulong Channel, long After, Wa
 /// A resume token that covers all changes reported so far, or null if the previous token remains the latest one.
 /// </param>
 /// <param name="IsNewChannel">
-/// True if the node cannot continue from the requested channel and position. Only later changes are then reported, and
-/// <paramref name="Missed"/> describes the earlier ones.
+/// True if the node could not continue from the requested channel and position, and started a new channel.
+/// <paramref name="Missed"/> then lists the keys that may have changed in the gap.
 /// </param>
 /// <param name="Missed">
-/// The keys that the client must read again because they may have changed since the request's token, or null if any key may have
-/// changed.
+/// The keys that may have changed since the request's resume token was issued. The client must read these keys again. Null means
+/// that any key may have changed.
 /// </param>
 /// <param name="States">The latest state of each changed key, in the order in which the node observed the changes.</param>
 internal sealed record WatchResponse(

@@ -217,8 +217,8 @@ internal ref struct ByteReader(ReadOnlySpan<byte> bytes, int memberCount, int sh
     }
 
     /// <summary>
-    /// Reads a ballot from an untrusted client. If the ballot is out of range, the method returns false and sets it to
-    /// <see cref="Ballot.None"/>.
+    /// Reads a ballot from an untrusted client. If the ballot is out of range, returns false and sets <paramref name="ballot"/>
+    /// to <see cref="Ballot.None"/>.
     /// </summary>
     public bool TryReadBallot(out Ballot ballot)
     {
@@ -236,7 +236,7 @@ internal ref struct ByteReader(ReadOnlySpan<byte> bytes, int memberCount, int sh
     public RequestId ReadRequestId() => new(ReadFixed64(), ReadVarint());
 
     /// <summary>
-    /// Reads a flags byte. Unknown flags are rejected, because they may signal a meaning that must not be ignored.
+    /// Reads a flags byte. Unknown flags are rejected, because ignoring them could change the meaning of the data.
     /// </summary>
     /// <param name="supportedFlags">A bit mask of all supported flags.</param>
     public byte ReadFlags(byte supportedFlags)

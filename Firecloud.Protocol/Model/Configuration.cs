@@ -9,8 +9,8 @@ public sealed record Member(string Host, int Port)
     internal static readonly Member Vacant = new("", 0);
 
     /// <summary>
-    /// Gets the epoch in which the member took its slot. An earlier occupant of the slot is a different member, even if it had
-    /// the same address, and its store must no longer vote.
+    /// Gets the epoch in which the member joined. The epoch distinguishes the member from a previous occupant of its slot with
+    /// the same address, whose store must no longer vote.
     /// </summary>
     internal uint JoinedInEpoch { get; init; } = Configuration.FirstEpoch;
 
@@ -21,8 +21,8 @@ public sealed record Member(string Host, int Port)
     internal bool HasSameAddress(Member other) => Host == other.Host && Port == other.Port;
 
     /// <summary>
-    /// Returns true if this member and the given earlier occupant of its slot are the same node with the same store. The address
-    /// may have changed.
+    /// Returns true if this member is the same node, with the same store, as the given member of a previous configuration. The
+    /// address may have changed.
     /// </summary>
     internal bool HasSameStore(Member previous) =>
         this != Vacant && previous != Vacant && JoinedInEpoch == previous.JoinedInEpoch;
@@ -82,8 +82,8 @@ public sealed class Configuration
     /// <param name="shard">The shard index.</param>
     /// <param name="member">The member index.</param>
     /// <remarks>
-    /// The master ranks first, because its extra vote lets it reach a quorum with the single fastest response. The order of the
-    /// other members is rotated by the shard index.
+    /// The master is always preferred, because its extra vote lets it reach a quorum with a response from just one other member.
+    /// The order of the other members is rotated by the shard index.
     /// </remarks>
     public int Rank(int shard, int member)
     {
@@ -112,8 +112,8 @@ public sealed class Configuration
     }
 
     /// <summary>
-    /// Returns the index of the member that owns a shard according to the given ballot. If the ballot is from another epoch,
-    /// returns the most preferred candidate.
+    /// Returns the index of the shard's owner, which is the member that created the given ballot. If the ballot is not from the
+    /// current epoch, returns the most preferred candidate instead.
     /// </summary>
     /// <param name="shard">The shard index.</param>
     /// <param name="highest">The highest ballot that has been seen for the shard.</param>

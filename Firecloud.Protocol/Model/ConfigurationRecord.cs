@@ -16,8 +16,8 @@ internal sealed record ConfigurationRecord(Configuration Configuration)
     public uint Revision { get; init; }
 
     /// <summary>
-    /// Gets the vote distributions of the earlier epochs whose keys have not all been re-replicated yet. A record may exist only
-    /// on a quorum of such an epoch, so the quorums of every new configuration must intersect those quorums.
+    /// Gets the votes of each past epoch whose keys have not all been re-replicated yet. Some records may exist only on a quorum
+    /// of such an epoch, so every new quorum must intersect the quorums of these epochs.
     /// </summary>
     public IReadOnlyList<Votes> Unsettled { get; init; } = [];
 
@@ -55,8 +55,8 @@ internal sealed record ConfigurationRecord(Configuration Configuration)
     }
 
     /// <summary>
-    /// Creates a record with the same members and votes in a later epoch, so that new versions are higher than all earlier ones.
-    /// The quorums do not change, so any number of epochs may be skipped.
+    /// Creates a record with the same members and votes in the given epoch, so that new versions are higher than all existing
+    /// versions. The quorums do not change, so any number of epochs may be skipped.
     /// </summary>
     public ConfigurationRecord WithEpoch(uint epoch) =>
         this with

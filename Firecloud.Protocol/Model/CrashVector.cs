@@ -30,8 +30,8 @@ internal sealed class CrashVector : IEquatable<CrashVector>
     public int Count => _incarnations.Length;
 
     /// <summary>
-    /// Returns the next incarnation number for a recovering member. The result also exceeds all incarnation numbers of earlier
-    /// epochs, because the members that stored those numbers may have left the cluster.
+    /// Returns the next incarnation number for a recovering member. The result exceeds <paramref name="known"/> and every number
+    /// issued before the current epoch, because the members that stored those numbers may have left the cluster.
     /// </summary>
     /// <param name="known">The highest incarnation number that a quorum has reported for the member.</param>
     /// <param name="epoch">The epoch of the current configuration.</param>

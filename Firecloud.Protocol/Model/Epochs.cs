@@ -1,24 +1,25 @@
 namespace Firecloud.Protocol.Model;
 
 /// <summary>
-/// Computes how many epochs to skip after a forced recovery or a restore. In both cases, versions may have been issued that the
-/// cluster no longer knows of, and new versions must be higher (see "Epoch jumps" in docs/internals/protocol.md).
+/// Computes how many epochs to skip after a forced recovery or a restore. Both operations can lose track of versions that were
+/// already issued, and skipping epochs keeps new versions above those (see "Epoch jumps" in docs/internals/protocol.md).
 /// </summary>
 internal static class Epochs
 {
     /// <summary>
-    /// The number of epochs that a forced recovery skips. The lost members cannot plausibly be this many epochs ahead.
+    /// The number of epochs that a forced recovery skips. The jump is large enough to pass any epoch that the lost members could
+    /// plausibly have reached.
     /// </summary>
     public const uint ForcedRecoveryJump = 1 << 10;
 
     /// <summary>
-    /// The minimum number of epochs that a restore skips. The new epoch is higher than that of the old cluster even if that
-    /// cluster performed 255 forced recoveries and 1,023 membership change steps after the backup.
+    /// The minimum number of epochs that a restore skips. The jump is large enough to pass the old cluster's epoch, even after
+    /// 255 forced recoveries and 1,023 configuration changes since the backup.
     /// </summary>
     public const uint RestoreJump = 256 * ForcedRecoveryJump;
 
     /// <summary>
-    /// The maximum epoch of a restore. Higher epochs are reserved for membership changes and forced recoveries.
+    /// The highest epoch that a restore may use. Epochs above it are reserved for membership changes and forced recoveries.
     /// </summary>
     public const uint MaxRestored = int.MaxValue;
 
@@ -30,8 +31,8 @@ internal static class Epochs
     /// <param name="nowMs">The time of the restore, in milliseconds since 1970.</param>
     public static long AfterRestore(uint savedEpoch, long savedAtMs, long nowMs)
     {
-        // Both time terms can only increase the result, so the new epoch is at least savedEpoch + RestoreJump even if a clock is
-        // wrong.
+        // The clock readings can only increase the result, so the new epoch is at least savedEpoch + RestoreJump even if a clock
+        // is wrong.
         var elapsed = Math.Max(0, Seconds(nowMs) - Seconds(savedAtMs));
         return Math.Max(savedEpoch + elapsed, Seconds(nowMs)) + RestoreJump;
     }

@@ -14,8 +14,8 @@ internal sealed class KeyTransaction
     private Record _record;
     private bool _hasWrites;
 
-    // The expiration as set by the last operation that changed it. A relative expiration counts from the time at which the owner
-    // applies the write.
+    // The most recent expiration rule that an operation in the transaction set. A relative expiration is measured from the time
+    // at which the shard owner applies the write.
     private ExpiryRule _expiry = ExpiryRule.Keep;
     private Operation _expiryOperation = Operation.Get;
 
@@ -30,8 +30,8 @@ internal sealed class KeyTransaction
     }
 
     /// <summary>
-    /// Gets the conditional update that commits the transaction, or null if nothing changes. If the condition fails, the result
-    /// of the update is the starting state for the next attempt.
+    /// Gets the conditional update that commits the transaction, or null if the transaction changes nothing. If the condition
+    /// fails, the update returns the key's current state, from which the caller can retry the transaction.
     /// </summary>
     public Operation? CommitOperation
     {

@@ -21,7 +21,7 @@ public readonly struct MemberSet : IReadOnlyCollection<int>, IEquatable<MemberSe
     /// <summary>Gets the set that contains no members.</summary>
     public static MemberSet Empty => default;
 
-    /// <summary>Gets the set that contains every possible index, whether or not a member has that index.</summary>
+    /// <summary>Gets the set of all indexes from 0 to 31, including indexes that are not assigned to a member.</summary>
     internal static MemberSet All => new(uint.MaxValue);
 
     /// <summary>Gets the number of members in the set.</summary>
@@ -51,18 +51,18 @@ public readonly struct MemberSet : IReadOnlyCollection<int>, IEquatable<MemberSe
     /// <param name="member">The member index.</param>
     public bool Contains(int member) => (_bits & GetBit(member)) != 0;
 
-    /// <summary>Returns a copy of the set that contains the member.</summary>
+    /// <summary>Returns a copy of the set with the given member added.</summary>
     /// <param name="member">The member index.</param>
     public MemberSet With(int member) => new(_bits | GetBit(member));
 
-    /// <summary>Returns a copy of the set that does not contain the member.</summary>
+    /// <summary>Returns a copy of the set with the given member removed.</summary>
     /// <param name="member">The member index.</param>
     public MemberSet Without(int member) => new(_bits & ~GetBit(member));
 
     /// <summary>Returns every subset, starting with the empty set and ending with this set.</summary>
     internal IEnumerable<MemberSet> GetSubsets()
     {
-        // The subtraction carries through the bits that are not in the set, so each step yields the next larger submask.
+        // (subset - _bits) & _bits is the standard bit trick for enumerating the submasks of a mask in ascending order.
         for (var subset = 0u; subset != _bits; subset = unchecked(subset - _bits) & _bits)
             yield return new(subset);
         yield return this;

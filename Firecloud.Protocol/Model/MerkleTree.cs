@@ -35,7 +35,9 @@ internal sealed class MerkleTree
     /// <param name="version">The record's version.</param>
     /// <param name="value">The record's value, which is empty for a tombstone.</param>
     /// <param name="isTombstone">True if the record is a tombstone.</param>
-    /// <param name="expiresAt">The expiration field of the record, which is also hashed for a tombstone.</param>
+    /// <param name="expiresAt">
+    /// The record's expiration time in Unix milliseconds. It is included in the digest even for a tombstone.
+    /// </param>
     internal static ulong ComputeDigest(Key key, EntryVersion version, ReadOnlySpan<byte> value, bool isTombstone, long expiresAt)
     {
         Span<byte> fixedPart = stackalloc byte[56];

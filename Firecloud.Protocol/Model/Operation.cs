@@ -68,7 +68,7 @@ public sealed record Operation
 
     /// <summary>
     /// Gets the expiration time that a put or update sets, in Unix milliseconds, or 0 for no expiration. If
-    /// <see cref="ExpiresFromNow"/> is true, the value is a duration instead.
+    /// <see cref="ExpiresFromNow"/> is true, this property is a duration in milliseconds instead.
     /// </summary>
     public long ExpiresAt { get; init; }
 
@@ -127,9 +127,11 @@ public sealed record Operation
     /// <summary>The maximum lease duration, in milliseconds (366 days).</summary>
     public const long MaxLeaseMs = 366L * 24 * 60 * 60 * 1000;
 
-    /// <summary>Returns this write with the expiration of another record. A lease restarts with its full duration.</summary>
-    /// <param name="expiresAt">The <see cref="Record.ExpiresAt"/> of that record.</param>
-    /// <param name="leaseMs">The <see cref="Record.LeaseMs"/> of that record.</param>
+    /// <summary>
+    /// Returns a copy of this write that sets the same expiration as an existing record. A lease restarts with its full duration.
+    /// </summary>
+    /// <param name="expiresAt">The <see cref="Record.ExpiresAt"/> of the existing record.</param>
+    /// <param name="leaseMs">The <see cref="Record.LeaseMs"/> of the existing record.</param>
     internal Operation WithExpiryOf(long expiresAt, long leaseMs) =>
         this with
         {
@@ -209,7 +211,7 @@ public sealed record Operation
             case OperationKind.Put:
                 return Decision.Write(Value, ResolveExpiry(wallMs), ReturnsOld) with { LeaseMs = LeaseMs };
             case OperationKind.Delete:
-                // If the key is already absent, the delete only reports that and writes no tombstone.
+                // A delete that returns the old value writes no tombstone if the key is already absent.
                 return ReturnsOld && record.Value is null
                     ? Decision.NoChange(Outcome.NotMatched)
                     : Decision.Write(null, 0, ReturnsOld);
@@ -280,7 +282,9 @@ public sealed record Operation
 /// <param name="ExpiresAt">The new expiration time in Unix milliseconds, or 0 for no expiration.</param>
 /// <param name="Outcome">The outcome that is reported to the client.</param>
 /// <param name="Number">The numeric result, such as the sum of an increment or the value's length after an update.</param>
-/// <param name="KeepsPrevious">True if the previous value is part of the result and must be retained for retries.</param>
+/// <param name="KeepsPrevious">
+/// True if the result includes the previous value. The record must then retain that value, so that a retry can return it.
+/// </param>
 public readonly record struct Decision(
     bool Writes,
     byte[]? Value,

@@ -52,8 +52,8 @@ public readonly record struct OperationResult(ResultKind Kind)
     public byte[]? Value { get; init; }
 
     /// <summary>
-    /// Gets a value indicating whether <see cref="Value"/> is known. The value is unknown if the request was retried and the
-    /// record no longer held the value to return.
+    /// Gets a value indicating whether <see cref="Value"/> is available. It can be false for a retried request, because the
+    /// record may no longer contain the value that the original attempt returned.
     /// </summary>
     public bool ValueKnown { get; init; }
 

@@ -11,8 +11,8 @@ namespace Firecloud.Protocol.Model;
 /// no watermark and no entries.
 /// </summary>
 /// <remarks>
-/// An entry's ballot is omitted if it equals the record's ballot, which is the common case. The caller therefore supplies the
-/// record's ballot when unpacking.
+/// To save space, an entry's ballot is omitted if it equals the record's ballot. The caller must therefore supply the record's
+/// ballot when unpacking.
 /// </remarks>
 internal readonly struct PackedDedupList
 {
@@ -21,7 +21,7 @@ internal readonly struct PackedDedupList
     [ThreadStatic]
     private static ByteWriter? _scratch;
 
-    // The first byte is not part of the encoding. It holds the highest member index in the list, so that WriteTo can check bounds
+    // The encoded list, preceded by one byte that holds the highest member index in the list. That byte lets WriteTo check bounds
     // without unpacking.
     private readonly byte[]? _bytes;
 
@@ -105,7 +105,9 @@ internal readonly struct PackedDedupList
         return entries;
     }
 
-    /// <summary>Decodes the deduplication entry and returns true if the list contains exactly one entry.</summary>
+    /// <summary>
+    /// Decodes the only entry of the deduplication list. Returns false if the list is empty or has several entries.
+    /// </summary>
     public bool TryUnpackSingle(Ballot ballot, out DedupEntry entry)
     {
         var reader = Reader;

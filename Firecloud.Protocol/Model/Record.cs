@@ -95,7 +95,7 @@ public sealed class Record
 
     /// <summary>
     /// Gets the lease duration in milliseconds, or 0 if the value has no lease. The shard owner measures the lease on its
-    /// monotonic clock. For a leased value, <see cref="ExpiresAt"/> only indicates when to check the lease.
+    /// monotonic clock, and uses <see cref="ExpiresAt"/> only to decide when to check whether the lease has ended.
     /// </summary>
     public long LeaseMs
     {
@@ -174,16 +174,16 @@ public sealed class Record
 
     /// <summary>
     /// Computes the hash that anti-entropy uses to compare records across replicas. The hash covers the key, version, value and
-    /// expiration. It does not depend on whether the replica accepted or copied the record.
+    /// expiration.
     /// </summary>
     /// <param name="key">The key of the record.</param>
     internal ulong ComputeDigest(Key key) => MerkleTree.ComputeDigest(key, Version, Value, Value is null, ExpiresAt);
 
     /// <summary>
-    /// Returns the record that represents an absent key. Its deduplication watermark is set to the purge watermark, because
-    /// purged tombstones may have held request IDs up to that version.
+    /// Returns a record that represents an absent key. The key may have had a tombstone that was purged along with its request
+    /// IDs, so the record's deduplication watermark is set to <paramref name="purgeWatermark"/>.
     /// </summary>
-    /// <param name="purgeWatermark">The highest purge watermark among the replica responses.</param>
+    /// <param name="purgeWatermark">The highest version of a purged tombstone that any replica reported for the shard.</param>
     public static Record Absent(EntryVersion purgeWatermark) =>
         purgeWatermark.IsNone ? None : new Record { DedupWatermark = purgeWatermark };
 
@@ -207,8 +207,8 @@ public sealed class Record
         };
 
     /// <summary>
-    /// Gets a copy of this record without its value but with its deduplication list. A write to an expired key is evaluated
-    /// against this copy, which is never returned to a client.
+    /// Gets a copy of this record that has no value but keeps the deduplication list. A write to an expired key is evaluated
+    /// against this copy.
     /// </summary>
     public Record AsExpired =>
         new()
@@ -231,8 +231,8 @@ public sealed class Record
         };
 
     /// <summary>
-    /// Returns true if the value has not changed since the given request. An expiration changes the value without adding a
-    /// deduplication entry, so <see cref="Modified"/> is then newer than every entry.
+    /// Returns true if the value has not changed since the given request was applied. The latest request is not always the latest
+    /// change, because an expiration removes the value without adding a deduplication entry.
     /// </summary>
     /// <param name="entry">The latest entry of <see cref="RecentRequests"/>.</param>
     public bool IsUnchangedSince(in DedupEntry entry) => Modified <= entry.Version;
@@ -282,8 +282,8 @@ public sealed class Record
     }
 
     /// <summary>
-    /// Creates the record for a blind put or delete. The previous record is unknown, so the deduplication list contains only this
-    /// request and the watermark covers all earlier versions.
+    /// Creates the record for a put or delete that does not read the previous record. The previous deduplication list is unknown,
+    /// so the new list contains only this request, and its watermark covers all versions below <paramref name="version"/>.
     /// </summary>
     /// <param name="version">The version of the new record.</param>
     /// <param name="request">The ID of the request.</param>
@@ -344,8 +344,8 @@ public sealed class Record
 /// <summary>A record as stored on one replica.</summary>
 /// <param name="Record">The stored record.</param>
 /// <param name="IsUnaccepted">
-/// True if the record was copied by recovery, anti-entropy or read repair rather than received in an Accept request. An
-/// unaccepted record can be the latest version, but never counts towards a quorum.
+/// True if the record was copied by recovery, anti-entropy or read repair instead of being stored by an Accept request. Such a
+/// copy can be the key's latest version, but never counts towards a quorum.
 /// </param>
 internal readonly record struct StoredRecord(Record Record, bool IsUnaccepted)
 {

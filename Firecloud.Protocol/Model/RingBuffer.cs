@@ -29,7 +29,7 @@ internal sealed class RingBuffer<T>
         _items[Next++ & _items.Length - 1] = item;
     }
 
-    /// <summary>Resets the entry at a position to the default value without changing any positions.</summary>
+    /// <summary>Resets the entry at the given position to the default value. The other entries keep their positions.</summary>
     public void Clear(long position) => _items[position & _items.Length - 1] = default!;
 
     public void RemoveFirst()

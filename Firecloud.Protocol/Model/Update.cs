@@ -72,9 +72,9 @@ public enum UpdateChange : byte
     AddDecimal = 6,
 
     /// <summary>
-    /// Sets the bit at <see cref="Update.Offset"/> to <see cref="Operation.Value"/>, which is a single byte of 0 or 1, and
-    /// returns the previous bit. Bit 0 is the most significant bit of the first byte. A value that is too short is padded with
-    /// zero bytes.
+    /// Sets the bit at <see cref="Update.Offset"/> and returns its previous state. <see cref="Operation.Value"/> is a single byte
+    /// that contains the new bit (0 or 1). Offset 0 is the most significant bit of the first byte. A stored value that is too
+    /// short is padded with zero bytes.
     /// </summary>
     SetBit = 7,
 
@@ -126,8 +126,8 @@ public enum ExpiryRule : byte
 }
 
 /// <summary>
-/// Specifies conditions on the current expiration, all of which must be met. A value without an expiration is treated as expiring
-/// later than any time.
+/// Specifies conditions on the current expiration, all of which must be met. In comparisons, a value without an expiration has an
+/// infinite expiration time.
 /// </summary>
 [Flags]
 public enum ExpiryConditions : byte
@@ -315,8 +315,8 @@ public sealed record Update
             UpdateCondition.DigestDiffers => !IsExpected(operation, ComputeDigest(record.Value)),
             _ => throw new InvariantViolationException($"Unknown update condition {If}. The decoder should have rejected it."),
         };
-        // Subtracting 1 in unsigned arithmetic maps 0 (no expiration) to the maximum, so that it compares as later than every
-        // real time.
+        // Subtracting 1 in unsigned arithmetic maps 0 (no expiration) to ulong.MaxValue, which compares as later than every real
+        // expiration time.
         var currentExpiry = unchecked((ulong)record.EffectiveExpiresAt - 1);
         var newExpiry = Expiry == ExpiryRule.At ? unchecked((ulong)expiresAt - 1) : ulong.MaxValue;
         return isConditionMet

@@ -8,14 +8,14 @@ internal class AtMostOnceRules
 {
     /// <summary>
     /// Returns true if a batch is newer than the last one from its gateway. Batches must execute in the order sent or not at all.
-    /// The simulator mutant ExecuteReorderedRequests disables this rule.
+    /// Mutation tests cover this rule with the mutant ExecuteReorderedRequests.
     /// </summary>
     public virtual bool IsInOrder(IBatchSender gateway, ulong serial) => serial > gateway.LastSerial;
 
     /// <summary>
     /// Returns true if a request can be treated as a first attempt, which may skip reading the current record. The attempt must
-    /// execute under the ballot that the gateway expected, and must arrive before any of its retries. The simulator mutants
-    /// FirstAttemptUnderAnyBallot and IgnoreOvertakenFirstAttempt disable this rule.
+    /// execute under the ballot that the gateway expected, and must arrive before any of its retries. Mutation tests cover this
+    /// rule with the mutants FirstAttemptUnderAnyBallot and IgnoreOvertakenFirstAttempt.
     /// </summary>
     public virtual bool IsFirstAttempt(Request request, Ballot currentBallot, bool isReordered) =>
         request.Attempt == 1 && request.FirstAttemptBallot == currentBallot && !isReordered;
@@ -23,8 +23,8 @@ internal class AtMostOnceRules
     /// <summary>
     /// Returns the lowest ballot under which a request may execute. The result is at least the ballot of the request's lower
     /// version bound. For a retry, it is also at least the ballot of the first attempt. If the attempts can be reordered, the
-    /// maximum boot ID is used to make the result strictly higher than the first attempt's ballot. The simulator mutant
-    /// RetryBelowFirstAttemptBallot disables this rule.
+    /// maximum boot ID is used to make the result strictly higher than the first attempt's ballot. Mutation tests cover this rule
+    /// with the mutant RetryBelowFirstAttemptBallot.
     /// </summary>
     public virtual Ballot GetMinBallot(Request request)
     {
@@ -42,8 +42,8 @@ internal class AtMostOnceRules
 
     /// <summary>
     /// Returns true if a requested ballot is not too far above the highest known ballot. Clients may raise the round only by a
-    /// bounded amount, because they could otherwise exhaust the round numbers. Members have a much higher limit. The simulator
-    /// mutant UnboundedBallotJump disables this rule.
+    /// bounded amount, because they could otherwise exhaust the round numbers. Members have a much higher limit. Mutation tests
+    /// cover this rule with the mutant UnboundedBallotJump.
     /// </summary>
     public virtual bool IsWithinJumpLimit(Ballot requested, Ballot seen, bool isTrusted)
     {
@@ -53,8 +53,8 @@ internal class AtMostOnceRules
 
     /// <summary>
     /// Returns true if a first attempt is known to have been sent after the coordinator started tracking its gateway. An attempt
-    /// from before that point is unsafe, because its retry may already have executed. The simulator mutant IgnoreGatewayEviction
-    /// disables this rule.
+    /// from before that point is unsafe, because its retry may already have executed. Mutation tests cover this rule with the
+    /// mutant IgnoreGatewayEviction.
     /// </summary>
     public virtual bool WasSentSince(Request request, ulong trackedSinceSequence) =>
         trackedSinceSequence == 0
@@ -68,22 +68,22 @@ internal class AtMostOnceRules
         Record.ForBlindWrite(version, request, decision);
 
     /// <summary>
-    /// Returns true if an earlier attempt of the request may have been evicted from the record's deduplication list. The
-    /// simulator mutant RetryIgnoresDedupWatermark disables this rule.
+    /// Returns true if an earlier attempt of the request may have been evicted from the record's deduplication list. Mutation
+    /// tests cover this rule with the mutant RetryIgnoresDedupWatermark.
     /// </summary>
     public virtual bool MayHaveBeenEvicted(Record latest, Request request) => latest.DedupWatermark > request.Floor;
 
     /// <summary>
     /// Returns true if the failure of a conditional write must be stored in the record. A retry must store its failure, to
-    /// supersede any partial write from an earlier attempt. The simulator mutant RetryDoesNotRecordFailedCondition disables this
-    /// rule.
+    /// supersede any partial write from an earlier attempt. Mutation tests cover this rule with the mutant
+    /// RetryDoesNotRecordFailedCondition.
     /// </summary>
     public virtual bool RecordsFailedCondition(bool isFirstAttempt) => !isFirstAttempt;
 
     /// <summary>
     /// Returns true if the gateway may report the failure of a conditional write to the caller. The failure is final if the owner
-    /// stored it in the record, or if the request was never retried. The simulator mutant TrustUnrecordedFailedCondition disables
-    /// this rule.
+    /// stored it in the record, or if the request was never retried. Mutation tests cover this rule with the mutant
+    /// TrustUnrecordedFailedCondition.
     /// </summary>
     public virtual bool IsFailedConditionFinal(Reply reply, int attempts) =>
         reply.IsOutcomeRecorded || (attempts == 1 && reply.Attempt == 1);

@@ -8,34 +8,34 @@ internal class BallotRules
 {
     /// <summary>
     /// Returns the boot ID to include in a ballot. Without a new random ID at every start, a restarted node could assign the same
-    /// version to two values. The simulator mutant BallotWithoutBootId disables this rule.
+    /// version to two values. Mutation tests cover this rule with the mutant BallotWithoutBootId.
     /// </summary>
     public virtual ulong GetBallotBootId(ulong boot) => boot;
 
     /// <summary>
     /// Returns true if the replica must promise the operation's ballot, which is the case for every operation except Read.
-    /// Without the promise, a previous owner could write between the current owner's Prepare and Accept. The simulator mutant
-    /// PrepareWithoutPromise disables this rule.
+    /// Without the promise, a previous owner could write between the current owner's Prepare and Accept. Mutation tests cover
+    /// this rule with the mutant PrepareWithoutPromise.
     /// </summary>
     public virtual bool MakesPromise(ReplicaOperation operation) => operation != ReplicaOperation.Read;
 
     /// <summary>
     /// Gets a value indicating whether a replica promises a record's ballot when it copies the record from another member.
-    /// Without the promise, the replica could acknowledge a write under a lower ballot without storing it. The simulator mutant
-    /// UnacceptedRecordAbovePromise disables this rule.
+    /// Without the promise, the replica could acknowledge a write under a lower ballot without storing it. Mutation tests cover
+    /// this rule with the mutant UnacceptedRecordAbovePromise.
     /// </summary>
     public virtual bool PromisesOnCopy => true;
 
     /// <summary>
     /// Returns true if a version was written under a higher ballot than the owner's. The owner has then lost the shard, even if a
-    /// quorum has promised the owner's ballot. The simulator mutant UnacceptedRecordAbovePromise disables this rule.
+    /// quorum has promised the owner's ballot. Mutation tests cover this rule with the mutant UnacceptedRecordAbovePromise.
     /// </summary>
     public virtual bool HasLostOwnership(EntryVersion newest, Ballot currentBallot) => newest.Ballot > currentBallot;
 
     /// <summary>
     /// Returns true if an Accept must be rejected because its ballot is lower than that of the stored record. The replica would
-    /// otherwise acknowledge a record that it does not store. The simulator mutant UnacceptedRecordAbovePromise disables this
-    /// rule.
+    /// otherwise acknowledge a record that it does not store. Mutation tests cover this rule with the mutant
+    /// UnacceptedRecordAbovePromise.
     /// </summary>
     public virtual bool IsBelowStoredBallot(Ballot ballot, EntryVersion stored) => ballot < stored.Ballot;
 }

@@ -6,16 +6,16 @@ namespace Firecloud.Protocol.Safety;
 internal class ExpirationRules
 {
     /// <summary>
-    /// Returns true if the value has expired according to the local clock. The clocks of other nodes are never used. The
-    /// simulator mutants ExpireTooEarly and NeverExpireValues disable this rule.
+    /// Returns true if the value has expired according to the local clock. The clocks of other nodes are never used. Mutation
+    /// tests cover this rule with the mutants ExpireTooEarly and NeverExpireValues.
     /// </summary>
     public virtual bool IsExpired(Record record, long wallMs) =>
         record.EffectiveExpiresAt != 0 && record.EffectiveExpiresAt <= wallMs;
 
     /// <summary>
     /// Returns the time against which an owner checks a value's expiration. For a lease, the time is derived from the monotonic
-    /// clock, so that a wall-clock jump cannot end the lease early. The simulator mutant ExpireLeaseByWallClock disables this
-    /// rule.
+    /// clock, so that a wall-clock jump cannot end the lease early. Mutation tests cover this rule with the mutant
+    /// ExpireLeaseByWallClock.
     /// </summary>
     public virtual long GetExpiryClockMs(Record record, long wallMs, long knownForMs) =>
         record.LeaseMs == 0 ? wallMs : record.ExpiresAt - record.LeaseMs + knownForMs;
@@ -23,39 +23,40 @@ internal class ExpirationRules
     /// <summary>
     /// Gets a value indicating whether an owner records the time at which it reads a lease that a previous owner may have left
     /// incomplete. The lease is measured from that time instead of from the takeover, because the previous owner may have written
-    /// it after the takeover. The simulator mutant CountAdoptedLeaseFromTakeover disables this rule.
+    /// it after the takeover. Mutation tests cover this rule with the mutant CountAdoptedLeaseFromTakeover.
     /// </summary>
     public virtual bool TracksAdoptedLeases => true;
 
     /// <summary>
     /// Returns true if the owner agrees with a replica's report that a value has expired. The owner checks the value against its
-    /// own clock. The simulator mutant TrustReplicaExpirationReport disables this rule.
+    /// own clock. Mutation tests cover this rule with the mutant TrustReplicaExpirationReport.
     /// </summary>
     public virtual bool ConfirmsReportedExpiry(Record record, long wallMs) => IsExpired(record, wallMs);
 
     /// <summary>
     /// Gets a value indicating whether a tombstone must be chosen before a value is reported as expired. Otherwise, the value
-    /// could reappear under a later owner whose clock is behind. The simulator mutant ExpireWithoutTombstone disables this rule.
+    /// could reappear under a later owner whose clock is behind. Mutation tests cover this rule with the mutant
+    /// ExpireWithoutTombstone.
     /// </summary>
     public virtual bool WritesExpiry => true;
 
     /// <summary>
-    /// Returns a copy of an expired record without its value. A write to the expired key is evaluated against this copy. The
-    /// simulator mutant WriteUsesExpiredValue disables this rule.
+    /// Returns a copy of an expired record without its value. A write to the expired key is evaluated against this copy. Mutation
+    /// tests cover this rule with the mutant WriteUsesExpiredValue.
     /// </summary>
     public virtual Record AsExpired(Record record) => record.AsExpired;
 
     /// <summary>
     /// Returns the record that a quorum read may return, or null if the get must be redirected to the owner. A value that appears
-    /// to have expired always requires a redirect, because only the owner decides expirations. The simulator mutants
-    /// ExpireByReaderClock and ReadReturnsExpiredValue disable this rule.
+    /// to have expired always requires a redirect, because only the owner decides expirations. Mutation tests cover this rule
+    /// with the mutants ExpireByReaderClock and ReadReturnsExpiredValue.
     /// </summary>
     public virtual Record? GetQuorumReadResult(Record newest, long wallMs) => IsExpired(newest, wallMs) ? null : newest;
 
     /// <summary>
     /// Returns true if the value has not changed since the given request was executed. An expiration counts as a change, because
-    /// a retry must not return the state after the expiration. The simulator mutant RetryReturnsStateAfterExpiration disables
-    /// this rule.
+    /// a retry must not return the state after the expiration. Mutation tests cover this rule with the mutant
+    /// RetryReturnsStateAfterExpiration.
     /// </summary>
     public virtual bool IsUnchangedSince(Record record, in DedupEntry entry) => record.IsUnchangedSince(entry);
 }

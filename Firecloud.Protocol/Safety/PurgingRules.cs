@@ -7,8 +7,8 @@ internal class PurgingRules
 {
     /// <summary>
     /// Returns true if an Accept must be rejected because it could restore a deleted value. This is the case if the replica has
-    /// no record for the key, and the version is at or below the highest version that the replica has purged. The simulator
-    /// mutant IgnorePurgeWatermark disables this rule.
+    /// no record for the key, and the version is at or below the highest version that the replica has purged. Mutation tests
+    /// cover this rule with the mutant IgnorePurgeWatermark.
     /// </summary>
     public virtual bool IsTooOld(EntryVersion stored, EntryVersion version, EntryVersion purgeWatermark) =>
         stored.IsNone && version <= purgeWatermark;
@@ -16,29 +16,29 @@ internal class PurgingRules
     /// <summary>
     /// Returns true if a record copied from another member must be rejected because it could restore a deleted value. This is the
     /// case if the replica has no record for the key, and the version is at or below the highest version that the replica has
-    /// purged. The simulator mutant RepairIgnoresPurgeWatermark disables this rule.
+    /// purged. Mutation tests cover this rule with the mutant RepairIgnoresPurgeWatermark.
     /// </summary>
     public virtual bool IsTooOldToCopy(EntryVersion stored, EntryVersion version, EntryVersion purgeWatermark) =>
         stored.IsNone && version <= purgeWatermark;
 
     /// <summary>
     /// Returns true if a tombstone can be purged, which requires every member to have accepted it. A member without the tombstone
-    /// could restore the old value. The simulator mutants PurgeTombstoneAfterQuorum and PurgeUnacceptedTombstone disable this
-    /// rule.
+    /// could restore the old value. Mutation tests cover this rule with the mutants PurgeTombstoneAfterQuorum and
+    /// PurgeUnacceptedTombstone.
     /// </summary>
     public virtual bool CanPurge(Votes votes, MemberSet accepted) => accepted == votes.AllMembers;
 
     /// <summary>
     /// Gets a value indicating whether the owner checks that a rejected record is still the key's latest before rewriting it.
-    /// Rewriting a superseded record would undo the writes that followed it. The simulator mutant RewriteRejectedRecord disables
-    /// this rule.
+    /// Rewriting a superseded record would undo the writes that followed it. Mutation tests cover this rule with the mutant
+    /// RewriteRejectedRecord.
     /// </summary>
     public virtual bool RewritesOnlyNewest => true;
 
     /// <summary>
     /// Creates the record that represents an absent key. The record marks the deduplication entries up to the highest purged
-    /// version as possibly missing, because a purged tombstone may have contained them. The simulator mutant
-    /// AbsentKeyOmitsDedupWatermark disables this rule.
+    /// version as possibly missing, because a purged tombstone may have contained them. Mutation tests cover this rule with the
+    /// mutant AbsentKeyOmitsDedupWatermark.
     /// </summary>
     public virtual Record CreateAbsentRecord(EntryVersion purgeWatermark) => Record.Absent(purgeWatermark);
 }

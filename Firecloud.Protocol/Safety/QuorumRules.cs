@@ -8,41 +8,41 @@ internal class QuorumRules
 {
     /// <summary>
     /// Returns true if the members have more than half of all votes. A weaker test would let two disjoint sets of members both
-    /// decide. The simulator mutant TwoVotesFormQuorum disables this rule.
+    /// decide. Mutation tests cover this rule with the mutant TwoVotesFormQuorum.
     /// </summary>
     public virtual bool IsQuorum(Votes votes, MemberSet members) => votes.IsQuorum(members);
 
     /// <summary>
     /// Returns the member that a response is attributed to. This must be the authenticated sender rather than the last relay, or
-    /// one vote could count twice. The simulator mutant TwoVotesFormQuorum disables this rule.
+    /// one vote could count twice. Mutation tests cover this rule with the mutant TwoVotesFormQuorum.
     /// </summary>
     public virtual int GetSender(ReplicaResponse response) => response.From;
 
     /// <summary>
     /// Returns true if a response was sent before its sender lost its state and started a new incarnation. Such a response must
-    /// not count towards a quorum, because the sender no longer remembers its promise. The simulator mutant
-    /// CountStaleIncarnationVotes disables this rule.
+    /// not count towards a quorum, because the sender no longer remembers its promise. Mutation tests cover this rule with the
+    /// mutant CountStaleIncarnationVotes.
     /// </summary>
     public virtual bool IsOutdated(long knownIncarnation, long responseIncarnation) => knownIncarnation > responseIncarnation;
 
     /// <summary>
     /// Returns true if a stored record counts towards a quorum. A record that was copied by recovery or repair does not count.
-    /// Otherwise, a client could read a value that was never chosen and is later lost. The simulator mutant
-    /// CountUnacceptedRecords disables this rule.
+    /// Otherwise, a client could read a value that was never chosen and is later lost. Mutation tests cover this rule with the
+    /// mutant CountUnacceptedRecords.
     /// </summary>
     public virtual bool CountsAsAccepted(in StoredRecord stored) => !stored.IsUnaccepted;
 
     /// <summary>
     /// Returns the members whose responses may supply a record. A member that has lost its state since it responded is excluded,
-    /// because its record may have been deleted and purged in the meantime. The simulator mutant UseStaleIncarnationRecords
-    /// disables this rule.
+    /// because its record may have been deleted and purged in the meantime. Mutation tests cover this rule with the mutant
+    /// UseStaleIncarnationRecords.
     /// </summary>
     public virtual MemberSet GetUsableResponders(MemberSet counted, MemberSet responded) => counted;
 
     /// <summary>
     /// Returns true if a scan may return a record, which requires a quorum to have accepted it. A record that only a minority
-    /// stores may be a deleted value that the other members have already purged. The simulator mutant ScanWithoutQuorumAgreement
-    /// disables this rule.
+    /// stores may be a deleted value that the other members have already purged. Mutation tests cover this rule with the mutant
+    /// ScanWithoutQuorumAgreement.
     /// </summary>
     public virtual bool ScanProvesChosen(Votes votes, MemberSet acceptors) => IsQuorum(votes, acceptors);
 }

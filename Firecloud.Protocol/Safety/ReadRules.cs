@@ -7,38 +7,38 @@ internal class ReadRules
 {
     /// <summary>
     /// Gets a value indicating whether an owner must confirm its ballot with a quorum before it serves a get. Otherwise, the get
-    /// could miss a write by another node that has taken over the shard. The simulator mutant GetWithoutConfirm disables this
-    /// rule.
+    /// could miss a write by another node that has taken over the shard. Mutation tests cover this rule with the mutant
+    /// GetWithoutConfirm.
     /// </summary>
     public virtual bool NeedsConfirm => true;
 
     /// <summary>
     /// Gets a value indicating whether a get requires a Confirm call that was sent after the get arrived. An earlier call does
-    /// not prove that the ballot is still current. The simulator mutant GetWithoutConfirm disables this rule.
+    /// not prove that the ballot is still current. Mutation tests cover this rule with the mutant GetWithoutConfirm.
     /// </summary>
     public virtual bool SealsConfirms => true;
 
     /// <summary>
     /// Returns true if a record is chosen and may therefore be returned by a get. A record that is still in flight may be lost.
-    /// The simulator mutant GetReturnsUnchosenWrite disables this rule.
+    /// Mutation tests cover this rule with the mutant GetReturnsUnchosenWrite.
     /// </summary>
     public virtual bool IsChosen(Record record, EntryVersion chosenUpTo) => record.Version <= chosenUpTo;
 
     /// <summary>
     /// Gets a value indicating whether a quorum must have accepted the latest version before a Prepare call treats it as chosen.
-    /// The simulator mutant PrepareWithoutWriteBack disables this rule.
+    /// Mutation tests cover this rule with the mutant PrepareWithoutWriteBack.
     /// </summary>
     public virtual bool PrepareNeedsAgreement => true;
 
     /// <summary>
     /// Gets a value indicating whether a quorum must have accepted the latest version before a quorum read treats it as chosen.
-    /// The simulator mutant ReadWithoutQuorumAgreement disables this rule.
+    /// Mutation tests cover this rule with the mutant ReadWithoutQuorumAgreement.
     /// </summary>
     public virtual bool ReadNeedsAgreement => true;
 
     /// <summary>
     /// Returns true if a Read response includes the value. A large value that was omitted from the response must not be reported
-    /// as absent. The simulator mutant TreatWithheldValueAsAbsent disables this rule.
+    /// as absent. Mutation tests cover this rule with the mutant TreatWithheldValueAsAbsent.
     /// </summary>
     public virtual bool IncludesValue(in StoredRecord newest) => !newest.IsValueOmitted;
 }

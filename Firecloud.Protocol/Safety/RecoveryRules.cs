@@ -8,8 +8,8 @@ internal class RecoveryRules
 {
     /// <summary>
     /// Gets a value indicating whether a replica stores a recovering member's new incarnation number before sending data to that
-    /// member. Otherwise, responses that the member sent before it lost its state would still count towards quorums. The
-    /// simulator mutant SkipIncarnationRegistration disables this rule.
+    /// member. Otherwise, responses that the member sent before it lost its state would still count towards quorums. Mutation
+    /// tests cover this rule with the mutant SkipIncarnationRegistration.
     /// </summary>
     public virtual bool RegistersIncarnations => true;
 
@@ -21,8 +21,8 @@ internal class RecoveryRules
 
     /// <summary>
     /// Returns the highest purged version that a recovering replica takes from a chunk of transferred state. The sender must read
-    /// this version after it reads the records. Otherwise, a delayed message could restore a deleted value. The simulator mutant
-    /// RecoverStalePurgeWatermark disables this rule.
+    /// this version after it reads the records. Otherwise, a delayed message could restore a deleted value. Mutation tests cover
+    /// this rule with the mutant RecoverStalePurgeWatermark.
     /// </summary>
     public virtual EntryVersion GetPurgeWatermark(StateChunk chunk) => chunk.PurgeWatermark;
 }

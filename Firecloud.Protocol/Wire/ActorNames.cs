@@ -10,8 +10,8 @@ public static class ActorNames
     public const string Clients = "clients";
 
     /// <summary>
-    /// The name of the actor that serves scans for backups. Clients cannot address it, because reading all keys requires operator
-    /// rights.
+    /// The name of the actor that serves scans for backups. Clients cannot address this actor, because only operators may read
+    /// all keys.
     /// </summary>
     public const string Scans = "scans";
 }

@@ -16,7 +16,9 @@ namespace Firecloud.Protocol.Wire;
 /// <summary>Encodes and decodes messages.</summary>
 /// <param name="memberCount">The number of members, against which member indexes are validated.</param>
 /// <param name="shardCount">The number of shards, against which shard indexes are validated.</param>
-/// <param name="epoch">The sender's current epoch, which is written into epoch-scoped frames.</param>
+/// <param name="epoch">
+/// The sender's current epoch. It is written into the frames of messages that are valid only in that epoch.
+/// </param>
 internal sealed class Codec(int memberCount, int shardCount, uint epoch = Configuration.FirstEpoch)
 {
     /// <summary>The format byte of a frame that has no epoch field.</summary>
@@ -37,7 +39,9 @@ internal sealed class Codec(int memberCount, int shardCount, uint epoch = Config
     /// <param name="message">The message to encode.</param>
     /// <param name="clusterId">The sender's cluster ID, or 0 for clients and for nodes that do not belong to a cluster.</param>
     /// <returns>The encoded frame, which <see cref="Decode"/> can read with the same member and shard counts.</returns>
-    /// <exception cref="InvariantViolationException">The message contains a value that could not be decoded again.</exception>
+    /// <exception cref="InvariantViolationException">
+    /// The message contains an out-of-range value that the decoder would reject.
+    /// </exception>
     public byte[] Encode(object message, ulong clusterId = 0) => EncodeToSpan(message, clusterId).ToArray();
 
     /// <summary>
@@ -60,7 +64,9 @@ internal sealed class Codec(int memberCount, int shardCount, uint epoch = Config
     /// <summary>Decodes a frame into a message.</summary>
     /// <param name="frame">The encoded frame.</param>
     /// <returns>The decoded message.</returns>
-    /// <exception cref="MalformedBytesException">The frame is not a valid message. The caller must drop and count it.</exception>
+    /// <exception cref="MalformedBytesException">
+    /// The frame is not a valid message. The caller must drop the frame and count it as malformed.
+    /// </exception>
     public object Decode(ReadOnlySpan<byte> frame)
     {
         var reader = new ByteReader(frame, IsEpochScoped(PeekKind(frame)) ? memberCount : Votes.MaxMembers, shardCount);
@@ -129,8 +135,8 @@ internal sealed class Codec(int memberCount, int shardCount, uint epoch = Config
     }
 
     /// <summary>
-    /// Returns true if messages of this kind are valid only in the sender's epoch. Returns false for announcements, because they
-    /// carry their own epochs. See <c>ReconfigurationRules.CanCrossEpochs</c>.
+    /// Returns true if messages of this kind are valid only in the sender's epoch. Ballot announcements are valid in any epoch,
+    /// because each ballot includes its own epoch. See <c>ReconfigurationRules.CanCrossEpochs</c>.
     /// </summary>
     private static bool IsEpochScoped(MessageKind kind) =>
         kind

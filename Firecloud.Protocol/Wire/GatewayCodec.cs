@@ -20,10 +20,10 @@ internal static class GatewayCodec
     private const byte FailsOnHash = 32;
     private const byte OperationFlags = ReturnsOld | ReturnsExpiry | ReturnsNew | ExpiresFromNow | IsLease | FailsOnHash;
 
-    // This flag shares a byte with the RequestMode flags.
+    // The flag that marks a request with a trace context. It is stored in the same byte as the RequestMode flags.
     private const byte HasTrace = 128;
 
-    // The length of a W3C traceparent of version 00, which is a prefix of all later versions.
+    // The length of a W3C traceparent header in version 00. Later versions of the header only append fields.
     private const int MaxTraceParentLength = 55;
 
     private const byte SupportedModes = (byte)(

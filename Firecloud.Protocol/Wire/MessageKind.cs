@@ -143,7 +143,7 @@ internal enum MessageKind : byte
     ConfigurationUpdate = 32,
 
     /// <summary>
-    /// A request for a newer configuration record than the sender has. See
+    /// A request for the latest configuration record, sent by a node whose record is outdated. See
     /// <see cref="Firecloud.Protocol.Messages.ConfigurationUpdateRequest"/>.
     /// </summary>
     ConfigurationUpdateRequest = 33,

@@ -30,8 +30,8 @@ internal static class NodeCodec
         }
     }
 
-    // The number of store watermarks is not checked against the local member count, so that a node with a different member list
-    // can be reported as misconfigured.
+    // The heartbeat's per-member list may have any length. A heartbeat from a node with a different member list must still be
+    // decoded, so that the misconfiguration can be reported.
     public static Heartbeat ReadHeartbeat(ref ByteReader reader)
     {
         var heartbeat = new Heartbeat(reader.ReadMember(), reader.ReadFixed64(), reader.ReadFixed64());

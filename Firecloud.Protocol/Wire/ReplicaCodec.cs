@@ -72,8 +72,8 @@ internal static class ReplicaCodec
     }
 
     /// <summary>
-    /// Writes a record and the flag that indicates whether recovery or repair copied it. If <paramref name="ballotKnown"/> is
-    /// true, the ballot is omitted from the record's version.
+    /// Writes a record, including a flag that marks it as a copy made by recovery or repair. If <paramref name="ballotKnown"/> is
+    /// true, the reader already has the ballot, so the ballot is omitted from the record's version.
     /// </summary>
     public static void Write(ByteWriter writer, in StoredRecord stored, bool ballotKnown)
     {

@@ -7,7 +7,7 @@ using Firecloud.Transport.Logs;
 namespace Firecloud.Server.Access;
 
 /// <summary>Writes an audit log of writes and admin commands. The log never contains values.</summary>
-/// <param name="kind">Selects the commands to log.</param>
+/// <param name="kind">The kinds of commands to log.</param>
 /// <param name="log">The node's log.</param>
 /// <param name="time">The clock that limits the rate of warnings.</param>
 internal sealed class AuditLog(AuditKind kind, ILoggingAdapter log, TimeProvider time)
@@ -20,7 +20,9 @@ internal sealed class AuditLog(AuditKind kind, ILoggingAdapter log, TimeProvider
     /// <summary>Gets the kinds of commands that are logged.</summary>
     public AuditKind Kind => kind;
 
-    /// <summary>Writes an audit entry for a Redis command. The caller selects the commands by <see cref="Kind"/>.</summary>
+    /// <summary>
+    /// Writes an audit entry for a Redis command. The caller must first check that <see cref="Kind"/> includes the command.
+    /// </summary>
     /// <param name="user">The user who sent the command, or null if the client has not logged in.</param>
     /// <param name="clientAddress">The address of the client.</param>
     /// <param name="command">The name of the command.</param>
@@ -76,7 +78,7 @@ internal sealed class AuditLog(AuditKind kind, ILoggingAdapter log, TimeProvider
         else
             _loginWarning.Log(
                 text + " (rejected without verification: the password has failed before, or there are too many attempts)"
-            ); // Rate-limited, because clients can trigger this at any rate.
+            ); // Rate-limit this warning, because a client can cause these rejections at an unlimited rate.
     }
 
     // Formats a key or name for the audit log. Spaces are escaped as well as control characters, so that one key cannot be

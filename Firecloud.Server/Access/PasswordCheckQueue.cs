@@ -1,6 +1,6 @@
-// Password verification is deliberately slow, and unauthenticated clients can request it. To bound the cost, only one check runs
-// at a time, the queue has a fixed capacity, client addresses are served round-robin, and a check is removed from the queue when
-// no client waits for it.
+// Password verification is deliberately slow, and unauthenticated clients can request it. This queue bounds the cost. It has a
+// fixed capacity, runs one check at a time, and serves client addresses round-robin. A queued check is dropped when its last
+// client stops waiting.
 using System.Net;
 
 namespace Firecloud.Server.Access;
@@ -33,8 +33,7 @@ internal sealed class LoginSource(IPAddress address)
     public long ScheduleOrder { get; set; }
 
     /// <summary>
-    /// Returns the remaining time, in milliseconds, during which passwords from this address are not checked. Zero or less means
-    /// that the address is not throttled.
+    /// Returns the number of milliseconds until throttling of this address ends, or zero or less if the address is not throttled.
     /// </summary>
     public long GetRemainingDelayMs(long nowMs) => _throttledUntilMs - nowMs;
 
@@ -86,8 +85,8 @@ internal sealed class PasswordCheckQueue
     /// A token that is canceled when the client stops waiting. A check that has already started still returns its result.
     /// </param>
     /// <returns>
-    /// A task with the result of the check, or null if the queue is full. The task's result is null if the check was evicted in
-    /// favor of a check from another address.
+    /// Null if the queue is full. Otherwise, a task whose result indicates whether the password matches. The result is null if
+    /// the check was evicted from the queue before it ran.
     /// </returns>
     public Task<bool?>? TryEnqueueAsync(
         string password,
@@ -129,8 +128,8 @@ internal sealed class PasswordCheckQueue
         }
     }
 
-    // Frees a slot in a full queue by evicting the newest check of the address with the most queued checks. For fairness, that
-    // address must have at least two more queued checks than the requesting address.
+    // Frees a slot in a full queue by evicting the newest check of the address with the most queued checks. Returns false if that
+    // address does not have at least two more queued checks than the requesting address.
     private bool TryEvictCheck(int queuedForSource)
     {
         var largestGroup = _waiting.GroupBy(c => c.Source).MaxBy(g => g.Count())!;
@@ -170,9 +169,8 @@ internal sealed class PasswordCheckQueue
         }
     }
 
-    // Dequeues a check from the address that was served least recently. A new address is ordered after the addresses that are
-    // already waiting, so that an attacker cannot always be first by changing addresses. It still precedes the next check of the
-    // address that is being served.
+    // Dequeues a check from the address that was served least recently. A new address goes behind the waiting addresses, so that
+    // an attacker cannot jump the queue by changing addresses. The address that was just served goes last.
     private Check? DequeueNext()
     {
         lock (_lock)

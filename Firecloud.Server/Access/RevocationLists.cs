@@ -16,7 +16,7 @@ internal sealed class RevocationLists(string file)
     private int _reloads;
     private IReadOnlyList<X509Crl> _lists = [];
 
-    // X509Chain validates certificates against the system clock, so their revocation lists use the same clock.
+    // Use the system clock to check whether a revocation list has expired, because X509Chain uses that clock for certificates.
     private static DateTime UtcNow => TimeProvider.System.GetUtcNow().UtcDateTime;
 
     /// <summary>
@@ -63,8 +63,8 @@ internal sealed class RevocationLists(string file)
     {
         lock (_lock)
         {
-            // Detect changes by comparing the content rather than the timestamp. If the file is a symbolic link, its timestamp
-            // stays the same when its target changes.
+            // Compare the file's content to detect changes. The timestamp is unreliable, because a symbolic link keeps its
+            // timestamp when the target file changes.
             var content = File.ReadAllBytes(file);
             if (_lists.Count > 0 && content.AsSpan().SequenceEqual(_content))
                 return _lists;

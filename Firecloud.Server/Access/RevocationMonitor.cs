@@ -5,7 +5,10 @@ using Microsoft.AspNetCore.Http.Features;
 
 namespace Firecloud.Server.Access;
 
-/// <summary>Closes the established connections of one listener when their client certificate is no longer accepted.</summary>
+/// <summary>
+/// Periodically revalidates the client certificates of a listener's open connections, and closes each connection whose
+/// certificate is rejected.
+/// </summary>
 internal sealed class RevocationMonitor : IAsyncDisposable
 {
     private static readonly TimeSpan Interval = TimeSpan.FromSeconds(1);
@@ -15,7 +18,9 @@ internal sealed class RevocationMonitor : IAsyncDisposable
     private readonly Timer? _timer;
     private readonly Lock _checking = new();
 
-    /// <param name="tls">The TLS settings of the listener. Without revocation lists, the monitor does nothing.</param>
+    /// <param name="tls">
+    /// The TLS settings of the listener. If no revocation lists are configured, the monitor does nothing.
+    /// </param>
     public RevocationMonitor(ServerTls? tls)
     {
         if (tls is not { ChecksRevocation: true })
@@ -27,7 +32,7 @@ internal sealed class RevocationMonitor : IAsyncDisposable
     /// <summary>Tracks a connection until it ends. This middleware must run after the TLS handshake.</summary>
     public async Task TrackAsync(ConnectionContext context, ConnectionDelegate next)
     {
-        // The bytes are copied because the TLS stream owns the certificate and disposes it.
+        // Copy the certificate's bytes, because the TLS stream owns the certificate object and will dispose it.
         if (_tls is not null && context.Features.Get<ITlsConnectionFeature>()?.ClientCertificate is { } certificate)
             _connections[context] = new Entry(Convert.ToBase64String(certificate.RawData));
         try

@@ -113,7 +113,7 @@ internal sealed class ServerTls
         using var chain = new X509Chain();
         chain.ChainPolicy.TrustMode = X509ChainTrustMode.CustomRootTrust;
         chain.ChainPolicy.CustomTrustStore.AddRange(_clientCa!);
-        // The built-in check would use the network. RevocationLists checks a local file instead.
+        // Disable the built-in revocation check, which uses the network. Revocation is checked against a local file instead.
         chain.ChainPolicy.RevocationMode = X509RevocationMode.NoCheck;
         // Require client authentication usage, so that a server certificate is rejected.
         chain.ChainPolicy.ApplicationPolicy.Add(new Oid(ClientAuthOid));

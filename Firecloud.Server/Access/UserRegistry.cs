@@ -1,9 +1,9 @@
-// Passwords are verified with PBKDF2, which is deliberately slow. Both valid and invalid credentials are cached as an HMAC under
-// a per-process key, so that reconnecting clients and clients that repeat a wrong password cause no further PBKDF2 work.
+// Passwords are verified with PBKDF2, which is deliberately slow. The result is cached for both valid and invalid credentials, so
+// repeated logins cause no further PBKDF2 work. The cache holds only an HMAC of the credentials, computed with a per-process key.
 //
-// After too many failed logins, an address is throttled and its passwords are not verified for a while. If a client has logged in
-// from that address before, cached credentials still work, so that an attacker behind the same address cannot lock out legitimate
-// clients.
+// After too many failed logins, an address is throttled and its passwords are not verified for a while. Cached credentials still
+// work if a client has logged in from that address before. An attacker therefore cannot lock out legitimate clients that share
+// the address.
 using System.Net;
 using System.Security.Cryptography;
 using System.Text;
@@ -17,8 +17,8 @@ namespace Firecloud.Server.Access;
 /// <param name="User">The authenticated user, or null if the login failed.</param>
 /// <param name="Error">The error to return to the client, or null if the login succeeded.</param>
 /// <param name="WasVerified">
-/// True if the login succeeded, or if an incorrect password was verified for the first time. False if the attempt was rejected
-/// without verification, for example because of a cached failure or throttling.
+/// True if the login succeeded or the password was found to be wrong for the first time. False if the attempt was rejected
+/// without checking the password, for example because of throttling or a cached failure.
 /// </param>
 internal readonly record struct LoginResult(Principal? User, string? Error, bool WasVerified);
 
@@ -71,8 +71,8 @@ internal sealed class UserRegistry
     {
         if (password.Length > MaxCredentialLength || name.Length > MaxCredentialLength || _users.Count == 0)
             return InvalidCredentials(wasVerified: false);
-        // An unknown user name is checked against another user's hash, so that the response time does not reveal which users
-        // exist.
+        // If the user name is unknown, verify the password against another user's hash anyway, so that the response time does not
+        // reveal which users exist.
         var (hash, user) = _users.TryGetValue(name, out var found)
             ? (found.Hash, found.User)
             : (_users.Values.First().Hash, null);
@@ -116,7 +116,7 @@ internal sealed class UserRegistry
             }
             if (_invalidCredentials.Count == MaxCachedFailures)
                 _invalidCredentials.Clear();
-            // Several clients may have waited for the same check, which counts as a single failed attempt.
+            // Count the failure only once, even if several clients waited for the same password check.
             var isNew = _invalidCredentials.Add(credentialDigest);
             if (isNew)
                 source.RecordFailure(_time.MonotonicMs());

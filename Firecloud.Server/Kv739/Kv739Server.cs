@@ -1,11 +1,11 @@
 // Serves the legacy kv739 text protocol (docs/reference/kv739.md) on the node's UDP port.
 //
-// A client address and a request ID together identify a request, regardless of which node receives it. The first node that
-// receives a PUT stores a claim, which is a reserved key that holds the latest known version of the target key's shard. Every
-// node that receives the same ID reads the claim and runs the request as a retry of a request that started at that version. The
-// request is therefore applied at most once (see the deduplication watermark rule in docs/internals/protocol.md).
+// A client may send the same PUT to several nodes. The client address and the request ID identify the request. The first node to
+// receive it stores a claim: a reserved key that holds the latest known version of the target key's shard. Every node then runs
+// the PUT as a retry that started at this version, so the PUT is applied at most once (see the deduplication watermark rule in
+// docs/internals/protocol.md).
 //
-// Each claim costs one additional write and expires after ten minutes. A datagram that is delayed for longer is treated as a new
+// Each claim costs one additional write and expires after ten minutes. A duplicate that arrives after that is treated as a new
 // request.
 using System.Collections.Concurrent;
 using System.IO.Hashing;
@@ -45,7 +45,8 @@ internal sealed class Kv739Server : IAsyncDisposable
     private readonly TimeProvider _time;
     private readonly ConcurrentDictionary<(IPEndPoint, ulong), bool> _inFlight = new();
 
-    // The creation times of this node's claims. The claims expire in the store automatically.
+    // The times at which this node stored its deduplication keys (claims), oldest first. Used to limit the number of unexpired
+    // claims.
     private readonly ConcurrentQueue<long> _claims = new();
     private readonly ITimer _cleanupTimer;
 

@@ -42,8 +42,8 @@ internal readonly record struct ConnectionQuota(int Clients, int Unauthenticated
     private const int ReservedDescriptors = 64;
 
     /// <summary>
-    /// Computes the connection limits from the settings, and lowers them if the process has too few file descriptors. Each
-    /// connection needs one descriptor, and the store takes priority.
+    /// Computes the connection limits from the settings. Each connection needs a file descriptor, so the limits are lowered if
+    /// too few descriptors remain after the store's share is reserved.
     /// </summary>
     /// <param name="settings">The settings of the Redis protocol server.</param>
     /// <param name="limit">The maximum number of files that this process can open.</param>
@@ -78,8 +78,8 @@ internal sealed class ConnectionLimiter(ConnectionQuota limits)
     private int _clients;
 
     /// <summary>
-    /// Assigns an unauthenticated slot to a new connection. If none is free, evicts the oldest connection of the address that has
-    /// the most unauthenticated connections.
+    /// Adds a new connection to the pool of unauthenticated connections. If the pool is full, evicts the oldest connection from
+    /// the address that has the most connections in the pool.
     /// </summary>
     /// <param name="context">The new connection.</param>
     /// <param name="nowMs">The current monotonic time, in milliseconds.</param>
@@ -139,7 +139,9 @@ internal sealed class ConnectionLimiter(ConnectionQuota limits)
         }
     }
 
-    /// <summary>Returns the connections that have been unauthenticated since before the given monotonic time.</summary>
+    /// <summary>
+    /// Returns the connections that are still unauthenticated and were accepted or logged out before the given monotonic time.
+    /// </summary>
     public IReadOnlyList<ConnectionSlot> GetUnauthenticatedBefore(long beforeMs)
     {
         lock (_lock)

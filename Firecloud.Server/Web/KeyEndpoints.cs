@@ -54,8 +54,8 @@ internal sealed class KeyEndpoints
         _ = long.TryParse(query["after"], CultureInfo.InvariantCulture, out var cursor);
         try
         {
-            // A selective prefix may require scanning many keys, so limit the scan time and return a cursor with which the client
-            // can continue.
+            // Limit the scan time, because a prefix that matches few keys can require a long scan. The client can continue from
+            // the returned cursor.
             var (found, stopwatch) = (new List<Key>(), Stopwatch.StartNew());
             do
             {
@@ -75,7 +75,8 @@ internal sealed class KeyEndpoints
                 foreach (var key in found)
                     json.WriteStringValue(Encoding.UTF8.GetString(key.Span));
                 json.WriteEndArray();
-                // Also return the keys as base64, because the text form above loses bytes of keys that are not valid UTF-8.
+                // Also return the keys as base64, because a key that is not valid UTF-8 cannot be represented exactly as a JSON
+                // string.
                 json.WriteStartArray("keysBase64");
                 foreach (var key in found)
                     json.WriteBase64StringValue(key.Span);
@@ -265,8 +266,8 @@ internal sealed class KeyEndpoints
             ? path
             : null;
 
-    // Decodes the key from the raw request path, because the path that routing provides has been normalized and may have lost
-    // bytes.
+    // Decodes the key from the raw request path. The normalized path in Request.Path cannot be used, because normalization can
+    // alter the key.
     private static byte[]? GetKey(HttpContext context)
     {
         if (GetRawPath(context) is not { } path)

@@ -197,8 +197,8 @@ internal sealed class NodeMetrics : IDisposable
 
     /// <summary>Fetches the node status asynchronously before a metrics collection starts.</summary>
     /// <remarks>
-    /// Instrument callbacks are synchronous, so without a prefetched status they would block a thread pool thread. The pool would
-    /// then add a thread and keep it for a long time, and having more threads than cores slows down every request.
+    /// Instrument callbacks are synchronous, so fetching the status in a callback would block a thread pool thread. The pool
+    /// would compensate with an extra, long-lived thread, and having more threads than cores slows down every request.
     /// </remarks>
     public async Task PrefetchStatusAsync()
     {
@@ -271,7 +271,8 @@ internal sealed class NodeMetrics : IDisposable
     private static Measurement<T> Measure<T>(MemberStatus member, T value)
         where T : struct => new(value, new KeyValuePair<string, object?>("firecloud.member", member.Address));
 
-    // Caches the status, because a collector invokes the callbacks of all instruments in quick succession.
+    // Computes measurements from the node status. The status is cached briefly, because a collector invokes the callbacks of all
+    // instruments in quick succession.
     private IEnumerable<Measurement<T>> Measure<T>(Func<NodeStatus, IEnumerable<Measurement<T>>> values)
         where T : struct
     {
@@ -279,7 +280,8 @@ internal sealed class NodeMetrics : IDisposable
         {
             if (_time.MonotonicMs() - _statusTimeMs >= CacheDurationMs)
             {
-                // Blocking is acceptable here, because the push exporter runs on a dedicated thread.
+                // Blocking is acceptable here. Prometheus scrapes prefetch the status, and the OTLP exporter runs on a dedicated
+                // thread.
                 _status = TryGetStatusAsync().GetAwaiter().GetResult();
                 _statusTimeMs = _time.MonotonicMs();
             }

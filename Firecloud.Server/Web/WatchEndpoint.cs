@@ -18,7 +18,8 @@ namespace Firecloud.Server.Web;
 internal sealed class WatchEndpoint
 {
     private const int MaxConcurrentWatches = 64;
-    private const int MaxPrefixes = 128; // Prefixes whose watches were closed recently also count toward this limit.
+    // The maximum number of watched prefixes, including those whose watches ended recently.
+    private const int MaxPrefixes = 128;
     private const int KeepAliveMs = 15_000;
 
     private readonly FirecloudClient _client;

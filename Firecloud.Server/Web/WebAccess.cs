@@ -29,7 +29,8 @@ internal sealed class WebAccess(NodeSettings settings, UserRegistry users, Audit
 
     private const string LoginRequired = "Authentication required. " + AccessPolicy.Remedy;
 
-    // These headers indicate a proxied request. A proxy on this machine would otherwise make remote clients appear to be local.
+    // The headers that identify a proxied request. They are checked because a proxy on this machine makes remote clients appear
+    // to be local.
     private static readonly string[] ProxyHeaders = ["Forwarded", "Via", "X-Forwarded-For", "X-Forwarded-Host", "X-Real-IP"];
 
     /// <summary>Returns the principal that this middleware assigned to a request.</summary>
@@ -74,7 +75,7 @@ internal sealed class WebAccess(NodeSettings settings, UserRegistry users, Audit
             return;
         context.Items[typeof(Principal)] = user;
         var required = GetRequiredLevel(request.Path, changesState);
-        // The status for the audit log defaults to 504 (outcome unknown), which applies if the handler throws.
+        // If the handler throws, the audit log records this default status, 504, which means that the outcome is unknown.
         var status = StatusCodes.Status504GatewayTimeout;
         try
         {
@@ -102,8 +103,8 @@ internal sealed class WebAccess(NodeSettings settings, UserRegistry users, Audit
             // Audit requests that change state. Skip clients that have no rights at all, so that they cannot flood the log.
             if (changesState && user.Level > AccessLevel.None)
             {
-                // Log the raw path of a key write. ASP.NET Core removes "." and ".." segments from Request.Path, but they are
-                // part of the key.
+                // For a write to a key, log the raw path. ASP.NET Core removes "." and ".." segments from Request.Path, although
+                // they may be part of the key.
                 var keyPath = required == AccessLevel.Write ? KeyEndpoints.GetRawPath(context) : null;
                 audit.Log(
                     user,
@@ -153,8 +154,8 @@ internal sealed class WebAccess(NodeSettings settings, UserRegistry users, Audit
         return null;
     }
 
-    // Responds with 401 and a Basic challenge. If no users are configured, responds with 403 instead, because a challenge would
-    // make the browser hide the error message and prompt for a password that does not exist.
+    // Responds with 401 and a Basic authentication challenge, or with 403 if no users are configured. Without users, a challenge
+    // would only make the browser show a useless password prompt instead of the error.
     private Task ChallengeAsync(HttpContext context, string error)
     {
         if (!users.HasUsers)

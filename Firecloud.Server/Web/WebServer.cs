@@ -192,11 +192,11 @@ internal sealed class WebServer : IAsyncDisposable
 
     private MetricStreamConfiguration? GetView(Instrument instrument)
     {
-        // OpenTelemetry merges instruments by name. The gauges of another node in this process would overwrite this node's
-        // values, and would remove them when that node stops.
+        // Drop the instruments of other nodes in this process. OpenTelemetry merges instruments by name, so their values would
+        // overwrite this node's values.
         if (instrument.Meter.Scope is NodeMetrics owner && owner != _metrics)
             return MetricStreamConfiguration.Drop;
-        // Prometheus reserves the suffix "_count" for histograms.
+        // Remove the ".count" suffix from instrument names, because Prometheus reserves "_count" for histograms.
         return instrument.Name.EndsWith(".count", StringComparison.Ordinal)
             ? new MetricStreamConfiguration { Name = instrument.Name[..^".count".Length] }
             : null;

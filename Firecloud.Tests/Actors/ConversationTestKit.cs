@@ -110,10 +110,12 @@ public abstract class ConversationTestKit : TestKit
         SetReachable(0, 1, 2, 3);
     }
 
-    /// <summary>Sends a message from the local node to the actor under test. Local messages are not encoded.</summary>
+    /// <summary>Sends an unencoded message to the actor under test, as another actor on the same node would.</summary>
     private protected void SendLocal(object message, PeerProbe? from = null) => _actor.Tell(message, from?.Ref);
 
-    /// <summary>Sends a message in the wire format, by default in the node's current epoch.</summary>
+    /// <summary>
+    /// Sends an encoded message to the actor under test, as a remote node would. The epoch defaults to the node's current epoch.
+    /// </summary>
     private protected void SendRemote(object message, PeerProbe from, uint? epoch = null)
     {
         var codec = new Codec(MemberCount, shardCount: 1, epoch ?? Membership.Configuration.Epoch);
@@ -123,7 +125,9 @@ public abstract class ConversationTestKit : TestKit
     /// <summary>Reports which members are reachable and voting, as the node's membership actor would.</summary>
     private protected void SetReachable(params int[] members) => SetView(NodeState.Voting, members);
 
-    /// <summary>Reports the state of the local node together with the members that are reachable and voting.</summary>
+    /// <summary>
+    /// Notifies the actor under test of the local node's state and of the members that are reachable and voting.
+    /// </summary>
     private protected void SetView(NodeState state, params int[] members)
     {
         var usable = MemberSet.Of(members);
@@ -155,7 +159,7 @@ public abstract class ConversationTestKit : TestKit
     private protected void FollowMembership(ConfigurationRecord membership) => _node = _node.WithConfiguration(membership);
 
     /// <summary>
-    /// Returns a copy of the member list in which a new node, joining in the next epoch, replaces the given member.
+    /// Returns a copy of the member list in which the given member is replaced by a new node that joins in the next epoch.
     /// </summary>
     private protected Member[] MembersReplacing(int member)
     {

@@ -50,7 +50,7 @@ public sealed class CoordinatorConversationTests(ITestOutputHelper output) : Con
     }
 
     [Fact]
-    public void Write_counts_a_duplicated_response_once()
+    public void Write_counts_duplicate_responses_from_one_member_only_once()
     {
         StartCoordinator(Master);
 
@@ -95,7 +95,7 @@ public sealed class CoordinatorConversationTests(ITestOutputHelper output) : Con
     }
 
     [Fact]
-    public void Read_waits_until_a_quorum_has_the_newest_version_and_repairs_the_stale_replica()
+    public void Read_of_divergent_replicas_completes_only_when_a_quorum_has_the_newest_version()
     {
         StartCoordinator(1);
         Submit(Operation.Get);
@@ -162,7 +162,8 @@ public sealed class CoordinatorConversationTests(ITestOutputHelper output) : Con
         Submit(Operation.Increment(1));
         var request = ExpectForwardedRequest(at: Master);
 
-        // The master applies the increment, and its Accept reaches only member 2 before the master fails.
+        // Build the record that the master writes for the increment. In this scenario, only member 2 stores the record before the
+        // master fails.
         var incremented = Record.None.Apply(new EntryVersion(MasterBallot, 1), request.Id, request.Operation.Decide(Record.None));
         SetReachable(1, 2, 3);
         var prepare = ExpectRequest(ReplicaOperation.Prepare, at: [1, 2, 3]);
@@ -245,7 +246,8 @@ public sealed class CoordinatorConversationTests(ITestOutputHelper output) : Con
     {
         StartCoordinator(Master);
 
-        // A remote client must include the owner's ballot in its first attempt. The first response returns that ballot.
+        // A remote client must send the shard owner's ballot with a new request. The client does not know the ballot yet, so it
+        // learns it from a BallotMismatch response.
         var increment = Make.Request(number: 1, Operation.Increment(1));
         SendRemote(new RequestBatch(increment.Id.Client, Serial: 1, [increment]), Client);
         increment = increment with { FirstAttemptBallot = ExpectReply(ReplyStatus.BallotMismatch).Ballot };
@@ -263,7 +265,7 @@ public sealed class CoordinatorConversationTests(ITestOutputHelper output) : Con
     }
 
     [Fact]
-    public void Write_that_times_out_after_it_was_sent_to_the_replicas_has_an_unknown_outcome()
+    public void Write_has_an_unknown_outcome_when_it_times_out_after_being_sent_to_the_replicas()
     {
         StartCoordinator(Master);
         Submit(Make.Put("v"), timeoutMs: 200);
@@ -277,7 +279,7 @@ public sealed class CoordinatorConversationTests(ITestOutputHelper output) : Con
     }
 
     [Fact]
-    public void Write_that_times_out_before_it_was_sent_is_refused()
+    public void Write_is_refused_when_it_times_out_before_being_sent()
     {
         StartCoordinator(1);
         SetReachable(1, 2);
@@ -303,7 +305,7 @@ public sealed class CoordinatorConversationTests(ITestOutputHelper output) : Con
     }
 
     [Fact]
-    public void Write_is_refused_before_its_timeout_when_only_two_non_master_members_are_reachable()
+    public void Write_is_refused_before_its_timeout_when_no_quorum_is_reachable()
     {
         StartCoordinator(1);
         SetReachable(1, 2);
@@ -319,7 +321,7 @@ public sealed class CoordinatorConversationTests(ITestOutputHelper output) : Con
     }
 
     [Fact]
-    public void Membership_change_restarts_a_pending_write_and_discards_votes_of_the_old_epoch()
+    public void Membership_change_restarts_a_pending_write_in_the_new_epoch()
     {
         StartCoordinator(Master);
         Submit(Make.Put("v"));
@@ -332,7 +334,8 @@ public sealed class CoordinatorConversationTests(ITestOutputHelper output) : Con
         RespondOk(oldAccept, from: [0, 1, 2, 3]);
         Client.ExpectNoMsg();
 
-        // The Prepare request finds the first attempt on a quorum of the new epoch, so the value is not written again.
+        // The responses to the Prepare show that a quorum of the new epoch already stores the value, so the coordinator does not
+        // write it again.
         RespondWith(oldAccept.Record!, prepare, from: [Master, 1]);
         Assert.Equal(oldAccept.Record!.Version, ExpectResult(ResultKind.Done).Version);
         ExpectNoMsgAt(Replicas);
@@ -347,7 +350,7 @@ public sealed class CoordinatorConversationTests(ITestOutputHelper output) : Con
     private void AnnounceMasterAsOwner() =>
         SendRemote(new AnnouncementBatch(Master, [new Announcement(0, MasterBallot, EntryVersion.None)]), Coordinators[Master]);
 
-    // Asserts that exactly the listed replicas received one request each, and that the requests are the same.
+    // Asserts that each listed replica received the same single request, and that the other replicas received none.
     private ReplicaItem ExpectRequest(ReplicaOperation kind, int[] at)
     {
         ReplicaItem[] items = [.. at.Select(member => Assert.Single(Replicas[member].ExpectMsg<ReplicaRequest>().Items))];

@@ -82,7 +82,7 @@ public sealed class MasterConversationTests(ITestOutputHelper output) : Conversa
     }
 
     [Fact]
-    public void Membership_change_is_reported_as_unknown_and_not_broadcast_when_its_write_has_an_unknown_outcome()
+    public void Membership_change_is_not_broadcast_when_its_write_has_an_unknown_outcome()
     {
         StartMasterActor(Master);
         SendLocal(ReplaceMember3, from: Client);
@@ -112,7 +112,8 @@ public sealed class MasterConversationTests(ITestOutputHelper output) : Conversa
         StartMasterActor(1);
         var goal = Membership.Configuration.With(MembersReplacing(Master), [2, 1, 1, 1], Membership.Configuration.Epoch);
 
-        // While the master is reachable, member 1 only reads the membership.
+        // The master is responsible for the membership change while it is reachable, so member 1 reads the membership but does
+        // not write it.
         Install(Membership with { Goal = goal, Revision = 1 });
         RespondToRead();
         Advance(milliseconds: 1000);
@@ -130,8 +131,8 @@ public sealed class MasterConversationTests(ITestOutputHelper output) : Conversa
     {
         StartMasterActor(Master);
 
-        // A quorum under the old vote weights may not be a quorum under the new ones, so the actor scans the members for keys
-        // that need to be replicated again.
+        // Changing the vote weights changes which sets of members form a quorum. The actor therefore scans the members for keys
+        // that must be replicated again.
         Install(Membership.Next(Membership.Configuration.Members, [1, 1, 1, 1]));
         SetReachable(0, 1, 2, 3);
         RespondToRead();
@@ -166,7 +167,7 @@ public sealed class MasterConversationTests(ITestOutputHelper output) : Conversa
         ExpectRequest(OperationKind.Get)
             .Complete(new OperationResult(ResultKind.Done) { Value = _storedValue, Version = _storedVersion });
 
-    // Expects a compare-and-set of the membership key that is conditional on the version that the actor has read.
+    // Expects a compare-and-set of the membership key. The expected version must be the version that the actor last read.
     private (PendingRequest Request, ConfigurationRecord Proposed) ExpectCompareAndSet()
     {
         var request = ExpectRequest(OperationKind.CompareVersionAndSet);

@@ -16,7 +16,7 @@ public sealed class MembershipConversationTests(ITestOutputHelper output) : Conv
     [Theory]
     [InlineData(false)]
     [InlineData(true)]
-    public void MembershipActor_resets_an_unresponsive_session_that_is_older_than_the_actor_or_the_epoch(bool inNewEpoch)
+    public void MembershipActor_resets_a_preexisting_session_when_the_peer_is_unresponsive(bool inNewEpoch)
     {
         var warnings = CreateTestProbe();
         Sys.EventStream.Subscribe(warnings, typeof(Warning));

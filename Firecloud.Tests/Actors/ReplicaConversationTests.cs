@@ -36,7 +36,7 @@ public sealed class ReplicaConversationTests : ConversationTestKit
         Func<IOpenStore> open = () => store;
         Start<ReplicaActor>(member: 1, node => Props.Create(() => new ReplicaActor(node, open)));
 
-        // When a replica starts to vote, it reports the ballots that it has promised to the local coordinator.
+        // When a replica starts voting, it sends the local coordinator a list of its promised ballots.
         Coordinators[LocalMember].ExpectMsg<PromisedBallots>();
     }
 
@@ -67,7 +67,7 @@ public sealed class ReplicaConversationTests : ConversationTestKit
     }
 
     [Fact]
-    public void Read_returns_the_accepted_record_and_does_not_depose_the_owner()
+    public void Read_from_another_node_does_not_invalidate_the_ballot_of_the_owner()
     {
         Send(Accept(MasterBallot, sequence: 1, "v"), from: Master);
         ExpectResponse(ReplicaStatus.Ok, at: Master);
@@ -81,7 +81,7 @@ public sealed class ReplicaConversationTests : ConversationTestKit
     }
 
     [Fact]
-    public void Takeover_returns_the_accepted_record_and_rejects_the_previous_owner_afterwards()
+    public void Replica_rejects_the_previous_owner_after_a_Prepare_from_a_new_owner()
     {
         Send(Accept(MasterBallot, sequence: 1, "before"), from: Master);
         ExpectResponse(ReplicaStatus.Ok, at: Master);
@@ -148,7 +148,7 @@ public sealed class ReplicaConversationTests : ConversationTestKit
     }
 
     [Fact]
-    public void Membership_change_is_installed_after_the_sync_and_ends_voting_in_the_old_epoch()
+    public void Replica_ignores_requests_of_the_old_epoch_after_persisting_a_membership_change()
     {
         var next = Membership.Next(MembersReplacing(3), [2, 1, 1, 1]);
         var sync = _disk.DelayNextSync();
@@ -168,7 +168,7 @@ public sealed class ReplicaConversationTests : ConversationTestKit
     }
 
     [Fact]
-    public void Membership_change_that_replaces_the_local_member_stops_the_replica_from_voting()
+    public void Replica_stops_voting_when_a_membership_change_replaces_its_node()
     {
         var next = Membership.Next(MembersReplacing(LocalMember), [2, 1, 1, 1]);
 

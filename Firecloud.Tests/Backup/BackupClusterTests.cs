@@ -16,8 +16,8 @@ public sealed class BackupClusterTests(ITestOutputHelper output) : IDisposable
 
     public void Dispose() => Directory.Delete(_directory, recursive: true);
 
-    // Replicas keep an expired record for at least a second. The backup must omit such a record, because a restore would restart
-    // its sliding expiration and revive the key.
+    // Replicas keep a record for at least a second after it expires. The backup must omit the expired record. Otherwise, a
+    // restore would restart the sliding expiration and revive the key.
     [Fact]
     public async Task Backup_omits_a_sliding_entry_that_has_expired_but_is_still_stored()
     {
@@ -35,7 +35,7 @@ public sealed class BackupClusterTests(ITestOutputHelper output) : IDisposable
     [InlineData(false, false)]
     [InlineData(false, true)]
     [InlineData(true, false)]
-    public async Task Backup_under_load_is_linearizable_per_key_and_the_restored_cluster_assigns_higher_versions(
+    public async Task Backup_taken_under_load_is_consistent_and_can_be_restored(
         bool nodeFails,
         bool onDisk
     )
@@ -58,8 +58,8 @@ public sealed class BackupClusterTests(ITestOutputHelper output) : IDisposable
             {
                 for (var i = 0; i < 5; i++)
                 {
-                    // The linearizability checker treats each key's record in the file as the result of a read that lasted for
-                    // the entire backup.
+                    // Record the backup as one read per key, so that the linearizability checker validates the file. Each read
+                    // starts before the backup and ends after it.
                     var gets = load.RecordGetInvocations();
                     var backup = FirecloudBackup.BackupAsync(client, Path.Combine(_directory, $"{i}"));
                     if (nodeFails && i == 2)
@@ -82,8 +82,8 @@ public sealed class BackupClusterTests(ITestOutputHelper output) : IDisposable
         {
             var entry = (await restored.GetAsync($"k{i}")).Result;
             Assert.Equal(saved.TryGetValue($"k{i}", out var r) ? Encoding.UTF8.GetString(r.Value) : null, entry?.Text);
-            // Keys that are not in the backup must also get a higher epoch. Otherwise, a lock that was deleted before the backup
-            // could reissue an old fencing token.
+            // Every write to the restored cluster must get a higher epoch than any in the backup, even for a key that the backup
+            // does not contain. Otherwise, a lock that was deleted before the backup could reissue an old fencing token.
             Assert.True((await restored.PutAsync($"k{i}", "next")).Result.Ballot.Epoch > summary.HighestEpoch);
             Assert.True(entry is null || entry.Version > highest);
         }
@@ -129,7 +129,7 @@ public sealed class BackupClusterTests(ITestOutputHelper output) : IDisposable
     }
 
     [Fact]
-    public async Task Backup_contains_all_acknowledged_writes_with_one_node_down_and_fails_without_a_quorum()
+    public async Task Backup_reads_all_acknowledged_writes_as_long_as_a_quorum_is_available()
     {
         await using var cluster = await InProcessCluster.StartAsync(
             settings: "firecloud.coordinator.max-retransmit-backlog = 0, firecloud.anti-entropy-interval = 1 h"
@@ -166,7 +166,7 @@ public sealed class BackupClusterTests(ITestOutputHelper output) : IDisposable
     }
 
     [Fact]
-    public async Task Restore_preserves_binary_empty_and_large_values_and_rejects_a_non_empty_cluster_or_lower_size_limits()
+    public async Task Restore_validates_the_target_cluster_before_it_writes_any_key()
     {
         await using var cluster = await InProcessCluster.StartAsync();
         await using var client = await FirecloudClient.ConnectAsync($"127.0.0.1:{cluster.Ports[0]}");
@@ -255,7 +255,7 @@ public sealed class BackupClusterTests(ITestOutputHelper output) : IDisposable
     }
 
     [Fact]
-    public async Task Import_reads_exported_lines_and_applies_the_last_line_of_a_duplicate_key()
+    public async Task Import_keeps_the_last_value_when_a_key_appears_on_several_lines()
     {
         await using var cluster = await InProcessCluster.StartAsync([1, 1, 1]);
         await using var client = await FirecloudClient.ConnectAsync($"127.0.0.1:{cluster.Ports[0]}");

@@ -64,7 +64,7 @@ public sealed class BackupFileTests : IDisposable
         );
 
     [Fact]
-    public void Verify_rejects_a_file_that_is_truncated_has_a_flipped_bit_or_has_trailing_bytes()
+    public void Verify_rejects_a_truncated_or_corrupted_file()
     {
         var random = new Random(7);
         var original = File.ReadAllBytes(WriteBackup([.. Enumerable.Range(0, 5).Select(_ => CreateRandomRecord(random))]));
@@ -128,7 +128,7 @@ public sealed class BackupFileTests : IDisposable
     }
 
     [Fact]
-    public void BackupWriter_creates_the_target_file_only_on_completion_and_never_overwrites_an_existing_file()
+    public void BackupWriter_leaves_the_target_path_unchanged_unless_the_backup_succeeds()
     {
         var target = Path.Combine(_directory, "b");
         using (var writer = new BackupWriter(target))

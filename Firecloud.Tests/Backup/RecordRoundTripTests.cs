@@ -22,8 +22,8 @@ public sealed class RecordRoundTripTests : IDisposable
     private const long WrittenAtMs = 1_700_000_000_000;
     private const long RestoredAtMs = 1_800_000_000_000;
 
-    // These properties are excluded from the comparison, because the restored cluster assigns new versions and the deduplication
-    // state is valid only in the cluster that created it.
+    // The properties that are not expected to survive a restore. The restored cluster assigns new versions, and deduplication
+    // state is valid only in the original cluster.
     private static readonly string[] ClusterSpecificProperties =
     [
         nameof(Record.Version),
@@ -35,8 +35,8 @@ public sealed class RecordRoundTripTests : IDisposable
         nameof(Record.Previous),
     ];
 
-    // The properties to compare are found by reflection, so that a new property of Record is covered automatically. The test then
-    // fails until the Writes generator produces a non-default value for that property.
+    // The properties of Record that must survive a restore. They are found by reflection, so a newly added property fails the
+    // test until the test's generator produces a non-default value for it.
     private static readonly PropertyInfo[] Attributes =
     [
         .. typeof(Record)
@@ -90,8 +90,8 @@ public sealed class RecordRoundTripTests : IDisposable
                 Apply((asJson ? RoundTripThroughJson(saved) : RoundTripThroughFile(saved)).ToPut(), RestoredAtMs)
             );
 
-            // A restore restarts a lease, so the expected record is the result of the same write at the time of the restore. No
-            // other attribute depends on the time of the write.
+            // A restore restarts the lease of a record. To get the expected record, repeat the original write with the clock set
+            // to the time of the restore.
             var expected = GetStoredRecord(Apply(write, RestoredAtMs));
             Assert.Equal(Attributes.Select(a => Describe(a, expected)), Attributes.Select(a => Describe(a, restored)));
             foreach (var attribute in Attributes.Where(a => Describe(a, expected) != Describe(a, Record.None)))

@@ -40,7 +40,7 @@ public sealed class RestoreFencingTests : IDisposable
     }
 
     [Fact]
-    public async Task Restore_of_the_same_backup_issues_higher_tokens_the_second_time()
+    public async Task Restoring_the_same_backup_twice_gives_the_second_cluster_a_higher_epoch()
     {
         var backup = WriteBackup(epoch: 1);
         await using var first = await InProcessCluster.StartAsync([1, 1, 1]);
@@ -59,7 +59,7 @@ public sealed class RestoreFencingTests : IDisposable
     }
 
     [Fact]
-    public async Task Import_issues_higher_tokens_than_the_exported_cluster()
+    public async Task Import_keeps_fencing_tokens_higher_than_those_of_the_source_cluster()
     {
         using var lines = new MemoryStream();
         string lastToken;
@@ -79,7 +79,7 @@ public sealed class RestoreFencingTests : IDisposable
     }
 
     [Fact]
-    public async Task Restore_is_refused_at_the_epoch_limit_and_succeeds_with_a_member_down()
+    public async Task Restore_requires_the_epoch_of_the_backup_to_be_below_the_maximum()
     {
         await using var cluster = await InProcessCluster.StartAsync([1, 1, 1]);
         await using var client = await FirecloudClient.ConnectAsync(cluster.GetEndpoint(1));
@@ -100,7 +100,7 @@ public sealed class RestoreFencingTests : IDisposable
     }
 
     [Fact]
-    public async Task Restore_and_import_raise_the_epoch_under_small_size_limits()
+    public async Task Restore_and_import_raise_the_epoch_even_with_very_small_key_and_value_size_limits()
     {
         await using var cluster = await InProcessCluster.StartAsync([1, 1, 1], "firecloud.limits { key = 3 B, value = 1 B }");
         await using var client = await FirecloudClient.ConnectAsync(cluster.GetEndpoint(1));
@@ -119,8 +119,8 @@ public sealed class RestoreFencingTests : IDisposable
         );
     }
 
-    // Acquires the lock and checks that its fencing token is higher than the given one. Each call uses a new client, so that the
-    // result cannot depend on state cached by the client that ran the restore.
+    // Acquires the lock and asserts that its fencing token is higher than previousToken. Uses a new client, so that state cached
+    // during the restore cannot affect the result.
     private static async Task<string> AcquireLockAndCheckTokenAsync(InProcessCluster cluster, string previousToken)
     {
         await using var client = await FirecloudClient.ConnectAsync(cluster.GetEndpoint(1));

@@ -10,7 +10,8 @@ namespace Firecloud.Tests.Checker;
 
 internal static class BruteForce
 {
-    // The spacing exceeds the number of operations in a history, so that all of them can write between two observed versions.
+    // The gap between the integers assigned to consecutive observed versions. It exceeds the number of operations in a history,
+    // so that every write can get its own version inside one gap.
     private const int VersionSpacing = 12;
 
     private readonly record struct RegisterState(string? Value, int Version);

@@ -7,7 +7,7 @@ namespace Firecloud.Tests.Checker;
 public class HistoryRecorderTests
 {
     [Fact]
-    public async Task Recorder_produces_a_linearizable_history_for_concurrent_access_to_a_locked_value()
+    public async Task Recorder_produces_a_linearizable_history_when_threads_share_a_lock_protected_value()
     {
         var recorder = new HistoryRecorder();
         var gate = new Lock();

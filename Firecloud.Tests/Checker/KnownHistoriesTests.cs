@@ -281,7 +281,7 @@ public class KnownHistoriesTests
     }
 
     [Fact]
-    public void Checker_checks_keys_independently_and_reports_the_key_with_the_violation()
+    public void Checker_reports_only_the_key_that_has_the_violation()
     {
         Operation[] history =
         [

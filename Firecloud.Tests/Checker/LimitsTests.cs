@@ -8,7 +8,7 @@ namespace Firecloud.Tests.Checker;
 public class LimitsTests(ITestOutputHelper output)
 {
     [Fact]
-    public void Checker_returns_undecided_with_the_history_size_at_its_step_limit()
+    public void Checker_returns_Undecided_when_it_reaches_the_search_step_limit()
     {
         var history = new RegisterSimulation(new SimulationOptions(1) { Operations = 300, Keys = 1 }).Run();
         var result = LinearizabilityChecker.Check(history, new CheckerOptions { MaxSteps = 100 });
@@ -20,7 +20,7 @@ public class LimitsTests(ITestOutputHelper output)
     }
 
     [Fact]
-    public void Checker_returns_undecided_at_its_time_limit()
+    public void Checker_returns_Undecided_when_it_reaches_the_time_limit()
     {
         var result = LinearizabilityChecker.Check(
             CreateExpensiveHistory(),
@@ -66,8 +66,8 @@ public class LimitsTests(ITestOutputHelper output)
     }
 
     /// <summary>
-    /// Creates a history that is expensive to check. Increments by distinct powers of two have unknown outcomes, and a get
-    /// returns a value that no subset of them can produce.
+    /// Creates a history that is expensive to check. It has 40 increments with unknown outcomes, each by a different power of
+    /// two. A final get returns a value that no subset of the increments can produce.
     /// </summary>
     private static List<Operation> CreateExpensiveHistory()
     {

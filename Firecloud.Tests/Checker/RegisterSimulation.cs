@@ -36,8 +36,8 @@ internal sealed record SimulationOptions(int Seed)
     public bool Versions { get; init; }
 
     /// <summary>
-    /// True to use a few repeating values and every operation kind on every key. False to write unique values and keep counters
-    /// in separate keys.
+    /// If true, writes reuse a small set of values, and any operation can target any key. If false, each put writes a unique
+    /// value, and increments use separate keys.
     /// </summary>
     public bool FewValues { get; init; }
     public InjectedBug Bug { get; init; }
@@ -54,7 +54,8 @@ internal sealed class RegisterSimulation(SimulationOptions options)
 
         // The time at which a get first returned the current value, or Operation.Never if no get has returned it.
         public long FirstReadAt;
-        public Session? Writer; // The session that wrote the current value, or null after that write has returned.
+        // The session that wrote the current value, while that write is still in progress. Otherwise null.
+        public Session? Writer;
     }
 
     private sealed class Session

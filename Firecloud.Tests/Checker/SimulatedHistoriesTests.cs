@@ -18,7 +18,7 @@ public class SimulatedHistoriesTests(ITestOutputHelper output)
     [InlineData(false, false)]
     [InlineData(true, false)]
     [InlineData(true, true)]
-    public void Checker_accepts_the_correct_histories_of_ten_seeds(bool versions, bool fewValues) =>
+    public void Checker_accepts_correct_histories_generated_from_ten_seeds(bool versions, bool fewValues) =>
         CheckCorrectHistories(versions, fewValues, seeds: 10);
 
     private static void CheckCorrectHistories(bool versions, bool fewValues, int seeds)
@@ -94,8 +94,8 @@ public class SimulatedHistoriesTests(ITestOutputHelper output)
                 output.WriteLine(result.Text);
         }
         output.WriteLine($"{bug}: counterexamples of {string.Join(", ", sizes.Order())} operations");
-        // Only the median size is checked. A counterexample with a read of an absent key can be long, because any earlier delete
-        // could explain that read.
+        // Only the median counterexample size is checked, because some counterexamples are long. For example, if a read finds no
+        // value, every delete before the read could explain it.
         Assert.True(sizes.Order().ElementAt(2) <= 30, $"{bug}: {string.Join(", ", sizes)}");
     }
 

@@ -5,7 +5,8 @@ namespace Firecloud.Tests.Checker;
 
 public sealed class WatchCheckerTests
 {
-    // Key k is set to 1, set to 2 and deleted, and the write of 3 is refused. Only key m exists at the end.
+    // In this history, key k is set to 1, then set to 2, then deleted. A write of 3 to k is refused. Key m is set to 4 and is the
+    // only key that exists at the end.
     private static readonly Operation[] History =
     [
         Operation.Put(0, "k", "1").At(10, 20, Response.Written(HistoryVersion.Of(1))),
@@ -27,7 +28,7 @@ public sealed class WatchCheckerTests
     [InlineData("k2 k1 k- m4", "order")]
     [InlineData("k2 k- k2 k- m4", "order")]
     [InlineData("k1 k- m4", "order", 21)]
-    public void WatchChecker_reports_exactly_the_violation_in_an_event_sequence(
+    public void WatchChecker_reports_only_the_expected_violation_for_each_event_sequence(
         string events,
         string? expectedViolation,
         int startTime = 100

@@ -74,7 +74,7 @@ public sealed partial class ClientFeatureTests(ClientFixture fixture) : IClassFi
     }
 
     [Fact]
-    public async Task Update_rejects_default_memory_because_it_may_be_a_converted_null()
+    public async Task Update_throws_when_the_callback_returns_a_default_ReadOnlyMemory()
     {
         await _client.PutAsync("default memory", "v");
         await Assert.ThrowsAsync<ArgumentException>(() =>
@@ -89,7 +89,7 @@ public sealed partial class ClientFeatureTests(ClientFixture fixture) : IClassFi
     }
 
     [Fact]
-    public async Task CompareAndSet_treats_a_null_array_as_absent_and_Put_rejects_it()
+    public async Task Null_byte_array_is_valid_for_CompareAndSet_but_not_for_Put()
     {
         var (nullArray, oneHour) = (default(byte[])!, Expiry.After(TimeSpan.FromHours(1)));
         Assert.True((await _client.CompareAndSetAsync("null array", nullArray, "v", oneHour)).Result.Swapped);
@@ -115,7 +115,7 @@ public sealed partial class ClientFeatureTests(ClientFixture fixture) : IClassFi
     }
 
     [Fact]
-    public async Task Scan_returns_each_key_with_the_prefix_exactly_once_with_its_value()
+    public async Task Scan_returns_each_entry_that_matches_the_prefix_exactly_once()
     {
         var local = fixture.Local;
         var entries = Enumerable
@@ -194,8 +194,7 @@ public sealed partial class ClientFeatureTests(ClientFixture fixture) : IClassFi
             await _client.PutAsync("trace", "v");
             Assert.Same(caller, Activity.Current);
             var client = Assert.Single(activities, a => a.ParentSpanId == caller.SpanId);
-            // The first node that received the request may have redirected or forwarded the request, so there can be several
-            // spans.
+            // A request that is redirected or forwarded has a span on each node that it visits.
             var nodeSpans = activities.Where(a => a.ParentSpanId == client.SpanId);
             var owner = nodeSpans.First(a => a.GetTagItem("db.response.status_code") is "Done");
             Assert.Equal((ClientTelemetry.Name, NodeTelemetry.Name), (client.Source.Name, owner.Source.Name));

@@ -55,7 +55,7 @@ public sealed class ClientLifecycleTests
     }
 
     [Fact]
-    public async Task Client_leaves_the_settings_of_a_plain_ActorSystem_unchanged_and_stops_when_the_system_terminates()
+    public async Task Client_runs_in_an_unmodified_ActorSystem_until_the_system_terminates()
     {
         await using var cluster = await InProcessCluster.StartAsync();
         var system = ActorSystem.Create("plain");
@@ -92,7 +92,7 @@ public sealed class ClientLifecycleTests
     }
 
     [Fact]
-    public async Task Client_refuses_operations_on_timeout_cancellation_or_disposal_while_no_node_responds()
+    public async Task Client_reports_unsent_writes_as_refused_when_they_time_out_or_are_aborted()
     {
         using var unresponsiveSocket = new UdpClient(new IPEndPoint(IPAddress.Loopback, 0));
         var address = $"127.0.0.1:{((IPEndPoint)unresponsiveSocket.Client.LocalEndPoint!).Port}";
@@ -163,7 +163,7 @@ public sealed class ClientLifecycleTests
     }
 
     [Fact]
-    public async Task Client_fails_writes_and_refuses_reads_at_their_deadline_when_all_nodes_are_down()
+    public async Task Client_operations_fail_by_their_deadline_when_all_nodes_are_down()
     {
         await using var cluster = await InProcessCluster.StartAsync();
         await using var client = await FirecloudClient.ConnectAsync($"127.0.0.1:{cluster.Ports[1]}");
@@ -188,7 +188,7 @@ public sealed class ClientLifecycleTests
     }
 
     [Fact]
-    public async Task Embedded_client_completes_pending_operations_when_the_ActorSystem_of_its_node_terminates()
+    public async Task Embedded_client_fails_pending_operations_when_its_node_terminates()
     {
         await using var cluster = await InProcessCluster.StartAsync();
         var client = FirecloudClient.For(cluster.System(2));

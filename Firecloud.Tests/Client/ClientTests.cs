@@ -97,7 +97,7 @@ public sealed class ClientTests(ClientFixture fixture) : IClassFixture<ClientFix
     [Theory]
     [InlineData(true)]
     [InlineData(false)]
-    public async Task CompareAndSet_by_version_succeeds_only_once_per_version_including_for_an_absent_key(bool remote)
+    public async Task CompareAndSet_by_version_succeeds_only_once_per_expected_version(bool remote)
     {
         var client = GetClient(remote);
         var created = (await client.CompareAndSetAsync(_key, EntryVersion.None, "a")).Result;
@@ -129,7 +129,7 @@ public sealed class ClientTests(ClientFixture fixture) : IClassFixture<ClientFix
     }
 
     [Fact]
-    public async Task Increment_starts_at_zero_and_refuses_non_integer_values_and_overflow()
+    public async Task Increment_is_refused_when_the_value_is_not_an_integer_or_would_overflow()
     {
         Assert.Equal(5, (await fixture.Remote.IncrementAsync(_key, 5)).Result);
         Assert.Equal(3, (await fixture.Local.IncrementAsync(_key, -2)).Result);
@@ -145,7 +145,7 @@ public sealed class ClientTests(ClientFixture fixture) : IClassFixture<ClientFix
     [Theory]
     [InlineData(true)]
     [InlineData(false)]
-    public async Task Put_accepts_a_value_at_the_size_limit_and_refuses_a_larger_value(bool remote)
+    public async Task Put_enforces_the_value_size_limit(bool remote)
     {
         var value = new byte[1 << 20];
         new Random(5).NextBytes(value);
@@ -167,7 +167,7 @@ public sealed class ClientTests(ClientFixture fixture) : IClassFixture<ClientFix
     [Theory]
     [InlineData(true)]
     [InlineData(false)]
-    public async Task Client_refuses_empty_oversized_and_reserved_keys_with_a_reason(bool remote)
+    public async Task Client_refuses_an_invalid_key_with_a_descriptive_message(bool remote)
     {
         Assert.True((await GetClient(remote).PutAsync(new string('k', 100), "v")).IsDone);
         await AssertRefusedAsync(new string('k', 101), "101 bytes, but the limit is 100 (firecloud.limits.key)");
@@ -233,7 +233,7 @@ public sealed class ClientTests(ClientFixture fixture) : IClassFixture<ClientFix
     }
 
     [Fact]
-    public void Reading_the_value_of_a_Refused_or_Unknown_result_throws_and_reports_whether_the_outcome_is_unknown()
+    public void Result_property_throws_when_the_outcome_is_Refused_or_Unknown()
     {
         FirecloudResult<int> refused = new Refused<int>(RefusalReason.Busy, "The node is overloaded.", 0, 0);
         FirecloudResult<int> unknown = new Unknown<int>("No response.");

@@ -84,7 +84,7 @@ public sealed class LockTests(ClientFixture fixture) : IClassFixture<ClientFixtu
     }
 
     [Fact]
-    public async Task Lock_signals_Lost_when_no_node_is_reachable_and_can_be_disposed_from_the_callback()
+    public async Task Lock_can_be_disposed_from_its_Lost_callback_when_no_node_is_reachable()
     {
         await using var cluster = await InProcessCluster.StartAsync(votes: [1]);
         await using var client = await FirecloudClient.ConnectAsync(cluster.GetEndpoint(0));
@@ -105,7 +105,7 @@ public sealed class LockTests(ClientFixture fixture) : IClassFixture<ClientFixtu
     }
 
     [Fact]
-    public async Task LockAsync_keeps_waiting_through_an_outage_and_does_not_leak_the_lock_on_cancellation()
+    public async Task LockAsync_eventually_acquires_the_lock_after_an_outage_or_cancelled_attempts()
     {
         await using var cluster = await InProcessCluster.StartAsync(votes: [1]);
         await using var client = await FirecloudClient.ConnectAsync(
@@ -119,7 +119,7 @@ public sealed class LockTests(ClientFixture fixture) : IClassFixture<ClientFixtu
         cluster.StartNode(0);
         await using (await waiting)
         {
-            // LockAsync succeeded after the outage, and the lock is released immediately.
+            // The block is empty because the test only needs to acquire and release the lock.
         }
         for (var i = 0; i < 30; i++)
         {
@@ -130,7 +130,7 @@ public sealed class LockTests(ClientFixture fixture) : IClassFixture<ClientFixtu
             }
             catch (OperationCanceledException)
             {
-                // The call was cancelled before it returned the lock, so the lock must be free afterwards.
+                // Cancellation is expected. The test later checks that no cancelled call still holds the lock.
             }
         }
         await using var finalLock = await client.LockAsync("cancelled", new LockOptions { Wait = TimeSpan.FromSeconds(20) });

@@ -53,7 +53,7 @@ public sealed class LockTimingTests : IAsyncLifetime
     }
 
     [Fact]
-    public async Task TryLock_releases_the_lock_and_returns_unknown_when_the_renewal_is_late_too()
+    public async Task TryLock_returns_Unknown_when_both_the_acquire_and_renewal_responses_are_late()
     {
         var locking = _node.Client.TryLockAsync("k", NoWait);
         await _node.RespondAsync(Applied(), 9.5);
@@ -74,7 +74,7 @@ public sealed class LockTimingTests : IAsyncLifetime
     [Theory]
     [InlineData(true)]
     [InlineData(false)]
-    public async Task TryLock_returns_unknown_while_an_unconfirmed_attempt_may_still_acquire_the_lock(bool isRenewalRefused)
+    public async Task TryLock_returns_Unknown_when_its_acquire_request_may_still_be_applied(bool isRenewalRefused)
     {
         var locking = _node.Client.TryLockAsync("k", NoWait);
         await _node.RespondAsync(Unknown);
@@ -83,7 +83,7 @@ public sealed class LockTimingTests : IAsyncLifetime
     }
 
     [Fact]
-    public async Task Lock_schedules_renewals_from_the_previous_request_and_not_from_its_response()
+    public async Task Lock_measures_the_renewal_interval_from_when_the_previous_request_was_sent()
     {
         var locking = _node.Client.TryLockAsync("k", NoWait);
         await _node.RespondAsync(Applied(), 4);
@@ -114,7 +114,7 @@ public sealed class LockTimingTests : IAsyncLifetime
     }
 
     [Fact]
-    public async Task AkkaLease_release_removes_an_unconfirmed_grant_and_the_next_attempt_uses_a_new_holder_name()
+    public async Task AkkaLease_release_deletes_the_lock_key_after_an_acquire_with_an_unknown_outcome()
     {
         using var lease = CreateLease();
         var acquiring = lease.Acquire();

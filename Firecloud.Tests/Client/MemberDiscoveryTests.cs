@@ -1,4 +1,5 @@
-// Verifies that client features use the members that the client has discovered, and that the client reports stalled watches.
+// Tests that scans, watches and exports can use discovered members in addition to the seed nodes. Also tests that the client
+// reports stalled watches.
 using System.Diagnostics;
 using Firecloud.Client;
 using Firecloud.Client.Backup;
@@ -48,7 +49,7 @@ public sealed class MemberDiscoveryTests
     }
 
     [Fact]
-    public async Task Client_logs_a_refused_watch_and_reports_degraded_health_until_the_watch_ends()
+    public async Task Client_reports_degraded_health_while_a_node_refuses_one_of_its_watches()
     {
         await using var cluster = await InProcessCluster.StartAsync([1]);
         var logged = new TaskCompletionSource<string>(TaskCreationOptions.RunContinuationsAsynchronously);
@@ -82,7 +83,7 @@ public sealed class MemberDiscoveryTests
     }
 
     [Fact]
-    public async Task AddFirecloud_throws_or_degrades_the_health_check_when_the_configuration_cannot_be_watched()
+    public async Task AddFirecloud_reports_an_invalid_node_address_or_key_prefix()
     {
         var invalid = new ConfigurationBuilder().AddFirecloud(o => o.Nodes.Add("nowhere"), startupTimeout: TimeSpan.Zero);
         Assert.Throws<ArgumentException>(invalid.Build);

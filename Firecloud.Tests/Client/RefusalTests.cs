@@ -20,7 +20,7 @@ public sealed class RefusalTests : IAsyncLifetime
     public Task DisposeAsync() => _node.DisposeAsync().AsTask();
 
     [Fact]
-    public async Task Client_shutdown_reports_sent_writes_as_unknown_and_never_sends_refused_ones()
+    public async Task Client_shutdown_reports_a_write_as_refused_only_if_it_is_never_sent()
     {
         var sentPut = _node.Client.PutAsync("sent", "v").AsTask();
         var sentGet = _node.Client.GetAsync("sent").AsTask();
@@ -39,7 +39,7 @@ public sealed class RefusalTests : IAsyncLifetime
     }
 
     [Fact]
-    public async Task Batch_on_a_closed_client_does_not_complete_other_calls()
+    public async Task Batch_on_a_disposed_client_does_not_fail_calls_that_are_already_in_flight()
     {
         var put = _node.Client.PutAsync("k", "v").AsTask();
         _bench.Gateway.Submit(await _node.NextAsync());
@@ -52,7 +52,7 @@ public sealed class RefusalTests : IAsyncLifetime
     }
 
     [Fact]
-    public async Task Client_reports_a_sent_write_as_refused_only_when_its_gateway_confirms_that_it_was_not_applied()
+    public async Task Client_reports_a_sent_write_as_refused_only_when_it_was_definitely_not_applied()
     {
         var rejected = _node.Client.PutAsync("k", "v").AsTask();
         _bench.Gateway.Submit(await _node.NextAsync());

@@ -32,7 +32,7 @@ public sealed class WatchTests
     }
 
     [Fact]
-    public async Task WatchKey_ignores_longer_keys_and_continues_when_another_watch_of_the_same_key_is_cancelled()
+    public async Task WatchKey_continues_when_another_watch_of_the_same_key_is_cancelled()
     {
         await using var cluster = await InProcessCluster.StartAsync();
         await using var client = await FirecloudClient.ConnectAsync(cluster.GetEndpoint(1));

@@ -18,7 +18,8 @@ public sealed class AllocationBudgetTests(ITestOutputHelper output)
     {
         await using var cluster = await InProcessCluster.StartAsync();
         await using var client = await FirecloudClient.ConnectAsync([.. Enumerable.Range(0, 4).Select(cluster.GetEndpoint)]);
-        // The warm-up fills the deduplication list of every record, so that the records have their maximum size.
+        // Each record stores a bounded list of recent requests for deduplication. Fill these lists first, so that records do not
+        // grow during the measurement.
         for (var i = 0; i < Firecloud.Protocol.Model.Record.MaxRecentRequests; i++)
             await PutAsync(client);
         var minBytesPerPut = long.MaxValue;

@@ -108,7 +108,7 @@ public sealed class ClientAttackTests
 
     // The coordinator relies on the transport to identify a sender by the address of its session and the name of its secret.
     [Fact]
-    public async Task Transport_reports_peer_identities_and_status_lists_clients_by_secret_name()
+    public async Task Node_identifies_each_client_by_its_address_and_the_name_of_its_secret()
     {
         await using var cluster = await InProcessCluster.StartAsync([2, 1], Settings);
         var node = $"127.0.0.1:{cluster.Ports[0]}";

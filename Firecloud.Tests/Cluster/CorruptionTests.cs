@@ -1,5 +1,5 @@
-// Tests that corrupt each file of a stopped node in turn by changing one byte. The node must refuse to start with an error
-// message, recover from the other members, or be unaffected. The node must never serve or keep a wrong value.
+// Tests that a node never serves or keeps a wrong value when one byte of one of its files is corrupt. The node must refuse to
+// start, recover from the other members, or be unaffected.
 using System.Globalization;
 using Firecloud.Protocol.Model;
 using Firecloud.Storage;
@@ -58,7 +58,7 @@ public class CorruptionTests(ITestOutputHelper output)
     }
 
     [Fact]
-    public async Task Running_node_reports_corruption_in_its_status_and_recovers_without_a_restart()
+    public async Task Running_node_recovers_from_corruption_without_a_restart()
     {
         await using var cluster = await InProcessCluster.StartAsync(onDisk: true);
         await FillAsync(cluster);
@@ -66,7 +66,8 @@ public class CorruptionTests(ITestOutputHelper output)
         cluster.StartNode(Node);
         await WaitUntilVotingAsync(cluster);
         await cluster.CrashAsync(Node);
-        // The first block of the largest SST file is not read until a request needs one of its keys or the scrub reaches it.
+        // Corrupt the first block of the largest SST file. Opening the store does not read this block, so the node detects the
+        // corruption only after it has started.
         FlipBit(Directory.GetFiles(cluster.GetDataDirectory(Node), "*.sst").MaxBy(f => new FileInfo(f).Length)!, 100);
         cluster.StartNode(Node);
         await cluster.UntilAsync(Node, s => s.State == "voting" && s.Store!.MovedAsideDirectories.Count == 1);
@@ -108,7 +109,7 @@ public class CorruptionTests(ITestOutputHelper output)
         }
         await WaitUntilVotingAsync(cluster);
         await AssertAllValuesAsync(cluster);
-        // The reads may have detected corruption, so the test waits for the resulting recovery.
+        // The preceding reads may have detected corruption and triggered a recovery, so wait until the node is voting again.
         await WaitUntilVotingAsync(cluster);
         var movedAside = (await cluster.Node(Node).StatusAsync(TimeSpan.FromSeconds(5))).Store!.MovedAsideDirectories;
         await cluster.CrashAsync(Node);

@@ -10,7 +10,7 @@ namespace Firecloud.Tests.Cluster;
 public sealed class ExpiryTests
 {
     [Theory, InlineData(false), InlineData(true)]
-    public async Task Value_expires_exactly_at_its_expiry_time_and_unread_values_are_purged(bool onDisk)
+    public async Task Values_expire_on_time_whether_or_not_they_are_read(bool onDisk)
     {
         var clock = new ManualWallClock();
         await using var cluster = await InProcessCluster.StartAsync(

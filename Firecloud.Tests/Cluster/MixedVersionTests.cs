@@ -18,9 +18,9 @@ public sealed class MixedVersionTests
     private static readonly byte Current = VersionRange.Supported.Max;
 
     [Fact]
-    public async Task Cluster_negotiates_the_highest_common_version_and_serves_during_a_rolling_upgrade_and_rollback()
+    public async Task Nodes_negotiate_the_highest_common_protocol_version_during_a_rolling_upgrade()
     {
-        // The version range of every node includes the current version, because the clients support only that version.
+        // The clients support only the current protocol version, so every node must support that version too.
         var settings = SealedSystemTests.SecretsHocon(TestSecrets.Members) + Advertise(Current, Current + 1);
         await using var cluster = await InProcessCluster.StartAsync(settings: settings, onDisk: true);
         var maxVersions = Enumerable.Repeat(Current + 1, cluster.Count).ToArray();
@@ -41,7 +41,8 @@ public sealed class MixedVersionTests
             await cluster.UntilAsync(node, s => s.Members.All(m => m.DifferingShards == 0));
             var status = await cluster.Node(node).StatusAsync(TimeSpan.FromSeconds(60));
             Assert.All(["divergent", "badFrames", "datagramsWrongVersion"], name => Assert.Equal(0, status.Counters[name]));
-            Assert.Equal(0, cluster.Node(node).Counters.RecordsRecovered); // Each restarted node kept its data directory.
+            // No node had to recover records, because each one restarted with its data directory.
+            Assert.Equal(0, cluster.Node(node).Counters.RecordsRecovered);
             Assert.Empty(status.Store!.MovedAsideDirectories);
         }
 
@@ -68,7 +69,7 @@ public sealed class MixedVersionTests
     }
 
     [Fact]
-    public async Task Cluster_rejects_a_node_without_a_common_version_and_keeps_serving()
+    public async Task Cluster_rejects_a_node_with_an_incompatible_protocol_version()
     {
         const int Rejected = 3;
         var (clusterLog, rejectedLog) = (new CapturedLog(), new CapturedLog());
@@ -97,7 +98,7 @@ public sealed class MixedVersionTests
         }
         Assert.Equal(ResultKind.Refused, (await cluster.PutAsync(Rejected, "key", "rejected", timeoutMs: 100)).Kind);
 
-        // The node joins as soon as it runs a release whose range overlaps that of the others.
+        // Restart the rejected node with a version range that overlaps the cluster's range. The node can then join.
         await cluster.CrashAsync(Rejected);
         cluster.StartNode(Rejected, Advertise(5, 7));
         await cluster.UntilAsync(Rejected, s => AllVote(s) && Negotiated(cluster, Rejected, 0) == 5);

@@ -8,7 +8,7 @@ namespace Firecloud.Tests.Cluster;
 public class ReplyQueueTests
 {
     [Fact]
-    public void ReplyQueue_delays_only_the_replies_to_a_congested_gateway_and_keeps_their_order()
+    public void ReplyQueue_delays_replies_to_a_congested_gateway_without_blocking_other_gateways()
     {
         var congested = new HashSet<Address>();
         var sent = new List<(IActorRef To, int From)>();
@@ -24,7 +24,7 @@ public class ReplyQueueTests
         Assert.False(replies.IsEmpty);
 
         congested.Clear();
-        // This batch must be queued behind batch 2, although the gateway has capacity again.
+        // The gateway is no longer congested, but batch 2 is still queued. Batch 4 must not overtake batch 2.
         replies.Send(slow, Batch(4));
         replies.SendQueued();
         Assert.Equal([(slow, 1), (quick, 3), (slow, 2), (slow, 4)], sent);

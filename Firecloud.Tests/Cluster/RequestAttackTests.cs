@@ -17,7 +17,7 @@ using Xunit;
 
 namespace Firecloud.Tests.Cluster;
 
-// The flood test requires responses within the request timeout while an attacker uses the CPU, so no other test may run with it.
+// These tests run in isolation because the flood test saturates the CPU and still expects responses within the request timeout.
 [Collection("Exclusive")]
 public sealed class RequestAttackTests
 {
@@ -27,8 +27,8 @@ public sealed class RequestAttackTests
 
     private static readonly EntryVersion MaxRoundVersion = new(new Ballot(1, Ballot.MaxRound, 0, 1), 1);
 
-    // Regression test. A client sent each node a get with the maximum ballot round. On the next start, every node treated its
-    // store as corrupt.
+    // Regression test: a client could raise a shard's ballot round to the maximum with a forged get. Every node then treated its
+    // store as corrupt on the next start.
     [Fact]
     public async Task Client_cannot_exhaust_the_ballot_rounds_of_a_shard()
     {
@@ -59,8 +59,8 @@ public sealed class RequestAttackTests
         Assert.Equal("3", Encoding.UTF8.GetString((await cluster.GetAsync(0, "k")).Value!));
     }
 
-    // Regression test. A gateway used to be identified by its node's boot ID, which clients can read from any version. A client
-    // could send that ID with the maximum serial number, after which every write through the node had an unknown outcome.
+    // Regression test: a client could impersonate a node's gateway, because the gateway ID was the node's publicly visible boot
+    // ID. One forged batch then caused every later write through that node to have an unknown outcome.
     [Fact]
     public async Task Client_cannot_impersonate_the_gateway_of_a_node()
     {
@@ -88,10 +88,9 @@ public sealed class RequestAttackTests
         await AssertAllNodesServeAsync(cluster);
     }
 
-    // Regression test. One invalid request caused its whole batch to be dropped, which lost 9,722 of 9,802 writes of other
-    // clients.
+    // Regression test: one invalid request caused its whole batch to be dropped, including the valid writes of other clients.
     [Fact]
-    public async Task Invalid_request_is_refused_with_a_reason_and_does_not_affect_the_rest_of_its_batch()
+    public async Task Invalid_request_does_not_affect_the_rest_of_its_batch()
     {
         await using var cluster = await InProcessCluster.StartAsync(settings: Settings);
         var invalidVersion = new EntryVersion(new Ballot(1, 1, 9, 1), 1);
@@ -153,7 +152,7 @@ public sealed class RequestAttackTests
     }
 
     [Fact]
-    public async Task Owner_keeps_its_ballot_when_more_gateways_connect_than_it_tracks()
+    public async Task Shard_owner_keeps_its_ballot_when_the_gateway_limit_is_exceeded()
     {
         await using var cluster = await InProcessCluster.StartAsync(settings: Settings);
         var ballot = (await cluster.PutAsync(0, "k", "v")).Version.Ballot;
@@ -171,14 +170,14 @@ public sealed class RequestAttackTests
             );
             await SendBatchAsync(attacker, cluster, 0, new RequestBatch(i, 1, [request]));
         }
-        // On a busy machine an owner may raise its ballot for other reasons, so this check has a tolerance (AdmissionTests has
-        // the exact check). The original bug cost one ballot per evicted gateway, which was more than 80 ballots.
+        // The owner must not raise its ballot each time it evicts a gateway, which would add more than 80 rounds here. A few
+        // extra rounds are tolerated, because a busy machine can cause unrelated ballot changes.
         for (var node = 0; node < 4; node++)
             Assert.InRange((await cluster.PutAsync(node, "k", "v")).Version.Ballot.Round, ballot.Round, ballot.Round + 5);
     }
 
-    // Regression test. Replica responses were queued behind the client's requests. After 7 MiB of requests a put on another node
-    // took 4.5 s, and after 22 MiB its outcome was unknown.
+    // Regression test: a flood of client requests delayed the replica responses that were queued behind it, so writes through
+    // other nodes timed out.
     [Fact]
     public async Task Client_that_floods_a_node_with_requests_does_not_block_other_clients()
     {
@@ -214,8 +213,8 @@ public sealed class RequestAttackTests
             Assert.Equal(ResultKind.Done, (await cluster.PutAsync(1 + i % 3, $"k{i}", "v")).Kind);
     }
 
-    // Regression test. The kv739 endpoint records each request ID in a reserved key. An unauthenticated client could overwrite
-    // that key through the same endpoint.
+    // Regression test: an unauthenticated client could overwrite the reserved keys in which the kv739 endpoint records request
+    // IDs.
     [Fact]
     public async Task Kv739_endpoint_rejects_reserved_keys()
     {

@@ -11,7 +11,7 @@ namespace Firecloud.Tests.Cluster;
 [Collection("Exclusive")]
 public sealed class RoundTripCountTests
 {
-    // One round trip is one batch to each of the three other members.
+    // The number of requests that a node sends in one round trip: one to each of the three other members.
     private const int OneRoundTrip = 3;
 
     // Retransmission is delayed and hedging is immediate, so that message counts do not depend on response times.
@@ -41,7 +41,8 @@ public sealed class RoundTripCountTests
             Assert.Equal(Cost(reader, OneRoundTrip), await CountAsync(cluster, () => cluster.GetAsync(reader, "d")));
         }
 
-        // For a key that the owner has not cached, the Prepare request also confirms the ballot, so a get takes one round trip.
+        // Reading a key that the shard owner has not cached also takes one round trip, because a single Prepare both fetches the
+        // value and confirms the ballot.
         Assert.Equal(Cost(at: 0, OneRoundTrip), await CountAsync(cluster, () => cluster.GetAsync(0, "x")));
 
         // A read-modify-write of an uncached key needs a Prepare request before the Accept request.
@@ -54,12 +55,12 @@ public sealed class RoundTripCountTests
             await CountAsync(cluster, () => cluster.RunAsync(0, "g", Operation.Increment(1)))
         );
 
-        // Another node forwards a write to the owner, which needs one round trip to the replicas.
+        // A non-owner forwards a write to the shard owner, and the owner then needs one round trip to the replicas.
         await cluster.PutAsync(3, "h", "v");
         Assert.Equal(Cost(at: 0, OneRoundTrip), await CountAsync(cluster, () => cluster.PutAsync(3, "i", "v"), forwarded: 1));
 
-        // The blind delete is tested last, because purging its tombstone sends one more message to every member at an
-        // unpredictable time.
+        // The delete is tested last because its tombstone is purged at an unpredictable time, and the purge messages would
+        // distort later counts.
         var delete = await CountAsync(cluster, () => cluster.RunAsync(0, "e", Operation.Delete()));
         Assert.Contains(delete, new[] { Cost(at: 0, OneRoundTrip), Cost(at: 0, 2 * OneRoundTrip) });
     }

@@ -31,7 +31,7 @@ public sealed class TrustTests
     public async Task Client_secret_allows_key_operations_but_not_admin_commands_or_backups()
     {
         await using var cluster = await InProcessCluster.StartAsync(settings: Settings);
-        // Akka.Cluster forms only if the message filter also allows its messages.
+        // Wait for Akka.Cluster to form, which proves that the message filter allows Akka.Cluster messages.
         await cluster.UntilAsync(0, s => s.AkkaCluster.Count(m => m.Contains(" Up", StringComparison.Ordinal)) == 4);
         var node = $"127.0.0.1:{cluster.Ports[1]}";
         await using (var client = await ConnectAsync(node, ClientSecret))
@@ -144,7 +144,8 @@ public sealed class TrustTests
                 .WithDeploy(new Deploy(new RemoteScope(new Address("akka.udp", "firecloud", "127.0.0.1", cluster.Ports[1])))),
             "deployed"
         );
-        // A client may only send frames to the "clients" actor, which counts the attacker's frames as invalid.
+        // The transport delivers a client's frames only to the "clients" actor. That actor counts the attacker's frames as
+        // invalid.
         var frames = AttackMessages(accept).Count(m => m is Frame);
         await UdpSystem.Until(
             () => cluster.Node(1).Counters.BadFrames >= badFramesBefore + frames,
@@ -176,8 +177,8 @@ public sealed class TrustTests
         // Messages are delivered in order, so the arrival of a later frame proves that the attack messages have been processed.
         var clients = Resolve(attacker, cluster.Ports[1], "clients");
         var badFramesBefore = cluster.Node(1).Counters.BadFrames;
-        // The association may have been reset, so the frame is resent until it arrives. A stopped actor would never receive the
-        // frame.
+        // The attack may have reset the connection, so resend the frame until the actor receives it. This wait times out if the
+        // attack stopped the actor.
         await UdpSystem.Until(
             () => SendInvalidFrame(clients) && cluster.Node(1).Counters.BadFrames > badFramesBefore,
             "the client router receives a frame after the attack",
@@ -295,7 +296,7 @@ public sealed class TrustTests
             $"akka.udp://firecloud@127.0.0.1:{port}/user/{ActorNames.Node}/{name}"
         );
 
-    // Disposes an actor system without waiting for its termination, which never completes after a failed remote deployment.
+    // Disposes an actor system without waiting for it to terminate. Termination never completes after a failed remote deployment.
     private sealed class NonBlockingShutdown(UdpSystem system) : IAsyncDisposable
     {
         public UdpSystem System { get; } = system;

@@ -27,7 +27,7 @@ public sealed class ChangeTrackerTests
     [InlineData("Completed", 4, "a:1=2, b:1=1", "a:1=1, b:1=2", "step", true)] // The next membership change has already started.
     [InlineData("Abandoned", 2, "a:1=1, b:1=0", null, null, true)]
     [InlineData("Abandoned", 2, "a:1=1, b:1=0", "a:1=1", "step", true)]
-    public void ChangeTracker_derives_the_state_of_a_membership_change_from_the_node_status_and_the_target_configuration(
+    public void ChangeTracker_derives_the_progress_of_a_membership_change_from_the_node_status(
         string expected,
         uint epoch,
         string members,

@@ -19,7 +19,7 @@ public sealed class CommandLineTests
     [InlineData("true")]
     [InlineData("put")]
     [InlineData("get")]
-    public void Parse_treats_ordinary_words_as_data(string word)
+    public void Parse_does_not_interpret_special_characters_or_command_names_in_keys_and_values(string word)
     {
         var parsed = Parse("put", "--old", word, word);
         Assert.Equal((word, word), (parsed.GetValue<string>("KEY"), parsed.GetValue<string>("VALUE")));
@@ -36,7 +36,7 @@ public sealed class CommandLineTests
     [InlineData("--json=x")]
     [InlineData("--json:x")]
     [InlineData("--")]
-    public void Parse_accepts_a_word_that_looks_like_an_option_only_where_it_is_unambiguous(string word)
+    public void Parse_accepts_an_option_like_value_only_after_a_double_dash_or_as_an_option_argument(string word)
     {
         Assert.Contains("To pass it as a key or value", GetParseError("put", "key", word), StringComparison.Ordinal);
         Assert.Equal(word, Parse("put", "key", "--", word).GetValue<string>("VALUE"));

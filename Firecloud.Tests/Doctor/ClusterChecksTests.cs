@@ -115,7 +115,7 @@ public sealed class ClusterChecksTests
         Assert.Empty(ClusterChecks.FindProblems([CreateProbeResult("a:1", Healthy), CreateProbeResult("b:1", Healthy)]));
 
     [Fact]
-    public void ClusterChecks_distinguishes_a_crashed_member_from_a_member_that_only_this_machine_cannot_reach()
+    public void ClusterChecks_distinguishes_a_crashed_member_from_a_local_connectivity_problem()
     {
         var dead = ClusterChecks.FindProblems([
             CreateProbeResult("a:1", WithSecondMember(CreateMemberStatus(1, "b:1") with { Reachable = false })),

@@ -134,8 +134,8 @@ public sealed class CacheTests : IClassFixture<ClientFixture>, IAsyncDisposable
             await _cache.SetAsync(_key, [7], options);
             Assert.True(await isHit(_key));
 
-            // Rewrite the stored entry with an absolute expiration in the past and a long sliding expiration, so that the entry
-            // has expired for the cache but still exists in the cluster.
+            // Overwrite the entry so that its absolute expiration has passed but its sliding expiration has not. The cluster
+            // still stores the key, so the cache itself must detect the expiration.
             var record = (await _client.GetAsync($"cache:{_key}")).Result!.Value.ToArray();
             BinaryPrimitives.WriteInt64LittleEndian(record.AsSpan(1), DateTimeOffset.UtcNow.ToUnixTimeMilliseconds() - 1);
             await _client.PutAsync($"cache:{_key}", record, Expiry.Sliding(TimeSpan.FromHours(1)));
@@ -234,8 +234,8 @@ public sealed class CacheTests : IClassFixture<ClientFixture>, IAsyncDisposable
             await service.StopAsync(default);
     }
 
-    // Starts the invalidation service and waits until its watch is established. The service clears the in-memory cache at that
-    // point, so the eviction of a sentinel entry serves as the signal.
+    // Starts the invalidation service and waits until it is watching for changes. The service clears the in-memory cache when its
+    // watch starts, so this method adds an entry and waits for the eviction.
     private static async Task StartInvalidationAsync(ServiceProvider instance)
     {
         var evicted = new TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously);

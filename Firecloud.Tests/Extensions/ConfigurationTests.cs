@@ -49,8 +49,8 @@ public sealed class ConfigurationTests(ClientFixture fixture) : IClassFixture<Cl
         using var reloaded = new SemaphoreSlim(0);
         using var subscription = ChangeToken.OnChange(configuration.GetReloadToken, () => reloaded.Release());
         await client.DeleteAsync("case:color");
-        // The test must wait until the provider has processed the delete, but a watch does not order changes of different keys.
-        // The first write below could overtake the delete, so the test waits for two consecutive writes.
+        // Wait until the provider has processed the delete, by writing a marker key and waiting for the marker to appear. Do this
+        // twice, because a watch can deliver the first marker before the delete.
         foreach (var step in new[] { "1", "2" })
         {
             await client.PutAsync("case:step", step);

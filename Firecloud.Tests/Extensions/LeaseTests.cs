@@ -20,8 +20,8 @@ namespace Firecloud.Tests.Extensions;
 
 public sealed class LeaseTests(ClientFixture fixture) : IClassFixture<ClientFixture>
 {
-    // These intervals only make Akka.Cluster converge sooner. The failure detector keeps its defaults, so that a busy machine
-    // does not cause false failures.
+    // Shortens the Akka.Cluster intervals, so that the test cluster forms quickly. The failure detector keeps its defaults to
+    // avoid false failures on a busy machine.
     private const string FastConvergence = """
         akka.cluster {
           periodic-tasks-initial-delay = 100 ms
@@ -51,7 +51,8 @@ public sealed class LeaseTests(ClientFixture fixture) : IClassFixture<ClientFixt
         Assert.True(await firstLease.Acquire(), "Acquire must succeed for the current owner of the lease.");
         Assert.True(firstLease.CheckLease());
         Assert.False(await secondLease.Acquire());
-        // An equal owner name does not prove ownership, because the caller may be a restarted process.
+        // A second lease instance cannot acquire the lease even with the same owner name, because it may belong to a different
+        // process.
         Assert.False(await GetLease(secondHost, "a").Acquire());
         Assert.True(await firstLease.Release());
         Assert.False(firstLease.CheckLease());

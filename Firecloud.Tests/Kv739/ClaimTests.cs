@@ -18,7 +18,7 @@ public sealed class ClaimTests
         var startedAt = DateTimeOffset.UtcNow;
         for (var i = 0; i < 2; i++)
         {
-            // The second request finds the claim (the reserved key that records the request ID) that the first request wrote.
+            // The first request records its ID in a reserved key. The second request is a duplicate and finds that key.
             Assert.Equal("OK [17] []", await client.RequestAsync(cluster.Ports[1], "PUT [k] [v] [17]"));
         }
         var claim = new PendingCall(

@@ -85,7 +85,7 @@ public sealed class TextListenerTests
             File.WriteAllText(Path.Combine(directory, "eth0", "route_localnet"), "1\n");
             Assert.True(route.IsLocal(loopback, 9_999_999));
             Assert.False(route.IsLocal(loopback, 10_000_000));
-            // The directory is missing on operating systems other than Linux.
+            // The route_localnet setting exists only on Linux. If its directory is missing, loopback addresses are trusted.
             Assert.True(new LoopbackSourceCheck(Path.Combine(directory, "none")).IsLocal(loopback, 0));
         }
         finally

@@ -14,7 +14,7 @@ public sealed class LogWriterTests
     private static readonly TimeSpan WaitTimeout = TimeSpan.FromSeconds(30);
 
     [Fact]
-    public void LogWriter_counts_dropped_lines_while_the_output_is_full_and_resumes_afterwards()
+    public void LogWriter_reports_the_number_of_dropped_lines_when_the_output_recovers()
     {
         using var output = new FakeOutputStream { IsFull = true };
         var writer = new LogWriter(() => output) { RetryDelay = TimeSpan.FromMilliseconds(1) };
@@ -28,7 +28,7 @@ public sealed class LogWriterTests
     }
 
     [Fact]
-    public void LogWriter_does_not_block_callers_and_bounds_its_queue_when_the_output_is_blocked()
+    public void LogWriter_drops_lines_instead_of_blocking_callers_when_the_output_is_blocked()
     {
         using var output = new FakeOutputStream();
         output.Gate.Reset();

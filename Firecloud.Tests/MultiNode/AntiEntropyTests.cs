@@ -13,11 +13,12 @@ namespace Firecloud.Tests.MultiNode;
 /// </summary>
 public sealed class AntiEntropyTests(ITestOutputHelper output) : MultiNodeTestKit(output)
 {
-    // With a small retransmission backlog, even a short partition leaves most missed writes to anti-entropy.
+    // Limits how many writes the coordinator retransmits, so that anti-entropy must repair most of the writes that a partitioned
+    // node misses.
     private const string SmallBacklog = $"{FastAntiEntropy}\nfirecloud.coordinator.max-retransmit-backlog = 16";
 
     [Fact]
-    public async Task Isolated_node_catches_up_after_the_partition_heals_until_all_Merkle_trees_are_equal()
+    public async Task Isolated_node_catches_up_after_the_partition_heals()
     {
         const int Keys = 600;
         await StartClusterAsync(SmallBacklog);
@@ -59,7 +60,8 @@ public sealed class AntiEntropyTests(ITestOutputHelper output) : MultiNodeTestKi
         await IsolateNode3Async();
         await RunOnKeysAsync(Keys, [0], _ => Operation.Delete());
 
-        // A premature purge would reach node 1 before this write, so the node's key count proves that no tombstone was purged.
+        // Write a marker key as a barrier: any premature purge would reach node 1 before the marker does. Node 1 must then still
+        // store every tombstone.
         await PutAsync(0, "marker", "value");
         await AwaitStatusAsync(1, s => s.Counters["keys"] == Keys + 1);
         await ExpectDoneAsync(0, "marker", Operation.Delete());
@@ -68,7 +70,8 @@ public sealed class AntiEntropyTests(ITestOutputHelper output) : MultiNodeTestKi
         await ExpectAllPurgedAsync();
     }
 
-    // The small backlog makes the owner purge most tombstones early, as the default backlog does in the soak test.
+    // A small retransmission backlog makes the shard owner purge most tombstones early. This reproduces the behavior of the soak
+    // test with far fewer keys.
     [Fact]
     public Task A_mass_deletion_leaves_no_keys_in_stores_or_Merkle_trees() =>
         DeleteManyAsync(
@@ -132,7 +135,7 @@ public sealed class AntiEntropyTests(ITestOutputHelper output) : MultiNodeTestKi
 
     private async Task ExpectAllPurgedAsync()
     {
-        // Purging a large backlog can take minutes, so the harness extends its timeout while the key count falls.
+        // Purging many tombstones can take minutes, so the timeout is extended as long as the key count keeps decreasing.
         foreach (var node in LiveNodes)
             await Cluster.UntilAsync(node, s => s.Counters["keys"] == 0 && IsConverged(s), s => s.Counters["keys"]);
         Assert.All(await RunOnKeysAsync(50, [3], _ => Operation.Get), result => Assert.Null(result.Value));

@@ -57,12 +57,13 @@ public sealed class DurabilityTests(ITestOutputHelper output) : MultiNodeTestKit
         Start(wiped);
         await AwaitRecoveredAsync(wiped);
 
-        // The remaining nodes have a quorum only if the recovered member's votes count.
+        // Crash two other nodes, so that a quorum requires the votes of the recovered member.
         await CrashAsync(crashedLater);
         await AwaitVotesAsync(3, wiped);
         await ExpectKeysAsync(Keys, wiped);
 
-        // A second recovery would lack a quorum, so the member must restart from the records that its first recovery copied.
+        // Restart the recovered member to verify that it persisted the recovered records. Too few nodes are running for it to
+        // recover them again.
         await CrashAsync(wiped);
         Start(wiped);
         await AwaitVotesAsync(3, wiped);
@@ -70,7 +71,7 @@ public sealed class DurabilityTests(ITestOutputHelper output) : MultiNodeTestKit
     }
 
     [Fact]
-    public async Task The_cluster_stops_and_reports_the_remedy_when_the_master_and_another_member_are_wiped()
+    public async Task Cluster_requires_a_forced_recovery_when_the_master_and_another_member_lose_their_disks()
     {
         await StartWithKeysAsync();
         await AwaitAllStatusesAsync(s => s.Counters["keys"] == Keys);
@@ -102,7 +103,8 @@ public sealed class DurabilityTests(ITestOutputHelper output) : MultiNodeTestKit
         await CrashAsync(1, 2, 3);
         Cluster.Wipe(1);
 
-        // The recovery cannot finish, because the master has only two of the three votes that it needs.
+        // Node 1 cannot finish recovering: it needs state from members with three votes in total, and only the master (two votes)
+        // is running.
         Start(1);
         await AwaitStateAsync(1, VotingState.Recovering);
         await CrashAsync(1);

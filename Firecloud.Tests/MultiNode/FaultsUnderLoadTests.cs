@@ -43,7 +43,8 @@ public sealed class FaultsUnderLoadTests(ITestOutputHelper output) : MultiNodeTe
                 await load.BurstAsync(140, () => PartitionAsync([node], others));
                 await AwaitVotesAsync(node == 0 ? 3 : 4, others);
                 await load.BurstAsync(140, () => HealAsync([node], others));
-                await AwaitHealthyAsync(); // Two isolated nodes at the same time could leave no quorum.
+                // Wait before isolating the next node, because losing two nodes at once could break the quorum.
+                await AwaitHealthyAsync();
             }
         });
 

@@ -29,7 +29,8 @@ public sealed class LostStoreTests(ITestOutputHelper output) : MultiNodeTestKit(
 
         await StartAndExpectWaitingAsync();
         await CrashAsync(0, 1, 2, 3);
-        await StartAndExpectWaitingAsync(); // This start finds intact but empty stores.
+        // On this second start the stores are empty rather than corrupt, and the nodes must still wait.
+        await StartAndExpectWaitingAsync();
 
         NodeActor(2).Tell(new AdminRequest(AdminCommand.Bootstrap), Probe(2));
         Assert.True((await Probe(2).FishForMessageAsync<AdminReply>(_ => true, Timeout)).Done);
@@ -39,7 +40,8 @@ public sealed class LostStoreTests(ITestOutputHelper output) : MultiNodeTestKit(
         async Task StartAndExpectWaitingAsync()
         {
             Start(0, 1, 2, 3);
-            // Each node's status lists all other nodes, so they have exchanged heartbeats and still do not bootstrap.
+            // Wait until each node's status mentions all other nodes. This proves that the nodes have exchanged heartbeats
+            // without bootstrapping a new cluster.
             await AwaitAllStatusesAsync(s =>
                 s is { State: "waiting", Cluster: null, Store.MovedAsideDirectories.Count: 1 }
                 && s.NotVotingReason!.Contains("this node (it ", StringComparison.Ordinal)
@@ -65,7 +67,8 @@ public sealed class LostStoreTests(ITestOutputHelper output) : MultiNodeTestKit(
         Start(3);
         await AwaitHealthyAsync();
         await PutAsync(0, "key", "new");
-        // The other members can detect the stale copy only after a heartbeat has reported a later write batch number to them.
+        // Wait until the other members know that node 3 has written more batches than the copy contains. Only then can they
+        // detect that the copy is stale.
         await EventuallyAsync(() => Assert.All([0, 1, 2], node => Assert.True(KnownBatchOfNode3(node) > copiedBatch)));
 
         await CrashAsync(3);
@@ -97,7 +100,8 @@ public sealed class LostStoreTests(ITestOutputHelper output) : MultiNodeTestKit(
         await PutAsync(0, "key", "value");
         await EventuallyAsync(() => Assert.True(KnownBatchOfNode3(0) > 0));
 
-        // A second process cannot bind the same address here, so the test forges the heartbeat that it would send to node 0.
+        // Simulate a second process that runs as member 3 by forging its heartbeat to node 0. A real process could not bind the
+        // same address.
         var watermarks = Cluster.Node(0).Counters.StoreWatermarks.ToArray();
         watermarks[3] = watermarks[3] with { Batch = watermarks[3].Batch + 1000 };
         var heartbeat = new Heartbeat(3, watermarks[3].StoreId, NodeSettings.Fingerprint(Cluster.Node(0).Configuration))
@@ -118,8 +122,8 @@ public sealed class LostStoreTests(ITestOutputHelper output) : MultiNodeTestKit(
         await AwaitStatusAsync(3, s => HasRecoveredIntoNewStore(s) && s.Counters["keys"] == 1);
     }
 
-    // After a recovery, the other members track write batch numbers only for the new store. They must therefore detect a copy of
-    // the old store by its lower incarnation number.
+    // Each recovery creates a new store with a higher incarnation number. The other members must use that number to detect a
+    // store from before the recovery, because they no longer track its write batches.
     [Fact]
     public async Task Node_moves_aside_a_store_that_predates_its_last_recovery()
     {
@@ -136,7 +140,7 @@ public sealed class LostStoreTests(ITestOutputHelper output) : MultiNodeTestKit(
         Start(0);
         await AwaitStatusAsync(0, HasRecoveredIntoNewStore);
 
-        // This write has a quorum only if the master's two votes count again.
+        // Crash nodes 2 and 3, so that the write succeeds only if the recovered master is voting again.
         await CrashAsync(2, 3);
         await PutAsync(0, "key", "new");
     }

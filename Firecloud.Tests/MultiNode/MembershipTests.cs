@@ -60,7 +60,7 @@ public sealed class MembershipTests(ITestOutputHelper output) : MultiNodeTestKit
     }
 
     [Fact]
-    public async Task A_removed_member_cannot_start_with_its_old_store_but_can_rejoin_with_an_empty_one()
+    public async Task A_removed_member_can_rejoin_only_with_an_empty_store()
     {
         await StartClusterAsync(onDisk: true);
         await PutAsync(0, "key", "value");
@@ -91,7 +91,8 @@ public sealed class MembershipTests(ITestOutputHelper output) : MultiNodeTestKit
 
         await ChangeAsync(0, MembershipCommand.Move, member: 3, newNode: 4);
 
-        Assert.Equal(VotingState.Voting, await NextStateAsync(4)); // A recovering node would publish Recovering first.
+        // The node goes directly from Waiting to Voting, which proves that it kept its store and did not recover.
+        Assert.Equal(VotingState.Voting, await NextStateAsync(4));
         await AwaitEventAsync<MembershipChanged>(4, e => e.Epoch == 2);
         await ExpectValueAsync(4, "key", "value");
 
@@ -102,7 +103,7 @@ public sealed class MembershipTests(ITestOutputHelper output) : MultiNodeTestKit
     }
 
     [Fact]
-    public async Task A_member_that_missed_its_replacement_shuts_down_and_a_wiped_member_recovers_into_the_new_epoch()
+    public async Task Members_that_restart_with_an_outdated_membership_learn_the_current_one()
     {
         await StartClusterAsync(WithEventFilters, onDisk: true, spares: 1);
         await PutAsync(0, "key", "value");
@@ -110,14 +111,15 @@ public sealed class MembershipTests(ITestOutputHelper output) : MultiNodeTestKit
         StartSpare(4, slot: 3);
         await ChangeAsync(0, MembershipCommand.Replace, member: 3, newNode: 4);
 
-        // The old node 3 starts behind a partition, so that the event filter is installed before the node learns of its removal.
+        // Keep the replaced node 3 partitioned until the log filter is installed. Otherwise the node could log its removal before
+        // the filter is listening.
         int[] members = LiveNodes;
         await Task.WhenAll(members.Select(member => Cluster.SetLinkFaultAsync(member, 3, LinkFault.Partition)));
         Start(3);
         await CreateEventFilter(Cluster.System(3)).Error(start: "F207").ExpectOneAsync(Timeout, () => HealAsync(members, [3]));
         await AwaitShutdownAfterRemovalAsync(3);
 
-        // The settings of node 2 still name the initial members.
+        // Wipe node 2. Its settings still list the initial members, so it must learn the new membership from its peers.
         await CrashAsync(2, 3);
         Cluster.Wipe(2);
         Start(2);
@@ -142,8 +144,7 @@ public sealed class MembershipTests(ITestOutputHelper output) : MultiNodeTestKit
         await AwaitStatusAsync(0, s => s.Change is null && s.Members.All(m => m is { Votes: 1, Voting: true }));
     }
 
-    // A node can receive another cluster's membership if both clusters share a secret and one has a wrong address in its
-    // settings.
+    // A node can receive messages from another cluster if the two clusters share a secret and a member address is misconfigured.
     [Fact]
     public async Task A_node_ignores_the_membership_of_another_cluster()
     {

@@ -53,7 +53,7 @@ public abstract class MissionTests(ITestOutputHelper output, string fastPath)
     }
 
     [Fact]
-    public async Task Even_partition_leaves_the_masters_side_serving_and_the_other_side_refusing_requests()
+    public async Task Only_the_side_with_the_master_serves_requests_when_the_cluster_splits_in_half()
     {
         await StartClusterAsync();
         await PutAsync(3, "before", "kept");

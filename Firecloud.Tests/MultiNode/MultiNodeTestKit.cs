@@ -36,9 +36,7 @@ public abstract class MultiNodeTestKit(ITestOutputHelper output, string commonSe
     /// </summary>
     protected const int TimeoutMs = 60_000;
 
-    /// <summary>
-    /// The time in milliseconds within which a node that has a quorum must complete a request, including a failover.
-    /// </summary>
+    /// <summary>The request timeout in milliseconds for a node that has a quorum. It includes time for a failover.</summary>
     protected const int RequestTimeoutMs = 5000;
 
     /// <summary>Settings that disable failure detection and failover for the duration of a test.</summary>
@@ -117,7 +115,9 @@ public abstract class MultiNodeTestKit(ITestOutputHelper output, string commonSe
         }
     }
 
-    /// <summary>Starts a spare node for a member slot, optionally with the data directory of another node.</summary>
+    /// <summary>
+    /// Starts a spare node at the given index of the member list, optionally with the data directory of another node.
+    /// </summary>
     protected void StartSpare(int node, int slot, int? dataDirectoryOf = null)
     {
         Cluster.StartSpare(node, slot, dataDirectoryOf);
@@ -137,7 +137,8 @@ public abstract class MultiNodeTestKit(ITestOutputHelper output, string commonSe
     protected TestProbe Probe(int node) => _probes[node];
 
     /// <summary>
-    /// Waits for a matching event that describes a node's current state or a later change. Discards older events.
+    /// Waits for a node to publish a matching event. Previously received events are discarded, and the node first publishes its
+    /// current state again.
     /// </summary>
     protected async Task<T> AwaitEventAsync<T>(int node, Predicate<T> isMatch)
         where T : INodeEvent
@@ -163,7 +164,10 @@ public abstract class MultiNodeTestKit(ITestOutputHelper output, string commonSe
     /// <summary>Waits until every live node reports all members as reachable and voting.</summary>
     protected Task AwaitHealthyAsync() => AwaitVotesAsync(Cluster.Node(LiveNodes[0]).Configuration.Votes.Total, LiveNodes);
 
-    /// <summary>Waits for a condition that no event reports, such as a counter or a route.</summary>
+    /// <summary>
+    /// Polls a node's status until it satisfies a condition. Use this method for state that has no event, such as counters and
+    /// routes.
+    /// </summary>
     protected async Task<NodeStatus> AwaitStatusAsync(int node, Func<NodeStatus, bool> condition)
     {
         NodeStatus status = null!;
@@ -210,7 +214,7 @@ public abstract class MultiNodeTestKit(ITestOutputHelper output, string commonSe
     protected async Task ExpectValueAsync(int node, string key, string? expected) =>
         Assert.Equal(expected, TextOf(await ExpectDoneAsync(node, key, Operation.Get)));
 
-    /// <summary>Asserts that each of the nodes accepts a write and that all of them read it back.</summary>
+    /// <summary>Asserts that a write through each of the given nodes succeeds and is visible on all of them.</summary>
     protected async Task ExpectServingAsync(params int[] nodes)
     {
         foreach (var writer in nodes)
@@ -223,7 +227,8 @@ public abstract class MultiNodeTestKit(ITestOutputHelper output, string commonSe
     }
 
     /// <summary>
-    /// Asserts that the nodes promptly refuse all kinds of operations on the key "refused" for lack of a quorum.
+    /// Asserts that the given nodes promptly refuse reads and writes because they have no quorum. All operations use the key
+    /// "refused".
     /// </summary>
     protected async Task ExpectRefusingAsync(int votesReachable, params int[] nodes)
     {
@@ -281,7 +286,9 @@ public abstract class MultiNodeTestKit(ITestOutputHelper output, string commonSe
     protected ActorSelection NodeActor(int node, string child = "") =>
         Cluster.System(node).ActorSelection($"/user/{ActorNames.Node}/{child}".TrimEnd('/'));
 
-    /// <summary>Creates a load that is throttled between bursts, so that long waits use little CPU time.</summary>
+    /// <summary>
+    /// Creates a client workload that is throttled between bursts, so that it uses little CPU time while a test waits.
+    /// </summary>
     private protected CheckedLoad CreateLoad(IReadOnlyList<FirecloudClient> clients, int keys = 40)
     {
         var seed = Random.Shared.Next();
@@ -289,12 +296,12 @@ public abstract class MultiNodeTestKit(ITestOutputHelper output, string commonSe
         return new CheckedLoad(clients, keys, seed) { ThinkTime = TimeSpan.FromMilliseconds(40) };
     }
 
-    /// <summary>Creates a load of eight remote clients that connect to the given nodes.</summary>
+    /// <summary>Creates a workload of eight remote clients that connect to the given nodes.</summary>
     private protected CheckedLoad CreateLoad(int[] nodes, int keys = 40) =>
         CreateLoad([.. Enumerable.Range(0, 8).Select(_ => RemoteClient(nodes))], keys);
 
-    // Retries a request that is refused because a busy machine made healthy members appear unreachable. The retry is safe because
-    // a refused request has no effect. Other refusals and unknown outcomes fail the test.
+    // Sends a request and asserts that it succeeds. NoQuorum refusals are retried, because a busy machine can make healthy
+    // members appear unreachable. Retrying is safe because a refused request has no effect.
     private static async Task<OperationResult> ExpectDoneAsync(Func<Task<OperationResult>> send)
     {
         var clock = Stopwatch.StartNew();
@@ -310,8 +317,8 @@ public abstract class MultiNodeTestKit(ITestOutputHelper output, string commonSe
         return result;
     }
 
-    // Repeats a request until it is refused within one second with the expected number of reachable votes. Every attempt must be
-    // refused, but a busy machine can delay an attempt or make a member appear unreachable.
+    // Asserts that a request is refused within one second and reports the expected number of reachable votes. A slow refusal or a
+    // different vote count is retried, because a busy machine can cause both.
     private async Task ExpectRefusalAsync(int node, Operation operation, int votesReachable)
     {
         for (var total = Stopwatch.StartNew(); ; await Task.Delay(PollInterval))

@@ -12,7 +12,7 @@ public sealed class NodeEventTests(ITestOutputHelper output) : MultiNodeTestKit(
     [Fact]
     public async Task A_late_subscriber_receives_the_current_state_and_then_only_changes()
     {
-        // A single node has no peers to suspect, so the sequence of its events is exact.
+        // Use a single node, so that failure detection cannot add unexpected events.
         await StartClusterAsync(votes: [1]);
 
         var membership = await Probe(0).ExpectMsgAsync<MembershipChanged>(Timeout);
@@ -32,7 +32,7 @@ public sealed class NodeEventTests(ITestOutputHelper output) : MultiNodeTestKit(
     }
 
     [Fact]
-    public async Task The_event_stream_reports_reachability_and_repeats_no_event()
+    public async Task The_event_stream_reports_reachability_changes_without_duplicate_events()
     {
         await StartClusterAsync();
         await AwaitStateAsync(1, VotingState.Voting);
@@ -59,7 +59,7 @@ public sealed class NodeEventTests(ITestOutputHelper output) : MultiNodeTestKit(
     }
 
     [Fact]
-    public async Task Ownership_events_follow_a_shard_from_an_isolated_owner_to_its_successor()
+    public async Task Ownership_events_report_the_failover_of_a_shard_when_its_owner_is_isolated()
     {
         await StartClusterAsync();
         var shard = ShardOf("key");
@@ -70,7 +70,7 @@ public sealed class NodeEventTests(ITestOutputHelper output) : MultiNodeTestKit(
         await AwaitEventAsync<ShardOwnershipChanged>(0, e => e.OwnedShards.Count == 0);
         await AwaitOwnerAsync(Cluster.Node(1).Configuration.GetPreferredOwner(shard, candidates: [1, 2, 3]));
 
-        // A node can lose its shards if it is paused or suspected, so the write is repeated until the node owns the shard.
+        // Repeat the write until the node owns the shard, because on a busy machine another node can briefly take the shard over.
         Task AwaitOwnerAsync(int node) =>
             EventuallyAsync(async () =>
             {

@@ -13,7 +13,8 @@ public sealed class PartitionTests(ITestOutputHelper output) : MultiNodeTestKit(
     [Fact]
     public async Task Every_node_serves_without_relays_when_the_link_between_the_master_and_one_node_is_down()
     {
-        // The attempt timeout is as long as the request timeout, so a request that waits for the failed link fails the test.
+        // Disable relays, and use a long attempt timeout to prevent retries. A request that is sent over the failed link then
+        // fails the test.
         await StartClusterAsync(
             """
             akka.remote.firecloud-udp { relay-rate = 0 B, unreachable-after = 2 s }
@@ -33,7 +34,7 @@ public sealed class PartitionTests(ITestOutputHelper output) : MultiNodeTestKit(
             foreach (var reader in LiveNodes)
                 await ExpectValueAsync(reader, $"k{i}", $"v{i}");
         }
-        // Each increment counts exactly once, whichever side of the failed link receives it.
+        // Each increment must be applied exactly once, regardless of which node receives it.
         for (var i = 1; i <= 12; i++)
             Assert.Equal(i, (await ExpectDoneAsync(i % 4, "counter", Operation.Increment(1))).Number);
     }

@@ -33,7 +33,7 @@ public sealed class RecoveryTests(ITestOutputHelper output) : MultiNodeTestKit(o
     }
 
     [Fact]
-    public async Task Recovery_without_a_quorum_of_intact_stores_waits_until_an_operator_forces_it()
+    public async Task Recovery_must_be_forced_when_the_intact_members_do_not_form_a_quorum()
     {
         await StartClusterAsync();
         await PutAsync(2, "key", "value");
@@ -63,7 +63,8 @@ public sealed class RecoveryTests(ITestOutputHelper output) : MultiNodeTestKit(o
         await PutAsync(0, "key", "first");
         await AwaitStatusAsync(0, s => s.Counters["keys"] == 1);
 
-        // Nodes 1 to 3 write without the master. Each restart of node 1 raises the ballot of these writes.
+        // Isolate the master and write through nodes 1 to 3. Restart node 1 between the writes, so that each write uses a higher
+        // ballot than the previous one.
         await PartitionAsync([0], [1, 2, 3]);
         for (var i = 0; i < 4; i++)
         {
@@ -78,7 +79,8 @@ public sealed class RecoveryTests(ITestOutputHelper output) : MultiNodeTestKit(o
         }
         await CrashAsync(2, 3);
 
-        // An operator forces the master and an empty node 1 to continue without those writes.
+        // Wipe node 1 and force its recovery from the master alone. This discards the writes that were made while the master was
+        // isolated.
         foreach (var node in (int[])[1, 2, 3])
             await Cluster.SetLinkFaultAsync(0, node, null);
         Cluster.Wipe(1);

@@ -11,8 +11,8 @@ public sealed class RouteTests(ITestOutputHelper output) : MultiNodeTestKit(outp
 {
     private const int MinRoundsPerPhase = 10;
 
-    // These tests do not retry requests. They rely on the quorum grace period when a busy machine makes a healthy member appear
-    // unreachable.
+    // These tests do not retry requests, so they use a long quorum grace period. Requests then wait instead of failing when a
+    // busy machine makes a healthy member appear unreachable.
     private const string Settings = """
         akka.remote.firecloud-udp.hold-down = 100 ms
         firecloud.gateway.quorum-grace = 10 s
@@ -21,13 +21,13 @@ public sealed class RouteTests(ITestOutputHelper output) : MultiNodeTestKit(outp
     private readonly Random _random = new(1);
     private long _maxLatencyMs;
 
-    // Each pair of digits is a failed link from the first node to the second. Node 0 is the master.
+    // Each pair of digits is a failed one-way link. For example, "02" is the link from node 0 (the master) to node 2.
     [Theory]
     [InlineData("chain with the master at one end", "02 20 03 30 13 31")]
     [InlineData("chain with the master inside", "12 21 13 31 03 30")]
     [InlineData("star around node 1", "02 20 03 30 23 32")]
     [InlineData("one-way failures from the master", "01 02")]
-    public async Task Every_node_serves_without_errors_while_a_path_remains(string topology, string failedLinks)
+    public async Task Every_node_serves_requests_when_failed_links_can_be_bypassed_through_relays(string topology, string failedLinks)
     {
         await StartClusterAsync(Settings);
         (int From, int To)[] links = [.. failedLinks.Split(' ').Select(link => (link[0] - '0', link[1] - '0'))];
@@ -48,8 +48,8 @@ public sealed class RouteTests(ITestOutputHelper output) : MultiNodeTestKit(outp
         await AwaitHealthyAsync();
     }
 
-    // Sends one request to every node in each round, until the link change completes and for MinRoundsPerPhase rounds after that.
-    // The requests bypass the probes, because the link change concurrently waits for events on those probes.
+    // Sends rounds of requests to all nodes while the links change, and MinRoundsPerPhase more rounds afterwards. The requests do
+    // not use the test probes, because the link change is waiting for events on them.
     private async Task ServeDuringAsync(Task change)
     {
         for (var roundsAfter = 0; roundsAfter < MinRoundsPerPhase; roundsAfter += change.IsCompleted ? 1 : 0)
@@ -63,8 +63,8 @@ public sealed class RouteTests(ITestOutputHelper output) : MultiNodeTestKit(outp
         await change;
     }
 
-    // Every node reads all keys but writes only its own. With two writers, one put could erase the deduplication entry of the
-    // other, and a retry would then have an unknown outcome.
+    // Each key has a single writer. Otherwise one put could erase the deduplication entry of another put, whose retry would then
+    // have an unknown outcome.
     private Task<OperationResult> SendRandomRequestAsync(int node) =>
         _random.Next(2) == 0
             ? Cluster.RunAsync(node, $"k{node}-{_random.Next(8)}", Put("v"), TimeoutMs)

@@ -25,7 +25,7 @@ public sealed class TextClientTests : IDisposable
     }
 
     [Fact]
-    public void TextClient_starts_with_the_first_server_and_then_prefers_the_server_that_responded_last()
+    public void TextClient_prefers_the_server_that_responded_most_recently()
     {
         var client = CreateClient();
         Assert.Equal(0, FindFirstContactedServer(client));
@@ -118,7 +118,7 @@ public sealed class TextClientTests : IDisposable
     }
 
     [Fact]
-    public void TextClient_neither_contacts_nor_accepts_responses_from_a_server_marked_as_failed()
+    public void TextClient_ignores_a_server_that_is_marked_as_failed()
     {
         var client = CreateClient(500);
         _servers[0].Response = "OK [ID] [a]";
@@ -201,11 +201,11 @@ public sealed class TextClientTests : IDisposable
     [InlineData("[::1]:1", false)]
     [InlineData("::1:1", false)]
     [InlineData("", false)]
-    public void Server_TryCreate_accepts_only_a_unicast_IPv4_host_with_a_valid_port(string name, bool isValid) =>
+    public void ServerEndpoint_TryCreate_requires_a_unicast_IPv4_host_and_a_valid_port(string name, bool isValid) =>
         Assert.Equal(isValid, ServerEndpoint.TryCreate(Encoding.UTF8.GetBytes(name)) is not null);
 
     [Fact]
-    public void TextClient_TryCreate_rejects_an_empty_or_oversized_server_list_and_duplicate_servers()
+    public void TextClient_TryCreate_rejects_an_invalid_server_list()
     {
         Assert.Null(TextClient.TryCreate([]));
         Assert.Null(TextClient.TryCreate(["127.0.0.1:1"u8.ToArray(), "127.0.0.2:1"u8.ToArray(), "127.0.0.1:01"u8.ToArray()]));
@@ -221,8 +221,8 @@ public sealed class TextClientTests : IDisposable
         return length < 0 ? null : Encoding.UTF8.GetString(value.AsSpan(0, length));
     }
 
-    // Returns the index of the server that the client contacts first. The call times out before the client moves on to a second
-    // server. On a busy machine, the call may time out before anything is sent, so the loop retries.
+    // Returns the index of the server that the client contacts first. A short timeout keeps the client from trying a second
+    // server. The loop retries if the timeout expires before any request is sent.
     private int FindFirstContactedServer(TextClient client)
     {
         var before = _servers.Select(s => s.Received.Count).ToArray();
@@ -290,8 +290,8 @@ public sealed class TextClientTests : IDisposable
         public int DatagramsToIgnore { get; set; }
 
         /// <summary>
-        /// Gets or sets another server whose socket sends the first datagram of each response, so that the datagram has an
-        /// unexpected source address.
+        /// Gets or sets the server that sends the first datagram of each response on behalf of this server. Tests use it to
+        /// simulate a response from an unexpected address.
         /// </summary>
         public FakeServer? FirstResponseSender { get; set; }
 

@@ -12,7 +12,7 @@ public class FairClientQueueTests
     private readonly FairClientQueue _queue = new(maxBytesPerFlush: 3 * FrameBytes, maxQueuedBytes: 40 * FrameBytes);
 
     [Fact]
-    public void Queue_admits_frames_up_to_its_byte_limit_and_defers_the_rest_until_the_next_flush()
+    public void Queue_defers_frames_that_exceed_the_byte_limit_until_the_next_flush()
     {
         var client = new Client("a", 1);
         Assert.Equal([true, true, true, false, false], Enumerable.Range(0, 5).Select(i => Offer(client, i)));
@@ -24,7 +24,7 @@ public class FairClientQueueTests
     }
 
     [Fact]
-    public void Queue_serves_hosts_round_robin_and_the_clients_of_each_host_round_robin()
+    public void Queue_dequeues_round_robin_by_host_and_then_by_client()
     {
         for (var i = 0; i < 6; i++)
             Offer(new Client("a", 1), i); // The first three frames are processed immediately, and the rest are queued.
@@ -58,7 +58,7 @@ public class FairClientQueueTests
     }
 
     [Fact]
-    public void Queue_admits_an_oversized_frame_when_idle_but_never_buffers_one()
+    public void Queue_drops_an_oversized_frame_that_cannot_be_processed_immediately()
     {
         Offer(new Client("a", 1), 0, 1000 * FrameBytes);
         Assert.False(Offer(new Client("a", 1), 1, 1000 * FrameBytes));

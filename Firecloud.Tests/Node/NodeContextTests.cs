@@ -8,10 +8,9 @@ namespace Firecloud.Tests.Node;
 
 public sealed class NodeContextTests
 {
-    // Regression test. A node that restarted during a membership change crashed if its master actor ran before the supervisor had
-    // set the references to its peers.
+    // Regression test: a node crashed on restart if its master actor read the peer references before the supervisor had set them.
     [Fact]
-    public void Peers_are_complete_for_an_actor_that_runs_before_the_supervisor_has_set_them()
+    public void Peers_property_blocks_until_the_peer_resolver_is_set()
     {
         var config = ConfigurationFactory.ParseString(
             "firecloud.node = 0\nfirecloud.members = [\"a:1\", \"b:1\"]\nfirecloud.votes = [1, 1]"

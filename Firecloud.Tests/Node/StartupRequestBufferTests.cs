@@ -13,14 +13,15 @@ public class StartupRequestBufferTests
     private readonly StartupRequestBuffer _buffer = new(StartMs);
 
     [Fact]
-    public void Buffer_holds_requests_only_until_the_first_quorum()
+    public void Buffer_holds_requests_only_until_the_node_first_reaches_a_quorum()
     {
         var (first, second) = (CreateRequest(10_000), CreateRequest(10_000));
         Assert.True(_buffer.TryAdd(first, StartMs + 100) && _buffer.TryAdd(second, StartMs + 100));
         Assert.Empty(_buffer.TakeDue(hasQuorum: false, StartMs + 1900));
         Assert.Equal([first, second], _buffer.TakeDue(hasQuorum: true, StartMs + 1900));
         Assert.Empty(_buffer.TakeDue(hasQuorum: true, StartMs + 1900));
-        // After the first quorum, requests are no longer buffered, so that a loss of the quorum is reported immediately.
+        // Once the node has reached a quorum, it stops buffering requests, so that clients learn of a later quorum loss
+        // immediately.
         Assert.False(_buffer.TryAdd(CreateRequest(10_000), StartMs + 1950));
     }
 
@@ -36,7 +37,7 @@ public class StartupRequestBufferTests
     }
 
     [Fact]
-    public void Buffer_is_limited_in_bytes_and_frees_the_capacity_of_a_removed_request()
+    public void Full_buffer_rejects_requests_until_a_request_is_removed()
     {
         var large = new PendingCall(TestKey, Make.Put(new string('x', 1 << 20)), 1000);
         Assert.True(_buffer.TryAdd(large, StartMs));

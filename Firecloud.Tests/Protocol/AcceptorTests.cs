@@ -54,7 +54,8 @@ public class AcceptorTests
     }
 
     // The replica has promised no ballot, but it holds a copied record with ballot 5. If it acknowledged an Accept with ballot 4,
-    // it would vote for a record that it does not store. The simulator mutant UnacceptedRecordAbovePromise disables this rule.
+    // it would vote for a record that it does not store. Mutation tests cover this rule with the mutant
+    // UnacceptedRecordAbovePromise.
     [Fact]
     public void Acceptor_rejects_an_Accept_below_the_ballot_of_its_stored_record()
     {

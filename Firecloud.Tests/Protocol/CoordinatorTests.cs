@@ -29,8 +29,8 @@ public class CoordinatorTests
         Assert.All(batch.Replies, r => Assert.Equal(ReplyStatus.BallotMismatch, r.Status));
     }
 
-    // A batch is executed only if its sequence number exceeds that of every batch already received from the same gateway. The
-    // simulator mutant ExecuteReorderedRequests disables this rule.
+    // A batch is executed only if its sequence number exceeds that of every batch already received from the same gateway.
+    // Mutation tests cover this rule with the mutant ExecuteReorderedRequests.
     [Fact]
     public void Coordinator_ignores_duplicate_and_reordered_batches_from_a_gateway()
     {

@@ -65,8 +65,8 @@ public class GatewayResultTests
     }
 
     // After a retry, one attempt may report a failed compare-and-set while the other attempt can still succeed. The gateway
-    // therefore waits for a failure that the owner has stored on the replicas. The simulator mutant
-    // TrustUnrecordedFailedCondition disables this rule.
+    // therefore waits for a failure that the owner has stored on the replicas. Mutation tests cover this rule with the mutant
+    // TrustUnrecordedFailedCondition.
     [Fact]
     public void Gateway_returns_the_failure_of_a_retried_compare_and_set_only_after_the_failure_is_stored()
     {

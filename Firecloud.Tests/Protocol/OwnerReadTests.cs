@@ -41,8 +41,8 @@ public class OwnerReadTests
         Assert.Equal(ReplyStatus.Done, _owner.ReplyTo(4)!.Status);
     }
 
-    // A get must not return the value of an in-flight write before that write is chosen. The simulator mutant GetWithoutConfirm
-    // disables this rule.
+    // A get must not return the value of an in-flight write before that write is chosen. Mutation tests cover this rule with the
+    // mutant GetWithoutConfirm.
     [Theory]
     [InlineData(ReplicaOperation.Accept)]
     [InlineData(ReplicaOperation.Confirm)]
@@ -92,8 +92,8 @@ public class OwnerReadTests
     }
 
     // The previous owner's last write reached only one replica. The new owner must store that write on a quorum before a get may
-    // return it. The simulator mutants ReadWithoutQuorumAgreement, PrepareWithoutWriteBack and GetReturnsUnchosenWrite disable
-    // this rule.
+    // return it. Mutation tests cover this rule with the mutants ReadWithoutQuorumAgreement, PrepareWithoutWriteBack and
+    // GetReturnsUnchosenWrite.
     [Fact]
     public void Owner_writes_a_partially_replicated_value_to_a_quorum_before_returning_it()
     {
@@ -114,8 +114,8 @@ public class OwnerReadTests
     }
 
     // A record whose ballot is above the owner's proves that another node has taken over the shard. This holds even if the
-    // replica that returns the record never promised that ballot. The simulator mutant UnacceptedRecordAbovePromise disables this
-    // rule.
+    // replica that returns the record never promised that ballot. Mutation tests cover this rule with the mutant
+    // UnacceptedRecordAbovePromise.
     [Theory]
     [InlineData(false)]
     [InlineData(true)]
@@ -132,7 +132,7 @@ public class OwnerReadTests
     }
 
     // Replica 2 returns an old value and then loses its state, so its response must be discarded. Replicas 0 and 1 report that
-    // the key is absent. The simulator mutant UseStaleIncarnationRecords disables this rule.
+    // the key is absent. Mutation tests cover this rule with the mutant UseStaleIncarnationRecords.
     [Fact]
     public void Get_ignores_a_record_from_a_replica_that_has_since_lost_its_state()
     {
@@ -164,7 +164,7 @@ public class OwnerReadTests
     }
 
     // A record that was copied by recovery or repair does not count as a vote. Without that copy the record lacks a quorum, so
-    // the owner must write it back. The simulator mutant CountUnacceptedRecords disables this rule.
+    // the owner must write it back. Mutation tests cover this rule with the mutant CountUnacceptedRecords.
     [Theory]
     [InlineData(0)]
     [InlineData(1)]
@@ -281,8 +281,8 @@ public class OwnerReadTests
         Assert.Equal(ReplyStatus.Redirect, reader.ReplyTo(1)!.Status);
     }
 
-    // Remote replicas omit large values from their responses, and an omitted value must not be treated as absent. The simulator
-    // mutant TreatWithheldValueAsAbsent disables this rule.
+    // Remote replicas omit large values from their responses, and an omitted value must not be treated as absent. Mutation tests
+    // cover this rule with the mutant TreatWithheldValueAsAbsent.
     [Fact]
     public void Quorum_read_returns_a_large_value_from_the_local_replica_for_any_response_order()
     {

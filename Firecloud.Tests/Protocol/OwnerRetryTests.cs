@@ -65,7 +65,7 @@ public class OwnerRetryTests
     }
 
     // The network can deliver a first attempt after its retry. The owner must then check the first attempt for duplicates too, or
-    // the operation could be applied twice. The simulator mutant IgnoreOvertakenFirstAttempt disables this rule.
+    // the operation could be applied twice. Mutation tests cover this rule with the mutant IgnoreOvertakenFirstAttempt.
     [Fact]
     public void Owner_deduplicates_a_first_attempt_that_arrives_after_its_retry()
     {
@@ -260,7 +260,8 @@ public class OwnerRetryTests
     }
 
     // Another client's put replaced the record without reading it, which erased the deduplication list. The owner therefore
-    // cannot tell whether the first attempt was applied. The simulator mutant RetryIgnoresDedupWatermark disables this rule.
+    // cannot tell whether the first attempt was applied. Mutation tests cover this rule with the mutant
+    // RetryIgnoresDedupWatermark.
     [Fact]
     public void Retry_returns_Unknown_if_its_deduplication_entry_may_have_been_erased()
     {
@@ -287,7 +288,7 @@ public class OwnerRetryTests
     }
 
     // When a retried compare-and-set fails, the owner stores the failure in the record. This prevents a delayed first attempt
-    // from succeeding afterwards. The simulator mutant RetryDoesNotRecordFailedCondition disables this rule.
+    // from succeeding afterwards. Mutation tests cover this rule with the mutant RetryDoesNotRecordFailedCondition.
     [Fact]
     public void Retried_compare_and_set_that_failed_returns_the_same_failure_on_the_next_attempt()
     {

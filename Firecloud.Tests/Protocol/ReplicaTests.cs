@@ -58,8 +58,8 @@ public class ReplicaTests
         Assert.Equal([3ul], CallIds(_replica.Flush().AfterSync));
     }
 
-    // A response that depends on a promise must not be sent before the promise is durable. The simulator mutant
-    // ConfirmUnsyncedPromise disables this rule.
+    // A response that depends on a promise must not be sent before the promise is durable. Mutation tests cover this rule with
+    // the mutant ConfirmUnsyncedPromise.
     [Fact]
     public void Confirm_and_Prepare_do_not_wait_for_a_disk_sync_if_their_promise_is_already_durable()
     {

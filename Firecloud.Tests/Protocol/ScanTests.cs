@@ -272,8 +272,8 @@ public class ScanTests
         });
     }
 
-    // A mutant whose scan trusts every record, even one that no quorum has accepted. The simulator mutant
-    // ReadWithoutQuorumAgreement disables this rule.
+    // A mutant whose scan trusts every record, even one that no quorum has accepted. Mutation tests cover this rule with the
+    // mutant ReadWithoutQuorumAgreement.
     private sealed class ScanWithoutQuorumAgreement : QuorumRules
     {
         public override bool ScanProvesChosen(Votes votes, MemberSet acceptors) => true;

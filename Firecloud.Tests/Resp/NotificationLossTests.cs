@@ -154,7 +154,7 @@ public sealed class NotificationLossTests
     }
 
     [Fact]
-    public async Task HTTP_watch_repeats_a_gap_on_resume_and_sends_a_keep_alive_when_idle()
+    public async Task HTTP_watch_reports_a_gap_again_when_the_client_resumes_from_a_gap_event()
     {
         await using var cluster = await InProcessCluster.StartAsync([1], Http);
         var web = await cluster.StartWebServerAsync(0);
@@ -177,7 +177,7 @@ public sealed class NotificationLossTests
     }
 
     [Fact]
-    public async Task KeyWatches_isolates_a_failing_subscriber_and_refuses_subscribers_while_the_watch_is_down()
+    public async Task KeyWatches_keeps_notifying_other_subscribers_when_one_subscriber_throws()
     {
         await using var cluster = await InProcessCluster.StartAsync([1]);
         var client = FirecloudClient.For(cluster.System(0));

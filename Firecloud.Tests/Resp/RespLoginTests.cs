@@ -27,7 +27,7 @@ public sealed class RespLoginTests
         var (checks, order, gate) = (new PasswordCheckQueue(), new ConcurrentQueue<string>(), new SemaphoreSlim(0));
         var (legitimate, attacker) = (new LoginSource(LegitimateAddress), new LoginSource(AttackerAddress));
         var flood = Enumerable.Range(0, 300).Select(i => Enqueue(attacker, $"guess {i}")).ToList();
-        // One check may already be running, and the queue accepts further checks up to the limit per address.
+        // The queue holds at most MaxWaitingPerAddress checks from one address. One more check may already be running.
         Assert.InRange(
             flood.Count(t => t is not null),
             PasswordCheckQueue.MaxWaitingPerAddress,
@@ -67,7 +67,8 @@ public sealed class RespLoginTests
         Assert.Contains(null, flood);
         var login = Enqueue(legitimate, "honest");
         Assert.NotNull(login);
-        // Attempts that arrive later from previously unseen addresses must not starve the legitimate login.
+        // The attacker continues from new source addresses. These attempts must not starve the legitimate login that is already
+        // queued.
         var later = Enumerable.Range(0, 20).Select(i => Enqueue(new LoginSource(AttackerAddress), $"later {i}")).ToList();
         gate.Release(1000);
         Assert.True(await login);
@@ -86,7 +87,7 @@ public sealed class RespLoginTests
     }
 
     [Fact]
-    public async Task PasswordCheckQueue_skips_canceled_checks_and_verifies_identical_passwords_once()
+    public async Task PasswordCheckQueue_does_not_run_canceled_or_duplicate_checks()
     {
         var (checks, done, gate) = (new PasswordCheckQueue(), new ConcurrentQueue<string>(), new SemaphoreSlim(0));
         using var cancellation = new CancellationTokenSource();
@@ -135,7 +136,7 @@ public sealed class RespLoginTests
             $"BUSY Too many failed logins from {AttackerAddress}. Retry in 200 ms.",
             (await LogInAsync("another guess", AttackerAddress)).Error
         );
-        // During the backoff, even the correct, cached password is rejected. Otherwise, an attacker could keep guessing.
+        // During the backoff, the server rejects even the correct password. Otherwise, an attacker could keep guessing.
         Assert.StartsWith("BUSY ", (await LogInAsync("open sesame", AttackerAddress)).Error, StringComparison.Ordinal);
         Assert.NotNull((await LogInAsync("open sesame", LegitimateAddress)).User);
         for (var backoffMs = 200; backoffMs < 5000; backoffMs *= 2)
@@ -174,7 +175,7 @@ public sealed class RespLoginTests
     }
 
     [Fact]
-    public async Task ClientInput_cancels_a_pending_login_when_the_client_disconnects_or_sends_too_much()
+    public async Task ClientInput_cancels_a_pending_login_when_the_client_disconnects_or_exceeds_the_input_limit()
     {
         foreach (var disconnects in new[] { false, true })
         {
@@ -231,8 +232,7 @@ public sealed class RespLoginTests
         for (var i = 0; i < 20; i++)
         {
             unauthenticatedClients.Add(await cluster.ConnectAsync());
-            // Connection slots are assigned on several threads. Wait for a response to ensure that this connection is registered
-            // before the next connection.
+            // Wait for a response before opening the next connection, so that the server registers the connections in order.
             Assert.StartsWith("-NOAUTH", await unauthenticatedClients[^1].ExecuteAsync("GET", "k"), StringComparison.Ordinal);
         }
         await using var second = await LogInAsync();

@@ -1,4 +1,5 @@
-// Verifies that clients that exhaust the shared client memory limit are evicted without affecting other clients.
+// Verifies that the server evicts the heaviest clients when the shared memory limit is exceeded, and keeps serving the other
+// clients.
 using System.Buffers;
 using System.Net;
 using System.Text;
@@ -18,7 +19,7 @@ public sealed class RespMemoryTests
     private static readonly IPAddress SecondAddress = IPAddress.Parse("192.0.2.2");
 
     [Fact]
-    public void RespMemory_evicts_no_client_below_the_limit_and_ignores_usage_below_its_granularity()
+    public void RespMemory_rounds_usage_down_to_its_granularity()
     {
         var memory = new RespMemory(10 * GranularityBytes);
         var (large, small) = (CreateAccount(memory, "a", FirstAddress), CreateAccount(memory, "b", FirstAddress));
@@ -48,7 +49,7 @@ public sealed class RespMemoryTests
     }
 
     [Fact]
-    public void RespMemory_evicts_from_the_address_with_the_highest_usage_within_one_user()
+    public void RespMemory_evicts_connections_of_the_address_with_the_highest_usage_when_clients_share_a_user()
     {
         var memory = new RespMemory(10 * GranularityBytes);
         var wellBehaved = CreateAccount(memory, "app", FirstAddress);
@@ -60,7 +61,7 @@ public sealed class RespMemoryTests
     }
 
     [Fact]
-    public void RespMemory_releases_the_memory_of_closed_and_evicted_clients_and_denies_them_more()
+    public void RespMemory_grants_no_memory_to_closed_or_evicted_clients()
     {
         var memory = new RespMemory(10 * GranularityBytes);
         var (closed, evicted) = (CreateAccount(memory, "a", FirstAddress), CreateAccount(memory, "a", FirstAddress));
@@ -84,7 +85,7 @@ public sealed class RespMemoryTests
         input = new ReadOnlySequence<byte>(Encoding.ASCII.GetBytes("*1\r\n$4\r\nPING\r\nGET k\r\n"));
         while (parser.TryRead(ref input, out _) == ParseStatus.Command)
         {
-            // The parsed commands remain in flight, and their memory is counted, until Release is called.
+            // Parse all commands. The parser keeps accounting for their memory until Release is called.
         }
         Assert.Equal(4 + 3 + 1 + (3 * RespParser.ArgumentOverheadBytes), parser.RetainedBytes);
         parser.Release();
@@ -111,7 +112,7 @@ public sealed class RespMemoryTests
                 greedy.Add(await cluster.ConnectAsync());
                 await TrySendAsync(greedy[^1], incompleteCommand);
             }
-            // Two greedy connections and the well-behaved client together would exceed the limit of 8 MiB.
+            // The 8 MiB limit leaves room for only the well-behaved client and one greedy client.
             await WaitUntilAsync(() => cluster.Resp(0).ClientCount == 2, "clients above the memory limit are evicted");
             await WaitUntilAsync(() => greedy.Any(g => g.Socket.Available > 0), "an evicted client receives an error message");
             Assert.StartsWith(

@@ -87,8 +87,8 @@ public sealed class RespPipelineTests(ITestOutputHelper output)
             }
             Assert.Equal(expected, await client.PipelineAsync([.. commands]));
         }
-        // Commands that arrive in one socket read are coalesced into one write and one read. The operating system may split the
-        // pipeline into several socket reads.
+        // The server coalesces the commands of each socket read into one write and one read. The assertion allows more requests,
+        // because the operating system may split the pipeline.
         var submittedBefore = cluster.Node(2).Counters.RequestsSubmitted;
         await client.PipelineAsync([
             .. Enumerable.Range(0, 100).Select(i => new[] { "SET", "k", $"{i}" }),

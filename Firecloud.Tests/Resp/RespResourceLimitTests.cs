@@ -34,10 +34,10 @@ public sealed class RespResourceLimitTests
         Assert.Equal(10_000, batch.Bytes);
     }
 
-    // Regression test: DEL used to fetch the deleted values, which exceeded the output limit and closed the connection after the
-    // keys were already deleted.
+    // Regression test: DEL used to fetch the values that it deleted. Large values then exceeded the output limit, so the server
+    // closed the connection without reporting the deletion.
     [Fact]
-    public async Task DEL_does_not_fetch_large_values_and_COMMAND_limits_the_number_of_names()
+    public async Task DEL_and_COMMAND_stay_within_the_output_limit()
     {
         await using var cluster = await InProcessCluster.StartWithRespAsync("max-output = 1 MiB", 2, 1);
         await using var client = await cluster.ConnectAsync();
@@ -57,7 +57,7 @@ public sealed class RespResourceLimitTests
     }
 
     [Fact]
-    public async Task Log_messages_escape_line_breaks_and_truncate_text_from_unauthenticated_clients()
+    public async Task Log_messages_sanitize_text_from_unauthenticated_clients()
     {
         using var system = ActorSystem.Create("log", "akka.loglevel = INFO\nakka.stdout-loglevel = OFF\nakka.loggers = []");
         using var inbox = Inbox.Create(system);

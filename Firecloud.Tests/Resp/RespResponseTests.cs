@@ -1,5 +1,4 @@
-// Tests behavior of the Redis protocol server that single commands on a healthy cluster do not exercise: the UNKNOWN, PARTIAL and
-// BUSY errors, locks, and the audit log.
+// Tests the UNKNOWN, PARTIAL and BUSY errors, the lock commands and the audit log of the Redis protocol server.
 using System.IO.Pipelines;
 using System.Net;
 using System.Text;
@@ -26,8 +25,8 @@ public sealed class RespResponseTests(ITestOutputHelper output)
         for (var round = 0; ; round++)
         {
             Assert.Equal("+OK", await client.ExecuteAsync("SET", "k", "v"));
-            // Drop all traffic to node 3 but not the traffic from it, so that its write is applied but never acknowledged. If
-            // node 3 detects the failure before it sends the write, the write is refused and the test tries again.
+            // Drop only the incoming traffic of node 3, so that the other nodes apply its write but their acknowledgments are
+            // lost. Node 3 may detect the fault first and refuse the write; in that case, the loop retries.
             await Task.WhenAll(new[] { 0, 1, 2 }.Select(other => cluster.SetLinkFaultAsync(other, 3, LinkFault.Partition)));
             var response = await client.ExecuteAsync("SET", "k", $"{round}");
             output.WriteLine(response);
@@ -91,8 +90,8 @@ public sealed class RespResponseTests(ITestOutputHelper output)
             Assert.Equal(ResultKind.Done, (await cluster.RunAsync(0, "k", sliding)).Kind);
             foreach (var command in commands.Split(", "))
                 Assert.DoesNotMatch("^-", await client.ExecuteAsync(command.Split(' ')));
-            // Check that the command kept the sliding expiration by renewing the key. A renewal is applied only to a value that
-            // has a sliding expiration.
+            // Renew the key to check that it still has a sliding expiration. The renewal is not applied if the command removed
+            // the sliding expiration.
             if ((await cluster.RunAsync(0, key, renew)).Outcome != Outcome.Applied)
                 lostExpiration.Add(commands);
         }
@@ -100,7 +99,7 @@ public sealed class RespResponseTests(ITestOutputHelper output)
     }
 
     [Fact]
-    public async Task Fencing_tokens_increase_across_lock_expiration_release_deletion_and_node_failure()
+    public async Task Fencing_tokens_increase_regardless_of_how_the_previous_lock_ended()
     {
         await using var cluster = await InProcessCluster.StartWithRespAsync();
         var previousToken = "";
@@ -193,7 +192,7 @@ public sealed class RespResponseTests(ITestOutputHelper output)
     [InlineData("writes")]
     [InlineData("admin")]
     [InlineData("off")]
-    public async Task Audit_log_records_the_user_command_and_keys_but_never_the_values(string audit)
+    public async Task Audit_log_records_commands_without_their_values(string audit)
     {
         var hash = PasswordHash.Create("open sesame"u8.ToArray(), 1000).ToString();
         var users = $"audit = {audit}, users = [\"default {hash} admin\", \"reader {hash} read\"]";

@@ -11,7 +11,7 @@ namespace Firecloud.Tests.Resp;
 public sealed class RespSecurityTests
 {
     [Fact]
-    public async Task Server_enforces_the_password_access_level_and_key_prefixes_of_each_user()
+    public async Task Server_enforces_the_credentials_and_permissions_of_each_user()
     {
         var users = $"""
             users = ["default {Hash("open sesame")} admin", "reader {Hash("reader's own")} read", "app {Hash(
@@ -165,7 +165,7 @@ public sealed class RespSecurityTests
     }
 
     [Fact]
-    public void RespSettings_parses_users_and_rejects_duplicate_names_and_invalid_access_levels()
+    public void RespSettings_parses_and_validates_the_list_of_users()
     {
         var hash = Hash("a password");
         var users = ParseSettings($"users = [\"a {hash} read\", \"b {hash} admin x: y:\"]").Users;
@@ -190,7 +190,7 @@ public sealed class RespSecurityTests
     }
 
     [Fact]
-    public async Task Hash_password_command_prints_a_valid_salted_hash_and_rejects_short_passwords()
+    public async Task Hash_password_command_prints_a_salted_hash_of_a_valid_password()
     {
         var result = await Command.RunAsync(Command.Host("hash-password"), "correct horse\n");
         Assert.True(result.ExitCode == 0, $"{result}");
@@ -213,6 +213,6 @@ public sealed class RespSecurityTests
             )
             .Resp;
 
-    // Uses a low iteration count to keep the tests fast, because they do not test the cost of hashing.
+    // Hashes a password with a low iteration count to keep the tests fast.
     private static string Hash(string password) => PasswordHash.Create(Encoding.UTF8.GetBytes(password), 1000).ToString();
 }

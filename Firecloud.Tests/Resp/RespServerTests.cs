@@ -1,5 +1,4 @@
-// Tests behavior of the Redis protocol server that the single-command scenario does not cover: pipelines, limits and node
-// failures.
+// Tests how the Redis protocol server handles pipelines, resource limits and node failures.
 using System.Net;
 using System.Net.Sockets;
 using System.Text;
@@ -15,7 +14,7 @@ namespace Firecloud.Tests.Resp;
 public sealed class RespServerTests(ITestOutputHelper output)
 {
     [Fact]
-    public async Task Server_executes_a_long_pipeline_in_batches_and_limits_the_keys_per_command()
+    public async Task Server_limits_the_keys_per_command_but_not_the_length_of_a_pipeline()
     {
         await using var cluster = await InProcessCluster.StartWithRespAsync("max-pipeline = 8", 2, 1);
         await using var client = await cluster.ConnectAsync();
@@ -48,7 +47,7 @@ public sealed class RespServerTests(ITestOutputHelper output)
     }
 
     [Fact]
-    public async Task SCAN_returns_every_key_once_when_the_cursor_moves_between_nodes()
+    public async Task SCAN_returns_every_key_once_when_each_call_goes_to_a_different_node()
     {
         await using var cluster = await InProcessCluster.StartWithRespAsync();
         await using var client = await cluster.ConnectAsync();
@@ -114,7 +113,7 @@ public sealed class RespServerTests(ITestOutputHelper output)
     }
 
     [Fact]
-    public async Task Server_closes_connections_that_exceed_the_client_input_or_output_limit()
+    public async Task Server_closes_connections_that_exceed_a_configured_limit()
     {
         await using var cluster = await InProcessCluster.StartWithRespAsync(
             "max-clients = 3, max-query-buffer = 1 MiB, max-output = 1 MiB",
@@ -300,7 +299,7 @@ public sealed class RespServerTests(ITestOutputHelper output)
     }
 
     [Fact]
-    public async Task CLIENT_command_lists_and_kills_connections_and_suppresses_replies()
+    public async Task CLIENT_command_supports_the_LIST_KILL_and_REPLY_subcommands()
     {
         await using var cluster = await InProcessCluster.StartWithRespAsync("", 2, 1);
         await using var client = await cluster.ConnectAsync();
@@ -377,7 +376,7 @@ public sealed class RespServerTests(ITestOutputHelper output)
     [InlineData("SET k stolen\r\nGET k\r\nhost: 127.0.0.1:7379\r\n\r\nSET k stolen\r\n")]
     [InlineData("PUT /x HTTP/1.0\r\n\r\nSET k stolen\r\n")]
     [InlineData("GET / HTTP/1.1\r\nX: y\r\n\r\nSET k stolen\r\n")]
-    public async Task Server_closes_a_connection_that_sends_HTTP_without_executing_any_command(string request)
+    public async Task Server_executes_no_commands_from_a_connection_that_sends_an_HTTP_request(string request)
     {
         await using var cluster = await InProcessCluster.StartWithRespAsync("", 2, 1);
         await using var browser = await cluster.ConnectAsync();

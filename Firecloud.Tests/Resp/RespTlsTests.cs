@@ -33,7 +33,7 @@ public sealed class RespTlsTests : IDisposable
     }
 
     [Fact]
-    public async Task Server_accepts_only_client_certificates_from_the_configured_CA_and_grants_no_admin_access()
+    public async Task Server_trusts_only_client_certificates_from_the_configured_CA()
     {
         await using var cluster = await InProcessCluster.StartWithRespAsync(await CreateTlsConfigAsync(), AnonymousWrite, [2, 1]);
         Assert.True(cluster.Resp(0).AcceptsRemoteClients);
@@ -48,7 +48,7 @@ public sealed class RespTlsTests : IDisposable
                 $"-NOPERM User default has no permissions to run the 'flushall' command. {AccessPolicy.Remedy}",
                 await client.ExecuteAsync("FLUSHALL")
             );
-            // AUTH accepts any password when no users are configured, but does not grant admin access.
+            // When no users are configured, AUTH succeeds with any password but does not grant admin access.
             Assert.Equal("+OK", await client.ExecuteAsync("AUTH", "default", "anything"));
             Assert.Equal(
                 $"-NOPERM User default has no permissions to run the 'client|list' command. {AccessPolicy.Remedy}",
@@ -79,8 +79,8 @@ public sealed class RespTlsTests : IDisposable
         await WriteRevocationListAsync(_authority, DateTimeOffset.UtcNow.AddDays(1), compromised);
         await AssertAcceptedAsync(cluster, trusted);
         await AssertRejectedAsync(cluster, compromised);
-        // The server rejects all clients if the revocation list has expired or was signed by another CA with the same name,
-        // because the revocation status is then unknown.
+        // The server rejects all clients when it cannot trust the revocation list. Test an expired list first, and then a list
+        // signed by a different CA with the same name.
         await WriteRevocationListAsync(_authority, DateTimeOffset.UtcNow.AddMinutes(-1));
         await AssertRejectedAsync(cluster, trusted);
         using var impostorAuthority = CreateAuthority("authority");
@@ -246,7 +246,8 @@ public sealed class RespTlsTests : IDisposable
         Assert.Equal("+PONG", await client.ExecuteAsync("PING"));
     }
 
-    // Also sends a command, because the server may reject the certificate either during or after the TLS handshake.
+    // Asserts that the server rejects the certificate. The method sends a command, because the rejection may become visible only
+    // after the TLS handshake.
     private static Task<Exception> AssertRejectedAsync(InProcessCluster cluster, X509Certificate2? clientCertificate) =>
         Assert.ThrowsAnyAsync<Exception>(async () =>
         {

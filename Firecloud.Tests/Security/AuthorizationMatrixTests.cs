@@ -115,8 +115,8 @@ public sealed class AuthorizationMatrixTests
         Assert.True(failures.Count == 0, string.Join('\n', failures));
     }
 
-    // The transport normally drops messages from clients to the master actor. The test adds that actor to client-paths, to verify
-    // that the node also checks authorization itself.
+    // The transport normally drops client messages to the master actor, which handles admin commands. This test lets them through
+    // with client-paths, to verify that the node performs its own authorization check.
     [Fact]
     public async Task Udp_admin_commands_require_the_cluster_secret_even_when_anonymous_access_is_admin()
     {
@@ -148,7 +148,7 @@ public sealed class AuthorizationMatrixTests
     }
 
     [Fact]
-    public async Task Derived_client_secret_is_rejected_after_the_last_named_secret_is_revoked()
+    public async Task Client_secret_derived_from_the_cluster_secret_is_rejected_when_client_secrets_is_empty()
     {
         const string Named = $"akka.remote.firecloud-udp.client-secrets = [{{ name = web, secret = \"{TestSecrets.Clients}\" }}]";
         await using var cluster = await InProcessCluster.StartAsync([1], $"{Secret}firecloud.cluster = off\n{Named}");

@@ -19,7 +19,7 @@ public sealed class FirecloudServersTests
         """;
 
     [Fact]
-    public async Task Servers_serve_all_three_protocols_until_they_are_disposed()
+    public async Task FirecloudServers_serves_kv739_Redis_and_HTTP_clients_until_it_is_disposed()
     {
         await using var cluster = await InProcessCluster.StartAsync([1], Listeners);
         await using var servers = await FirecloudServers.StartAsync(cluster.System(0), cluster.Node(0));

@@ -17,7 +17,7 @@ public class NodeSettingsTests
         """;
 
     [Fact]
-    public void StorageSettings_resolves_symbolic_links_and_finds_corrupt_stores_next_to_the_data_directory()
+    public void StorageSettings_follows_symbolic_links_to_the_data_directory()
     {
         var root = Directory.CreateTempSubdirectory("firecloud-").FullName;
         try
@@ -166,7 +166,7 @@ public class NodeSettingsTests
         );
     }
 
-    // If the timeout were shorter than the heartbeat interval, every session would be reset between two heartbeats.
+    // The timeout must be longer than the heartbeat interval. Otherwise, healthy sessions would be reset between heartbeats.
     [Theory]
     [InlineData("20 ms", 2000)]
     [InlineData("200 ms", 2000)]
@@ -177,7 +177,7 @@ public class NodeSettingsTests
     ) => Assert.Equal(expectedTimeoutMs, Read($"firecloud.heartbeat-interval = {interval}").UnresponsiveTimeoutMs);
 
     [Fact]
-    public void Fingerprint_depends_on_members_votes_and_shards_but_not_on_node_specific_settings()
+    public void Fingerprint_depends_only_on_cluster_wide_settings()
     {
         var fingerprints = new[]
         {
@@ -196,7 +196,7 @@ public class NodeSettingsTests
     }
 
     [Fact]
-    public void SystemConfig_contains_the_node_address_and_gives_precedence_to_user_settings()
+    public void SystemConfig_merges_the_node_address_with_the_user_settings()
     {
         var config = FirecloudNode.SystemConfig(Parse("akka.remote.firecloud-udp.max-peers = 17\nfirecloud.cluster = off"));
         Assert.Equal(

@@ -34,15 +34,15 @@ public sealed partial class SettingTypesTests : IDisposable
     public void Dispose() => File.Delete(_file);
 
     [Fact]
-    public void Start_fails_for_every_setting_with_a_wrong_type_in_a_file() =>
+    public void Node_rejects_values_of_the_wrong_type_in_a_configuration_file() =>
         AssertAllRejected(HoconCases(), (path, value) => Start(ReadFile($"{path} = {value}\n")));
 
     [Fact]
-    public void SystemConfig_fails_for_every_setting_with_a_wrong_type_in_an_embedded_node() =>
+    public void Embedded_node_rejects_settings_of_the_wrong_type() =>
         AssertAllRejected(HoconCases(), (path, value) => Start(ConfigurationFactory.ParseString($"{path} = {value}\n")));
 
     [Fact]
-    public void UdpSettings_fails_for_every_setting_with_a_wrong_type_in_a_client() =>
+    public void UdpSettings_rejects_client_settings_of_the_wrong_type() =>
         AssertAllRejected(HoconCases().Where(c => c.Path.StartsWith($"{Udp}.", StringComparison.Ordinal)), (path, value) =>
             _ = new UdpSettings(
                 ConfigurationFactory.ParseString($"{path} = {value}\n").WithFallback(AkkaOverUdp.Config).GetConfig(Udp)
@@ -50,7 +50,7 @@ public sealed partial class SettingTypesTests : IDisposable
         );
 
     [Fact]
-    public void Start_fails_for_every_setting_with_a_wrong_type_in_the_environment() =>
+    public void Node_rejects_values_of_the_wrong_type_in_environment_variables() =>
         AssertAllRejected(EnvironmentCases(), (path, value) => Start(ReadVariable(path, value)));
 
     [Theory]
@@ -104,7 +104,7 @@ public sealed partial class SettingTypesTests : IDisposable
             + "\"], derived-client-secret = on }",
         "derived-client-secret = on"
     )]
-    public void Start_fails_for_a_file_that_would_weaken_security(string text, string expected)
+    public void Node_rejects_configuration_mistakes_that_would_weaken_security(string text, string expected)
     {
         var error = Assert.Throws<ConfigurationException>(() => Start(ReadFile(text)));
         Assert.Contains(expected, error.Message, StringComparison.Ordinal);
@@ -202,8 +202,8 @@ public sealed partial class SettingTypesTests : IDisposable
             yield return (section, Marker);
     }
 
-    // Returns values that have the right shape (list or single value) for the setting, but are not a valid boolean, number, size
-    // or duration.
+    // Returns values that cannot be parsed as the type of the setting, such as a word for a numeric setting. For a list setting,
+    // the invalid value is wrapped in a list.
     private static string[] GetInvalidScalarValues(string path, HoconValue value) =>
         path.EndsWith("serializers", StringComparison.Ordinal) || path == "firecloud.votes" ? [$"[{Marker}]"]
         : !value.IsString() ? []

@@ -1,5 +1,5 @@
-// Tests that the model checker finds no violation in small scopes (bounded configurations), and that it detects every mutant that
-// the model can express.
+// Tests that the model checker finds no violation in the correct protocol, and that it detects deliberately broken protocol
+// variants (mutants). Each search covers a small, bounded configuration (a scope).
 using Firecloud.Simulator.ModelChecker;
 using Firecloud.Simulator.Simulation;
 using Xunit;
@@ -8,8 +8,8 @@ namespace Firecloud.Tests.Simulator;
 
 public sealed class ModelCheckerTests
 {
-    // The limits are ten times what any scope needs, so that a state-space explosion fails the test before it exhausts the
-    // machine's memory.
+    // The limits stop a state-space explosion before it exhausts the machine's memory. They are ten times what the largest search
+    // in these tests needs.
     private static readonly SearchLimits Limits = new()
     {
         States = 6_000_000,
@@ -17,7 +17,7 @@ public sealed class ModelCheckerTests
         Threads = 1,
     };
 
-    // The simulator's mutants that the model cannot express, each with the reason.
+    // The mutants (deliberately broken protocol variants) that the model checker cannot represent, each with the reason.
     private static readonly Dictionary<string, string> NotModelled = new()
     {
         ["CountDuplicateResponses"] = "the model stores responses as sets of members, so duplicates cannot occur",
@@ -54,7 +54,7 @@ public sealed class ModelCheckerTests
     public static TheoryData<string> Mutants => [.. NamedScope.ByMutant.Keys];
 
     [Theory, MemberData(nameof(Scopes))]
-    public void ModelChecker_exhausts_a_small_scope_without_a_violation(string name)
+    public void ModelChecker_finds_no_violation_in_an_exhaustive_search_of_a_small_configuration(string name)
     {
         var (result, trace) = Explore(NamedScope.Resolve([name])[0].Flags, ModelRules.Protocol, Limits);
         Assert.True(result.Outcome == SearchOutcome.Exhausted, $"{result}{trace}");
@@ -65,10 +65,11 @@ public sealed class ModelCheckerTests
         AssertMutantIsDetected(mutant, maxControlStates: 30_000);
 
     [Theory, MemberData(nameof(Mutants)), Trait("Category", "Soak")]
-    public void Protocol_has_no_violation_within_the_states_that_reveal_the_mutant(string mutant) =>
+    public void Unmodified_protocol_has_no_violation_in_a_search_as_large_as_the_one_that_detects_the_mutant(string mutant) =>
         AssertMutantIsDetected(mutant, maxControlStates: long.MaxValue);
 
-    // The control run explores the same scope with the unmodified protocol, to show that the mutant causes the violation.
+    // Asserts that the model checker finds a violation in the mutant. A control run with the unmodified protocol must find none,
+    // which shows that the mutant is the cause.
     private static void AssertMutantIsDetected(string mutant, long maxControlStates)
     {
         var flags = NamedScope.ByMutant[mutant];
@@ -93,7 +94,7 @@ public sealed class ModelCheckerTests
     }
 
     [Fact]
-    public void Raising_the_promise_for_unaccepted_records_is_safe_without_the_redundant_ballot_checks()
+    public void Protocol_is_safe_when_both_redundant_ballot_checks_are_disabled()
     {
         var (result, trace) = Explore(
             NamedScope.ByMutant["UnacceptedRecordAbovePromise"],

@@ -9,11 +9,12 @@ namespace Firecloud.Tests.Simulator;
 
 public sealed class MutantTests(ITestOutputHelper output)
 {
-    // The limit is several times the number of schedules that detection needs, because unrelated changes shift that number.
+    // The maximum number of random schedules to try per mutant. It has a wide margin, because unrelated code changes affect how
+    // soon a mutant is detected.
     private const ulong MaxSchedules = 6000;
 
-    // The search for a rarely detected mutant starts at a seed that has detected it before. If a protocol change invalidates
-    // the seed, the search only takes longer, and the test output shows the new seed.
+    // Starting seeds that are known to detect hard-to-find mutants. An outdated seed only makes the search slower, and the test
+    // output then shows a replacement.
     private static readonly Dictionary<string, ulong> FirstSeeds = new()
     {
         ["ResumeTokenSkipsUnsettledEntries"] = 99,
@@ -53,8 +54,8 @@ public sealed class MutantTests(ITestOutputHelper output)
         Assert.Fail($"The mutant {name} was not detected within {MaxSchedules} schedules.");
     }
 
-    // Ordinary random schedules rarely evict gateways, so this test runs the mutant's eviction-heavy schedules against the
-    // unmodified protocol.
+    // Ordinary random schedules rarely evict gateways. This test therefore reuses the schedules of the IgnoreGatewayEviction
+    // mutant, but runs them with the unmodified protocol.
     [Fact]
     public void Schedules_that_evict_gateways_are_linearizable_under_the_unmodified_protocol()
     {
@@ -66,8 +67,8 @@ public sealed class MutantTests(ITestOutputHelper output)
         }
     }
 
-    // The protocol has two redundant ballot checks. Either check alone keeps these particular schedules linearizable, but other
-    // schedules can still fail.
+    // The shard owner and the replica each have a redundant check of a record's ballot. Either check alone keeps these scripted
+    // schedules linearizable, although it does not protect every possible schedule.
     [Theory]
     [InlineData("UnacceptedRecordAbovePromise")]
     [InlineData("UnacceptedRecordAbovePromise, an increment")]

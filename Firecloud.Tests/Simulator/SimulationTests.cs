@@ -7,7 +7,7 @@ namespace Firecloud.Tests.Simulator;
 public sealed class SimulationTests
 {
     [Fact]
-    public void Simulated_histories_are_linearizable_and_operations_complete_with_a_healthy_quorum() => Simulate(seeds: 1000);
+    public void Simulation_finds_no_safety_or_liveness_violation_in_1000_runs() => Simulate(seeds: 1000);
 
     [Fact, Trait("Category", "Soak")]
     public void Simulation_finds_no_violation_in_10_000_runs() => Simulate(seeds: 10_000);
@@ -21,7 +21,8 @@ public sealed class SimulationTests
         }
     }
 
-    // Regression test. With these seeds every response took longer than the attempt timeout, so the run never finished.
+    // Regression test: the simulation never finished with these seeds, because every response took longer than the attempt
+    // timeout.
     [Theory, InlineData(500267536ul), InlineData(500574581ul)]
     public void Simulation_finishes_when_responses_take_longer_than_the_attempt_timeout(ulong seed)
     {

@@ -1,5 +1,5 @@
-// Tests that each of the simulator's state invariants detects a violation. Without these invariants, a bug would become visible
-// to clients much later or never.
+// Tests that the simulator detects a violation of each state invariant. These invariants expose bugs long before a client could
+// observe them.
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Safety;
@@ -65,7 +65,7 @@ public sealed class StateInvariantsTests
     }
 
     [Fact]
-    public void Invariants_detect_a_broken_promise_but_allow_reordering_within_one_output_batch()
+    public void Invariants_allow_out_of_order_ballot_acknowledgements_only_within_one_output_batch()
     {
         SendRequest(1, ReplicaOperation.Confirm, FirstBallot);
         SendRequest(2, ReplicaOperation.Confirm, SecondBallot);

@@ -1,5 +1,4 @@
-// Tests the reserve file, which preallocates disk space: when the file is released, when it is recreated, and that it has the
-// configured size.
+// Tests the reserve file, which preallocates disk space so that the store can release it when the disk is almost full.
 using Firecloud.Storage;
 using Firecloud.Testing.Data;
 using Xunit;
@@ -30,13 +29,14 @@ public sealed class DiskSpaceTests : IDisposable
     }
 
     [Fact]
-    public void DiskSpace_releases_the_reserve_when_less_than_three_write_buffers_are_free()
+    public void DiskSpace_deletes_the_reserve_file_when_free_space_falls_below_three_times_the_write_buffer_size()
     {
         var space = Open();
         _freeBytesWithoutReserve = ReserveBytes + 3 * WriteBufferBytes;
         space.Refresh(0);
         Assert.False(space.IsFull);
-        space.Refresh(1); // A batch of one byte would leave less than three write buffers of free space.
+        // The free space is exactly at the threshold of three write buffers, so a one-byte write makes the disk count as full.
+        space.Refresh(1);
         Assert.Equal(
             (true, false, false, ReserveBytes + 3 * WriteBufferBytes),
             (space.IsFull, space.IsExhausted, HasReserve, space.FreeBytes)
@@ -44,7 +44,7 @@ public sealed class DiskSpaceTests : IDisposable
     }
 
     [Fact]
-    public void DiskSpace_recreates_the_reserve_only_when_six_write_buffers_would_remain_free()
+    public void DiskSpace_recreates_the_reserve_file_only_when_enough_space_would_remain_free()
     {
         var space = Open();
         _freeBytesWithoutReserve = 0;
@@ -59,7 +59,7 @@ public sealed class DiskSpaceTests : IDisposable
     }
 
     [Fact]
-    public void DiskSpace_becomes_exhausted_below_two_free_write_buffers_and_recovers_at_three()
+    public void DiskSpace_applies_hysteresis_when_it_reports_that_space_is_exhausted()
     {
         var space = Open();
         var exhaustedStates = new List<bool>();

@@ -35,7 +35,8 @@ public sealed class GoldenRowsTests : IDisposable
         Previous = [0xCC],
     };
 
-    // Each entry contains the table, the rest of the key, the checksum and the rest of the value.
+    // The expected rows. Each string has four fields: the table prefix, the remaining key bytes, the checksum and the remaining
+    // value bytes.
     private static readonly string[] Golden =
     [
         "D 00000003 C0E590621F57AB35 01AC0202010203040506070805",
@@ -81,7 +82,8 @@ public sealed class GoldenRowsTests : IDisposable
             StoreFixture.Put(store, new Key("plain"), StoreFixture.Value(1, "v"));
             StoreFixture.Put(store, new Key("tombstone"), new Record { Version = Version, Modified = Version });
             await store.SyncAsync();
-            // This batch changes only a few Merkle tree leaves, so the store writes them to a single row.
+            // The next batch changes few Merkle tree leaves, so the store writes the leaves as one combined row instead of one
+            // row each.
             StoreFixture.Put(store, new Key("later"), StoreFixture.Value(2, "v"));
             await store.SyncAsync();
         }

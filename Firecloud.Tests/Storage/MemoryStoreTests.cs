@@ -55,7 +55,7 @@ public sealed class MemoryStoreTests(ITestOutputHelper output)
     }
 
     [Fact]
-    public void MemoryRecordStore_uses_at_most_45_bytes_of_overhead_for_a_plain_put()
+    public void MemoryRecordStore_uses_at_most_45_bytes_of_overhead_per_simple_record()
     {
         const int keys = 100_000;
         for (var i = 0; i < keys; i++)

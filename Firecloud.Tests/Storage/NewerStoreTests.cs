@@ -1,5 +1,5 @@
-// Verifies that data written by a newer version of Firecloud is never mistaken for corruption, and that a new store records when
-// it replaces a lost store.
+// Verifies that data written by a newer version of Firecloud is never mistaken for corruption. Also verifies that a store that
+// replaces a corrupt store remembers the data loss.
 using Firecloud.Storage;
 using Firecloud.Testing.Data;
 using RocksDbSharp;
@@ -23,7 +23,7 @@ public sealed class NewerStoreTests : IDisposable
         InlineData('H', "Header"),
         InlineData('N', "Batch")
     ]
-    public async Task Store_refuses_to_open_and_keeps_its_files_when_an_intact_row_has_an_unknown_format(
+    public async Task Store_refuses_to_open_when_a_row_has_a_valid_checksum_but_an_unknown_format(
         char table,
         string tableName
     )
@@ -60,14 +60,14 @@ public sealed class NewerStoreTests : IDisposable
     }
 
     [Fact]
-    public async Task Store_records_durably_that_it_replaces_a_lost_store()
+    public async Task Store_remembers_across_restarts_that_it_replaced_a_corrupt_store()
     {
         await FillAsync();
         Assert.False(ReplacesLost());
         StoreDirectory.MarkCorrupt(_fixture.DataDirectory, "simulated corruption");
         Assert.True(ReplacesLost());
-        // The flag must survive both the deletion of the directory that was moved aside and an interrupted recovery into the new
-        // store.
+        // ReplacesLostStore must stay set after the corrupt directory is deleted, and after a recovery into the new store is
+        // interrupted.
         foreach (var movedAside in StoreDirectory.GetMovedAside(_fixture.DataDirectory))
             Directory.Delete(movedAside, recursive: true);
         Assert.True(ReplacesLost());

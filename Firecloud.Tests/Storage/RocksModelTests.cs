@@ -106,7 +106,7 @@ public sealed class RocksModelTests
             var before = _version;
             write(_model);
             var after = _version;
-            // Restore the counter, so that the write uses the same version for the store as it did for the model.
+            // Reset the version counter, so that the store receives the same version as the model.
             _version = before;
             write(_store!);
             _version = after;
@@ -128,8 +128,8 @@ public sealed class RocksModelTests
             ApplyToModelAndStore(s => s.RemoveTombstone(shard, key));
         }
 
-        // Starts a sync that stays blocked until the test releases it. The pending sync must not affect reads and writes in the
-        // meantime.
+        // Starts a sync that blocks until FinishSyncAsync releases it, so that the following reads and writes run while a sync is
+        // in flight.
         private void StartSync()
         {
             if (_sync is not null)

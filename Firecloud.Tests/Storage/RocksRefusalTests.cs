@@ -55,7 +55,7 @@ public sealed class RocksRefusalTests : IDisposable
         store.SetPromised(0, Make.Ballot(1));
         await store.SyncAsync();
         store.Dispose();
-        // Simulate an earlier startup that was interrupted while it discarded the incomplete store.
+        // Simulate the directory that remains when a node crashes while it is deleting a partially recovered store.
         Directory.CreateDirectory(_fixture.DataDirectory + ".unfinished");
         store = _fixture.Open();
         Assert.Equal((0L, Ballot.None, false), (store.Count, store.GetPromised(0), store.Identity.IsRecovering));
@@ -141,7 +141,8 @@ public sealed class RocksRefusalTests : IDisposable
     public void RocksStoreOptions_rejects_a_block_cache_that_is_too_small() =>
         Assert.Throws<ArgumentOutOfRangeException>(() => _fixture.Options with { BlockCacheBytes = 1000 });
 
-    // The listing starts at the parent directory, so that it also detects a store that was moved aside.
+    // Returns the path, modification time and hash of each file. The listing starts at the parent of the data directory, so that
+    // it includes any renamed copy of the store.
     private string[] DescribeFiles() =>
         [
             .. Directory

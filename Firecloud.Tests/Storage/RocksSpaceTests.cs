@@ -15,7 +15,7 @@ public sealed class RocksSpaceTests(ITestOutputHelper output) : IDisposable
     public void Dispose() => _fixture.Dispose();
 
     [Fact]
-    public async Task Store_reclaims_disk_space_after_values_are_deleted_and_their_tombstones_purged()
+    public async Task Store_reclaims_the_disk_space_of_deleted_values()
     {
         var store = _fixture.Open(_fixture.Options with { IdleFlushDelay = TimeSpan.FromMilliseconds(1) });
         var random = new Random(1);
@@ -47,7 +47,7 @@ public sealed class RocksSpaceTests(ITestOutputHelper output) : IDisposable
     {
         var store = _fixture.Open(_fixture.Options with { IdleFlushDelay = TimeSpan.Zero });
         await WriteAsync(store, 100, i => StoreFixture.Value((ulong)i + 1, new string('v', 2_000)));
-        // Delete 200 KB, which is more than one eighth of a write buffer.
+        // Delete 200 KB of values. This exceeds the threshold for an idle flush, which is one eighth of the write buffer size.
         await WriteAsync(store, 100, i => StoreFixture.Value((ulong)i + 1_000, null));
         Assert.NotEqual("0", store.GetProperty("rocksdb.num-entries-active-mem-table"));
         store.Poll();

@@ -6,7 +6,7 @@ namespace Firecloud.Tests.Storage;
 public class RocksStoreOptionsTests
 {
     [Fact]
-    public void RocksStoreOptions_staggers_write_buffer_sizes_across_members_within_the_configured_size()
+    public void RocksStoreOptions_staggers_write_buffer_sizes_across_members()
     {
         var sizes = Enumerable.Range(0, 4).Select(member => CreateOptions(member).EffectiveWriteBufferBytes).ToList();
         Assert.Equal([32L << 20, 28 << 20, 24 << 20, 20 << 20], sizes);

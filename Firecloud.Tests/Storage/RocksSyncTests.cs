@@ -84,7 +84,7 @@ public sealed class RocksSyncTests(ITestOutputHelper output) : IDisposable
             .ContinueWith(
                 _ =>
                 {
-                    // This continuation runs on the sync thread, so the new work item is queued behind the continuation.
+                    // This continuation runs on the sync thread, so the work item below is still queued when Dispose is called.
                     second = thread.RunAsync(() => ran = true);
                     thread.Dispose();
                 },

@@ -53,7 +53,7 @@ public sealed class RocksTruncatedLogTests : IDisposable
         Assert.Throws<StoreCorruptedException>(() => _fixture.Open());
     }
 
-    // A recycled log file does not end after its last batch, because stale batches from its previous use follow.
+    // RocksDB reuses old log files without truncating them, so the file length does not reveal that batches were lost.
     [Fact]
     public async Task Store_reports_corruption_when_a_recycled_log_has_lost_synced_batches()
     {
@@ -80,7 +80,7 @@ public sealed class RocksTruncatedLogTests : IDisposable
     }
 
     [Fact]
-    public async Task Store_discards_a_torn_final_batch_in_a_recycled_log_entirely()
+    public async Task Store_discards_a_partially_written_batch_in_a_recycled_log()
     {
         var (store, written) = await WriteUntilLogIsRecycledAsync();
         await WriteAsync(store, written++);
@@ -100,13 +100,13 @@ public sealed class RocksTruncatedLogTests : IDisposable
         }
     }
 
-    // RocksDB alone treats many of these corruptions as a torn write and silently discards the affected batch and all later
-    // batches.
+    // RocksDB often mistakes a flipped byte in the log for a torn write, and then silently discards the rest of the log. The
+    // store must detect that loss.
     [Fact]
-    public Task Store_either_detects_a_flipped_log_byte_or_loses_no_data() => FlipLogBytesAsync(positions: 80);
+    public Task Store_never_loses_data_silently_when_a_log_byte_is_corrupted() => FlipLogBytesAsync(positions: 80);
 
     [Fact, Trait("Category", "Soak")]
-    public Task Store_detects_a_flipped_log_byte_at_400_positions() => FlipLogBytesAsync(positions: 400);
+    public Task Store_never_loses_data_silently_for_400_different_log_corruptions() => FlipLogBytesAsync(positions: 400);
 
     private async Task FlipLogBytesAsync(int positions)
     {
@@ -150,7 +150,9 @@ public sealed class RocksTruncatedLogTests : IDisposable
             }
             _fixture.Crash();
             FlipMarkerBit(slot);
-            TruncateLog(_logLengths[^3]); // The truncation is still detected, because the other slot is at most one batch behind.
+            // The store must still detect the truncation, because the intact slot of the sync marker is at most one batch behind
+            // the corrupt slot.
+            TruncateLog(_logLengths[^3]);
             Assert.Throws<StoreCorruptedException>(() => _fixture.Open());
             _fixture.UseOriginalDirectory();
         }

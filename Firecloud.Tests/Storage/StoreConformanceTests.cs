@@ -47,9 +47,9 @@ public sealed class StoreConformanceTests : IDisposable
         }
     }
 
-    // A recovering member relies on this order to merge the records that it receives from the other members.
+    // Recovery relies on Merkle leaf order to merge the records that it receives from different members.
     [Theory, InlineData("memory"), InlineData("rocks")]
-    public async Task Store_lists_the_keys_of_a_shard_in_Merkle_leaf_order_including_unsynced_keys(string kind)
+    public async Task Store_lists_synced_and_unsynced_keys_in_Merkle_leaf_order(string kind)
     {
         var store = _fixture.Open(kind);
         for (var i = 0; i < 300; i++)
@@ -168,7 +168,7 @@ public sealed class StoreConformanceTests : IDisposable
             if (sync)
                 await store.SyncAsync();
             Assert.Equal([$"{first}", $"{first + 1}"], SortedNames(store.GetExpiredKeys(50, 9)));
-            // This expiration time is earlier than every time that was queried so far.
+            // The store must also find a key that expires before any time previously passed to GetExpiredKeys.
             Put(store, first + 2, version: 3, expiresAt: 10);
             if (sync)
                 await store.SyncAsync();

@@ -1,5 +1,4 @@
-// Tests which problems make an entire data directory corrupt, which problems only prevent the store from opening, and how a
-// corrupt directory is moved aside.
+// Tests how the store distinguishes a corrupt data directory from other errors, and how it moves a corrupt directory aside.
 using Firecloud.Storage;
 using Firecloud.Testing.Data;
 using Firecloud.Testing.Processes;

@@ -23,11 +23,11 @@ public class ConformanceTests(ITestOutputHelper output)
     }
 
     [Fact]
-    public Task Transport_delivers_every_message_of_a_burst_at_each_size() => MeasureAsync(percent: 5);
+    public Task Transport_delivers_bursts_of_small_and_large_messages_without_loss() => MeasureAsync(percent: 5);
 
     [Fact]
     [Trait("Category", "Soak")]
-    public Task Transport_delivers_every_message_of_a_long_burst_at_each_size() => MeasureAsync(percent: 100);
+    public Task Transport_delivers_long_bursts_of_small_and_large_messages_without_loss() => MeasureAsync(percent: 100);
 
     private async Task MeasureAsync(int percent)
     {

@@ -19,7 +19,8 @@ public sealed class FastPathTests
     private const string FastPathOff = "\nakka.remote.firecloud-udp.fast-path = off\n";
     private const string FastPathOn = "\nakka.remote.firecloud-udp.fast-path = on\n";
 
-    // The lock files record the evaluated version ranges, which are the ranges that `dotnet pack` writes into the packages.
+    // The test reads the Akka version ranges from the NuGet lock files, because `dotnet pack` writes the same ranges into the
+    // packages.
     [Theory]
     [InlineData("Firecloud.Transport")]
     [InlineData("Firecloud.Client")]
@@ -43,7 +44,7 @@ public sealed class FastPathTests
     }
 
     [Fact]
-    public async Task Self_check_passes_with_the_loaded_Akka_and_enables_the_fast_path()
+    public async Task Fast_path_self_check_passes_with_the_referenced_Akka_version()
     {
         await using var node = UdpSystem.Start(hocon: FrameFastPathTests.FrameSerializerHocon);
         var system = (ExtendedActorSystem)node.System;
@@ -52,7 +53,7 @@ public sealed class FastPathTests
     }
 
     [Fact]
-    public async Task Self_check_detects_each_change_of_the_codec()
+    public async Task Fast_path_self_check_detects_changes_to_the_Akka_codec()
     {
         await using var node = UdpSystem.Start(hocon: FrameFastPathTests.FrameSerializerHocon);
         var system = (ExtendedActorSystem)node.System;
@@ -60,7 +61,7 @@ public sealed class FastPathTests
         var other = FrameFastPathTests.GetRecorder(node);
         (ChangedCodec Codec, string Expected)[] changes =
         [
-            // Appends an unknown protobuf field.
+            // Simulates an Akka release that appends an unknown protobuf field to each encoded message.
             (real with { Encoded = bytes => [.. bytes, 3 << 3, 1] }, "cannot read"),
             (real with { Sender = _ => other }, "cannot read"),
             (real with { Message = message => new Frame(((Frame)message).Bytes) }, "without calling FrameSerializer"),
@@ -76,7 +77,7 @@ public sealed class FastPathTests
     }
 
     [Fact]
-    public async Task Self_check_fails_when_frames_are_not_bound_to_their_serializer()
+    public async Task Fast_path_self_check_fails_when_the_Frame_serialization_binding_is_missing()
     {
         await using var node = UdpSystem.Start();
         Assert.Contains("serialization-bindings", FastPathCheck.Run((ExtendedActorSystem)node.System), StringComparison.Ordinal);
@@ -85,7 +86,7 @@ public sealed class FastPathTests
     [Theory]
     [InlineData(false)]
     [InlineData(true)]
-    public async Task Transport_warns_once_and_uses_Akka_when_the_self_check_fails(bool throws)
+    public async Task Transport_falls_back_to_Akka_with_one_warning_when_the_fast_path_self_check_fails(bool throws)
     {
         const string Logger = "\nakka.loggers = [\"Akka.TestKit.TestEventListener, Akka.TestKit\"]\n";
         await using var node = UdpSystem.Start(hocon: FrameFastPathTests.FrameSerializerHocon + Logger);
@@ -106,7 +107,8 @@ public sealed class FastPathTests
         Assert.Equal(0, checks);
     }
 
-    // Akka's mailboxes are unbounded, so without this limit a coordinator would encode all large replies at the same time.
+    // Akka's mailboxes are unbounded. Without a limit on queued bytes, a node would encode all of its large responses at once and
+    // hold them in memory.
     [Fact]
     public async Task HasCapacity_limits_the_bytes_queued_in_Akka_when_the_fast_path_is_off()
     {
@@ -142,7 +144,7 @@ public sealed class FastPathTests
     }
 
     [Fact]
-    public void AkkaBacklog_empties_after_its_last_frame_is_written_regardless_of_the_serializing_thread()
+    public void AkkaBacklog_empties_when_its_last_frame_is_written_even_if_another_thread_serialized_the_frame()
     {
         var (backlog, first, last) = (new AkkaBacklog(), new Frame("first"u8.ToArray()), new Frame("last"u8.ToArray()));
         backlog.Send(ActorRefs.Nobody, first, null);
@@ -190,7 +192,8 @@ public sealed class FastPathTests
         await AssertTransfersAsync(fast, slow, "fast");
         Assert.True((await UdpTransport.GetStatisticsAsync(cluster.System(2)))!.Relayed > relayed);
 
-        // Without node 2, every quorum has one node with the fast path enabled and one with it disabled.
+        // Heal the partition and crash node 2. Every quorum then consists of node 0, which has the fast path disabled, and node
+        // 1, which has it enabled.
         await cluster.PartitionAsync([0], [1], heal: true);
         await cluster.UntilAsync(0, s => s.Members[1].Route == "direct");
         await cluster.UntilAsync(1, s => s.Members[0].Route == "direct");
@@ -202,7 +205,7 @@ public sealed class FastPathTests
     [Theory]
     [InlineData(true)]
     [InlineData(false)]
-    public void Client_option_sets_the_transport_setting(bool fastPath)
+    public void FastPath_client_option_is_passed_to_the_transport_settings(bool fastPath)
     {
         var config = ClientSystem.BuildConfig(new FirecloudClientOptions { FastPath = fastPath });
         Assert.Equal(fastPath, new UdpSettings(config.GetConfig(UdpSettings.Section)).FastPath);
@@ -227,8 +230,8 @@ public sealed class FastPathTests
     }
 
     // Checks that frames go through Akka.Remote in both directions, using two fake actor references that record their messages.
-    // The outbound reference must receive the frame, which shows that the frame was passed to Akka. The inbound reference must
-    // receive nothing, because only the fast path can reach it.
+    // The outbound fake stands in for Akka, so it must receive the frame that the node sends. The inbound fake is reachable only
+    // through the fast path, so it must receive nothing.
     private static async Task AssertAkkaCarriesFramesAsync(UdpSystem node)
     {
         await using var peer = UdpSystem.Start(hocon: FrameFastPathTests.FrameSerializerHocon);

@@ -32,7 +32,7 @@ public class FaultTests(ITestOutputHelper output)
         for (var i = 0; i < 2_000; i++)
             recorder.Tell(i % 50 == 0 ? new string('x', 40_000) + i : i);
         await UdpSystem.Until(() => b.Received.Count >= 2_000, "2,000 messages under loss");
-        // A duplicate would be delivered before this final message.
+        // Send a final marker message. Delivery is ordered, so any duplicate would arrive before the marker.
         recorder.Tell(2_000);
         await UdpSystem.Until(() => b.Received.Contains(2_000), "the final message");
         var seen = b.Received.Select(m =>
@@ -45,11 +45,11 @@ public class FaultTests(ITestOutputHelper output)
     }
 
     [Fact]
-    public Task Akka_cluster_heals_a_two_two_partition_without_quarantine() => PartitionAndHeal(TimeSpan.Zero);
+    public Task Akka_cluster_recovers_from_an_even_network_split_without_quarantine() => PartitionAndHeal(TimeSpan.Zero);
 
     [Fact]
     [Trait("Category", "Soak")]
-    public Task Akka_cluster_heals_a_long_two_two_partition_without_quarantine() => PartitionAndHeal(TimeSpan.FromSeconds(5));
+    public Task Akka_cluster_recovers_from_a_prolonged_even_network_split_without_quarantine() => PartitionAndHeal(TimeSpan.FromSeconds(5));
 
     /// <param name="partitionDuration">How long the partition continues after Akka.Cluster has detected it.</param>
     private static async Task PartitionAndHeal(TimeSpan partitionDuration)

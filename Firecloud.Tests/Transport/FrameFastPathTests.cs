@@ -20,7 +20,7 @@ public sealed class FrameFastPathTests
         """;
 
     [Fact]
-    public async Task Fast_path_receives_an_Akka_encoded_frame_and_delivers_it_to_the_registered_actor()
+    public async Task Fast_path_delivers_an_Akka_encoded_frame_to_the_registered_actor()
     {
         await using var a = UdpSystem.Start(hocon: FrameSerializerHocon);
         await using var b = UdpSystem.Start(hocon: FrameSerializerHocon);
@@ -36,7 +36,8 @@ public sealed class FrameFastPathTests
         await UdpSystem.Until(() => !a.Received.IsEmpty, "the response");
         Assert.Equal([4], Assert.IsType<Frame>(a.Received.Single()).Bytes.ToArray());
 
-        // After the actor is unregistered, its frames go through Akka.Remote, which cannot resolve the fake actor.
+        // After the fake actor is unregistered from the fast path, frames for it go through Akka.Remote. Akka cannot resolve the
+        // fake actor, so the next frame is not delivered.
         FrameFastPath.For(b.System).Unregister(target);
         await a.PingBothDirections(b);
         remote.Tell(new Frame((byte[])[5]), ActorRefs.NoSender);
@@ -71,8 +72,8 @@ public sealed class FrameFastPathTests
         await a.PingBothDirections(b);
         recorder.Tell(new Frame((byte[])[2]), ActorRefs.NoSender);
         Assert.Equal(2, akka.Messages.Count);
-        // Frames for other actors do not bypass Akka either, because they could use up the send capacity that Akka is waiting
-        // for.
+        // While frames are queued in Akka, a frame for a different actor must also go through Akka. Otherwise it could use up the
+        // send capacity that the queued frames are waiting for.
         var other = new RecordingActorRef(b.System, "other");
         new FrameRef(FrameFastPath.For(a.System), other).Tell(new Frame((byte[])[9]), ActorRefs.NoSender);
         Assert.Single(other.Messages);
@@ -125,8 +126,9 @@ public sealed class FrameFastPathTests
             Assert.False(FrameEnvelope.TryRead(message.AsSpan(0, length), out _));
     }
 
-    // Fast-path frames must use the association on which Akka sends actor messages, because Akka reads only that association.
-    // Acknowledgements can appear on any association, so they do not identify it.
+    // Akka reads actor messages from only one association, so the fast path must send on that one. The fast path identifies it by
+    // the actor messages that Akka writes to it. Acknowledgements must be ignored, because Akka can write them to any
+    // association.
     [Fact]
     public void FrameEnvelope_distinguishes_actor_messages_from_acknowledgements_and_control_messages()
     {
@@ -135,7 +137,7 @@ public sealed class FrameFastPathTests
         byte[] acknowledgement = [1 << 3 | 2, 9, 1 << 3 | 1, 0, 0, 0, 0, 0, 0, 0, 0];
         Assert.False(FrameEnvelope.IsForActor([1 << 3 | 2, 11, .. acknowledgement]));
         Assert.True(FrameEnvelope.IsForActor([1 << 3 | 2, (byte)(message.Length - 2 + 11), .. acknowledgement, .. message[2..]]));
-        // The input is a control message of the Akka association.
+        // An Akka control message is not an actor message.
         Assert.False(FrameEnvelope.IsForActor([2 << 3 | 2, 2, 1 << 3, 1]));
         Assert.False(FrameEnvelope.IsForActor([]));
     }
@@ -156,7 +158,8 @@ public sealed class FrameFastPathTests
                     read += envelope.Frame.Length == 20 ? 1 : 0;
             }
         }
-        // The bytes of the two actor paths and of the frame may have any value.
+        // Parsing still succeeds when the modified byte is inside an actor path or the frame, because those bytes may have any
+        // value.
         Assert.InRange(read, 256 * 60, 256 * 75);
     }
 

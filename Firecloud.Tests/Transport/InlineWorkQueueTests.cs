@@ -12,7 +12,7 @@ namespace Firecloud.Tests.Transport;
 public sealed class InlineWorkQueueTests
 {
     [Fact]
-    public void InlineWorkQueue_defers_work_until_Run_and_executes_it_in_order_on_the_bound_thread()
+    public void InlineWorkQueue_executes_queued_work_in_order_on_its_own_thread_when_Run_is_called()
     {
         var ran = new List<int>();
         RunOnNewThread(TimeSpan.MaxValue, queue =>
@@ -89,8 +89,8 @@ public sealed class InlineWorkQueueTests
         var remote = FrameFastPath
             .For(b.System)
             .Wrap(((ExtendedActorSystem)b.System).Provider.ResolveActorRef($"{a.Address}/user/laned"));
-        // Frames are sent one at a time, because the receive thread moves its remaining work to the thread pool if a batch takes
-        // too long.
+        // Send each frame only after the previous response has arrived. A batch of frames could exceed the receive thread's time
+        // limit, and the remaining frames would then run on the thread pool.
         for (byte i = 0; i < 10; i++)
         {
             remote.Tell(new Frame((byte[])[i]), FrameFastPathTests.GetRecorder(b));

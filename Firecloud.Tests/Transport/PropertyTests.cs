@@ -71,10 +71,11 @@ public class PropertyTests
                 Assert.All(expected, n => Assert.True(ranges.Contains(n)));
             });
 
-    // Each generated step gives the outcome and the max size of one segment. The outcomes are: 0, delivered; 1, lost and detected
-    // as lost; 2, declared lost but delivered late; 3, delivered but the acknowledgement is lost.
+    // The generator picks an outcome and a maximum size for each stream segment. Outcome 0: the segment is delivered and
+    // acknowledged. Outcome 1: it is lost. Outcome 2: it is declared lost but arrives late. Outcome 3: it is delivered, but its
+    // acknowledgement is lost.
     [Fact]
-    public void Stream_delivers_all_messages_within_its_window_despite_lost_and_late_segments() =>
+    public void Stream_delivers_all_messages_despite_lost_and_late_segments() =>
         Gen.Select(Gen.Int[0, 5_000].Array[1, 12], Gen.Select(Gen.Int[0, 3], Gen.Int[1, 1_500]).Array[1, 100])
             .Sample(
                 (sizes, outcomes) =>

@@ -58,7 +58,7 @@ public sealed class SpiTests : IAsyncLifetime
     }
 
     [Fact]
-    public async Task Associate_to_a_host_alias_fails_with_an_error_that_names_the_address_of_the_peer()
+    public async Task Associate_to_a_host_alias_fails_with_an_error_that_contains_the_real_peer_address()
     {
         var (a, b) = (await Start(), await Start());
         var error = await Assert.ThrowsAsync<InvalidAssociationException>(() =>
@@ -70,7 +70,7 @@ public sealed class SpiTests : IAsyncLifetime
     [Theory]
     [InlineData(1)]
     [InlineData(16)]
-    public async Task Association_preserves_message_boundaries_up_to_six_bytes_above_the_max_payload(int datagramsPerCall)
+    public async Task Association_preserves_message_boundaries_for_empty_to_maximum_size_messages(int datagramsPerCall)
     {
         var (a, b) = (
             await Start($"datagrams-per-call = {datagramsPerCall}"),
@@ -264,7 +264,7 @@ public sealed class SpiTests : IAsyncLifetime
     [Theory]
     [InlineData(1)]
     [InlineData(16)]
-    public async Task Transport_counts_invalid_datagrams_without_disrupting_sessions_or_amplifying_traffic(int datagramsPerCall)
+    public async Task Transport_tolerates_invalid_datagrams_without_amplifying_traffic(int datagramsPerCall)
     {
         var (a, b) = (await Start(), await Start($"datagrams-per-call = {datagramsPerCall}"));
         var (local, remote) = await Connect(a, b);
@@ -349,7 +349,7 @@ public sealed class SpiTests : IAsyncLifetime
     [InlineData("datagrams-per-call = 65", "datagrams-per-call = 65: must be 1 to 64")]
     [InlineData("fast-path = auto", "fast-path = auto: must be on or off")]
     [InlineData("ack-delay = often", "ack-delay = often: must be a duration")]
-    public void Transport_rejects_an_invalid_setting_with_its_key_value_and_limit(string hocon, string expected)
+    public void Transport_rejects_an_invalid_setting_with_an_error_that_states_the_allowed_values(string hocon, string expected)
     {
         var error = Assert.Throws<ConfigurationException>(() => NewTransport(hocon));
         Assert.Contains($"{Section}.{expected}", error.Message, StringComparison.Ordinal);
@@ -435,8 +435,8 @@ public sealed class SpiTests : IAsyncLifetime
 
         public DisassociateInfo? Info { get; private set; }
 
-        // Disassociated.Info is not public, but Akka uses it to choose between reconnecting and quarantining (see
-        // EndpointReader.HandleDisassociated in Akka.Remote).
+        // Disassociated.Info is not public, so the tests read it by reflection. Its value matters because Akka uses it to choose
+        // between reconnecting and quarantining (see EndpointReader.HandleDisassociated in Akka.Remote).
         private static readonly System.Reflection.FieldInfo InfoField = typeof(Disassociated).GetField(
             "Info",
             System.Reflection.BindingFlags.Instance

@@ -13,7 +13,10 @@ namespace Firecloud.Tests.Transport;
 /// </summary>
 internal sealed class UdpSystem : IAsyncDisposable
 {
-    /// <summary>Restores the transport's own failure detection, for tests that wait until a peer is unreachable.</summary>
+    /// <summary>
+    /// HOCON that restores the short default timeout for declaring a peer unreachable. Use it in tests that wait for a peer to
+    /// become unreachable.
+    /// </summary>
     public const string FailureDetection = "\nakka.remote.firecloud-udp.unreachable-after = 350 ms\n";
 
     private const string BaseHocon = """
@@ -109,7 +112,7 @@ internal sealed class UdpSystem : IAsyncDisposable
         AskUntilResponse(SelectActor(other, "echo"), "hi", limit);
 
     /// <summary>Repeats a request until a response arrives, and returns the elapsed time.</summary>
-    /// <remarks>Earlier requests are not cancelled, so a late response to any of them also ends the wait.</remarks>
+    /// <remarks>A request stays pending when it is retried, so a late response to any attempt also ends the wait.</remarks>
     public static async Task<TimeSpan> AskUntilResponse(ICanTell target, object request, TimeSpan? limit = null)
     {
         var watch = global::System.Diagnostics.Stopwatch.StartNew();

@@ -18,7 +18,7 @@ namespace Firecloud.Tests.Transport;
 public sealed class WallClockTests(ITestOutputHelper output)
 {
     [Fact]
-    public async Task Transport_detects_a_crash_within_600_ms_and_reaches_the_restarted_peer()
+    public async Task Transport_detects_a_peer_crash_within_600_ms()
     {
         await using var a = Start();
         var b = Start();
@@ -43,7 +43,7 @@ public sealed class WallClockTests(ITestOutputHelper output)
     [InlineData(1, 1)]
     [InlineData(1, 0)]
     [InlineData(0, 1)]
-    public async Task Transport_drops_messages_during_a_partition_and_resumes_within_400_ms(double dropIn, double dropOut)
+    public async Task Transport_recovers_within_400_ms_after_a_partition_heals(double dropIn, double dropOut)
     {
         await using var a = Start();
         await using var b = Start();
@@ -60,7 +60,7 @@ public sealed class WallClockTests(ITestOutputHelper output)
         for (var i = 0; i < 100; i++)
             a.SelectActor(b, "recorder").Tell(i);
         await UdpSystem.Until(() => a.GetPeerStatistics(b).Result.MessagesDropped >= 100, "messages are dropped", 2);
-        // The partition lasts long enough for the probe interval to reach its max of 100 ms.
+        // Keep the partition in place until the probe interval has backed off to its maximum of 100 ms.
         await Task.Delay(200);
         await a.SetFault(b, null);
         var watch = Stopwatch.StartNew();
@@ -101,7 +101,7 @@ public sealed class WallClockTests(ITestOutputHelper output)
         var done = new TaskCompletionSource();
         new Thread(() =>
         {
-            // One second is about three times the unreachable-after setting.
+            // Starve the thread pool for one second, which is about three times the timeout for declaring a peer unreachable.
             stop.Token.WaitHandle.WaitOne(TimeSpan.FromSeconds(1));
             stop.Cancel();
             done.SetResult();

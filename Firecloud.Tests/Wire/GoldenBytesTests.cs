@@ -1,4 +1,5 @@
-// Tests that every message in GoldenMessages.cs has its pinned encoding, and that every message kind has a pinned encoding.
+// Tests that every message in GoldenMessages.cs encodes to its expected (golden) bytes, and that every message kind has such a
+// test case.
 using Firecloud.Protocol.Wire;
 using Xunit;
 

@@ -1,6 +1,6 @@
-// Pins the encoded bytes of every message kind and of every kind of item within a message.
+// The expected (golden) encoding of every message kind and of every kind of item within a message.
 //
-// Only append to these cases, because different releases exchange these bytes during a rolling upgrade. A failure means that the
+// Never edit an existing case, because different releases exchange these bytes during a rolling upgrade. If a case fails, the
 // wire format has changed. Revert the change, or introduce a new message kind or format number and add cases for it.
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;

@@ -1,4 +1,4 @@
-// Tests that every encoded message decodes to the same message, and that the codec rejects all other input as malformed.
+// Tests that every message survives a round trip through the codec, and that the codec rejects malformed input.
 using System.Globalization;
 using CsCheck;
 using Firecloud.Protocol.Messages;
@@ -35,7 +35,8 @@ public class RoundTripTests(ITestOutputHelper output)
             iter: 1000
         );
 
-    // Comparing the re-encoded bytes is cheaper than comparing all fields, so that the test can run millions of cases.
+    // This test compares re-encoded bytes instead of message fields. The byte comparison is cheap enough to run millions of
+    // cases.
     [Fact]
     public void Codec_reencodes_any_decoded_message_to_the_same_bytes()
     {
@@ -100,7 +101,7 @@ public class RoundTripTests(ITestOutputHelper output)
     }
 
     [Fact]
-    public void Decoder_decodes_or_rejects_random_and_corrupt_bytes_with_bounded_allocation()
+    public void Decoder_handles_random_and_corrupt_input_with_bounded_allocation()
     {
         output.WriteLine($"FIRECLOUD_FUZZ_SEED={Seed} FIRECLOUD_FUZZ_CASES={Cases}");
         var random = new Random(Seed);
@@ -120,7 +121,7 @@ public class RoundTripTests(ITestOutputHelper output)
     }
 
     [Fact]
-    public void Decoder_rejects_an_oversized_count_or_length_without_allocating_for_it()
+    public void Decoder_rejects_an_oversized_count_or_length_before_allocating_a_buffer()
     {
         byte[] maxInt32 = [0xff, 0xff, 0xff, 0xff, 0x07]; // These bytes encode 2^31 - 1 as a varint.
         byte[] maxUInt64 = [0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0x01];
@@ -202,7 +203,8 @@ public class RoundTripTests(ITestOutputHelper output)
         }
         finally
         {
-            // In the worst case, two bytes on the wire decode to an item of a few hundred bytes in memory.
+            // Check that allocation is proportional to the input size. In the worst case, two input bytes decode to an object of
+            // a few hundred bytes.
             var allocated = GC.GetAllocatedBytesForCurrentThread() - before;
             if (allocated > 100_000 + 200 * bytes.Length)
                 Assert.Fail($"{caseName}: decoding {bytes.Length} bytes allocated {allocated} bytes.");

@@ -64,7 +64,7 @@ internal sealed class AkkaCodec(ExtendedActorSystem system) : IAkkaCodec
         var payload = GetPropertyValue(CallCodec("DecodePdu", ByteString.CopyFrom(bytes)), "Bytes");
         var container = CallCodec("DecodeMessage", payload, system.Provider, system.Provider.DefaultAddress);
         var message = GetPropertyValue(container, "MessageOption")
-            ?? throw new InvalidDataException("Akka.Remote decoded no message.");
+            ?? throw new InvalidDataException("The envelope that Akka.Remote decoded contains no message.");
         return new DecodedMessage(
             (IActorRef)GetPropertyValue(message, "Recipient")!,
             (IActorRef?)GetPropertyValue(message, "SenderOptional"),

@@ -1,4 +1,4 @@
-// The command line of the benchmarks. Each comparison alternates between the stores within one run on the local machine.
+// The command-line entry point of the benchmarks. Comparisons run all stores on the local machine, in alternating order.
 using System.CommandLine;
 using Firecloud.Bench.Cluster;
 using Firecloud.Bench.Peers;

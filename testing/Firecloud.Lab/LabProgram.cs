@@ -146,7 +146,8 @@ internal static class LabProgram
         return results;
     }
 
-    // Records a setup failure and returns null, so that the remaining scenarios still run.
+    // Runs one scenario. If the scenario cannot be set up, records the failure and returns null, so that the remaining scenarios
+    // still run.
     private static async Task<ScenarioResult?> TryRunAsync(
         ScenarioRunner runner,
         Scenario scenario,
@@ -183,8 +184,8 @@ internal static class LabProgram
         return results.Any(r => r.MissedTargets.Count > 0) ? ExitTargetMissed : 0;
     }
 
-    // Describes the slowest disk sync for the report of a missed target, because a slow sync can cause an availability gap of the
-    // same length.
+    // Describes the slowest disk sync of a run. The text is added to reports of missed availability targets, because a slow sync
+    // can stall clients for its whole duration.
     private static string DescribeSlowestSync(ScenarioResult result) =>
         result.SlowestSyncMs is { } sync
             ? string.Create(CultureInfo.InvariantCulture, $"; the slowest disk sync took {sync:0} ms")

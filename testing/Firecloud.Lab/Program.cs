@@ -1,5 +1,5 @@
 using Firecloud.Lab;
 using Firecloud.Lab.Clients;
 
-// Lock scenarios start this program with "hold-lock", so that each lock client runs in its own process.
+// The "hold-lock" argument runs this program as a lock client. Lock scenarios use it to start each client in its own process.
 return await (args is ["hold-lock", .. var rest] ? LockHolder.RunAsync(rest) : LabProgram.RunAsync(args));

@@ -12,8 +12,8 @@ internal static class CommandAudit
     /// <param name="error">The first error in the command's response, or null if the command succeeded.</param>
     public static void Log(CommandCall call, string? error)
     {
-        // EXEC ended without running its queued commands individually, so audit each command with the outcome of EXEC. A missing
-        // error means that the watched key changed, which is audited as an abort.
+        // If EXEC ended without running its queued commands one by one, audit each of them with the error of EXEC. If EXEC
+        // returned no error, the watched key has changed, so audit the commands as aborted.
         if (call.Session.Executing is { } commands)
         {
             call.Session.Executing = null;

@@ -15,7 +15,8 @@ namespace Firecloud.Server.Resp.Commands;
 internal sealed record CommandCall(RespConnection Connection, CommandSpec Spec, byte[][] Arguments)
 {
     /// <summary>
-    /// The list that collects the command's operations inside a transaction, or null if they are added to the connection's batch.
+    /// The list that collects the command's operations during a transaction. Null outside a transaction, where operations go to
+    /// the connection's batch.
     /// </summary>
     public List<RespRequest>? TransactionRequests { get; init; }
 
@@ -79,6 +80,7 @@ internal sealed record CommandCall(RespConnection Connection, CommandSpec Spec, 
         return call.Task.WaitAsync(Server.Stopping);
     }
 
-    // A placeholder for the empty key, used in requests that are refused before they are sent.
+    // Stands in for an empty key. A request with an empty key is always refused, so this placeholder is never sent to the
+    // cluster.
     private static readonly Key PlaceholderKey = new([0]);
 }

@@ -28,7 +28,7 @@ internal static class CommandCommand
         if (call.Count == 1)
             return writer => WriteInfo(writer, CommandTable.Supported);
         var (names, maxNames) = (call.Arguments[2..], call.Server.Settings.MaxPipeline);
-        // Limit the number of names, because the description of a command is many times larger than its name.
+        // Limit the number of command names per call, because a small request could otherwise produce a very large response.
         if (names.Length > maxNames)
             return Fail($"ERR COMMAND accepts at most {maxNames} command names per call (firecloud.resp.max-pipeline).");
         switch (Encoding.UTF8.GetString(call[1]).ToUpperInvariant())

@@ -4,8 +4,8 @@ using Firecloud.Server.Resp.Wire;
 namespace Firecloud.Server.Resp.Commands;
 
 /// <summary>
-/// Validates a command before it runs. The checks follow the order that Redis uses (arity, authentication, permissions), followed
-/// by Firecloud's limit on the number of keys.
+/// Validates a command before it runs. Arity, authentication and permissions are checked in the same order as in Redis.
+/// Firecloud's limit on the number of keys is checked last.
 /// </summary>
 internal static class CommandRules
 {

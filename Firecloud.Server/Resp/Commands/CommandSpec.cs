@@ -139,8 +139,8 @@ internal sealed record CommandSpec(string Name, int Arity, CommandFlags Flags)
     public Func<CommandCall, ResponseWriter>? Plan { get; init; }
 
     /// <summary>
-    /// The handler of a command that runs exclusively, after all earlier commands of the connection have completed. Commands that
-    /// modify the session or run several operations in sequence use this handler.
+    /// The handler of a command that cannot be pipelined, because it modifies the session or runs several operations in sequence.
+    /// The handler runs after all previous commands on the connection have completed.
     /// </summary>
     public Func<CommandCall, Task<ResponseWriter>>? Run { get; init; }
 

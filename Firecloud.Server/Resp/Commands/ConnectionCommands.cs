@@ -170,7 +170,7 @@ internal static class ConnectionCommands
         catch (OperationCanceledException)
         {
             call.Connection.Close();
-            // The client either sent too much data during the login or has disconnected.
+            // The login was canceled, because the client disconnected or exceeded the input limit for unauthenticated clients.
             return new LoginResult(null, RespErrors.UnauthenticatedInputTooLarge, false);
         }
         server.Audit.LogLogin(session.RemoteEndPoint, name, login);

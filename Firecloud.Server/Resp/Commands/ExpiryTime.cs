@@ -5,7 +5,8 @@ using Firecloud.Transport.Timing;
 namespace Firecloud.Server.Resp.Commands;
 
 /// <summary>
-/// The format of an expiration argument, which is in seconds or milliseconds and is either relative or a Unix timestamp.
+/// The format of an expiration argument: its unit (seconds or milliseconds), and whether it is a relative time or a Unix
+/// timestamp.
 /// </summary>
 /// <param name="UnitMs">The length of one unit of the argument, in milliseconds.</param>
 /// <param name="IsAbsolute">True if the argument is a Unix timestamp, false if it is relative to the current time.</param>
@@ -32,8 +33,8 @@ internal readonly record struct ExpiryFormat(long UnitMs, bool IsAbsolute)
         : null;
 
     /// <summary>Converts a command argument to an expiry time.</summary>
-    /// <param name="number">The argument, in the unit of this option.</param>
-    /// <param name="clock">The clock against which a relative time is checked for overflow.</param>
+    /// <param name="number">The value of the argument, in units of <see cref="UnitMs"/>.</param>
+    /// <param name="clock">The clock used to check that adding a relative time to the current time does not overflow.</param>
     /// <returns>The expiry time, or null if it is out of range.</returns>
     public ExpiryTime? ToExpiryTime(long number, TimeProvider clock)
     {
@@ -47,8 +48,8 @@ internal readonly record struct ExpiryFormat(long UnitMs, bool IsAbsolute)
 /// <summary>An absolute or relative expiration time.</summary>
 /// <param name="Ms">The Unix timestamp or the relative time, in milliseconds.</param>
 /// <param name="IsRelative">
-/// True if the time is relative. The key's owner resolves a relative time with its own clock when it applies the operation,
-/// because the local clock may be wrong.
+/// True if the time is relative. The node that owns the key converts a relative time to a timestamp when it applies the
+/// operation, so the receiving node's clock does not affect expiration.
 /// </param>
 internal readonly record struct ExpiryTime(long Ms, bool IsRelative)
 {

@@ -16,8 +16,8 @@ internal static class Glob
     public static bool Matches(ReadOnlySpan<byte> pattern, ReadOnlySpan<byte> text, bool ignoreCase = false)
     {
         var (patternIndex, textIndex) = (0, 0);
-        // The backtracking point: the pattern position after the last asterisk, and the end of the text that the asterisk has
-        // consumed.
+        // The positions to resume from after a mismatch: the pattern index after the last asterisk, and the end of the text
+        // matched by that asterisk.
         var (afterStar, starTextEnd) = (-1, 0);
         while (textIndex < text.Length)
         {

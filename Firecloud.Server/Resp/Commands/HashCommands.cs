@@ -306,8 +306,8 @@ internal static class HashCommands
     {
         var (found, bytes) = (new byte[]?[call.Count], 0L);
         var fields = new HashFields(hash);
-        // Looking up the fields in the hash's sort order finds all of them in one pass. A field that is requested twice is copied
-        // only once.
+        // Look up the fields in the hash's sort order, so that one pass finds all of them. A field that is requested twice is
+        // copied only once.
         var previousIndex = 0;
         foreach (var i in Enumerable.Range(2, call.Count - 2).OrderBy(i => call[i], HashValue.ByName))
         {

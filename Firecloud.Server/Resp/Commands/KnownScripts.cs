@@ -18,8 +18,8 @@ internal enum KnownScript
     DeleteIfEqual,
 
     /// <summary>
-    /// Sets the key's time to live to the second argument, in milliseconds, if its value equals the first argument. The script
-    /// returns 1 on success, and 0 otherwise.
+    /// Sets the key's time to live if the key's value equals the first argument. The second argument is the time to live in
+    /// milliseconds. The script returns 1 on success, and 0 otherwise.
     /// </summary>
     ExpireIfEqual,
 
@@ -67,8 +67,8 @@ internal static class KnownScripts
         if (text.Length > MaxScriptLength || !ByText.TryGetValue(Normalize(text), out var script))
             return null;
         var hash = ComputeHash(text);
-        // A client could fill the cache with whitespace variants. Clearing the cache is safe, because a client resends the text
-        // after a NOSCRIPT error.
+        // Bound the cache, because a client could fill it with copies of a script that differ only in whitespace. Clearing it is
+        // safe, because clients resend a script after a NOSCRIPT error.
         if (ByHash.Count >= MaxCachedHashes)
             ByHash.Clear();
         ByHash[hash] = script;

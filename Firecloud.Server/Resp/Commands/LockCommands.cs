@@ -1,9 +1,9 @@
 // A lock is an ordinary key with an expiration, and its value identifies the holder.
 //
 // The fencing token is the version of the write that acquired or renewed the lock, encoded as text that sorts in version order.
-// The versions of a key always increase, even across deletion and expiration, so a later holder always has a higher token. The
-// token does not fit in 64 bits, because half of a version is the ballot's random boot ID, which distinguishes the incarnations
-// of a node.
+// The versions of a key always increase, even across deletion and expiration, so each holder has a higher token than all previous
+// holders. The token is a string because a version does not fit in 64 bits: it includes a random ID that a node generates each
+// time it starts.
 using Firecloud.Protocol.Model;
 
 namespace Firecloud.Server.Resp.Commands;

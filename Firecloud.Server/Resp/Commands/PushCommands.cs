@@ -158,7 +158,8 @@ internal static class PushCommands
         var writeResponse = RespondWithSubscriptionCounts(isPattern ? "punsubscribe" : "unsubscribe", channels, counts);
         return writer =>
         {
-            // Write pending messages first, because a RESP2 client that has unsubscribed would mistake them for responses.
+            // Write pending notifications before the response. After a RESP2 client has unsubscribed, it would mistake them for
+            // command responses.
             pushes.WriteTo(writer);
             writeResponse(writer);
         };
@@ -189,8 +190,8 @@ internal static class PushCommands
         return OkOrError(await ApplyAsync(call, [text], () => call.Connection.Notifications.Watch(text)));
     }
 
-    // Establishes the required watches, and then changes the connection's subscriptions or tracking. If a watch cannot be
-    // established, the command is refused and changes nothing.
+    // Starts watching the required key prefixes, and then applies the change to the connection's subscriptions or tracking. If a
+    // watch cannot be started, returns an error without applying the change.
     private static async Task<string?> ApplyAsync(CommandCall call, HashSet<string> requiredPrefixes, Action change)
     {
         var (watches, pushes) = (call.Server.Watches, call.Connection.Notifications);

@@ -89,8 +89,8 @@ internal static class ScriptCommands
         var set = time.ApplyTo(CreateUpdate(UpdateCondition.Absent, UpdateChange.Set, holder));
         while (true)
         {
-            // The script remains atomic, because only the last operation of this loop can change the key. That operation has the
-            // same effect as running the whole script at that instant.
+            // The emulated script is still atomic. The loop ends as soon as an operation changes the key, and that single
+            // operation has the same effect as the whole script.
             var renewed = await call.RunAsync(key, renew);
             if (script == KnownScript.ExpireIfEqual || renewed is not { Kind: ResultKind.Done, Outcome: Outcome.NotMatched })
                 return RespondWithApplied(call, renewed);

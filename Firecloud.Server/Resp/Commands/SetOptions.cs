@@ -47,8 +47,8 @@ internal sealed class SetOptions
     }
 
     /// <summary>
-    /// True if the previous value is known whenever the condition holds. With NX there was no value, and with IFEQ the value was
-    /// the expected one.
+    /// True if a successful SET implies what the previous value was. With NX, the key did not exist. With IFEQ, the key had the
+    /// expected value.
     /// </summary>
     public bool ConditionImpliesPreviousValue => Condition is UpdateCondition.Absent or UpdateCondition.ValueEquals;
 

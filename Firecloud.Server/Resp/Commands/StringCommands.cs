@@ -156,7 +156,7 @@ internal static class StringCommands
         },
     ];
 
-    /// <summary>Creates a response that contains the value that a read returned.</summary>
+    /// <summary>Creates a response that contains the result of a read operation.</summary>
     public static ResponseWriter RespondWithValue(RespRequest get) =>
         writer =>
         {
@@ -199,8 +199,8 @@ internal static class StringCommands
         : RespondWithApplied(call.Submit(call[1], Operation.CompareAndSet(null, call[2])));
 
     /// <summary>
-    /// Creates a response that contains the value that an update returned. If the update's condition failed, this is the key's
-    /// current value.
+    /// Creates a response that contains the value returned by an update. If the update's condition failed, the response contains
+    /// the key's current value.
     /// </summary>
     public static ResponseWriter RespondWithReturnedValue(RespRequest request) =>
         writer =>
@@ -211,7 +211,8 @@ internal static class StringCommands
                 WriteValueIfAvailable(writer, request);
         };
 
-    // The value can be unavailable after a retry, because later writes may have replaced the result of the first attempt.
+    // Writes the returned value, or an error if the value is unavailable. This can happen after a retry, if the first attempt was
+    // applied and the key has since been overwritten.
     private static void WriteValueIfAvailable(RespWriter writer, RespRequest request)
     {
         if (request.Result.ValueKnown)
@@ -327,9 +328,7 @@ internal static class StringCommands
     public static string? FirstError(RespRequest[] requests) =>
         requests.Select(r => r.Failure).FirstOrDefault(e => e is not null);
 
-    /// <summary>
-    /// Returns the error for a multi-key write in which some writes did not complete, or null if all of them completed.
-    /// </summary>
+    /// <summary>Returns the error for a multi-key write, or null if the write completed for every key.</summary>
     public static string? GetMultiKeyWriteError(string command, RespRequest[] requests)
     {
         if (FirstError(requests) is not { } error)

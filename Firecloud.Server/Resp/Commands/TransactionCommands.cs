@@ -18,7 +18,8 @@ internal sealed record WatchedKey(Key Key, EntryVersion? Version);
 /// <summary>The commands that a client has queued between MULTI and EXEC.</summary>
 internal sealed class QueuedCommands
 {
-    // A placeholder for a queued command, so that the command is audited when it runs rather than when it is queued.
+    // The command definition that the audit log sees while a command is being queued. It has no flags, so the command is not
+    // audited until EXEC runs it.
     private static readonly CommandSpec Queued = new("QUEUED", -1, CommandFlags.None) { Summary = "", Group = "" };
 
     private readonly List<CommandCall> _calls = [];
@@ -38,7 +39,9 @@ internal sealed class QueuedCommands
 
     /// <summary>Queues a command, or marks the transaction as failed if the command is not allowed.</summary>
     /// <param name="call">The command to queue.</param>
-    /// <param name="error">The error from earlier validation of the command, or null if it passed.</param>
+    /// <param name="error">
+    /// The error that the caller found when it validated the command, or null if the command is valid.
+    /// </param>
     /// <returns>The call to audit and the immediate response, which is QUEUED or an error.</returns>
     public (CommandCall Call, ResponseWriter Response) Add(CommandCall call, string? error)
     {
@@ -170,8 +173,8 @@ internal static class TransactionCommands
         return writer => writer.Ok();
     }
 
-    // The watched key is cleared when the response is written. WATCH also takes effect at that point, so pipelined commands stay
-    // in order.
+    // Clears the watched key when the response is written, not when the command is parsed. WATCH does the same, so pipelined
+    // WATCH and UNWATCH commands take effect in order.
     private static ResponseWriter Unwatch(RespSession session) =>
         writer =>
         {

@@ -1,6 +1,5 @@
-// Kestrel buffers up to MaxReadAhead bytes per connection, which is more than an unauthenticated client may send. While such a
-// client waits for a result, this class therefore keeps reading its input, in order to enforce the limit and to detect a
-// disconnect.
+// Kestrel buffers up to MaxReadAhead bytes per connection, which is more than an unauthenticated client may send. To enforce the
+// lower limit and to detect a disconnect, this class keeps reading while an unauthenticated client waits for a result.
 using System.Buffers;
 using System.IO.Pipelines;
 
@@ -21,13 +20,13 @@ internal sealed class ClientInput(PipeReader pipe)
 
     private long _consumedBytes; // The number of bytes that the parser consumed while the client was unauthenticated.
 
-    // The number of buffered bytes that read-ahead has examined but the parser has not consumed. Later calls to AdvanceTo must
-    // also report these bytes as examined.
+    // The number of buffered bytes that ReadAheadAsync has marked as examined and that the parser has not consumed yet. Each
+    // subsequent AdvanceTo call must mark at least these bytes as examined.
     private long _examinedBytes;
 
     /// <summary>
-    /// Waits for input that has not been examined yet. If the result is marked as canceled, the caller must parse the buffered
-    /// bytes again.
+    /// Waits for new input from the client. A canceled result means that the caller must parse the bytes that are already
+    /// buffered.
     /// </summary>
     public ValueTask<ReadResult> ReadAsync() => pipe.ReadAsync();
 
@@ -71,7 +70,9 @@ internal sealed class ClientInput(PipeReader pipe)
     /// <param name="bufferedBytes">The number of buffered bytes that the parser has not consumed yet.</param>
     public bool ExceedsUnauthenticatedLimit(long bufferedBytes) => _consumedBytes + bufferedBytes > MaxUnauthenticatedBytes;
 
-    /// <summary>Resets the count of unauthenticated bytes after the client logs in or out.</summary>
+    /// <summary>
+    /// Resets the count of bytes received while the client was unauthenticated. Called when the client logs in or out.
+    /// </summary>
     public void ResetUnauthenticatedBytes() => _consumedBytes = 0;
 
     /// <summary>Awaits an operation for an unauthenticated client while continuing to read the client's input.</summary>

@@ -12,7 +12,7 @@ internal static class HttpGuard
 {
     /// <summary>
     /// Returns true if the command looks like a line of an HTTP request: <c>POST …</c>, <c>Host: …</c> or <c>METHOD path
-    /// HTTP/1.1</c>. The last form is ignored if the line is also a valid Redis command.
+    /// HTTP/1.1</c>. A valid Redis command that happens to end in <c>HTTP/1.1</c> is not treated as HTTP.
     /// </summary>
     /// <param name="arguments">The command name followed by its arguments.</param>
     public static bool IsHttp(byte[][] arguments)

@@ -26,7 +26,8 @@ internal sealed class RespRequest : PendingRequest
 {
     private readonly RespBatch _batch;
     private readonly CommandSpec _spec;
-    private long _delta; // The amount of this increment alone, excluding coalesced increments.
+    // The amount of this request's own increment, excluding any increments that were coalesced into it.
+    private long _delta;
     private bool _isSum;
 
     /// <param name="batch">The batch that the request belongs to.</param>
@@ -57,8 +58,8 @@ internal sealed class RespRequest : PendingRequest
     /// </summary>
     public string? Error => Failure ?? (HasWrongType ? RespErrors.WrongType : null);
 
-    // The key's owner reports a write to a value of the wrong type as NotANumber. An increment of a non-numeric value has the
-    // same outcome, so increments also need a check of the value's type.
+    // True if the key holds a different type than the command requires. The outcome NotANumber means either a wrong type or an
+    // increment of a non-numeric value, so for increments the value's type is checked as well.
     private bool HasWrongType
     {
         get
@@ -77,7 +78,7 @@ internal sealed class RespRequest : PendingRequest
     public RespRequest? Next { get; set; }
 
     /// <summary>
-    /// The next request in the chain of coalesced requests, which share this request's result instead of being sent.
+    /// The next request in the list of coalesced requests. Those requests are not sent, and share the result of this request.
     /// </summary>
     public RespRequest? Coalesced { get; set; }
 
@@ -98,7 +99,7 @@ internal sealed class RespRequest : PendingRequest
 
     /// <summary>Coalesces the previous request into this one, so that only this request is sent.</summary>
     /// <param name="previous">
-    /// The previous request, including any requests already coalesced into it. <see cref="CanCoalesceWith"/> must be true for it.
+    /// The previous request for the same key. The caller must first check it with <see cref="CanCoalesceWith"/>.
     /// </param>
     public void CoalesceWith(RespRequest previous)
     {
@@ -238,12 +239,15 @@ internal sealed class RespBatch(FirecloudNode node, long maxBytes, ClientMemoryA
         if (_initialRequests.Count == 1)
             node.Submit(_initialRequests[0]);
         else
-            // Submit a copy, because the list is cleared when the batch completes, and the node may still be iterating over it.
+            // Submit a copy of the list. The original is cleared when the batch completes, which can happen while the node is
+            // still iterating.
             node.Submit(_initialRequests.ToArray());
         return done.Task;
     }
 
-    /// <summary>Cancels the wait for the current batch and for all later batches. This method is thread-safe.</summary>
+    /// <summary>
+    /// Cancels the task that <see cref="RunAsync"/> returned, and the tasks of all future calls. This method is thread-safe.
+    /// </summary>
     public void Abandon()
     {
         _isAbandoned = true;
@@ -262,7 +266,7 @@ internal sealed class RespBatch(FirecloudNode node, long maxBytes, ClientMemoryA
 
     internal void Send(RespRequest request) => node.Submit(request);
 
-    /// <summary>Sends a chain of additional requests, and adds them to the number of requests that the batch waits for.</summary>
+    /// <summary>Sends a chain of additional requests. The batch does not complete until they have completed too.</summary>
     /// <param name="first">The first request of the chain. The others are sent in order as each one completes.</param>
     /// <param name="count">The number of additional requests.</param>
     internal void SendAdditional(RespRequest first, int count)

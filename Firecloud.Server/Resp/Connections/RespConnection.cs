@@ -37,8 +37,8 @@ internal sealed class RespConnection
     private (byte[] Name, CommandSpec? Spec) _lastLookup = ([], null);
     private bool _closing;
 
-    // The bytes charged to this client: unprocessed input, commands queued for EXEC, data that a command retains for its
-    // response, and output that the client has not read yet.
+    // The client's memory usage in bytes, by category: unprocessed input, commands queued for EXEC, data held for a pending
+    // response, and unread output.
     private long _inputBytes;
     private long _queuedBytes;
     private long _retainedBytes;
@@ -81,8 +81,9 @@ internal sealed class RespConnection
     public void Abort(string reason)
     {
         IsAborted = true;
-        _context.Abort(new ConnectionAbortedException(reason)); // Ends any wait for the client.
-        Batch.Abandon(); // Ends any wait for the node.
+        // Cancels any pending read from or write to the client.
+        _context.Abort(new ConnectionAbortedException(reason));
+        Batch.Abandon(); // Cancels the wait for operations that the node is still running.
     }
 
     /// <summary>Charges the client for the memory that a non-pipelined command holds until its response is written.</summary>
@@ -148,8 +149,8 @@ internal sealed class RespConnection
             // outcome.
             foreach (var (call, _) in _responses)
                 CommandAudit.Log(call, RespErrors.ConnectionClosedInFlight);
-            // Release everything explicitly, because the node keeps a reference to the batch while any of its operations is in
-            // flight.
+            // Release the client's memory and subscriptions explicitly. Garbage collection is not enough, because the node still
+            // references the batch while any of its operations is in flight.
             Notifications.MarkDisconnected();
             Server.Watches.UnsubscribeAll(Notifications);
             MemoryAccount.Release();
@@ -159,8 +160,7 @@ internal sealed class RespConnection
         }
     }
 
-    // Cancels all pending waits, so that the connection notices that its client was evicted. This method is called on another
-    // thread.
+    // Called on a thread pool thread when the client is evicted. Cancels all pending waits, so that the connection can close.
     private void OnEvicted()
     {
         _eviction.Cancel();
@@ -188,8 +188,8 @@ internal sealed class RespConnection
             {
                 if (evictionError is null)
                 {
-                    // Usually only the batch completes asynchronously. Awaiting it in this long-running method avoids an
-                    // allocation per batch.
+                    // Await the batch here rather than in a helper method, which would allocate a state machine for every batch.
+                    // The other two calls usually complete synchronously.
                     await ExecuteAsync();
                     await Batch.RunAsync();
                     await WriteResponsesAsync();
@@ -317,8 +317,8 @@ internal sealed class RespConnection
         while (_responses.TryDequeue(out var next))
         {
             WriteResponse(next.Call, next.Response);
-            // All values have been copied to the output. Release them now, so that they are not counted twice while the client
-            // reads.
+            // After the last response, all values have been copied to the output buffer. Clear the batch before flushing, so that
+            // the client is not charged for both copies.
             if (_responses.Count == 0)
                 Batch.Clear();
             if (_writer.BytesWritten >= FlushThresholdBytes)
@@ -326,7 +326,8 @@ internal sealed class RespConnection
         }
     }
 
-    // No further responses may be written for an evicted client, because some of its values may have been discarded.
+    // Throws if the client was evicted. No further responses may be written to it, because eviction can discard the values that
+    // they need.
     private void ThrowIfEvicted()
     {
         if (MemoryAccount.IsEvicted)
@@ -360,7 +361,8 @@ internal sealed class RespConnection
     }
 
     private Task<FlushResult> WaitForFlushAsync(Task<FlushResult> flush) =>
-        // The client may have closed its sending side and still be waiting for the responses.
+        // Keep waiting for the flush even if the input has ended, because a client may close its sending side and still read
+        // responses.
         Session.User
             is null
             ? _input.RunWhileReadingAsync(cancellationToken => WaitForFlushAsync(flush, cancellationToken))

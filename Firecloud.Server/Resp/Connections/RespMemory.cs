@@ -3,8 +3,8 @@
 // that address. A user who exhausts the memory therefore harms only their own connections, and gains nothing by opening more of
 // them.
 //
-// Each kind of usage (buffered input, values for pending responses, unread output) is counted in multiples of 64 KiB, rounded
-// down. A client that stays below 64 KiB never accesses the shared state.
+// Each kind of usage (buffered input, values for pending responses, unread output) is rounded down to a multiple of 64 KiB. A
+// client that stays below 64 KiB therefore never takes the shared lock.
 //
 // A client's account is updated by its connection and by the threads that complete its operations. The eviction callback runs on
 // a thread pool thread.
@@ -86,7 +86,8 @@ internal sealed class RespMemory(long limit)
         return group;
     }
 
-    // The memory is released from the total immediately, because the evicted connection frees it shortly afterwards.
+    // Evicts a client. Its usage is subtracted from the total immediately, although the connection frees the memory slightly
+    // later.
     private void Evict(ClientMemoryAccount account)
     {
         account.IsEvicted = true;
@@ -124,7 +125,8 @@ internal sealed class MemoryAccountGroup((string User, IPAddress Address) name)
 /// </param>
 internal sealed class ClientMemoryAccount(RespMemory memory, IPAddress address, Func<string> user, Action onEvicted)
 {
-    // Cleared on disconnect, because the node may reference this account after the connection has closed.
+    // The eviction callback. It is cleared on disconnect, so that a remaining reference to this account does not keep the closed
+    // connection alive.
     private Action? _onEvicted = onEvicted;
     private volatile bool _isEvicted;
     private volatile bool _isClosed;

@@ -201,8 +201,8 @@ internal sealed class RespServer : IAsyncDisposable
     }
 
     /// <summary>
-    /// Counts a client that has logged out as unauthenticated again. If the limit for unauthenticated connections has been
-    /// reached, another such connection is closed.
+    /// Moves a client that has logged out back to the pool of unauthenticated connections. If that pool is full, one of its
+    /// connections is closed.
     /// </summary>
     public void LogOut(ConnectionSlot slot)
     {
@@ -311,7 +311,9 @@ internal sealed class RespServer : IAsyncDisposable
             + "firecloud.resp.protected-mode = off.";
     }
 
-    /// <summary>Returns the principal of a client at this address that has not logged in, or null if it must log in.</summary>
+    /// <summary>
+    /// Returns the principal for unauthenticated clients at the given address, or null if such clients must log in.
+    /// </summary>
     internal Principal? GetAnonymousPrincipal(IPAddress? clientAddress)
     {
         var anonymous = Node.Settings.Access.Anonymous;
@@ -376,7 +378,7 @@ internal sealed class RespServer : IAsyncDisposable
             .ConfigureKestrel(options =>
             {
                 options.AddServerHeader = false;
-                // Closing connections are included, because each of them still holds a file descriptor.
+                // The limit includes connections that are being closed, because each of them still holds a file descriptor.
                 options.Limits.MaxConcurrentConnections = limits.Clients + limits.Unauthenticated + limits.Closing;
                 options.Listen(address, listen =>
                 {

@@ -43,7 +43,9 @@ internal sealed class RespSession(TimeProvider time)
     /// <summary>The user of the connection, or null if the client has not authenticated.</summary>
     public Principal? User { get; set; }
 
-    /// <summary>The principal of this client when it is not logged in, or null if it must log in.</summary>
+    /// <summary>
+    /// The principal that applies while the client is not logged in, or null if anonymous access is not allowed.
+    /// </summary>
     public Principal? Anonymous { get; init; }
 
     /// <summary>The commands of the running EXEC that have not yet been written to the audit log.</summary>
@@ -56,7 +58,8 @@ internal sealed class RespSession(TimeProvider time)
     public bool WantsReplies { get; set; } = true;
 
     /// <summary>
-    /// The number of responses, including the current one, that remain to be suppressed after CLIENT REPLY SKIP.
+    /// The number of responses still to be suppressed because of CLIENT REPLY SKIP, including the response to the current
+    /// command.
     /// </summary>
     public int RepliesToSkip { get; set; }
 

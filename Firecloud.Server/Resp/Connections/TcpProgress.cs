@@ -6,8 +6,8 @@ namespace Firecloud.Server.Resp.Connections;
 /// <summary>Reads TCP statistics and configures TCP keep-alive for client sockets.</summary>
 internal static class TcpProgress
 {
-    // These constants come from Linux tcp(7) and linux/tcp.h. The field offset is stable, because struct tcp_info only grows at
-    // its end.
+    // Constants for reading the Linux TCP_INFO socket option (see tcp(7) and linux/tcp.h). The offset of tcpi_bytes_acked is
+    // stable, because new fields are only appended to struct tcp_info.
     private const int TcpProtocolLevel = 6;
     private const int TcpInfoOption = 11;
     private const int BytesAckedOffset = 120;

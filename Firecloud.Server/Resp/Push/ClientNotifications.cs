@@ -25,7 +25,7 @@ internal sealed class ClientNotifications(RespConnection connection, Action wake
     /// <summary>The maximum number of channels and patterns that one client can subscribe to.</summary>
     public const int MaxSubscriptions = 1024;
 
-    // The limit in bytes, which applies separately to the queued messages and to the tracked keys.
+    // The maximum total size of the queued messages, in bytes. The tracked keys have a separate limit of the same size.
     private const long MaxBufferedBytes = 8 << 20;
     private const int EntryOverheadBytes = 100; // The estimated overhead of a tracked key or queued message, in bytes.
 
@@ -38,7 +38,7 @@ internal sealed class ClientNotifications(RespConnection connection, Action wake
     // The keys that the client has read and may have cached.
     private readonly HashSet<byte[]> _trackedKeys = new(BytesComparer.Instance);
 
-    // Maps each subscribed channel or pattern to the prefix of the keys that it can report on.
+    // Maps each subscribed channel or pattern to the common prefix of the keys that it covers.
     private readonly Dictionary<byte[], string> _channels = new(BytesComparer.Instance);
     private readonly Dictionary<byte[], string> _patterns = new(BytesComparer.Instance);
 
@@ -88,7 +88,9 @@ internal sealed class ClientNotifications(RespConnection connection, Action wake
     /// <summary>Returns true if tracking can be enabled in the given mode. The mode cannot change while tracking is on.</summary>
     public bool CanEnableTracking(bool isBroadcast) => isBroadcast ? !_tracksReadKeys : _broadcastPrefixes is null;
 
-    /// <summary>Enables tracking, or adds prefixes to it.</summary>
+    /// <summary>
+    /// Enables tracking for client-side caching. If broadcast tracking is already enabled, adds the given prefixes to it.
+    /// </summary>
     /// <param name="prefixes">The prefixes for broadcast mode, or null to track the keys that the client reads.</param>
     public void EnableTracking(IReadOnlySet<string>? prefixes)
     {
@@ -116,7 +118,10 @@ internal sealed class ClientNotifications(RespConnection connection, Action wake
             _watchedPrefix = prefix;
     }
 
-    /// <summary>Records the keys of a read-only command before it runs, if the client tracks the keys that it reads.</summary>
+    /// <summary>
+    /// Records the keys that a read-only command is about to read, so that the client is notified when they change. Does nothing
+    /// unless the client has enabled tracking of reads.
+    /// </summary>
     public void TrackReads(CommandSpec spec, byte[][] arguments)
     {
         if (!_tracksReadKeys || !spec.Flags.HasFlag(CommandFlags.ReadOnly))
@@ -135,8 +140,8 @@ internal sealed class ClientNotifications(RespConnection connection, Action wake
     }
 
     /// <summary>
-    /// Invalidates the client's entire cache after the connection switches users, because the new user may not be notified about
-    /// keys that the previous user cached.
+    /// Invalidates the client's entire cache when the connection switches users. The new user may lack access to the cached keys,
+    /// and would then miss their invalidations.
     /// </summary>
     public void OnUserChanged()
     {
@@ -150,7 +155,7 @@ internal sealed class ClientNotifications(RespConnection connection, Action wake
     /// <summary>Subscribes the client to a channel or pattern.</summary>
     /// <param name="channel">The channel name or pattern.</param>
     /// <param name="isPattern">True if the name is a pattern, false if it is a channel.</param>
-    /// <param name="prefix">The prefix of the keys that the subscription can report on.</param>
+    /// <param name="prefix">The common prefix of the keys that the subscription covers.</param>
     public void Subscribe(byte[] channel, bool isPattern, string prefix)
     {
         lock (_lock)
@@ -184,7 +189,8 @@ internal sealed class ClientNotifications(RespConnection connection, Action wake
             hasPendingMessages = _pendingMessages.Count > 0;
             UpdateMemoryUsage();
         }
-        // Wake the connection from the thread pool, because otherwise it could continue to run inline on the watch's thread.
+        // Wake the connection from the thread pool. A direct call could run the connection's code on the thread that delivers
+        // watch events.
         if (hasPendingMessages)
             ThreadPool.UnsafeQueueUserWorkItem(static w => w(), wake, preferLocal: false);
     }

@@ -12,7 +12,7 @@ namespace Firecloud.Server.Resp.Push;
 /// </summary>
 internal interface IKeySubscriber
 {
-    /// <summary>True if the subscriber has disconnected and must not be given new prefixes.</summary>
+    /// <summary>True if the subscriber has disconnected, in which case it cannot subscribe to more prefixes.</summary>
     bool IsDisconnected { get; }
 
     /// <summary>Gets the name of the subscriber's user. All connections of a user share one quota of watched prefixes.</summary>
@@ -31,36 +31,41 @@ internal interface IKeySubscriber
 /// <summary>
 /// Manages the key watches of one Redis protocol server. All clients that subscribe to the same prefix share a single watch.
 /// </summary>
-/// <param name="client">Reads from the local node, or from other nodes while the local node cannot serve.</param>
-/// <param name="time">The clock that measures how long a released prefix still counts against a quota.</param>
-/// <param name="warn">Logs the reason why a watch failed.</param>
+/// <param name="client">
+/// A function that returns the client used to run the watches. The client reads from the local node, and falls back to other
+/// nodes while the local node is unavailable.
+/// </param>
+/// <param name="time">
+/// The clock that measures how long a prefix still counts against a user's quota after its watch has ended.
+/// </param>
+/// <param name="warn">A callback that logs the reason why a watch failed.</param>
 internal sealed class KeyWatches(Func<FirecloudClient> client, TimeProvider time, Action<string>? warn = null) : IDisposable
 {
     private const int MaxPrefixes = 512;
     private const int MaxPrefixesPerClient = 64;
     private static readonly TimeSpan RetryDelay = TimeSpan.FromSeconds(1);
 
-    // Fail the watch when it stalls, so that its subscribers receive a gap. A partitioned node receives no changes, and its
-    // subscribers would otherwise continue to trust stale caches.
+    // Make a stalled watch fail, so that its subscribers learn that they may have missed changes. Otherwise, the clients of a
+    // partitioned node would keep using stale cache entries.
     private static readonly WatchOptions Options = new() { OnlyChanges = true, OnStall = WatchOptions.FailOnStall };
 
     private readonly Lock _lock = new();
     private readonly Dictionary<string, KeyWatch> _byPrefix = [];
 
-    // Maps each subscriber and prefix to the requester whose quota is charged for the watch.
+    // For each subscriber, maps each watched prefix to the user whose quota is charged for it.
     private readonly Dictionary<IKeySubscriber, Dictionary<string, Requester>> _prefixesBySubscriber = [];
     private readonly UserPrefixQuota _quota = new(MaxPrefixes);
     private readonly CancellationTokenSource _stopping = new();
 
     /// <summary>
-    /// Adds prefixes to a subscriber and waits until their watches are established. The subscriber keeps its other prefixes. Call
-    /// <see cref="Retain"/> afterwards to release the prefixes that turn out to be unused.
+    /// Subscribes to additional key prefixes and waits until their watches are established. Afterwards, the caller must call
+    /// <see cref="Retain"/> to release any prefixes that the subscriber does not need.
     /// </summary>
     /// <param name="subscriber">The subscriber that receives the events.</param>
     /// <param name="prefixes">The key prefixes to add.</param>
     /// <returns>
-    /// The error for the client, or null on success. After success, the subscriber receives every later change, or a gap event if
-    /// changes were missed.
+    /// Null on success, or the error for the client. After a successful call, the subscriber receives every subsequent change, or
+    /// a gap event if changes were missed.
     /// </returns>
     public async Task<string?> SubscribeAsync(IKeySubscriber subscriber, IReadOnlySet<string> prefixes)
     {
@@ -158,7 +163,8 @@ internal sealed class KeyWatches(Func<FirecloudClient> client, TimeProvider time
         private static TaskCompletionSource<string?> NewAttempt() => new(TaskCreationOptions.RunContinuationsAsynchronously);
 
 #pragma warning disable CA1031 // Catch all exceptions: if the loop ended, subscribed clients would silently miss changes.
-        // The loop runs while the watch has subscribers. It reports each failure as a gap and restarts the watch.
+        // Runs the watch until it is stopped. After each failure, notifies the subscribers that they may have missed changes and
+        // restarts the watch.
         private async Task RunAsync(Func<FirecloudClient> client, string prefix, Action<string>? warn, CancellationToken stop)
         {
             for (var hasFailed = false; !stop.IsCancellationRequested; hasFailed = true)
@@ -167,8 +173,8 @@ internal sealed class KeyWatches(Func<FirecloudClient> client, TimeProvider time
                 {
                     await foreach (var watchEvent in client().WatchAsync(prefix, Options, stop))
                     {
-                        // The watch has recovered from a failure that was already reported as a gap. Report another gap, because
-                        // subscribers may have cached keys while the watch was down.
+                        // The watch has recovered from a failure. Send the subscribers a second gap event, because they may have
+                        // cached keys since the failure was reported.
                         if (hasFailed)
                             Notify(prefix, Gap);
                         hasFailed = false;

@@ -45,7 +45,8 @@ internal static class RespErrors
     private const int MaxExcerptLength = 128;
 
     /// <summary>
-    /// Gets the error prefixes that have a Firecloud-specific meaning, with the descriptions that appear in COMMANDS.md.
+    /// Gets the error prefixes that have a Firecloud-specific meaning, with their descriptions for the generated command
+    /// reference.
     /// </summary>
     public static IReadOnlyList<(string Prefix, string Meaning)> Prefixes { get; } =
     [

@@ -50,8 +50,8 @@ internal sealed class RespParser(int maxBytes)
     private long _returnedBytes;
 
     /// <summary>
-    /// Gets the memory, in bytes, used by the commands returned since the last <see cref="Release"/> and by the partially parsed
-    /// command.
+    /// Gets the number of bytes held by parsed commands that have not been released with <see cref="Release"/>, plus any
+    /// partially parsed command.
     /// </summary>
     public long RetainedBytes => _returnedBytes + _currentBytes - (_bulkLength < 0 ? 0 : _bulkLength + ArgumentOverheadBytes);
 
@@ -62,7 +62,7 @@ internal sealed class RespParser(int maxBytes)
     public string? Error { get; private set; }
 
     /// <summary>
-    /// Stops counting the memory of the commands returned so far. Call this method after those commands have completed.
+    /// Removes the commands parsed so far from <see cref="RetainedBytes"/>. Call this method after those commands have completed.
     /// </summary>
     public void Release() => _returnedBytes = 0;
 
@@ -108,8 +108,8 @@ internal sealed class RespParser(int maxBytes)
         return Error is null ? ParseStatus.NeedsMore : ParseStatus.Invalid;
     }
 
-    // The fast path for short commands that lie entirely within one buffer segment. Returns the number of bytes consumed, or 0 to
-    // leave the command and any error handling to the general path.
+    // Parses a short command that lies entirely within one buffer segment. Returns the number of bytes consumed, or 0 if the
+    // caller must fall back to the general parser, which also reports errors.
     private int TryParseFast(ReadOnlySpan<byte> input, out byte[][] command)
     {
         command = [];
@@ -149,7 +149,8 @@ internal sealed class RespParser(int maxBytes)
         return length > 0 && line[end..].StartsWith("\r\n"u8) ? length : -1;
     }
 
-    // Reuses the previous name array if the name is the same, because clients usually repeat the same command.
+    // Returns the command name as an array. Reuses the previous command's array if the name is the same, because clients often
+    // repeat a command.
     private byte[] InternName(ReadOnlySpan<byte> name) => name.SequenceEqual(_lastName) ? _lastName : _lastName = name.ToArray();
 
     private static byte FirstByte(in ReadOnlySequence<byte> input)

@@ -61,7 +61,7 @@ internal sealed class RespWriter(IBufferWriter<byte> output)
     /// <summary>Writes a RESP integer.</summary>
     public void Integer(long number) => WriteHeader((byte)':', number);
 
-    /// <summary>Writes a Boolean as the integer 1 or 0, as Redis does for all of the commands that Firecloud supports.</summary>
+    /// <summary>Writes a Boolean as the integer 1 or 0, as Redis does.</summary>
     public void Flag(bool value) => WriteRaw(value ? ":1\r\n"u8 : ":0\r\n"u8);
 
     /// <summary>Writes a bulk string, or a RESP null if the value is null.</summary>

@@ -141,8 +141,8 @@ internal sealed class BottleneckNetwork
             delay += (long)(_busyUntil - Now);
         }
         else
-            // Acknowledgements get jitter, because otherwise the senders whose packets just left the queue would always take the
-            // freed space.
+            // Delay each acknowledgement by a random amount. Without this jitter, a sender whose packet has just left the queue
+            // would always refill the freed space and starve the other senders.
             delay += _random.NextInt64(RoundTripUs / 2);
         _network.Enqueue((from.Peer, datagram.ToArray()), Now + delay);
     }

@@ -14,8 +14,8 @@ public class LossDetectionTests
         var rtt = new RttEstimator();
         rtt.OnSample(10_000, 0, 2_000);
         Assert.Equal((10_000, 5_000), (rtt.SmoothedUs, rtt.VariationUs));
-        // The adjusted RTT is 17,000, so the variation is (3 * 5,000 + 7,000) / 4 and the smoothed RTT is (7 * 10,000 + 17,000) /
-        // 8.
+        // The 18,000 us sample minus the 1,000 us ACK delay is 17,000 us. The variation becomes (3 * 5,000 + 7,000) / 4, and the
+        // smoothed RTT becomes (7 * 10,000 + 17,000) / 8.
         rtt.OnSample(18_000, 1_000, 2_000);
         Assert.Equal((10_875, 5_500), (rtt.SmoothedUs, rtt.VariationUs));
         rtt.OnSample(18_000, 90_000, 2_000); // The ACK delay that the peer reports is capped at the max ACK delay.
@@ -43,7 +43,7 @@ public class LossDetectionTests
         var (acked, lost) = (new List<SentPacket>(), new List<SentPacket>());
         loss.OnAck(CreateAck(4), 10_400, acked, lost);
         Assert.Equal([4L], acked.Select(p => p.Number));
-        // Packets 0 and 1 are at least 3 below the largest acknowledged packet.
+        // Packets 0 and 1 are declared lost, because their numbers are at least 3 below that of the acknowledged packet 4.
         Assert.Equal([0L, 1L], lost.Select(p => p.Number));
         Assert.Equal(20, loss.BytesInFlight);
         // Packet 2 is declared lost 9/8 of an RTT after it was sent.

@@ -107,8 +107,8 @@ public class LossTests(ITestOutputHelper output)
     [Fact]
     public void Session_rarely_duplicates_packets_when_loss_is_caused_by_queue_overflow()
     {
-        // Each of 300 senders writes a message every 2 ms, which is 150,000 datagrams of about 170 bytes per second. At 20 bytes
-        // per microsecond, the queue carries only about 118,000 per second.
+        // Overload the queue: 300 senders each write one message of about 170 bytes every 2 ms, for a total of 150,000 datagrams
+        // per second. The queue drains only about 118,000 datagrams per second.
         var network = new BottleneckNetwork(1, senders: 300)
         {
             BytesPerMicrosecond = 20,
@@ -188,7 +188,7 @@ public class LossTests(ITestOutputHelper output)
         Assert.Equal(68_680, window.Bytes); // Losses of packets that were sent before the window shrank are ignored.
         for (var i = 0; i < 69; i++)
             window.OnAcked(1_000, 31, 68_680, nowUs: 40);
-        // The window grows by 1/256 of its maximum for each full window that is acknowledged.
+        // In congestion avoidance, the window grows by 1/256 of its maximum size each time a full window of data is acknowledged.
         Assert.InRange(window.Bytes, 68_680 + 980, 68_680 + 1_000);
         for (var i = 0; i < 60; i++)
             window.OnLost(sentAtUs: 41);
@@ -203,7 +203,7 @@ public class LossTests(ITestOutputHelper output)
     }
 
     [Fact]
-    public void ReorderingThresholds_grow_with_each_spurious_loss_up_to_a_limit_and_later_reset()
+    public void ReorderingThresholds_stay_raised_only_while_spurious_losses_occur()
     {
         var reordering = new ReorderingThresholds();
         reordering.OnLost(10);

@@ -182,7 +182,8 @@ public class PathMtuTests
         Assert.False(mtu.DetectBlackHole());
         for (var i = 0; i < PathMtu.BlackHoleLosses; i++)
             mtu.OnLost(9_000, isProbe: false, 3);
-        // If no packet of any size is acknowledged, the cause is a link failure and not an MTU black hole.
+        // So far, no packet of any size has been acknowledged since the losses began. That indicates a link failure rather than
+        // an MTU black hole.
         Assert.False(mtu.DetectBlackHole());
         mtu.OnAcked(500, isProbe: false, 4);
         Assert.True(mtu.DetectBlackHole());

@@ -66,7 +66,7 @@ public class AckRangesTests
     }
 
     [Fact]
-    public void AckRanges_stays_bounded_and_treats_evicted_packet_numbers_as_duplicates()
+    public void AckRanges_treats_packet_numbers_evicted_by_its_size_limit_as_duplicates()
     {
         var ranges = new AckRanges();
         for (var i = 0; i < 10_000; i += 2)

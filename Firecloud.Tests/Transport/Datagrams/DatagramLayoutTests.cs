@@ -139,7 +139,7 @@ public class DatagramLayoutTests
                 + Convert.ToHexString(key),
             Convert.ToHexString(bytes, 0, length)
         );
-        // A Hello from a later, compatible version is parsed even though it has additional trailing bytes.
+        // A Hello from a newer, compatible protocol version is parsed even though it has additional trailing bytes.
         byte[] later = [.. bytes[..length], 7, 7, 7];
         (later[45], later[47]) = (5, 47);
         Assert.True(Hello.TryRead(later, out var read));
@@ -150,7 +150,8 @@ public class DatagramLayoutTests
         (later[46], later[47]) = (5, 0);
         Assert.True(Hello.TryRead(later, out read));
         Assert.Equal(new VersionRange(5, 5), read.Versions);
-        // These payloads are malformed: the length is too small, the length is too large, the min version exceeds the max.
+        // Each case corrupts one byte. The first makes the length too small, the second makes it too large, and the third makes
+        // the minimum version exceed the maximum version.
         foreach (var (offset, value) in new[] { (47, 43), (47, 250), (46, 5) })
         {
             var bad = bytes[..length];

@@ -28,7 +28,7 @@ public sealed class RouteFaultTests(ITestOutputHelper output) : IAsyncLifetime
     public static TheoryData<string, string> FailureTopologies =>
         new()
         {
-            // Each pair of digits names a failed directed link by its source node and its destination node.
+            // Each pair of digits is a link that fails in one direction. For example, "02" is the link from node 0 to node 2.
             { "chain 0-1-2-3", "02 20 03 30 13 31" },
             { "star around 1", "02 20 03 30 23 32" },
             { "one link in both directions", "03 30" },
@@ -42,10 +42,11 @@ public sealed class RouteFaultTests(ITestOutputHelper output) : IAsyncLifetime
     public Task All_pairs_of_nodes_keep_exchanging_messages_when_links_fail(string name, string failedLinks) =>
         FailAndRestoreLinksAsync(name, failedLinks, hocon: "");
 
-    // This variant needs a machine that is not overloaded. RoutedMeshTests checks the same timing on virtual time.
+    // This test depends on real-time deadlines, so it can fail on an overloaded machine. RoutedMeshTests checks the same
+    // deadlines in virtual time.
     [Theory, MemberData(nameof(FailureTopologies))]
     [Trait("Category", "Soak")]
-    public Task Routes_change_before_any_peer_becomes_unreachable(string name, string failedLinks) =>
+    public Task Transport_reroutes_around_failed_links_before_any_peer_is_declared_unreachable(string name, string failedLinks) =>
         FailAndRestoreLinksAsync(name, failedLinks, UdpSystem.FailureDetection);
 
     private async Task FailAndRestoreLinksAsync(string name, string failedLinks, string hocon)
@@ -177,7 +178,8 @@ public sealed class RouteFaultTests(ITestOutputHelper output) : IAsyncLifetime
             ).Write(datagram);
             ChecksumSeal.Instance.Seal(datagram);
             await nonMember.SendAsync(datagram);
-            // Batches of 50 fit into the small receive buffer that a process without privileges gets.
+            // Wait for the node after every 50 datagrams. A larger batch could overflow the small socket receive buffer of an
+            // unprivileged process.
             if (i % 50 == 49)
                 await UdpSystem.Until(
                     () => _nodes[1].Statistics().Result.RelayRefused > before + i,

@@ -182,8 +182,8 @@ internal sealed class RoutedMesh
             }
         }
 
-        // Both sides of a session send requests. A message is 'q' (request) or 'a' (response), followed by the time at which the
-        // request was sent.
+        // One member's side of its session with another member. Both sides send requests. Each message starts with 'q' (request)
+        // or 'a' (response), followed by the send time of the request.
         private sealed class Peer : ISessionOwner, IAssociationSink
         {
             private readonly Member _owner;

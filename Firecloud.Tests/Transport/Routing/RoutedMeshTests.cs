@@ -36,16 +36,18 @@ public sealed class RoutedMeshTests(ITestOutputHelper output)
             Assert.True(mesh.IsDone && mesh.AllDirect && mesh.Relayed > 0, $"seed {seed}");
             Assert.Equal((0, 0), (mesh.Refused, mesh.Unreachable));
         }
-        // Sessions normally find a working path before link probes detect the failure. In the chain topology, both directions
-        // need two relays, so recovery waits for the link probes and takes slightly longer than the link timeout.
+        // A session normally finds a working path before the router detects the link failure. The chain topology has a higher
+        // latency limit because it needs two relays in each direction. Only the router finds such a route, and only after the
+        // failed link times out.
         Assert.InRange(maxLatencyUs, 1, name.StartsWith("chain", StringComparison.Ordinal) ? 250_000 : 100_000);
         output.WriteLine($"{name}: max response time {maxLatencyUs / 1_000.0:0.0} ms in {seeds} runs");
     }
 
     [Fact]
-    public void Session_moves_a_stream_of_full_datagrams_to_the_secondary_path_after_a_link_failure()
+    public void Session_moves_bulk_traffic_to_the_secondary_path_after_a_link_failure()
     {
-        // The stream sends 200 full datagrams per second, so retransmitting only two per probe timeout could not keep up.
+        // The stream sends 200 full-size datagrams per second. A probe timeout retransmits only two datagrams, so the session can
+        // keep up only by moving the whole stream to the secondary path.
         var mesh = new RoutedMesh(1, size: 1_100);
         mesh.Run(300_000, sendRequests: true);
         mesh.ResetMaxLatency();

@@ -140,8 +140,9 @@ internal sealed class RouterMesh
     }
 
     /// <summary>
-    /// Returns a description of the first invalid route, or null if all routes are valid. Every known route must work. A pair of
-    /// nodes must have a route if paths exist in both directions, because discovering a path requires the return path.
+    /// Returns a description of the first routing error, or null if there is none. It is an error if a route uses a failed link,
+    /// or if two nodes are connected in both directions but have no route. Nodes that are connected in only one direction need no
+    /// route, because route discovery requires a return path.
     /// </summary>
     public string? FindRouteError()
     {

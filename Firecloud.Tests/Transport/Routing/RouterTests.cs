@@ -8,7 +8,8 @@ namespace Firecloud.Tests.Transport.Routing;
 
 public sealed class RouterTests(ITestOutputHelper output)
 {
-    // A link times out after 200 ms, and a link report that is not refreshed expires after 400 ms.
+    // The time allowed for routes to converge: 200 ms for a failed link to time out, plus 400 ms for outdated link reports to
+    // expire.
     private const long ConvergenceTimeUs = 600_000;
     private static readonly int[] Votes = [2, 1, 1, 1];
 
@@ -119,7 +120,8 @@ public sealed class RouterTests(ITestOutputHelper output)
     [Theory]
     [InlineData(20_000)]
     [InlineData(400_000)]
-    // A failure is detected 200 ms late, so the link appears up for 900 ms, which is less than the hold-down time.
+    // With a 700 ms period, the link appears up for 900 ms at a time, because each failure takes 200 ms to detect. That is still
+    // shorter than the 1 s hold-down time, so the route stays on the relay.
     [InlineData(700_000)]
     public void Router_keeps_routes_stable_while_a_link_flaps(long period)
     {
@@ -133,8 +135,8 @@ public sealed class RouterTests(ITestOutputHelper output)
             mesh.SetLink(3, 0, true);
             mesh.Run(period);
         }
-        // The route switches to a relay at most once per direction. If the link flaps at the shortest tested period, the route
-        // never switches.
+        // Expect at most two route changes: one switch to a relay in each direction. With the 20 ms period, the link never times
+        // out, so no route changes.
         Assert.True(mesh.Changes.Count <= 2, string.Join("\n", mesh.Changes));
         mesh.Run(2 * RouterMesh.Settings.HoldDownUs);
         Assert.All(mesh.Pairs, p => Assert.Equal(RoutePath.Direct, mesh.Routers[p.From].Table.Routes[p.To]));
@@ -146,14 +148,14 @@ public sealed class RouterTests(ITestOutputHelper output)
         var mesh = new RouterMesh(5) { Loss = 0.2 };
         mesh.Run(60_000_000);
         output.WriteLine($"{mesh.Changes.Count} route changes in one minute");
-        // A link times out after four consecutive losses, which happens about once per 600 of the 14,400 probes. Each resulting
-        // route change is later reverted.
+        // A link times out after four consecutive probes are lost. At 20 % loss, this happens about 24 times in the 14,400 probes
+        // of this run. Each timeout can cause two route changes: to a relay and back.
         Assert.InRange(mesh.Changes.Count, 0, 100);
         Assert.Null(mesh.FindRouteError());
     }
 
     [Fact]
-    public void Idle_router_sends_a_quarter_of_the_probes_and_keeps_its_routes()
+    public void Router_sends_a_quarter_as_many_probes_when_idle_as_when_busy()
     {
         var mesh = new RouterMesh(8) { Loss = 0.05 };
         mesh.Run(10_000_000);
@@ -244,7 +246,7 @@ public sealed class RouterTests(ITestOutputHelper output)
     }
 
     [Fact]
-    public void LinkStates_ignores_reports_from_an_earlier_boot_until_the_current_report_expires()
+    public void LinkStates_ignores_a_report_with_an_older_boot_ID_until_the_stored_report_expires()
     {
         var links = new LinkStates(0, 4, RouterMesh.Settings);
         Assert.True(links.TryUpdate(1, new LinkReport(7, 3, 0b0001, 1_000), 1_000));
@@ -254,7 +256,8 @@ public sealed class RouterTests(ITestOutputHelper output)
         links.Refresh(1_000_000, false);
         Assert.False(links.HasReport(1));
         Assert.False(links.TryUpdate(1, new LinkReport(8, 1, 0b0001, 1_000_000), 1_000_000));
-        Assert.False(links.TryUpdate(1, new LinkReport(7, 9, 0b0001, 2_000), 1_000_000)); // The link report has expired.
+        // This report is rejected because it has already expired on arrival.
+        Assert.False(links.TryUpdate(1, new LinkReport(7, 9, 0b0001, 2_000), 1_000_000));
         Assert.True(links.TryUpdate(1, new LinkReport(7, 9, 0b0001, 1_000_000), 1_000_000));
     }
 

@@ -1,5 +1,5 @@
-// Tests, in virtual time, how a session fails over to the secondary path without help from the router when its primary path
-// fails.
+// Tests that a session fails over to its secondary path when its primary path fails. The tests run in virtual time and use no
+// router.
 using Firecloud.Tests.Transport.Sessions;
 using Firecloud.Transport.Datagrams;
 using Firecloud.Transport.Sealing;
@@ -41,7 +41,7 @@ public sealed class SecondaryPathTests
     }
 
     [Fact]
-    public void Session_returns_to_the_primary_path_when_the_fallback_expires()
+    public void Session_returns_to_the_primary_path_when_the_failover_period_ends()
     {
         _a.IsPrimaryPathUp = false;
         _a.Write(TimeoutUs);
@@ -54,7 +54,7 @@ public sealed class SecondaryPathTests
     [Fact]
     public void Session_stays_on_the_primary_path_when_the_peer_is_merely_slow()
     {
-        // Both paths deliver every packet with a delay, so the packets on the primary path are acknowledged too.
+        // The peer delays all of its packets, but loses none. Packets sent on the primary path are therefore still acknowledged.
         _b.ExtraDelayUs = 60_000;
         for (var i = 0; i < 5; i++)
             _a.Write(TimeoutUs);

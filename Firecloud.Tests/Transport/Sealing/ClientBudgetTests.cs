@@ -16,7 +16,7 @@ namespace Firecloud.Tests.Transport.Sealing;
 public class ClientBudgetTests
 {
     [Fact]
-    public void ClientBudgets_grants_other_groups_their_fair_share_after_one_group_exhausts_the_limit()
+    public void ClientBudgets_still_grants_other_clients_a_fair_share_after_one_client_exhausts_the_memory_limit()
     {
         var budgets = new ClientBudgets(limitBytes: 1_000);
         var owners = Enumerable.Range(0, 2).Select(i => new KeyOwner($"c{i}", isClient: true)).ToArray();
@@ -122,7 +122,7 @@ public class ClientBudgetTests
     // The client never acknowledges the large responses, so the node buffers them until the client-buffers limit is reached. The
     // node then closes only the session of that client.
     [Fact]
-    public async Task Transport_disconnects_a_client_that_acknowledges_no_responses_and_keeps_serving_others()
+    public async Task Transport_disconnects_only_the_client_that_stops_acknowledging_responses()
     {
         var log = new CapturedLog();
         await using var node = UdpSystem.Start(
@@ -136,7 +136,7 @@ public class ClientBudgetTests
         foreach (var client in new[] { greedy, neighbour, other })
             await ClientSecretTests.AssertServed(client, node);
         await greedy.SetFault(node, new LinkFault { DropIn = 1 });
-        // An actor on the node sends responses without any flow control.
+        // Flood the greedy client with large frames from the node, bypassing flow control.
         var to = ((ExtendedActorSystem)node.System).Provider.ResolveActorRef($"{greedy.Address}/user/recorder");
         for (var i = 0; i < 100; i++)
             to.Tell(new Frame(new byte[200_000]));
@@ -160,7 +160,7 @@ public class ClientBudgetTests
     }
 
     [Fact]
-    public async Task Transport_at_max_peers_evicts_a_link_only_from_the_client_group_with_the_most_links()
+    public async Task Transport_evicts_a_link_of_the_client_with_the_most_links_when_the_peer_limit_is_reached()
     {
         await using var node = UdpSystem.Start(
             hocon: ClientSecretTests.NodeHocon(("one", TestSecrets.Old), ("two", TestSecrets.New))
@@ -192,8 +192,8 @@ public class ClientBudgetTests
         }
     }
 
-    // If the evicted handshake could complete, it would create a session that has no timer, is charged to no budget and is not
-    // counted by max-peers.
+    // An evicted link must not be able to finish its handshake. The resulting session would have no timer and would escape both
+    // the client's memory budget and the max-peers limit.
     [Fact]
     public async Task Link_evicted_during_a_handshake_cannot_establish_a_session()
     {
@@ -231,7 +231,7 @@ public class ClientBudgetTests
     }
 
     [Fact]
-    public async Task Transport_limits_the_associations_of_a_client_and_charges_them_to_its_budget()
+    public async Task Transport_charges_the_associations_of_a_client_to_the_client_memory_budget()
     {
         await using var node = UdpSystem.Start(
             hocon: ClientSecretTests.NodeHocon(("one", TestSecrets.Old))

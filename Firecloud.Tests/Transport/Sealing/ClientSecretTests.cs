@@ -14,7 +14,7 @@ namespace Firecloud.Tests.Transport.Sealing;
 public class ClientSecretTests(ITestOutputHelper output)
 {
     [Fact]
-    public async Task Transport_identifies_a_client_by_its_secret_and_rejects_it_after_the_secret_is_revoked()
+    public async Task Transport_rejects_only_the_client_whose_secret_was_revoked()
     {
         await using var billing = UdpSystem.Start(hocon: ClientHocon(TestSecrets.Old));
         await using var web = UdpSystem.Start(hocon: ClientHocon(TestSecrets.New));
@@ -60,7 +60,7 @@ public class ClientSecretTests(ITestOutputHelper output)
     // The attacker uses its own valid secret and the address of the victim. It first forges packets for the victim's session and
     // then attempts a handshake to replace that session.
     [Fact]
-    public async Task Client_cannot_forge_packets_for_or_replace_the_session_of_another_client()
+    public async Task Client_cannot_hijack_the_session_of_another_client()
     {
         var log = new CapturedLog();
         await using var node = UdpSystem.Start(
@@ -166,7 +166,8 @@ public class ClientSecretTests(ITestOutputHelper output)
                     break;
                 var response = (await impostor.ReceiveAsync().WaitAsync(UdpSystem.Timeout)).Buffer;
                 Assert.Equal(DatagramError.None, DatagramHeader.TryRead(response, handshake, out var header, out var payload));
-                // A HelloAck here would mean that the previous false address was accepted.
+                // Each new Hello must get a Retry. Receiving a HelloAck instead would mean that the node accepted the false
+                // address of the previous iteration.
                 Assert.Equal(DatagramKind.Retry, header.Kind);
                 Assert.True(Hello.TryRead(payload, out var retry));
                 hello = hello with { Cookie = retry.Cookie };

@@ -17,7 +17,7 @@ public class ReplayTests(ITestOutputHelper output)
     [Theory]
     [InlineData(true)]
     [InlineData(false)]
-    public async Task Transport_ignores_datagrams_replayed_from_earlier_sessions_and_incarnations(bool isSealed)
+    public async Task Transport_ignores_datagrams_replayed_from_closed_sessions(bool isSealed)
     {
         var hocon = isSealed ? SealedSystemTests.SecretsHocon(Secret) : "";
         var (fromA, fromB) = (new ConcurrentQueue<byte[]>(), new ConcurrentQueue<byte[]>());
@@ -53,8 +53,8 @@ public class ReplayTests(ITestOutputHelper output)
             "the messages sent before the replay"
         );
         var (receivedByA, receivedByB) = (a.Received.Count, b.Received.Count);
-        // Only the encryption keys distinguish the two directions of a session. Without a secret, reflected data packets cannot
-        // be detected, so the test omits them.
+        // The attacker also reflects B's own datagrams back to B. A node can detect a reflected data packet only because each
+        // direction has its own encryption key. The unencrypted variant of this test therefore reflects no data packets.
         var reflected = fromB.Where(d => isSealed || d[1] != (byte)DatagramKind.Data).ToArray();
         var random = new Random(11);
         foreach (var (sender, target, recorded) in new[] { (a, b, fromA.ToArray()), (b, a, fromB.ToArray()), (a, b, reflected) })
@@ -82,8 +82,8 @@ public class ReplayTests(ITestOutputHelper output)
         );
     }
 
-    // This is the worst case for a replay. The Hello comes from a process that has since crashed, was never delivered, and still
-    // has a valid cookie.
+    // This is the worst case for a replay attack. The attacker holds back a Hello until its sender has crashed and restarted. The
+    // receiver has never seen this Hello, and the cookie in it is still valid.
     [Fact]
     public async Task Replayed_Hello_with_a_valid_cookie_does_not_close_the_current_session()
     {
@@ -136,9 +136,10 @@ public class ReplayTests(ITestOutputHelper output)
     }
 
     [Fact]
-    public async Task Session_ignores_a_Reset_that_does_not_refer_to_an_unacknowledged_packet()
+    public async Task Session_ignores_a_Reset_unless_it_refers_to_a_packet_in_flight()
     {
-        // Without a secret, an attacker can forge a Reset, but must know the number of a packet that is in flight.
+        // When no secret is configured, an attacker can forge a Reset. The Reset is effective only if it contains the number of a
+        // packet that is in flight.
         await using var a = UdpSystem.Start();
         await using var b = UdpSystem.Start();
         var sent = new ConcurrentQueue<byte[]>();

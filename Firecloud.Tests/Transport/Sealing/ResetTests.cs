@@ -17,8 +17,8 @@ public class ResetTests(ITestOutputHelper output)
     private static readonly TimeSpan Timeout = UdpSystem.Timeout;
     private static readonly string SecretHocon = SealedSystemTests.SecretsHocon(TestSecrets.Members);
 
-    // The attacker copies the packets from A to B and sends them to C. C responds with an authentic Reset that refers to the
-    // session between A and B.
+    // The attacker copies the packets that A sends to B and delivers the copies to C. C does not know the session between A and
+    // B, so it responds with an authentic Reset for that session.
     [Theory]
     [InlineData(true)]
     [InlineData(false)]
@@ -74,12 +74,12 @@ public class ResetTests(ITestOutputHelper output)
         output.WriteLine($"C sent {resets.Count} authentic Resets");
     }
 
-    // A Reset makes the node verify the session with a new handshake. The response of the restarted peer then closes the old
-    // session immediately.
+    // The restarted peer responds to packets of the old session with a Reset. The node then starts a new handshake to verify the
+    // Reset, and closes the old session as soon as the peer responds.
     [Theory]
     [InlineData(true)]
     [InlineData(false)]
-    public async Task Transport_detects_a_restarted_peer_from_its_response_and_opens_a_new_session(bool isSealed)
+    public async Task Transport_opens_a_new_session_when_a_response_shows_that_the_peer_restarted(bool isSealed)
     {
         var hocon = isSealed ? SecretHocon : "";
         // Only A sends requests, so A can detect the restart only from the responses to its own packets.
@@ -93,7 +93,8 @@ public class ResetTests(ITestOutputHelper output)
         output.WriteLine($"The restarted peer responded after {elapsed.TotalMilliseconds:0} ms");
     }
 
-    // The peer has closed the session without restarting, so its boot ID is unchanged. Its Bye frame was lost.
+    // B closes the session, but the Bye frame that would notify A is lost. B does not restart, so A cannot detect the closed
+    // session from a changed boot ID.
     [Fact]
     public async Task Transport_replaces_a_session_that_the_peer_closed_when_the_Bye_frame_was_lost()
     {
@@ -110,8 +111,9 @@ public class ResetTests(ITestOutputHelper output)
         Assert.True((await a.GetPeerStatistics(b)).Sessions >= 2);
     }
 
-    // B is down. The attacker forwards the Hellos from A to C and returns the responses with the source address of B. A must
-    // detect that C is not the intended peer, whether C identifies itself by IP address or by host name.
+    // A connects to an address at which no node is running. The attacker forwards A's Hellos from that address to node C, and
+    // returns C's responses from the same address. A must detect that C is not the intended peer, whether C identifies itself by
+    // IP address or by host name.
     [Theory]
     [InlineData("127.0.0.1")]
     [InlineData("localhost")]

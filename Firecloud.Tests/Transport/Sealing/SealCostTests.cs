@@ -1,5 +1,5 @@
-// Measures the time to seal and open a datagram. The timings are printed but not asserted, because they are unreliable on a busy
-// machine.
+// Measures the time to protect (seal) and verify (open) a datagram, with a checksum and with encryption. The timings are printed
+// but not asserted, because they are unreliable on a busy machine.
 using System.Diagnostics;
 using Firecloud.Testing.Data;
 using Firecloud.Transport.Datagrams;

@@ -85,7 +85,7 @@ public class SealTests
     }
 
     [Fact]
-    public void HandshakeSeal_uses_AES_GCM_with_a_key_derived_from_the_secret_and_unique_nonces()
+    public void HandshakeSeal_uses_AES_GCM_with_unique_nonces_and_a_key_derived_from_the_secret()
     {
         var seal = new HandshakeSeal(CreateKeyRing(OldSecret));
         var key = ReferenceCrypto.Expand(
@@ -135,7 +135,7 @@ public class SealTests
     }
 
     [Fact]
-    public void SessionSeal_opens_each_packet_once_in_any_order_across_a_key_update()
+    public void SessionSeal_decrypts_each_reordered_packet_exactly_once_across_a_key_update()
     {
         var ring = CreateKeyRing(OldSecret);
         using var sender = CreateSessionSeal(ring, NewAgreement());
@@ -148,8 +148,8 @@ public class SealTests
             Assert.Equal(DatagramError.None, receiver.Open(sent[i].ToArray()));
         foreach (var i in order)
             Assert.Equal(DatagramError.Replayed, receiver.Open(sent[i].ToArray()));
-        // A packet number far ahead, as after a very long partition, is accepted. An older packet number then falls outside the
-        // replay window and is rejected.
+        // The receiver accepts a large jump in the packet number, which can follow a long partition. The jump advances the replay
+        // window, so a packet numbered before the jump is then rejected.
         Assert.Equal(DatagramError.None, receiver.Open(SealCopy(sender, CreateDatagram(20, 900 * SessionSeal.PacketsPerKey))));
         Assert.Equal(DatagramError.Replayed, receiver.Open(SealCopy(sender, CreateDatagram(20, first - 1))));
     }
@@ -175,7 +175,7 @@ public class SealTests
     }
 
     [Fact]
-    public void SessionSeal_rejects_packets_of_another_direction_session_or_secret()
+    public void SessionSeal_rejects_packets_that_were_encrypted_with_a_different_key()
     {
         var ring = CreateKeyRing(OldSecret);
         using var sender = CreateSessionSeal(ring, NewAgreement());
@@ -214,7 +214,7 @@ public class SealTests
     }
 
     [Fact]
-    public void KeyRing_derives_order_independent_key_IDs_and_separate_client_keys()
+    public void KeyRing_derives_the_same_key_IDs_regardless_of_the_order_of_the_secrets()
     {
         var (one, two) = (CreateKeyRing(OldSecret, NewSecret), CreateKeyRing(NewSecret, OldSecret));
         Assert.Equal(one.Members[0].Id, two.Members[1].Id);
@@ -254,7 +254,7 @@ public class SealTests
     }
 
     [Fact]
-    public void ReplayWindow_accepts_each_packet_number_once_within_a_window_of_at_least_4096()
+    public void ReplayWindow_accepts_each_packet_number_inside_the_window_exactly_once()
     {
         Assert.True(ReplayWindow.Size >= 4_096);
         for (var seed = 0; seed < 20; seed++)

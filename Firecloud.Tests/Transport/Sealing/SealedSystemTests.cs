@@ -45,8 +45,8 @@ public class SealedSystemTests
         Assert.Equal((0, 0, 0, 0), (statistics.WrongKey, statistics.Forged, statistics.Unsealed, statistics.InternalErrors));
     }
 
-    // The arguments are the comma-separated secrets of each node, in configuration order. The test runs once with one node
-    // connecting and once with both connecting concurrently.
+    // Each argument lists one node's secrets, separated by commas. Each case runs twice: first only one node initiates the
+    // connection, and then both nodes connect at the same time.
     [Theory]
     [InlineData(OldSecret, NewSecret + "," + OldSecret)]
     [InlineData(NewSecret + "," + OldSecret, OldSecret)]
@@ -112,7 +112,7 @@ public class SealedSystemTests
     }
 
     [Fact]
-    public async Task Transport_requires_a_secret_or_allow_insecure_to_bind_a_non_loopback_address()
+    public async Task Transport_binds_a_non_loopback_address_only_with_a_secret_or_the_AllowInsecure_setting()
     {
         var e = Assert.ThrowsAny<Exception>(() => UdpSystem.Start(hocon: "akka.remote.firecloud-udp.hostname = 0.0.0.0"));
         foreach (var part in (string[])["hostname = 0.0.0.0: without a secret", "firecloud new-secret", "allow-insecure = on"])

@@ -46,7 +46,7 @@ public class SecrecyTests
                 iter: 2_000
             );
 
-    // RFC 7748, section 6.1, describes the check for an all-zero shared secret, which a low-order public key produces.
+    // A low-order public key produces an all-zero shared secret. RFC 7748, section 6.1, describes how to check for this.
     [Fact]
     public void KeyPair_derives_a_symmetric_shared_secret_and_rejects_low_order_public_keys()
     {
@@ -60,9 +60,10 @@ public class SecrecyTests
         Assert.NotEqual(a.DeriveSharedSecret(b.Public)!, a.DeriveSharedSecret(third.Public)!);
     }
 
-    // The attacker has the secret and a recording of the whole session, including the handshake, but neither ephemeral key.
+    // The attacker knows the pre-shared secret and has recorded the whole session, including the handshake. It does not know the
+    // ephemeral private key of either side.
     [Fact]
-    public async Task Recorded_session_cannot_be_decrypted_with_the_secret_alone()
+    public async Task Recorded_session_cannot_be_decrypted_with_only_the_pre_shared_secret()
     {
         var recorded = new ConcurrentQueue<byte[]>();
         await using var a = UdpSystem.Start(hocon: SecretHocon);
@@ -113,8 +114,8 @@ public class SecrecyTests
         Assert.Equal(VersionRange.Supported.Max, UdpTransport.FindPeer(b.System, a.Address)!.Version);
     }
 
-    // The peer supports only a later protocol version. The test covers a handshake that the peer initiates and one that the local
-    // node initiates.
+    // The peer supports only a newer protocol version than the local node. The peer initiates the first handshake, and the local
+    // node initiates the second.
     [Fact]
     public async Task Handshake_with_an_incompatible_version_fails_with_a_clear_message_in_both_directions()
     {

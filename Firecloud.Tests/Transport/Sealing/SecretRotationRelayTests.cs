@@ -39,7 +39,8 @@ public class SecretRotationRelayTests(ITestOutputHelper output)
         output.WriteLine(
             $"Response times through the relay: {await a.AskUntilResponse(c, Timeout)} and {await c.AskUntilResponse(a, Timeout)}"
         );
-        // The relay must be able to decrypt every link probe from the members that it has a session with.
+        // The relay has only one of the two secrets, but it must still be able to decrypt every link probe from the other two
+        // nodes.
         var before = (await b.Statistics()).WrongKey;
         var datagramsBefore = (await b.Statistics()).DatagramsIn;
         await UdpSystem.Until(

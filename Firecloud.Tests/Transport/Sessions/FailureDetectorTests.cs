@@ -45,7 +45,7 @@ public class FailureDetectorTests
     }
 
     [Fact]
-    public void FailureDetector_suspects_a_peer_after_the_min_timeout_and_two_probe_timeouts()
+    public void FailureDetector_suspects_a_peer_only_after_both_the_suspicion_timeout_and_two_probe_timeouts()
     {
         var sentAtUs = StartUs + 200_000;
         _detector.OnAckElicitingSent(sentAtUs);
@@ -80,10 +80,11 @@ public class FailureDetectorTests
     }
 
     [Fact]
-    public void FailureDetector_caps_its_timeout_after_a_long_delay_unless_a_suspicion_was_false()
+    public void FailureDetector_extends_its_timeout_beyond_the_normal_cap_only_after_a_false_suspicion()
     {
         _detector.OnAckElicitingSent(StartUs);
-        // The detector did not run during this delay, so the peer was never suspected.
+        // The acknowledgement arrives after 200 ms. DetectFailure was not called during that time, so the peer was never
+        // suspected.
         _detector.OnRoundTrip(hasUnackedPackets: true, StartUs + 200_000);
         Assert.Equal(StartUs + 200_000 + 100_000, _detector.DeadlineUs);
         _detector.DetectFailure(2, StartUs + 300_000);
@@ -113,13 +114,14 @@ public class FailureDetectorTests
         _detector.OnRoundTrip(hasUnackedPackets: false, StartUs + 1_000); // An acknowledgement shows that the peer is running.
         Assert.False(_detector.Suspected);
         _detector.OnAckElicitingSent(StartUs + 2_000);
-        // The peer responded after the previous port-unreachable error, so the detector no longer trusts these errors.
+        // The previous port-unreachable error was a false alarm, because the peer responded afterwards. The detector therefore
+        // ignores this second error.
         _detector.OnPortUnreachable();
         Assert.False(_detector.Suspected);
     }
 
     [Fact]
-    public void FailureDetector_treats_link_probes_as_a_sign_of_life_only_while_the_session_responds()
+    public void FailureDetector_stops_trusting_link_probes_when_the_session_itself_is_silent_for_too_long()
     {
         Assert.True(_detector.OnLinkProbeConfirmed(StartUs + 900_000));
         Assert.Equal(StartUs + 900_000, _detector.LastRoundTripUs);

@@ -55,7 +55,7 @@ public class SessionSimulationTests
     [Theory]
     [InlineData(false)]
     [InlineData(true)]
-    public void Session_detects_a_partition_and_bounds_its_probe_rate_and_queued_bytes(bool oneWay)
+    public void Session_bounds_its_probe_rate_and_queue_size_during_a_partition(bool oneWay)
     {
         var mesh = new Mesh(1, lossless: true);
         mesh.Run(100_000, write: true);
@@ -65,7 +65,7 @@ public class SessionSimulationTests
         Assert.False(mesh.B.Session.Reachable);
         var (sent, queued) = (mesh.Sent, mesh.A.Queued);
         mesh.Run(60_000_000, write: false);
-        // Each side sends a probe at least every 100 ms, but not much more often.
+        // During the 60 s partition, the two sides together send one probe every 10 to 100 ms on average.
         Assert.InRange(mesh.Sent - sent, 60_000 / 100, 60_000 / 10);
         Assert.True(mesh.A.Queued <= queued);
         mesh.Heal();
@@ -78,7 +78,7 @@ public class SessionSimulationTests
     [Theory]
     [InlineData(false)]
     [InlineData(true)]
-    public void Session_suspects_an_unresponsive_peer_early_and_clears_the_suspicion_on_a_response(bool oneWay)
+    public void Session_suspects_an_unresponsive_peer_before_declaring_it_unreachable(bool oneWay)
     {
         var mesh = new Mesh(1, lossless: true);
         mesh.Run(1_000_000, write: true);
@@ -96,7 +96,8 @@ public class SessionSimulationTests
         mesh.Run(150_000, write: true);
         Assert.True(mesh.A.Session is { Suspected: false, Reachable: true });
         Assert.Equal(1, mesh.A.Suspicions);
-        // The first suspicion was false, so the next suspicion takes longer. The timeout later decays to its initial value.
+        // The first suspicion was false, so the detector now waits longer before it suspects the peer again. After about 25 s
+        // without a false suspicion, the timeout returns to its initial value.
         mesh.Partition(oneWay);
         mesh.Run(200_000, write: true);
         Assert.False(mesh.A.Session.Suspected);

@@ -59,7 +59,8 @@ public class StreamTests
                 segments.RemoveAt(index);
                 Assert.True(receiver.TryReceive(offset, data, completed));
                 sender.OnAcked(offset, data.Length);
-                // Overwrite a pooled array, so that the test fails if the sender returned a buffer to the pool too early.
+                // Rent and overwrite an array from the shared pool. If the sender returned a buffer to the pool too early, this
+                // corrupts a message and fails the test.
                 var rented = ArrayPool<byte>.Shared.Rent(messages[random.Next(messages.Count)].Length);
                 rented.AsSpan().Fill(0xEE);
                 ArrayPool<byte>.Shared.Return(rented);
@@ -68,7 +69,7 @@ public class StreamTests
     }
 
     [Fact]
-    public void Stream_enforces_its_window_message_size_and_queue_limits()
+    public void Stream_rejects_data_that_exceeds_its_configured_limits()
     {
         var receiver = new StreamReceiver(1_000, 500, new ReceiveSlab());
         Assert.True(receiver.TryReceive(900, new byte[100], []));

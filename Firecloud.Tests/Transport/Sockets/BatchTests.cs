@@ -50,7 +50,7 @@ public sealed class BatchTests : IDisposable
     }
 
     [Fact]
-    public void UdpSocket_counts_a_failed_datagram_and_sends_the_rest_of_the_batch()
+    public void UdpSocket_sends_the_rest_of_a_batch_after_one_datagram_fails()
     {
         if (!IsBatchingSupported)
             return;

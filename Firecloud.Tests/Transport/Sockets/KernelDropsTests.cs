@@ -25,7 +25,7 @@ public sealed class KernelDropsTests : IDisposable
     [InlineData("127.0.0.2", 40_000, 13)]
     [InlineData("0.0.0.0", 40_001, 14)]
     [InlineData("127.0.0.1", 40_001, -1)] // The socket is not in the table.
-    [InlineData("127.0.0.1", 40_002, -1)] // The line of the socket is truncated.
+    [InlineData("127.0.0.1", 40_002, -1)] // The table row for this socket is truncated.
     public void KernelDrops_reads_the_counter_of_the_socket_with_the_matching_address_and_port(
         string address,
         int port,
@@ -37,7 +37,7 @@ public sealed class KernelDropsTests : IDisposable
     }
 
     [Fact]
-    public void KernelDrops_reports_new_drops_once_and_at_most_once_per_interval()
+    public void KernelDrops_reports_only_new_drops_at_most_once_per_poll_interval()
     {
         var drops = new KernelDrops(new IPEndPoint(IPAddress.Loopback, 40_000), _file);
         Assert.Equal(0, drops.PollNewDrops(1)); // The table is still empty, so no drops are reported.
@@ -76,7 +76,8 @@ public sealed class KernelDropsTests : IDisposable
         Assert.InRange(ReadListed(drops), 100, 499);
     }
 
-    // The kernel's table can omit a socket if other sockets are closed while the table is being read.
+    // Reads the drop counter, retrying until the socket appears in the kernel's table. The table can omit a socket if other
+    // sockets are closed while it is being read.
     private static long ReadListed(KernelDrops drops)
     {
         var count = -1L;

@@ -44,7 +44,7 @@ public sealed class SleepingSchedulerTests : IDisposable
             cancelable
         );
         await completed.Task.WaitAsync(WaitTimeout);
-        // Dispose runs any job that is still scheduled, so a missed cancellation would increase the count.
+        // Dispose runs every job that is still scheduled. If the cancellation had no effect, the job would run a sixth time here.
         _scheduler.Dispose();
         Assert.Equal(5, runs);
     }
@@ -83,7 +83,8 @@ public sealed class SleepingSchedulerTests : IDisposable
     [Fact]
     public async Task Scheduler_does_not_crash_when_jobs_are_cancelled_while_running()
     {
-        // Changing a disposed timer throws an exception on a thread pool thread, which would crash the process.
+        // Race cancellation against running jobs. If the scheduler rescheduled a timer that was already disposed, the exception
+        // would be thrown on a thread pool thread and crash the test process.
         var random = new Random(7);
         for (var i = 0; i < 2_000; i++)
         {

@@ -87,7 +87,8 @@ internal static class DurableBench
         }
     }
 
-    // Returns the median time in milliseconds to sync one record while all stores sync concurrently, as nodes on one machine do.
+    // Returns the median time to sync one record, in milliseconds. The stores sync concurrently, to model nodes that share a
+    // disk.
     private static async Task<double> MeasureSyncAsync(RocksRecordStore[] stores, TimeSpan time)
     {
         var end = Stopwatch.GetTimestamp() + (long)(time.TotalSeconds * Stopwatch.Frequency);

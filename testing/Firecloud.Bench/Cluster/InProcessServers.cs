@@ -31,7 +31,7 @@ internal sealed class InProcessServers : IAsyncDisposable
     /// <param name="directory">The parent of the data directories. Null keeps the records in memory.</param>
     public static async Task<InProcessServers> StartAsync(int clients, string? directory = null)
     {
-        // The harness shrinks these two buffers for tests, but the benchmark measures the product's defaults.
+        // The test harness shrinks the block cache and the write buffer. Restore the production defaults for the benchmark.
         var defaults = NodeSettings.Reference.GetConfig("firecloud.storage");
         var settings = $"""
             firecloud.storage.block-cache = {defaults.GetString("block-cache")}
@@ -53,7 +53,7 @@ internal sealed class InProcessServers : IAsyncDisposable
         }
     }
 
-    /// <summary>Drops the given share of the datagrams between any two nodes, in each direction.</summary>
+    /// <summary>Drops the given fraction (0 to 1) of the datagrams on every link between nodes, in both directions.</summary>
     public async Task SetPacketLossAsync(double share)
     {
         foreach (var node in _cluster.RunningNodes)

@@ -73,8 +73,8 @@ internal static class WatchBench
         Console.WriteLine(table.ToMarkdown());
     }
 
-    // Runs a cluster with watches and a control cluster without watches concurrently, with the same number of clients. The
-    // control cluster is needed because the fluctuation in idle CPU usage is larger than the cost of the watches.
+    // Measures the idle cost of watches by running two clusters side by side, one with watches and one without. The control
+    // cluster is needed because idle CPU usage fluctuates by more than the watches cost.
     private static async Task MeasureIdleAsync(int watchers, int clients)
     {
         using var directory = new WorkDirectory();

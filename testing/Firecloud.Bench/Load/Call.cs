@@ -34,7 +34,7 @@ internal sealed class Call(ICaller caller)
     public int Key { get; set; }
 
     /// <summary>
-    /// Gets or sets the Stopwatch timestamp at which the call started or, in a fixed-rate load, was scheduled to start.
+    /// Gets or sets the call's start time as a Stopwatch timestamp. A fixed-rate load uses the scheduled start time.
     /// </summary>
     public long StartTimestamp { get; set; }
 

@@ -68,7 +68,7 @@ internal sealed class ClosedLoopGenerator : ILoadGenerator
                 call.Key = _keys.Next();
                 call.StartTimestamp = now;
             }
-            // Send only after all calls are prepared, because a call can complete synchronously and the last completion starts
+            // Prepare the whole batch before sending any call. A call can complete synchronously, and the last completion starts
             // the next batch.
             foreach (var call in _calls)
                 _connection.Send(call);
@@ -84,7 +84,8 @@ internal sealed class ClosedLoopGenerator : ILoadGenerator
             else if (succeeded)
                 SendBatch();
             else
-                // Use the thread pool to avoid unbounded recursion, because a failed call may have completed synchronously.
+                // A failed call may have completed synchronously. Send the next batch from the thread pool to avoid unbounded
+                // recursion.
                 ThreadPool.UnsafeQueueUserWorkItem(static c => c.SendBatch(), this, preferLocal: false);
         }
     }

@@ -1,7 +1,7 @@
 namespace Firecloud.Bench.Load;
 
 /// <summary>
-/// Chooses keys from a uniform or Zipfian distribution. The probability of the key with rank r is proportional to 1 / r^skew.
+/// Chooses keys from a uniform or Zipfian distribution. The r-th most popular key has a probability proportional to 1 / r^skew.
 /// </summary>
 /// <remarks>
 /// This is the generator that YCSB uses, from Gray et al., "Quickly Generating Billion-Record Synthetic Databases" (SIGMOD 1994).
@@ -58,6 +58,7 @@ internal sealed class KeyChooser
     /// <summary>Returns true with the given probability.</summary>
     public bool NextBool(double probability) => probability >= 1 || (probability > 0 && _random.NextDouble() < probability);
 
-    // The mapping is a bijection only if the factor and the key count are coprime. Otherwise several ranks map to the same key.
+    // Spreads popular keys over the key space. Each popularity rank maps to a distinct key if the multiplier and the key count
+    // are coprime.
     private int Scatter(int rank) => (int)(rank * 2_654_435_761L % _keys);
 }

@@ -5,8 +5,9 @@ namespace Firecloud.Bench.Load;
 /// <summary>Checks whether a store is serving by sending single puts.</summary>
 internal sealed class ReadinessProbe : ICaller
 {
-    private const int Connections = 4; // For stores that connect to a single node, four connections reach every node.
-    private const int Key = 999_999_999; // This key index is above the key range of every workload.
+    // Some stores bind each connection to one node, so four connections are needed to reach all nodes.
+    private const int Connections = 4;
+    private const int Key = 999_999_999; // The index of the probe key. No workload uses an index this high.
 
     private readonly TaskCompletionSource<bool> _done = new(TaskCreationOptions.RunContinuationsAsynchronously);
 

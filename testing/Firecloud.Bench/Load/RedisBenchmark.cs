@@ -9,7 +9,8 @@ namespace Firecloud.Bench.Load;
 internal sealed class RedisBenchmark(string command, int clients)
 {
     private const int Keys = 10_000; // redis-benchmark picks keys at random from a range of this size.
-    private const int Sets = 50_000; // This many random SETs write about 99% of the keys.
+    // The number of random SETs in a preload, which is enough to write about 99% of the keys.
+    private const int Sets = 50_000;
     private const int Bytes = 100;
 
     private double _perSecond;
@@ -29,7 +30,7 @@ internal sealed class RedisBenchmark(string command, int clients)
         return _perSecond = await RunAsync(ports, (int)Math.Max(clients, _perSecond * time.TotalSeconds));
     }
 
-    // Retries the preload, because the nodes were just resumed and may at first return an unknown outcome.
+    // Preloads the keys, with retries. Nodes that were just resumed from a pause may briefly fail writes.
     private static async Task FillAsync(int port)
     {
         for (var triesLeft = 3; ; triesLeft--)

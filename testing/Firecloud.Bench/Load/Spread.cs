@@ -19,13 +19,15 @@ internal readonly record struct Spread(double Median, double Low, double High)
         return new Spread(median, sorted[0], sorted[^1]);
     }
 
-    /// <summary>Gets the median followed by the range if the values differ, for example "2.72 (2.41–3.02)".</summary>
+    /// <summary>
+    /// Gets the median and the range as text, for example "2.72 (2.41–3.02)". The range is omitted if all values are equal.
+    /// </summary>
     public string DisplayText =>
         Low == High
             ? Format(Median)
             : string.Create(CultureInfo.InvariantCulture, $"{Format(Median)} ({Format(Low)}–{Format(High)})");
 
-    /// <summary>Formats a number with up to two decimals below 100 and with no decimals otherwise.</summary>
+    /// <summary>Formats a number. Values below 100 have up to two decimal places, and larger values have none.</summary>
     public static string Format(double value) =>
         value.ToString(Math.Abs(value) < 100 ? "0.##" : "n0", CultureInfo.InvariantCulture);
 }

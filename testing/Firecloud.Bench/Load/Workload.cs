@@ -17,7 +17,10 @@ internal sealed record Workload
     /// <summary>Gets the number of distinct keys.</summary>
     public int Keys { get; init; } = 10_000;
 
-    /// <summary>Gets the Zipf exponent, at least 0 and less than 1. A value of 0 is uniform, and YCSB uses 0.99.</summary>
+    /// <summary>
+    /// Gets the Zipf exponent of the key distribution, in the range [0, 1). A value of 0 gives a uniform distribution. YCSB uses
+    /// 0.99.
+    /// </summary>
     public double Skew { get; init; }
 
     /// <summary>Gets the value size, in bytes.</summary>

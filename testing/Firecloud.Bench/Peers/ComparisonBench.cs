@@ -38,8 +38,8 @@ internal static class ComparisonBench
         Contender.Garnet,
     ];
 
-    // These metrics use redis-benchmark as an independent client. They measure load sent to one node and load spread over all
-    // nodes, on both a warm cluster and a newly started cluster.
+    // These metrics use redis-benchmark as an independent client. The load goes either to one node or to all nodes. Both cases
+    // are measured on a warm cluster and on a newly started cluster.
     private static readonly Metric[] RedisBenchmarkMetrics =
     [
         .. from contender in (Contender[])[Contender.DiskOwner, Contender.DiskResp, Contender.Garnet]

@@ -3,7 +3,7 @@ using Firecloud.Bench.Load;
 
 namespace Firecloud.Bench.Peers;
 
-/// <summary>A workload and the contenders that are measured with it.</summary>
+/// <summary>A workload and the stores to run it against.</summary>
 internal sealed record BenchmarkCase(Workload Workload, Contender[] Contenders);
 
 /// <summary>The number and duration of benchmark runs.</summary>
@@ -16,7 +16,7 @@ internal sealed record Plan(int Rounds, TimeSpan Time, TimeSpan WarmUp)
         : this(rounds, time, TimeSpan.FromSeconds(3)) { }
 }
 
-/// <summary>The results of one contender for one workload.</summary>
+/// <summary>The results of one store for one workload.</summary>
 /// <param name="Workload">The workload that was run.</param>
 /// <param name="Contender">The store that was measured.</param>
 /// <param name="Runs">The measurement of each round.</param>
@@ -29,14 +29,14 @@ internal sealed record Result(Workload Workload, Contender Contender, Measuremen
 }
 
 /// <summary>
-/// Runs the same workloads against several contenders. Each round runs all workloads on every contender and rotates the order of
-/// the contenders.
+/// Runs the same workloads against several stores. Each round runs all workloads on every store, and the order of the stores
+/// rotates between rounds.
 /// </summary>
 internal static class ComparisonRunner
 {
     /// <summary>Runs all rounds and returns the results.</summary>
     /// <param name="stores">The manager that starts and pauses the stores.</param>
-    /// <param name="cases">The workloads and their contenders.</param>
+    /// <param name="cases">The workloads, each with the stores to run it against.</param>
     /// <param name="plan">The number and duration of the runs.</param>
     /// <param name="stop">A token that stops the benchmark after the current round.</param>
     public static async Task<List<Result>> RunAsync(
@@ -54,8 +54,8 @@ internal static class ComparisonRunner
             for (var i = 0; i < contenders.Length; i++)
             {
                 var contender = contenders[(round + i) % contenders.Length];
-                // Preload each time a store is resumed, so that its measurements always start in the same state. After a pause,
-                // Firecloud needs an extra Prepare round for each key.
+                // Preload the store each time it is resumed, so that every round starts in the same state. Otherwise Firecloud
+                // would need an extra Prepare round for each key after the pause.
                 if (!contender.StopsAfterEachRun)
                     await FillAsync(await stores.ActivateAsync(contender), contender, cases);
                 foreach (var (workload, _) in cases.Where(e => e.Contenders.Contains(contender)))

@@ -108,7 +108,7 @@ internal sealed class DistributedDataStore : IBenchmarkStore
             }
             catch (AskTimeoutException)
             {
-                done = false; // The caller counts the failure, and the load continues.
+                done = false; // Report the timeout as a failed call instead of stopping the benchmark.
             }
             call.Complete(done);
         }

@@ -101,7 +101,7 @@ internal sealed class FirecloudServers : IAsyncDisposable
         _servers.RemoveAt(_servers.Count - 1);
     }
 
-    /// <summary>Starts a spare node that waits until a reconfiguration assigns it a member slot.</summary>
+    /// <summary>Starts a spare node. The node stays idle until a reconfiguration makes it a member.</summary>
     /// <param name="slot">The index of the member that the spare node replaces.</param>
     /// <param name="address">The address of the spare node.</param>
     /// <param name="respPort">The Redis protocol port of the spare node.</param>
@@ -176,7 +176,7 @@ internal sealed class FirecloudLibrary(FirecloudServers nodes) : IBenchmarkStore
             }
             catch (Exception)
             {
-                done = false; // The caller counts the failure, and the load continues.
+                done = false; // Report the error as a failed call instead of stopping the benchmark.
             }
             call.Complete(done);
         }

@@ -8,8 +8,8 @@ using Firecloud.Testing.Processes;
 namespace Firecloud.Bench.Peers;
 
 /// <summary>
-/// Runs one in-memory Garnet node with default settings. Without replication or disk writes, it shows what a .NET Redis protocol
-/// server can achieve on this machine.
+/// Runs one in-memory Garnet node with default settings. Garnet neither replicates nor writes to disk here, so it serves as a
+/// baseline for a .NET Redis protocol server.
 /// </summary>
 internal sealed class GarnetServer : IRespStore
 {

@@ -37,8 +37,8 @@ internal static class GrowthBench
     private static readonly TimeSpan RunDuration = TimeSpan.FromSeconds(1);
 
     /// <summary>
-    /// The duration of a run in the key-count series. These runs are longer because a one-second run could fall entirely within a
-    /// background compaction.
+    /// The duration of each run when the key count is varied. A one-second run would be too short, because it could fall entirely
+    /// within a background compaction.
     /// </summary>
     private static readonly TimeSpan KeyCountRunDuration = TimeSpan.FromSeconds(10);
 
@@ -237,8 +237,8 @@ internal static class GrowthBench
         }
     }
 
-    // Waits until the servers are idle. Tiered JIT compilation continues in the background long after a load ends, and would
-    // dominate a single-client measurement.
+    // Waits until the servers are idle. Tiered JIT compilation continues long after a load ends and would distort a single-client
+    // measurement.
     private static async Task WaitUntilIdleAsync(IBenchmarkStore peer)
     {
         var clock = Stopwatch.StartNew();

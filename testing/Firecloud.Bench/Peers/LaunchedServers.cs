@@ -14,7 +14,10 @@ internal sealed class LaunchedServers(ProcessCluster cluster, int[] respPorts, i
 
     private readonly RespLoop _loop = new();
 
-    /// <summary>Gets an empty list, because the script's nodes are not children of this process.</summary>
+    /// <summary>
+    /// Gets the server processes. The list is always empty, because the launch script starts the nodes outside this process's
+    /// control.
+    /// </summary>
     public IReadOnlyList<ServerProcess> Servers => [];
 
     public int[] Ports => respPorts[..targetNodeCount];

@@ -2,7 +2,7 @@ using Firecloud.Bench.Load;
 
 namespace Firecloud.Bench.Peers;
 
-/// <summary>A metric that is measured for one contender in every round.</summary>
+/// <summary>A quantity, such as throughput or latency, that is measured on one store.</summary>
 /// <param name="Title">The display name of the metric, including its unit.</param>
 /// <param name="Contender">The store that is measured.</param>
 /// <param name="MeasureAsync">A function that takes one measurement, given the store and the duration of one run.</param>
@@ -10,13 +10,12 @@ internal sealed record Metric(string Title, Contender Contender, Func<IBenchmark
 {
     private const int ColdStartOperations = 20_000;
 
-    /// <summary>
-    /// Gets the external program that this metric requires in addition to the contender, or null if it requires none.
-    /// </summary>
+    /// <summary>Gets the external program needed to take the measurement, or null if none is needed.</summary>
     public ExternalProgram? RequiredProgram { get; private init; }
 
     /// <summary>
-    /// Gets a value indicating whether the metric is too slow to repeat and is measured only once, after all rounds.
+    /// Gets a value indicating whether the metric is measured only once, after the last round. This is used for slow
+    /// measurements.
     /// </summary>
     public bool IsMeasuredOnce { get; init; }
 

@@ -5,7 +5,7 @@ using Firecloud.Bench.Report;
 
 namespace Firecloud.Bench.Peers;
 
-/// <summary>Measures each metric once per round, and rotates the order of the contenders between rounds.</summary>
+/// <summary>Measures each metric once per round. The order of the stores rotates between rounds.</summary>
 /// <param name="stores">The manager that starts and pauses the stores.</param>
 internal sealed class MetricRunner(StoreManager stores)
 {
@@ -33,8 +33,8 @@ internal sealed class MetricRunner(StoreManager stores)
             )
         )
             _measured.Add(metric, []);
-        // Warm up with a long-running etcd cluster, so that the client code is already compiled when the etcd cold start is
-        // measured.
+        // Before measuring etcd's cold start, warm up the etcd client against a separate cluster. This keeps client JIT time out
+        // of the result.
         var contenders = _measured.Keys.Select(f => f.Contender).Distinct().ToList();
         foreach (var contender in contenders.Select(c => c == Contender.FreshEtcd ? Contender.Etcd : c).Distinct())
         {
@@ -81,8 +81,8 @@ internal sealed class MetricRunner(StoreManager stores)
         if (due.Count == 0)
             return;
         var peer = await stores.ActivateAsync(contender);
-        // Preload first, so that the round does not measure failover performance. After a pause, a shard owner must run Prepare
-        // again for each key.
+        // Rewrite every key before measuring. After a pause, the first operation on each key needs an extra Prepare round, which
+        // would distort the result.
         if (!contender.StopsAfterEachRun)
             await FillAsync(peer);
         foreach (var (metric, runs) in due)

@@ -10,7 +10,7 @@ namespace Firecloud.Bench.Peers;
 /// </summary>
 internal sealed class MonitoringClients : IAsyncDisposable
 {
-    // The interval is one third of the usual Prometheus scrape interval of 15 seconds.
+    // Scrape three times as often as a typical Prometheus setup, which uses 15 seconds.
     private static readonly TimeSpan ScrapeInterval = TimeSpan.FromSeconds(5);
     private const int WarmUpScrapes = 300;
 
@@ -68,7 +68,7 @@ internal sealed class MonitoringClients : IAsyncDisposable
         _stop.Dispose();
     }
 
-    // Scrape errors are ignored, because a node does not respond while it is paused for the measurement of another store.
+    // Scrapes a node's metrics periodically. Errors are ignored, because the node is paused while other stores are measured.
     private async Task ScrapeAsync(int port)
     {
         while (!_stop.IsCancellationRequested)

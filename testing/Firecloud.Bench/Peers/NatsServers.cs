@@ -130,7 +130,8 @@ internal sealed class NatsServers : IBenchmarkStore
             }
             catch (NatsException e)
             {
-                (done, call.FailureReason) = (false, e.Message); // The caller counts the failure, and the load continues.
+                // Report the error as a failed call instead of stopping the benchmark.
+                (done, call.FailureReason) = (false, e.Message);
             }
             call.Complete(done);
         }

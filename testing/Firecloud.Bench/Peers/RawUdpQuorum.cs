@@ -8,13 +8,13 @@ using Firecloud.Testing.Processes;
 namespace Firecloud.Bench.Peers;
 
 /// <summary>
-/// A baseline that sends only the datagrams of one replicated write. The client sends a request to one of four nodes, which
-/// forwards it to the other three and replies after two responses. There are no keys, actors, serialization, retransmissions or
-/// storage. Each node is a thread in this process.
+/// A baseline that measures only the network cost of a replicated write. The client sends a datagram to one of four nodes. That
+/// node forwards the datagram to the other three and replies after two of them respond. There is no serialization, retransmission
+/// or storage. Each node is a thread in this process.
 /// </summary>
 /// <remarks>
-/// A datagram contains the message kind (1 byte), the call ID (8 bytes) and, in requests, the value. A call fails if a datagram
-/// that it needs is lost because a socket buffer is full.
+/// A datagram contains the message kind (1 byte) and the call ID (8 bytes). Requests also contain the value. A full socket buffer
+/// drops datagrams, which can make a call time out.
 /// </remarks>
 internal sealed class RawUdpQuorum : IBenchmarkStore
 {

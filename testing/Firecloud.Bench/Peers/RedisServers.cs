@@ -58,7 +58,7 @@ internal sealed class RedisServers : IRespStore
                     "",
                     "--repl-diskless-sync-delay",
                     "0",
-                    // The timeout is long because the servers are paused while other stores are measured.
+                    // Use a long replication timeout, because Redis is paused while other stores are measured.
                     "--repl-timeout",
                     "3600",
                 ];

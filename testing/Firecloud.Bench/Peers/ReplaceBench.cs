@@ -69,8 +69,8 @@ internal static class ReplaceBench
         );
         var spare = servers.StartSpare(ReplacedSlot, address, respPort);
         await Readiness.WaitAsync("The new node", [spare], async () => await GetStatusAsync(respPort) is { State: "waiting" });
-        // Let the spare node finish starting. In production it runs on another machine, so its startup does not use the CPU of
-        // the other nodes.
+        // Let the spare node finish starting before measuring. In production it would start on its own machine and take no CPU
+        // from the cluster.
         await Task.Delay(BaselineDuration, stop);
         var clock = Stopwatch.StartNew();
         var response = await RespClient.ExecuteOnceAsync(

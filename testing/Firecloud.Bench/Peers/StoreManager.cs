@@ -4,7 +4,7 @@ using Firecloud.Testing.Processes;
 
 namespace Firecloud.Bench.Peers;
 
-/// <summary>A combination of a store and a client protocol that takes part in a benchmark comparison.</summary>
+/// <summary>A store to benchmark, together with the client protocol used to access it.</summary>
 /// <param name="Id">The identifier used in result files and command-line options.</param>
 /// <param name="Title">The display name.</param>
 /// <param name="Durable">True if the store syncs writes to disk before it responds.</param>
@@ -72,8 +72,8 @@ internal sealed record Contender(string Id, string Title, bool Durable)
     public ExternalProgram? RequiredProgram { get; private init; }
 
     /// <summary>
-    /// Gets a value indicating whether the store is stopped after each run. This applies to stores that use CPU while idle and to
-    /// cold-start measurements.
+    /// Gets a value indicating whether the store is stopped after each run. This is true for cold-start measurements and for
+    /// stores that use CPU while idle.
     /// </summary>
     public bool StopsAfterEachRun { get; private init; }
 
@@ -84,7 +84,8 @@ internal sealed record Contender(string Id, string Title, bool Durable)
     public bool IsBaseline { get; private init; }
 
     /// <summary>
-    /// Gets a value indicating whether the nodes run with HTTP, metrics and tracing enabled and with monitoring clients attached.
+    /// Gets a value indicating whether the nodes are monitored. Monitored nodes enable HTTP, metrics and tracing, and have
+    /// monitoring clients attached.
     /// </summary>
     public bool IsMonitored { get; private init; }
 
@@ -125,8 +126,8 @@ internal sealed record Contender(string Id, string Title, bool Durable)
 /// </summary>
 internal sealed class StoreManager : IAsyncDisposable
 {
-    // Resumed nodes need time to reconnect. Firecloud treats the links of a paused node as failed, and takes one second to switch
-    // from relays back to direct links.
+    // The time that resumed nodes need to reconnect. A pause looks like a link failure, and Firecloud takes one second to switch
+    // from relayed routes back to direct links.
     private static readonly TimeSpan SettleTime = TimeSpan.FromSeconds(1);
 
     private readonly WorkDirectory _directory = new();
@@ -155,7 +156,7 @@ internal sealed class StoreManager : IAsyncDisposable
         return peer;
     }
 
-    /// <summary>Stops a store that must not keep running between its measurements.</summary>
+    /// <summary>Stops a store. The next call to <see cref="ActivateAsync"/> starts a new instance.</summary>
     public async Task StopAsync(Contender contender)
     {
         if (_stores.Remove(contender, out var peer))

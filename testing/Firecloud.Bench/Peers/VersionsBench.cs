@@ -113,8 +113,8 @@ internal static class VersionsBench
             var (ours, theirs) = (MediansOf(now), MediansOf(before));
             var (a, b) = (Measurement.Median(ours), Measurement.Median(theirs));
             double[] ratios = [.. ours.Zip(theirs, (x, y) => x.PerSecond / y.PerSecond).Order()];
-            // Compute ratios of adjacent runs before taking the median, because the speed of the machine varies from minute to
-            // minute.
+            // The machine's speed varies from minute to minute. Compare the two builds within each round, then take the median of
+            // those ratios.
             double Ratio(Func<Measurement, double> figure) =>
                 Spread.FromValues(RunsOf(now).Zip(RunsOf(before), (x, y) => figure(x) / figure(y))).Median;
             table.Add(

@@ -59,7 +59,8 @@ internal sealed record Plot(string Title, string XName, string YName, IReadOnlyL
         return SvgRenderer.Render(plot, WidthPixels, HeightPixels);
     }
 
-    // Ticks are at 1, 2 and 5 times each power of ten, or only at the powers if the axis spans more than three decades.
+    // Places ticks at 1, 2 and 5 times each power of ten. An axis that spans more than three decades has ticks only at the powers
+    // of ten.
     private static void SetLogScale(IAxis axis, double min, double max)
     {
         var margin = Math.Max(0.1, 0.04 * Math.Log10(max / min));

@@ -4,8 +4,8 @@ using System.Globalization;
 namespace Firecloud.Bench.Report;
 
 /// <summary>
-/// Writes result files and plots, and replaces the text between the "begin NAME" and "end NAME" comments in the benchmarks page.
-/// The page is not updated if a custom output directory is given.
+/// Writes result files and plots, and updates the generated sections of the benchmarks page. Each section lies between "begin
+/// NAME" and "end NAME" comments. The page is left unchanged if a custom output directory is given.
 /// </summary>
 internal sealed class ReportDirectory(string? customDirectory)
 {

@@ -18,7 +18,7 @@ internal readonly record struct DiskSync(double MedianMs, double P99Ms)
     private const int Iterations = 300;
 
     /// <summary>
-    /// Measures the sync latency again and formats the result together with the latency from before the benchmark.
+    /// Measures the current sync latency and returns text that compares it with the latency measured before the benchmark.
     /// </summary>
     public static string DescribeBeforeAndAfter(DiskSync before) =>
         $"fdatasync latency was {before} before the benchmark and {Measure()} after it";
@@ -26,8 +26,8 @@ internal readonly record struct DiskSync(double MedianMs, double P99Ms)
     public override string ToString() => string.Create(CultureInfo.InvariantCulture, $"{MedianMs:f2} ms (p99 {P99Ms:f1} ms)");
 
     /// <summary>
-    /// Appends 128 bytes and calls fdatasync(2) 300 times. The file is in the temporary directory, which also holds the data of
-    /// the stores.
+    /// Measures the latency of 300 appends of 128 bytes, each followed by fdatasync(2). The test file is on the same disk as the
+    /// data of the benchmarked stores.
     /// </summary>
     public static DiskSync Measure()
     {

@@ -11,7 +11,8 @@ namespace Firecloud.Bench.Targets;
 internal sealed record PerformanceTarget(string Id, string Description, double Threshold, Metric Ours)
 {
     /// <summary>
-    /// Gets the metric by which Firecloud's metric is divided in each round, or null if the target is an absolute value.
+    /// Gets the reference metric for a relative target, or null for an absolute target. A relative target compares the ratio of
+    /// Firecloud's metric to this metric with the threshold.
     /// </summary>
     public Metric? Baseline { get; init; }
 
@@ -21,7 +22,7 @@ internal sealed record PerformanceTarget(string Id, string Description, double T
     public IEnumerable<Metric> Metrics => Baseline is null ? [Ours] : [Ours, Baseline];
 
     /// <summary>
-    /// Returns the spread of the value or ratio over all rounds, or null if a required metric was not measured.
+    /// Returns the median and range of the target's value over all rounds, or null if a required metric was not measured.
     /// </summary>
     public Spread? Evaluate(IReadOnlyDictionary<Metric, List<double>> measured)
     {
@@ -35,7 +36,7 @@ internal sealed record PerformanceTarget(string Id, string Description, double T
     public bool IsMet(double value) => IsUpperBound ? value <= Threshold : value >= Threshold;
 }
 
-/// <summary>A performance target that is checked by another command.</summary>
+/// <summary>A performance target that is checked outside this benchmark, by a test or a script.</summary>
 internal sealed record ExternalTarget(string Description, string Threshold, string Command);
 
 /// <summary>Defines all performance targets.</summary>
@@ -138,13 +139,13 @@ internal static class PerformanceTargets
         {
             Baseline = Metric.PerSecond(Contender.RedisAsync, PipelinedGets),
         },
-        // The baseline takes two round trips, so a ratio of 1.5 allows a put to take as long as three round trips.
+        // The raw UDP baseline takes two round trips, so a limit of 1.5 times the baseline equals three round trips.
         new("idle-put", "in-memory put latency relative to plain datagrams on the same path", 1.5, InMemoryPut)
         {
             Baseline = Metric.P50(Contender.Plain, new Workload()),
             IsUpperBound = true,
         },
-        // This target must precede the cold-start SET targets, which run next on the same nodes.
+        // Keep this target before the cold-start SET targets. They share a cluster, and the launch time must be measured first.
         new("launch", "seconds from launching four nodes until every node has completed a put", 5, LaunchTime)
         {
             IsUpperBound = true,

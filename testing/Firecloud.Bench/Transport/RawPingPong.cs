@@ -4,8 +4,8 @@ using System.Net.Sockets;
 namespace Firecloud.Bench.Transport;
 
 /// <summary>
-/// A baseline that exchanges datagrams between two sockets, with one thread per socket and no serialization, actors or
-/// acknowledgements. A lost datagram is replaced only after a receive timeout.
+/// A baseline that echoes raw datagrams between two sockets, each with its own thread. There are no actors, serialization or
+/// acknowledgements. After a receive timeout, the initiator sends a new datagram to replace a lost one.
 /// </summary>
 internal sealed class RawPingPong : IPingPong
 {

@@ -10,15 +10,16 @@ internal sealed class EtcdEndpoint : IDisposable
 
     public EtcdEndpoint(string url)
     {
-        // Give the channel an HttpClient, so that any request reconnects immediately if no connection is open. By default, a
-        // channel waits at least a second before reconnecting, which the tests would count as etcd downtime.
+        // Supply an HttpClient so that the channel reconnects immediately. By default, a gRPC channel waits at least a second
+        // before reconnecting, and the tests would count that wait as etcd downtime.
         var http = new HttpClient(new SocketsHttpHandler { ConnectTimeout = TimeSpan.FromSeconds(1) })
         {
             Timeout = Timeout.InfiniteTimeSpan,
         };
         _channel = GrpcChannel.ForAddress(url, new GrpcChannelOptions { HttpClient = http, DisposeHttpClient = true });
 
-        // The constructors that take a connection string retry failed requests, which could apply a write twice.
+        // Create the client from a call invoker. A client created from a connection string retries failed requests and could
+        // apply a write twice.
         Client = new EtcdClient(_channel.CreateCallInvoker());
     }
 

@@ -39,8 +39,8 @@ internal sealed class EtcdLabClient(IReadOnlyList<string> urls) : ILabClient
         return ValueTask.CompletedTask;
     }
 
-    // Only a refused connection proves that the request was not sent. A write may have been applied after any other error,
-    // including one that etcd returned.
+    // Classifies a failed request. Only a refused connection proves that the request was not sent. After any other error, the
+    // outcome is unknown.
     private static LabResult Classify(Status status, bool timedOut) =>
         status.DebugException switch
         {

@@ -35,8 +35,8 @@ internal sealed class LabLoad(IReadOnlyList<ILabClient> clients, bool supportsIn
     public long NowUs => RawUs - Volatile.Read(ref _scenarioStartUs);
 
     /// <summary>
-    /// Gets the longest timer delay in this process since the scenario started, in milliseconds. The value shows stalls of the
-    /// test machine itself.
+    /// Gets the longest delay of a timer in this process since the scenario started, in milliseconds. A high value means that the
+    /// test machine itself stalled.
     /// </summary>
     public double StallMs => Interlocked.Read(ref _stallUs) / 1000.0;
 
@@ -58,7 +58,10 @@ internal sealed class LabLoad(IReadOnlyList<ILabClient> clients, bool supportsIn
             Task.Run(MeasureStallsAsync),
         ]);
 
-    /// <summary>Sets time 0 of the scenario to the current time. Earlier operations get negative timestamps.</summary>
+    /// <summary>
+    /// Marks the current time as the start of the scenario (time 0). Operations that ran before this call get negative
+    /// timestamps.
+    /// </summary>
     public void MarkScenarioStart()
     {
         Interlocked.Exchange(ref _stallUs, 0);
@@ -66,7 +69,8 @@ internal sealed class LabLoad(IReadOnlyList<ILabClient> clients, bool supportsIn
     }
 
     /// <summary>
-    /// Returns true if the client completed an operation that started at or after the given scenario time, in microseconds.
+    /// Returns true if the client has successfully completed an operation that started at or after <paramref name="sinceUs"/>, in
+    /// microseconds since the start of the scenario.
     /// </summary>
     public bool HasSucceededSince(int client, long sinceUs) =>
         Volatile.Read(ref _lastSuccessStartUs[client]) >= sinceUs + Volatile.Read(ref _scenarioStartUs);
@@ -141,8 +145,8 @@ internal sealed class LabLoad(IReadOnlyList<ILabClient> clients, bool supportsIn
         };
     }
 
-    // Remembers the version that the next compare-and-set on the key will expect. If a put returns no version, the old version is
-    // kept, so the load also includes compare-and-sets that fail.
+    // Remembers the version that the next compare-and-set on the key will expect. If a put returns no version, the stale version
+    // is kept on purpose, so that some compare-and-sets fail.
     private static void RememberVersion(Dictionary<string, HistoryVersion?> knownVersions, Operation operation, Response result)
     {
         if (result.Version is not null || operation.Kind == OperationKind.Get)

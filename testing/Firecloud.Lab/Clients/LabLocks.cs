@@ -1,4 +1,5 @@
-// All processes share the machine's monotonic clock, so the intervals in which they held the lock can be compared directly.
+// The lock client processes share the machine's monotonic clock, so the intervals in which they held the lock can be compared
+// directly.
 using System.Diagnostics;
 using System.Globalization;
 using Firecloud.Testing.Processes;

@@ -1,5 +1,5 @@
-// Each watcher has its own client and starts on a different node. Each key is written at most three times and then never again,
-// so that later writes cannot hide a missed change.
+// Each watcher has its own client and starts on a different node. Each key is written at most three times, because continual
+// overwrites would hide a missed change.
 using System.Collections.Concurrent;
 using System.Diagnostics;
 using Firecloud.Client;

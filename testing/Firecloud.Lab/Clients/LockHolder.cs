@@ -13,8 +13,8 @@ namespace Firecloud.Lab.Clients;
 internal static class LockHolder
 {
     /// <summary>
-    /// The prefix of an output line that reports a lock interval. The start and end timestamps (monotonic clock) and the fencing
-    /// token follow.
+    /// The first word of an output line that reports a period of holding the lock. The rest of the line contains the monotonic
+    /// start and end timestamps and the fencing token.
     /// </summary>
     public const string HeldPrefix = "held";
 
@@ -54,8 +54,8 @@ internal static class LockHolder
         return 0;
     }
 
-    // One in four acquisitions holds the lock for up to two seconds, so that faults occur while the lock is held. The interval
-    // ends when the Lost token is cancelled or the lock is released.
+    // Acquires the lock once and prints the interval in which it was held. The interval ends when the lock is released or lost.
+    // One in four acquisitions holds the lock for up to two seconds, so that some faults occur while it is held.
     private static async Task HoldAsync(FirecloudClient client, Random random, CancellationToken stop)
     {
         var result = await client.TryLockAsync("contended-lock", Options, stop);

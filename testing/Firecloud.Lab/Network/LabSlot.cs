@@ -1,5 +1,5 @@
-// A slot is reserved with a file lock, which the operating system releases when the process exits for any reason. A process that
-// acquires a slot first removes the resources that an earlier run left behind.
+// A test run reserves its slot of network resources with a file lock, which the operating system releases when the process exits.
+// A process that acquires a slot first removes anything that the slot's previous user left behind.
 using System.Globalization;
 using Firecloud.Testing.Processes;
 
@@ -86,8 +86,8 @@ internal sealed class LabSlot : IAsyncDisposable
     }
 
     /// <summary>
-    /// Releases the slot without cleaning it. The lock file is not deleted, because another process could then lock the unlinked
-    /// file while a third process locks a new one.
+    /// Releases the slot without cleaning it. The lock file is kept, because deleting it would allow a race in which two
+    /// processes lock different files at the same path.
     /// </summary>
     internal void Release() => _lock.Dispose();
 
@@ -103,8 +103,8 @@ internal sealed class LabSlot : IAsyncDisposable
                 await Command.RunAsync(Command.Program("kill", ["-KILL", .. pids]));
             await Command.RunAsync(Command.Program("ip", "netns", "delete", name));
         }
-        // The kernel removes the links of a deleted namespace asynchronously. Deleting the host side of a veth pair removes both
-        // ends immediately.
+        // Delete the host side of each veth pair, which removes both ends immediately. Otherwise, the kernel would remove them
+        // asynchronously after the namespace is deleted.
         foreach (var link in Directory.GetDirectories("/sys/class/net", $"{Bridge}v*"))
             await Command.RunAsync(Command.Program("ip", "link", "delete", Path.GetFileName(link)));
         if (Directory.Exists($"/sys/class/net/{Bridge}"))

@@ -58,8 +58,8 @@ internal static class LabTables
     }
 
     /// <summary>
-    /// Formats several runs side by side. For each run, the columns show the longest gap during the fault, the longest gap after
-    /// healing, and the longest overall gap of each client.
+    /// Formats several runs side by side. For each run, the table shows the longest availability gap during the fault, after
+    /// healing, and for each client over the whole scenario.
     /// </summary>
     public static string FormatComparison(IReadOnlyList<IReadOnlyList<ScenarioResult>> runs)
     {

@@ -7,7 +7,7 @@ using ScottPlot.TickGenerators;
 
 namespace Firecloud.Lab.Report;
 
-/// <summary>Draws the throughput, errors and gaps of each client, together with the injected faults.</summary>
+/// <summary>Draws a chart of the injected faults and of each client's throughput, errors and availability gaps.</summary>
 internal static class TimelineSvg
 {
     private const int WidthPixels = 1080;
@@ -23,7 +23,7 @@ internal static class TimelineSvg
     private static readonly Color UnhealthyColor = Color.FromHex("#fbe3c0");
     private static readonly Color NotRequiredColor = Color.FromHex("#cccccc").WithAlpha(0.5);
 
-    /// <summary>Renders a result as an SVG document. The result must still have its timeline.</summary>
+    /// <summary>Renders a result as an SVG document. <see cref="ScenarioResult.Timeline"/> must not be null.</summary>
     public static string Draw(ScenarioResult result)
     {
         var timeline = result.Timeline!;
@@ -47,7 +47,7 @@ internal static class TimelineSvg
         return SvgRenderer.Render(plot, WidthPixels, TitleAndAxisPixels + (clients + 1) * BandPixels);
     }
 
-    // Returns the rate of the tallest bar in operations per second.
+    // Draws the band of one client and returns the client's peak throughput, in operations per second.
     private static long AddClient(Plot plot, Timeline timeline, int client)
     {
         var baseline = -client - 0.75;

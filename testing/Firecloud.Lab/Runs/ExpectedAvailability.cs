@@ -7,7 +7,7 @@
 // restarted node counts as running once its own client has completed an operation.
 namespace Firecloud.Lab.Runs;
 
-/// <summary>The intervals in which each client must be served.</summary>
+/// <summary>The intervals in which each client's operations are expected to succeed.</summary>
 internal sealed class ExpectedAvailability
 {
     private readonly List<Interval>[] _served;
@@ -40,14 +40,15 @@ internal sealed class ExpectedAvailability
     public IReadOnlyList<Interval> UnhealthyIntervals { get; }
 
     /// <summary>
-    /// Gets the time from which the cluster remained healthy, or the end of the scenario if the cluster did not recover.
+    /// Gets the time after which the cluster stayed healthy until the end of the scenario. If the cluster did not recover, this
+    /// is the end time of the scenario.
     /// </summary>
     public long HealthyFromUs { get; }
 
-    /// <summary>Returns the intervals in which a client must be served.</summary>
+    /// <summary>Returns the intervals in which the given client's operations are expected to succeed.</summary>
     public IReadOnlyList<Interval> RequiredIntervals(int client) => _served[client];
 
-    /// <summary>Returns the names of the nodes whose clients must be served throughout the scenario.</summary>
+    /// <summary>Returns the names of the nodes that are expected to serve their clients throughout the scenario.</summary>
     public string AlwaysServed(int members, long endUs) =>
         string.Concat(
             Enumerable

@@ -11,7 +11,9 @@ internal enum NodeState
     Down,
 }
 
-/// <summary>An immutable snapshot of the state of all nodes and links, which determines which nodes can serve.</summary>
+/// <summary>
+/// An immutable snapshot of the faults on all nodes and links. The snapshot determines which nodes can serve requests.
+/// </summary>
 internal sealed class FaultState
 {
     private readonly NodeState[] _nodes;
@@ -77,8 +79,8 @@ internal sealed class FaultState
         new([.. _nodes.Select((s, i) => i == node ? NodeState.Up : s)], _cut, _loss, _isDiskFull, _clockOffsets);
 
     /// <summary>
-    /// Returns true if a node can reach a quorum and be reached by that quorum, directly or through other running nodes. The two
-    /// directions may use different paths.
+    /// Returns true if a node is running and can exchange messages with a quorum, directly or through other running nodes.
+    /// Requests and responses may take different paths.
     /// </summary>
     /// <param name="node">The index of the node.</param>
     /// <param name="votes">The number of votes of each node.</param>

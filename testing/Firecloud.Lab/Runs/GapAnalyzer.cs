@@ -14,7 +14,7 @@ internal sealed record ClientResult
 
     /// <summary>
     /// Gets the longest time without a successful operation during the fault, in milliseconds. Only intervals in which the client
-    /// must be served count, and the value is null if there were none.
+    /// was expected to succeed are measured. Null if there was no such interval.
     /// </summary>
     public double? FaultGapMs { get; init; }
 
@@ -36,8 +36,8 @@ internal sealed record ClientResult
     public double? SlowestRejectionMs { get; init; }
 
     /// <summary>
-    /// Gets the longest time without a successful operation in the entire scenario, in milliseconds, including intervals in which
-    /// the client need not be served.
+    /// Gets the longest time without a successful operation in the entire scenario, in milliseconds. Expected outages are
+    /// included.
     /// </summary>
     public required double LongestGapMs { get; init; }
 
@@ -45,8 +45,8 @@ internal sealed record ClientResult
     public required IReadOnlyDictionary<string, int> Errors { get; init; }
 
     /// <summary>
-    /// Gets the number of failed operations by error category, counting only operations that ran entirely within an interval in
-    /// which the client must be served.
+    /// Gets the number of unexpected failures by error category. A failure is unexpected if the operation ran entirely within an
+    /// interval in which the client was expected to succeed.
     /// </summary>
     public required IReadOnlyDictionary<string, int> Unexpected { get; init; }
 
@@ -68,7 +68,7 @@ internal static class GapAnalyzer
     /// <param name="client">The index of the client.</param>
     /// <param name="members">The number of nodes.</param>
     /// <param name="samples">The samples of all clients, ordered by completion time.</param>
-    /// <param name="expectations">The intervals in which each client must be served.</param>
+    /// <param name="expectations">The intervals in which each client's operations are expected to succeed.</param>
     /// <param name="endUs">The time at which the load ended, in microseconds.</param>
     public static ClientResult Analyze(
         int client,
@@ -124,7 +124,7 @@ internal static class GapAnalyzer
         };
     }
 
-    // Returns the intervals between consecutive times, including the intervals at the start and at the end.
+    // Splits the range from fromUs to toUs into consecutive intervals at the given times.
     private static IEnumerable<Interval> Between(IReadOnlyList<long> times, long fromUs, long toUs)
     {
         var last = fromUs;
@@ -136,8 +136,8 @@ internal static class GapAnalyzer
         yield return new Interval(last, toUs);
     }
 
-    // Returns the longest response time of a running node that had no quorum. Operations that started before the quorum was lost
-    // are excluded, because they may have been applied and cannot be rejected immediately.
+    // Returns the longest response time of a running node while it had no quorum. Operations that started before the quorum was
+    // lost are excluded, because they may already have been applied and so cannot be rejected immediately.
     private static double? SlowestRejection(
         int client,
         int members,

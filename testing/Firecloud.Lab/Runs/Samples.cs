@@ -5,7 +5,8 @@ namespace Firecloud.Lab.Runs;
 /// during the warm-up.
 /// </summary>
 /// <param name="Client">
-/// The index of the node that the client uses, or the member count for the library client, which can use any node.
+/// The client index. A single-node client has the index of its node. For the client that can use any node, the index equals the
+/// number of members.
 /// </param>
 /// <param name="CallUs">The time at which the operation started.</param>
 /// <param name="ReturnUs">The time at which the operation completed.</param>
@@ -18,8 +19,8 @@ internal sealed record Sample(int Client, long CallUs, long ReturnUs, string? Er
 }
 
 /// <summary>A fault and the time interval in which it was applied.</summary>
-/// <param name="BeginUs">The time before the first command of the fault, in microseconds.</param>
-/// <param name="EndUs">The time after the last command of the fault, in microseconds.</param>
+/// <param name="BeginUs">The time at which injection of the fault began, in microseconds.</param>
+/// <param name="EndUs">The time at which injection of the fault completed, in microseconds.</param>
 /// <param name="Fault">The fault that was applied.</param>
 internal sealed record AppliedFault(long BeginUs, long EndUs, Fault Fault);
 

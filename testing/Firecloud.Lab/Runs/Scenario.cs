@@ -50,7 +50,8 @@ internal enum FaultKind
     Shrink,
 
     /// <summary>
-    /// An admin command removes the node from the cluster, and the node stops. Wiping and starting the node adds it again.
+    /// An admin command removes the node from the cluster, and the node stops. A subsequent <see cref="Wipe"/> and
+    /// <see cref="Start"/> add the node back.
     /// </summary>
     Remove,
 

@@ -13,7 +13,7 @@ internal sealed record Timeline(
 /// <summary>The result of one scenario run.</summary>
 internal sealed record ScenarioResult
 {
-    /// <summary>The target for the time that a node without a quorum takes to reject an operation, in milliseconds.</summary>
+    /// <summary>The maximum acceptable time for a node without a quorum to reject an operation, in milliseconds.</summary>
     public const double RejectionTargetMs = 1000;
 
     public required string Scenario { get; init; }
@@ -31,7 +31,7 @@ internal sealed record ScenarioResult
 
     public required int RecoveryTargetMs { get; init; }
 
-    /// <summary>Gets the names of the nodes whose clients must be served throughout the scenario.</summary>
+    /// <summary>Gets the names of the nodes that are expected to serve their clients throughout the scenario.</summary>
     public required string AlwaysServed { get; init; }
 
     public required IReadOnlyList<ClientResult> Clients { get; init; }

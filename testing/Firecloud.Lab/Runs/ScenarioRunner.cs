@@ -28,7 +28,7 @@ internal sealed class ScenarioRunner(string storeName, int members, string? outp
     public string? Settings { get; init; }
 
     /// <summary>Runs one scenario.</summary>
-    /// <param name="scenario">The scenario, which must name only nodes that exist.</param>
+    /// <param name="scenario">The scenario to run. It may refer only to nodes that exist in a cluster of this size.</param>
     /// <param name="seed">The seed of the load.</param>
     /// <param name="stop">A token that cancels the run.</param>
     /// <exception cref="InvalidOperationException">The test infrastructure failed, or a node exited during startup.</exception>
@@ -84,7 +84,8 @@ internal sealed class ScenarioRunner(string storeName, int members, string? outp
         }
     }
 
-    // Maps scenario nodes to members. Node 0 (M) is always the master, so the master and member 0 swap positions.
+    // Returns the member index of each scenario node. Scenario node 0 must be the master, so the master swaps positions with
+    // member 0.
     private int[] MapNodesToMembers(int master)
     {
         var memberOfNode = Enumerable.Range(0, members).ToArray();
@@ -128,8 +129,8 @@ internal sealed class ScenarioRunner(string storeName, int members, string? outp
         await DelayUntilAsync(scenario.EndMs);
         return appliedFaults;
 
-        // Waits until all started nodes are serving, and delays the remaining schedule by that time, because startup time depends
-        // on the machine.
+        // Waits until every node that was just started is serving. Startup time depends on the machine, so the remaining faults
+        // are postponed by the time spent waiting.
         async Task WaitForStartedNodesAsync()
         {
             var fromUs = load.NowUs;
@@ -222,8 +223,8 @@ internal sealed class ScenarioRunner(string storeName, int members, string? outp
         };
     }
 
-    // Lists the slow operations and those with an unknown outcome. Slow disk syncs are included, so that delays can be attributed
-    // to the disk.
+    // Lists the operations that were slow or had an unknown outcome. Slow disk syncs are listed too, so that delays can be
+    // attributed to the disk.
     private IEnumerable<string> DescribeSlowEvents(IReadOnlyList<Sample> samples, IReadOnlyList<Interval> syncs) =>
         samples
             .Where(s => s.ReturnUs >= 0 && (s.IsUnknown || s.ReturnUs - s.CallUs > SlowOperationMs * 1000))

@@ -102,7 +102,8 @@ internal sealed class FirecloudStore : LabStore
             ? SendMembershipCommandAsync(member, new MemberRequest(MembershipCommand.Add, "", Addresses[member], 1))
             : Task.CompletedTask;
 
-    // Sends a membership command to a member other than the one being changed. The cluster completes the change automatically.
+    // Sends a membership command to a member other than the one being changed. The method returns once the command is accepted,
+    // and the cluster completes the change in the background.
     private async Task SendMembershipCommandAsync(int affectedMember, MemberRequest request)
     {
         await using var client = await ConnectAsync();
@@ -115,7 +116,8 @@ internal sealed class FirecloudStore : LabStore
             );
             if (reply.Done)
                 return;
-            // The cluster refuses a command while the previous change waits for a node that is still starting.
+            // Retry a refused command until the timeout, because the previous membership change may still be waiting for a node
+            // to start.
             if (reply.IsUnknown || clock.Elapsed > ReadyTimeout)
                 throw new InvalidOperationException(reply.Message);
         }

@@ -1,5 +1,5 @@
-// Injects a scenario's faults into the processes, disks and clocks of either store. "ip netns exec" replaces itself with the
-// node, so a signal to the process ID reaches the node.
+// Injects a scenario's faults into the processes, disks and clocks of Firecloud or etcd nodes. Nodes are started with "ip netns
+// exec", which replaces itself with the node process, so signals sent to its process ID reach the node.
 using System.Globalization;
 using Firecloud.Lab.Runs;
 using Firecloud.Testing.Processes;
@@ -147,7 +147,8 @@ internal sealed class LabNodes : IAsyncDisposable
             environment["LD_PRELOAD"] = library;
             environment["FAKETIME_TIMESTAMP_FILE"] = ClockFile(member);
             environment["FAKETIME_CACHE_DURATION"] = "1";
-            // Fake only the wall clock. The monotonic fix is disabled because it makes timed waits in .NET return immediately.
+            // Fake only the wall clock. libfaketime's FORCE_MONOTONIC_FIX option is disabled because it makes timed waits in .NET
+            // return immediately.
             environment["FAKETIME_DONT_FAKE_MONOTONIC"] = "1";
             environment["FAKETIME_FORCE_MONOTONIC_FIX"] = "0";
         }

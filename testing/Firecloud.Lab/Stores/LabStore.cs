@@ -22,8 +22,8 @@ internal abstract class LabStore(LabNetwork network, int members) : IAsyncDispos
     protected LabNetwork Network => network;
 
     /// <summary>
-    /// Creates the store with the given name, "firecloud" or "etcd". The optional settings are the path of a HOCON file for the
-    /// Firecloud nodes.
+    /// Creates the store with the given name, "firecloud" or "etcd". <paramref name="settings"/> is the path of an optional HOCON
+    /// file for the Firecloud nodes.
     /// </summary>
     public static LabStore Create(string name, LabNetwork network, int members, string? settings) =>
         name == "etcd" ? new EtcdStore(network, members) : new FirecloudStore(network, members, settings);
@@ -50,14 +50,17 @@ internal abstract class LabStore(LabNetwork network, int members) : IAsyncDispos
     public virtual Task AddExtraMemberAsync(int member) => throw MembershipChangesUnsupported;
 
     /// <summary>
-    /// Removes the given member, or the extra member on its host, from the cluster. The process of the removed node exits.
+    /// Removes the given member from the cluster. If <paramref name="extraMember"/> is true, removes the node that
+    /// <see cref="AddExtraMemberAsync"/> added instead. The process of the removed node exits.
     /// </summary>
     public virtual Task RemoveAsync(int member, bool extraMember) => throw MembershipChangesUnsupported;
 
     private static InvalidOperationException MembershipChangesUnsupported =>
         new("The fault-injection tests do not support membership changes for this store.");
 
-    /// <summary>Waits until every member is serving, and throws a TimeoutException with the cause otherwise.</summary>
+    /// <summary>
+    /// Waits until every member is serving. Throws a <see cref="TimeoutException"/> if a member does not become ready in time.
+    /// </summary>
     public abstract Task WaitUntilReadyAsync();
 
     /// <summary>Returns the index of the master or, for etcd, the leader.</summary>

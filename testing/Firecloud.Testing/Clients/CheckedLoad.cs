@@ -22,7 +22,9 @@ internal sealed record LoadResult(int Done, int Refused, int Unknown, double Lon
         );
 }
 
-/// <summary>Runs concurrent clients with all kinds of operations and checks that their history is linearizable.</summary>
+/// <summary>
+/// Runs concurrent clients that issue a random mix of operations, and checks that the resulting history is linearizable.
+/// </summary>
 internal sealed class CheckedLoad
 {
     private readonly HistoryRecorder _recorder = new();
@@ -38,15 +40,19 @@ internal sealed class CheckedLoad
 
     /// <summary>Creates a load that connects its own clients.</summary>
     /// <param name="nodes">The nodes' addresses as host:port.</param>
-    /// <param name="keys">The number of shared keys. The load also uses one counter per ten keys, and at least 3.</param>
+    /// <param name="keys">
+    /// The number of keys that the clients share. The load also uses one counter key per ten keys, with a minimum of three.
+    /// </param>
     /// <param name="seed">The seed that selects operations and keys.</param>
     /// <param name="clients">The number of clients.</param>
     /// <param name="secret">The clients' secret, or null for none.</param>
-    /// <param name="prefix">The prefix of all keys. The check requires keys that were not written before.</param>
+    /// <param name="prefix">
+    /// The prefix of all keys. The linearizability check assumes that no key with this prefix has been written yet.
+    /// </param>
     public CheckedLoad(string[] nodes, int keys, int seed, int clients = 8, string? secret = null, string prefix = "")
     {
         (_keys, _seed, _clientCount, _prefix) = (keys, seed, clients, prefix);
-        // The timeouts exceed the duration of any injected fault, so a timeout never explains a refused or unknown result.
+        // Use timeouts that outlast any injected fault, so that no operation fails merely because the client gave up early.
         var options = new FirecloudClientOptions
         {
             OperationTimeout = TimeSpan.FromSeconds(15),
@@ -60,9 +66,11 @@ internal sealed class CheckedLoad
         };
     }
 
-    /// <summary>Creates a load for existing clients, which the caller closes.</summary>
+    /// <summary>Creates a load that uses existing clients. The caller is responsible for closing them.</summary>
     /// <param name="clients">The clients. A client that is closed during the run stops sending operations.</param>
-    /// <param name="keys">The number of shared keys. The load also uses one counter per ten keys, and at least 3.</param>
+    /// <param name="keys">
+    /// The number of keys that the clients share. The load also uses one counter key per ten keys, with a minimum of three.
+    /// </param>
     /// <param name="seed">The seed that selects operations and keys.</param>
     public CheckedLoad(IReadOnlyList<FirecloudClient> clients, int keys, int seed)
     {
@@ -70,7 +78,9 @@ internal sealed class CheckedLoad
         _runClient = (number, stop) => RunClientAsync(clients[number], number, stop);
     }
 
-    /// <summary>The pause between two operations of a client outside bursts. A pause saves CPU time while a test waits.</summary>
+    /// <summary>
+    /// The delay between consecutive operations of a client, which limits CPU usage. <see cref="BurstAsync"/> skips this delay.
+    /// </summary>
     public TimeSpan ThinkTime { get; init; }
 
     /// <summary>The number of operations that have completed so far.</summary>
@@ -79,7 +89,9 @@ internal sealed class CheckedLoad
     /// <summary>All operations that were started so far, with their results.</summary>
     public IReadOnlyList<Operation> History => _recorder.ToHistory();
 
-    /// <summary>Runs the clients until the fault injection completes, and fails if the history is not linearizable.</summary>
+    /// <summary>
+    /// Runs the clients until <paramref name="injectFaults"/> completes, then asserts that the history is linearizable.
+    /// </summary>
     public async Task<LoadResult> RunAsync(Func<Task> injectFaults)
     {
         using var stop = new CancellationTokenSource();
@@ -100,9 +112,15 @@ internal sealed class CheckedLoad
         return new LoadResult(Count(Outcome.Done), Count(Outcome.Refused), Count(Outcome.Unknown), _longestMs);
     }
 
-    /// <summary>Runs at least the given number of operations without think time. Call it during <see cref="RunAsync"/>.</summary>
+    /// <summary>
+    /// Runs the clients at full speed until the given number of operations have completed. Call this method only while
+    /// <see cref="RunAsync"/> is running.
+    /// </summary>
     /// <param name="operations">The number of operations to complete.</param>
-    /// <param name="halfway">An action, such as a crash, that runs after half of the operations while more are in flight.</param>
+    /// <param name="halfway">
+    /// An optional action, such as crashing a node, that runs when half of the operations have completed. The clients keep
+    /// running during the action.
+    /// </param>
     public async Task BurstAsync(int operations, Func<Task>? halfway = null)
     {
         _isBursting = true;

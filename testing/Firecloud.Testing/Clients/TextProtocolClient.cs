@@ -20,7 +20,7 @@ internal sealed class TextProtocolClient : IDisposable
     /// <summary>Sends a request to a local node and waits for the matching response.</summary>
     /// <param name="port">The node's UDP port.</param>
     /// <param name="request">
-    /// A request that ends with its ID in brackets. Responses with other IDs belong to earlier requests and are ignored.
+    /// The request text, which must end with a request ID in brackets. Responses with a different ID are ignored.
     /// </param>
     /// <returns>The text of the response.</returns>
     /// <exception cref="OperationCanceledException">No response arrived within 30 seconds.</exception>
@@ -44,7 +44,7 @@ internal sealed class TextProtocolClient : IDisposable
             }
             catch (OperationCanceledException) when (!timeout.IsCancellationRequested)
             {
-                // Retransmit the request, because a datagram was lost or the machine is busy.
+                // No response arrived within the retry interval, so the loop sends the request again.
             }
         }
     }

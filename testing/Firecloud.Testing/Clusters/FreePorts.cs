@@ -16,7 +16,8 @@ internal static class FreePorts
     private const int BlockSize = 250;
     private const int BlockCount = 88;
 
-    // The oldest reservation is released at this limit, so that a long run leaves blocks for other processes.
+    // The maximum number of port blocks that one process reserves. At the limit, the oldest block is released for other
+    // processes.
     private const int MaxReservations = 8;
 
     private static readonly Lock Gate = new();

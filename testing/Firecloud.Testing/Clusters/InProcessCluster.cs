@@ -64,7 +64,9 @@ internal sealed partial class InProcessCluster : IAsyncDisposable
     /// <param name="votes">The votes of each member.</param>
     /// <param name="settings">Additional HOCON settings.</param>
     /// <param name="onDisk">Whether the nodes store their records in a temporary directory.</param>
-    /// <param name="directory">The parent of the data directories node-0, node-1 and so on. It is not deleted.</param>
+    /// <param name="directory">
+    /// The parent of the data directories node-0, node-1 and so on. The caller is responsible for deleting it.
+    /// </param>
     /// <param name="host">The host name in the members' addresses.</param>
     /// <param name="spares">The number of spare nodes that may become members.</param>
     /// <param name="time">The clock of all nodes, or null for the system clock.</param>
@@ -126,12 +128,13 @@ internal sealed partial class InProcessCluster : IAsyncDisposable
     public string GetEndpoint(int node) => $"{_host}:{Ports[node]}";
 
     /// <summary>
-    /// Starts a spare node as an operator would, with the cluster's settings and its own address in the given member slot.
+    /// Starts a spare node. The spare uses the cluster's settings, except that its own address is placed at the given position in
+    /// the member list.
     /// </summary>
     /// <param name="node">The index of the spare node.</param>
-    /// <param name="slot">The member slot that the spare node will occupy.</param>
+    /// <param name="slot">The position in the member list that the spare node will occupy.</param>
     /// <param name="dataDirectoryOf">
-    /// The node whose data directory the spare takes over, or null for a new machine with an empty directory.
+    /// The index of the node whose data directory the spare reuses, or null to start with an empty directory.
     /// </param>
     public FirecloudNode StartSpare(int node, int slot, int? dataDirectoryOf = null)
     {
@@ -176,14 +179,15 @@ internal sealed partial class InProcessCluster : IAsyncDisposable
         UdpTransport.Manage(System(node), new SetLinkFault(AddressOf(peer), fault));
 
     /// <summary>
-    /// Waits until a node's status meets a condition. If <paramref name="remainingWork"/> is given, the timeout restarts whenever
-    /// that measure of remaining work decreases.
+    /// Waits until a node's status meets a condition. The timeout restarts whenever the value returned by the optional
+    /// <paramref name="remainingWork"/> function decreases.
     /// </summary>
     public async Task UntilAsync(int node, Func<NodeStatus, bool> condition, Func<NodeStatus, long>? remainingWork = null)
     {
         var start = DateTime.UtcNow;
         var deadline = start + DefaultTimeout;
-        var hardDeadline = deadline + 4 * DefaultTimeout; // This deadline applies even if the remaining work keeps decreasing.
+        // Bound the total wait, even if the node keeps making progress.
+        var hardDeadline = deadline + 4 * DefaultTimeout;
         var minRemaining = long.MaxValue;
         NodeStatus? last = null;
         while (DateTime.UtcNow < deadline && DateTime.UtcNow < hardDeadline)
@@ -214,12 +218,15 @@ internal sealed partial class InProcessCluster : IAsyncDisposable
         await UntilAsync(node, s => s.Change is null && s.Members.All(m => m.Voting || !m.Reachable));
     }
 
-    /// <summary>Submits a membership command to a node and waits until the node has installed the committed command.</summary>
+    /// <summary>
+    /// Submits a membership command to a node and waits until the node reports a new configuration. The change may still be in
+    /// progress on return.
+    /// </summary>
     public async Task BeginMemberChangeAsync(int node, MemberRequest command)
     {
         var before = await Node(node).StatusAsync(DefaultTimeout);
         var deadline = DateTime.UtcNow + DefaultTimeout;
-        // A node refuses a command while it suspects a member that the change needs, which can happen on a busy machine.
+        // Retry if the command is refused. On a busy machine, the node may briefly suspect that a required member is down.
         while (
             await Node(node).ExecuteMembershipCommandAsync(command, DefaultTimeout) is { Done: false, IsUnknown: false } refusal
         )
@@ -246,7 +253,7 @@ internal sealed partial class InProcessCluster : IAsyncDisposable
     public async ValueTask DisposeAsync()
     {
         await Task.WhenAll(RunningNodes.ToArray().Select(CrashAsync));
-        // A node that is removed from the cluster sets the exit code of the process, which is the test host here.
+        // Reset the exit code of the test host. An in-process node sets it when the node is removed from the cluster.
         Environment.ExitCode = 0;
         if (_ownsDirectory)
             Directory.Delete(_directory!, recursive: true);

@@ -6,7 +6,7 @@ internal static class Polling
     private const double MinDelayMs = 20;
     private const double MaxDelayMs = 250;
 
-    /// <summary>Waits for a quarter of the elapsed time, so that short waits are prompt and long ones use little CPU.</summary>
+    /// <summary>Delays the next poll by a quarter of the time already spent waiting, clamped to between 20 and 250 ms.</summary>
     public static Task DelayAsync(TimeSpan elapsed) =>
         Task.Delay(TimeSpan.FromMilliseconds(Math.Clamp(elapsed.TotalMilliseconds / 4, MinDelayMs, MaxDelayMs)));
 }

@@ -1,5 +1,5 @@
-// Sends requests to the nodes through the command line, the client library and the text protocol. A node executes a text request
-// itself, so tests use that protocol to address one particular node.
+// Sends requests to the nodes through the command line, the client library and the text protocol. Tests use the text protocol to
+// target a specific node, because the node that receives a text request also executes it.
 using System.Diagnostics;
 using System.Net.Sockets;
 using System.Text;

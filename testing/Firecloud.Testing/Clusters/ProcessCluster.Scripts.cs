@@ -1,5 +1,5 @@
-// Starts the nodes with scripts/launch.sh, for benchmarks that measure the script itself. These nodes are not child processes, so
-// only scripts/kill.sh can stop them and Node(i) is not available.
+// Starts the nodes with scripts/launch.sh, for benchmarks that measure the script itself. These nodes are not child processes.
+// They are stopped with scripts/kill.sh and cannot be accessed through the Node method.
 using System.Diagnostics;
 using Firecloud.Testing.Processes;
 
@@ -9,7 +9,9 @@ internal sealed partial class ProcessCluster
 {
     private bool _isLaunched;
 
-    /// <summary>Starts four nodes with scripts/launch.sh and returns when the script does. No client is connected.</summary>
+    /// <summary>
+    /// Starts four nodes with scripts/launch.sh and waits for the script to exit. This method does not connect a client.
+    /// </summary>
     /// <param name="respPorts">The RESP port of each node.</param>
     /// <exception cref="SetupException">The script failed.</exception>
     public static async Task<ProcessCluster> LaunchAsync(int[] respPorts)

@@ -10,7 +10,7 @@ namespace Firecloud.Testing.Clusters;
 /// <summary>A cluster in which every node is a separate process.</summary>
 internal sealed partial class ProcessCluster : IAsyncDisposable
 {
-    // With this buffer, even a short test makes the store flush and compact.
+    // A small write buffer makes the store flush and compact even in a short test.
     private const string SmallWriteBuffer = "firecloud.storage.write-buffer = 1 MiB";
 
     private static readonly TimeSpan DefaultTimeout = TimeSpan.FromMinutes(2);
@@ -29,7 +29,7 @@ internal sealed partial class ProcessCluster : IAsyncDisposable
         RootDirectory = options.RootDirectory ?? _temporaryDirectory!.Path;
     }
 
-    /// <summary>The number of members, without spares.</summary>
+    /// <summary>The number of members, excluding spare nodes.</summary>
     public int Count => Addresses.Length;
 
     /// <summary>The UDP address (host:port) of each member.</summary>
@@ -41,7 +41,7 @@ internal sealed partial class ProcessCluster : IAsyncDisposable
     /// <summary>The directory that contains the configuration files and the data directories.</summary>
     public string RootDirectory { get; }
 
-    /// <summary>The client that <see cref="UntilReadyAsync"/> connected to all members.</summary>
+    /// <summary>A client for the cluster, available after <see cref="UntilReadyAsync"/> has been called.</summary>
     public FirecloudClient Client =>
         _client ?? throw new InvalidOperationException($"The client is not connected. Call {nameof(UntilReadyAsync)} first.");
 
@@ -49,11 +49,15 @@ internal sealed partial class ProcessCluster : IAsyncDisposable
     public IEnumerable<int> RunningNodes =>
         Enumerable.Range(0, Count).Where(i => _nodes.TryGetValue(i, out var node) && node.IsRunning);
 
-    /// <summary>The output of the latest process of every node.</summary>
+    /// <summary>
+    /// The combined log output of all nodes. For a restarted node, only the output since its last start is included.
+    /// </summary>
     public string Logs =>
         string.Join('\n', _nodes.Keys.Order().Select(i => $"---- node {i}, running: {Node(i).IsRunning}\n{Node(i).Log}"));
 
-    /// <summary>Writes the configuration files. The caller starts each node with <see cref="Start"/>.</summary>
+    /// <summary>
+    /// Creates the cluster's configuration files but does not start the nodes. Call <see cref="Start"/> for each node.
+    /// </summary>
     public static ProcessCluster Create(ProcessClusterOptions options)
     {
         var cluster = new ProcessCluster(options);
@@ -68,9 +72,11 @@ internal sealed partial class ProcessCluster : IAsyncDisposable
     /// <summary>Starts a loopback cluster with a small write buffer and waits until it has formed.</summary>
     /// <param name="onDisk">Whether the nodes store their records in a temporary directory instead of in memory.</param>
     /// <param name="respPorts">The RESP port of each node. Null disables RESP.</param>
-    /// <param name="dll">The path of an alternative Firecloud.Host build, which is used for the first start only.</param>
-    /// <param name="heapLimit">The heap limit of each node in bytes, for the first start only. Zero means no limit.</param>
-    /// <param name="votes">The votes of each member, and thereby the number of nodes. The default is 2, 1, 1, 1.</param>
+    /// <param name="dll">The path of an alternative Firecloud.Host build. Restarted nodes use the default build.</param>
+    /// <param name="heapLimit">
+    /// The heap limit of each node in bytes, or zero for no limit. The limit does not apply to restarted nodes.
+    /// </param>
+    /// <param name="votes">The votes of each member, with one element per node. The default is 2, 1, 1, 1.</param>
     public static Task<ProcessCluster> StartAsync(
         bool onDisk = false,
         int[]? respPorts = null,
@@ -88,8 +94,12 @@ internal sealed partial class ProcessCluster : IAsyncDisposable
         return Create(options with { Votes = votes ?? options.Votes }).StartAllAsync(dll, heapLimit);
     }
 
-    /// <summary>Starts four nodes with the positional arguments of the original program instead of configuration files.</summary>
-    /// <param name="order">For each member, the position of its port when the four ports are sorted.</param>
+    /// <summary>
+    /// Starts four nodes that are configured with legacy positional command-line arguments instead of configuration files.
+    /// </summary>
+    /// <param name="order">
+    /// The order of the members' ports. Element i is 0 if member i gets the lowest port, 1 for the second lowest, and so on.
+    /// </param>
     public static Task<ProcessCluster> StartWithLegacyArgumentsAsync(params int[] order)
     {
         int[] ports = [.. FreePorts.Udp(order.Length).Order()];
@@ -108,13 +118,15 @@ internal sealed partial class ProcessCluster : IAsyncDisposable
     /// <summary>Returns the most recently started process of a node.</summary>
     public ServerProcess Node(int node) => _nodes[node];
 
-    /// <summary>Returns the data directory of a node. Its parent belongs to that node alone and can be a mount point.</summary>
+    /// <summary>
+    /// Returns the data directory of a node. Each node has its own parent directory, so a test can mount a file system there.
+    /// </summary>
     public string GetDataDirectory(int node) => Path.Combine(RootDirectory, $"node-{node}", "data");
 
     /// <summary>Returns the path of a node's configuration file.</summary>
     public string ConfigFile(int node) => Path.Combine(RootDirectory, $"node-{node}.conf");
 
-    /// <summary>Starts a node that is not running, without waiting for it.</summary>
+    /// <summary>Starts a stopped node. This method does not wait for the node to become ready.</summary>
     /// <param name="node">The index of the node to start.</param>
     /// <param name="dll">The path of an alternative Firecloud.Host build, or null for the default build.</param>
     /// <param name="heapLimit">The heap limit in bytes. Zero means no limit.</param>
@@ -134,8 +146,13 @@ internal sealed partial class ProcessCluster : IAsyncDisposable
         return _nodes[node] = ServerProcess.Start(command.WithEnvironment(environment ?? []));
     }
 
-    /// <summary>Starts a new node that waits to join the cluster. Spares are numbered from <see cref="Count"/>.</summary>
-    /// <param name="slot">The member that the spare will replace, or <see cref="Count"/> for a new member with one vote.</param>
+    /// <summary>
+    /// Starts a spare node that waits to join the cluster. The first spare has the node index <see cref="Count"/>.
+    /// </summary>
+    /// <param name="slot">
+    /// The index of the member that the spare will replace, or <see cref="Count"/> if the spare will be added as a new member
+    /// with one vote.
+    /// </param>
     /// <param name="address">The spare's UDP address.</param>
     /// <param name="respPort">The spare's RESP port. Null disables RESP.</param>
     public ServerProcess StartSpare(int slot, string address, int? respPort = null)
@@ -145,14 +162,14 @@ internal sealed partial class ProcessCluster : IAsyncDisposable
         return Start(node);
     }
 
-    /// <summary>Gives a stopped member a new address. The configuration files of the other members stay unchanged.</summary>
+    /// <summary>Changes the address of a member that is not running. Only that member's configuration file is updated.</summary>
     public void ChangeAddress(int node, string address)
     {
         Addresses[node] = address;
         WriteMemberConfig(node);
     }
 
-    /// <summary>Kills a node and starts it again, without waiting for it.</summary>
+    /// <summary>Kills a node and starts it again. This method does not wait for the node to become ready.</summary>
     public async Task RestartAsync(int node)
     {
         await Node(node).KillAsync();
@@ -162,7 +179,9 @@ internal sealed partial class ProcessCluster : IAsyncDisposable
     /// <summary>Sends SIGKILL to all nodes in immediate succession, then waits until they have exited.</summary>
     public Task KillAllAsync() => Task.WhenAll(_nodes.Values.Select(node => node.KillAsync()));
 
-    /// <summary>Connects <see cref="Client"/> and waits until every member sees all members reachable and voting.</summary>
+    /// <summary>
+    /// Connects <see cref="Client"/> and waits until every member reports that all members are reachable and voting.
+    /// </summary>
     /// <exception cref="InvalidOperationException">A node has exited. The message contains its log.</exception>
     public async Task UntilReadyAsync()
     {

@@ -15,19 +15,27 @@ internal sealed record ProcessClusterOptions
     /// <summary>HOCON that is appended to the configuration of every node.</summary>
     public string Settings { get; init; } = "";
 
-    /// <summary>The UDP address (host:port) of each member. Null selects free loopback ports.</summary>
+    /// <summary>The UDP address (host:port) of each member, or null to use free loopback ports.</summary>
     public IReadOnlyList<string>? Addresses { get; init; }
 
-    /// <summary>The RESP port of each member, on the host of its UDP address. Null disables RESP.</summary>
+    /// <summary>
+    /// The RESP port of each member, or null to disable RESP. A member listens for RESP on the same host as for UDP.
+    /// </summary>
     public IReadOnlyList<int>? RespPorts { get; init; }
 
-    /// <summary>The directory for configuration and data, which the caller deletes. Null selects a temporary one.</summary>
+    /// <summary>
+    /// The directory for configuration files and data, or null to use a temporary directory. The caller must delete a directory
+    /// that it specifies.
+    /// </summary>
     public string? RootDirectory { get; init; }
 
     /// <summary>The build of Firecloud.Host that the nodes run.</summary>
     public string HostDll { get; init; } = Command.HostDll;
 
-    /// <summary>The secret of <see cref="ProcessCluster.Client"/>. The nodes must be configured to accept it.</summary>
+    /// <summary>
+    /// The secret with which <see cref="ProcessCluster.Client"/> authenticates. The nodes must be configured with a matching
+    /// secret.
+    /// </summary>
     public string? ClientSecret { get; init; }
 
     /// <summary>Changes or wraps the command of a node before each start, for example with <c>ip netns exec</c>.</summary>

@@ -56,7 +56,7 @@ internal static class Make
         Key? key = null
     ) => new(Id(number), key ?? Key, operation, attempt, firstAttemptBallot, floor, mode);
 
-    /// <summary>Creates the record that a shard owner's blind put would write.</summary>
+    /// <summary>Creates the record for a blind write, which is a put or delete that does not read the previous value.</summary>
     public static Record BlindWriteRecord(EntryVersion version, string? value, ulong number = 900) =>
         Record.ForBlindWrite(version, Id(number), Decision.Write(value is null ? null : Bytes(value), 0, false));
 }

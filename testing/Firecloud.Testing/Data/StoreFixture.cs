@@ -8,7 +8,7 @@ using Record = Firecloud.Protocol.Model.Record;
 
 namespace Firecloud.Testing.Data;
 
-/// <summary>Owns a temporary data directory and its copies, which are deleted when the test ends.</summary>
+/// <summary>Manages temporary data directories for record store tests and deletes them on disposal.</summary>
 internal sealed class StoreFixture : IDisposable
 {
     public const int Shards = 4;
@@ -51,7 +51,8 @@ internal sealed class StoreFixture : IDisposable
     }
 
     /// <summary>
-    /// Simulates a power loss by switching to a copy of the data directory. Data that exists only in memory is not in the copy.
+    /// Simulates a power loss by copying the data directory and opening later stores in the copy. Data that has not been written
+    /// to files is lost.
     /// </summary>
     public void Crash()
     {
@@ -61,18 +62,20 @@ internal sealed class StoreFixture : IDisposable
         DataDirectory = copy;
     }
 
-    // Returns false if the file list changed during the copy. A background compaction creates and deletes files, which would make
-    // the copy inconsistent.
+    // Copies a data directory. Returns false if the copy may be inconsistent because a background compaction created or deleted
+    // files in the meantime.
     private static bool TryCopy(string from, string to)
     {
         Directory.CreateDirectory(to);
-        // The sync marker is copied first, so that it never refers to a batch that is missing from the copied log.
+        // Copy the sync marker file before the write-ahead log. Otherwise the marker could refer to a write that is missing from
+        // the copied log.
         var files = ListFiles();
         try
         {
             foreach (var file in files)
             {
-                // The LOCK file is skipped, because closing any descriptor of it releases the POSIX lock that this process holds.
+                // Skip the LOCK file. Opening and closing it would release the POSIX lock that this process holds on the
+                // database.
                 if (Path.GetFileName(file) is not ("LOCK" or DiskSpace.ReserveFileName))
                     File.Copy(file, Path.Combine(to, Path.GetFileName(file)));
             }

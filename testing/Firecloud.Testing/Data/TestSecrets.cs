@@ -1,5 +1,5 @@
-// Secrets for tests, each 32 random bytes as the settings require. These secrets and the client secrets derived from them all
-// have distinct key IDs.
+// Fixed secrets for tests, each encoding 32 random bytes. No two of these secrets, or of the client secrets derived from them,
+// share a key ID.
 namespace Firecloud.Testing.Data;
 
 internal static class TestSecrets
@@ -10,7 +10,7 @@ internal static class TestSecrets
     public const string Clients = "0epx-dBg3PpL9pKMegWM__lLpmNoJUo4P1lIOjkdq88";
     public const string Other = "JU9aK1eEly2johqcvj8sGladucTNmRz28aAw4hYyhA0";
 
-    /// <summary>Writes a file that only its owner can read, as the settings require for secret files.</summary>
+    /// <summary>Writes a secret file with owner-only permissions, which Firecloud requires for such files.</summary>
     public static async Task WriteAsync(string file, string text)
     {
         await File.WriteAllTextAsync(file, text);

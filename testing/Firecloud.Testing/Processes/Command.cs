@@ -91,7 +91,7 @@ internal static class Command
         }
     }
 
-    /// <summary>Runs a command to completion for a caller that cannot await, such as a constructor.</summary>
+    /// <summary>Runs a command synchronously, for callers that cannot await, such as constructors.</summary>
     public static ProcessResult Run(ProcessStartInfo info) => Task.Run(() => RunAsync(info)).GetAwaiter().GetResult();
 
     /// <summary>Starts a command. The task completes when the process has exited and its output has been read.</summary>
@@ -105,7 +105,8 @@ internal static class Command
         CancellationToken kill = default
     )
     {
-        // CliWrap applies its variables on top of the inherited environment, so a removed variable needs an explicit null.
+        // CliWrap merges these variables into the inherited environment. To remove an inherited variable, set it to null
+        // explicitly.
         var environment = new Dictionary<string, string?>(info.Environment);
         foreach (string inherited in Environment.GetEnvironmentVariables().Keys)
             environment.TryAdd(inherited, null);

@@ -15,7 +15,7 @@ internal sealed class ServerProcess : IAsyncDisposable
     private const int MaxLines = 100_000;
     private const int TailLineCount = 30;
 
-    // This is USER_HZ, which has the same value on all supported Linux systems.
+    // The unit of CPU times in /proc (USER_HZ), which is the same on all supported Linux systems.
     private const double TicksPerSecond = 100;
 
     private static readonly TimeSpan ExitTimeout = TimeSpan.FromMinutes(1);
@@ -44,7 +44,7 @@ internal sealed class ServerProcess : IAsyncDisposable
 
     public int Id { get; }
 
-    /// <summary>Completes when the process has exited and <see cref="Log"/> contains its last line.</summary>
+    /// <summary>Gets a task that completes when the process has exited and all its output is in <see cref="Log"/>.</summary>
     public Task<CommandResult> Exited { get; }
 
     public bool IsRunning => !Exited.IsCompleted;
@@ -147,7 +147,8 @@ internal sealed class ServerProcess : IAsyncDisposable
 
     public async ValueTask DisposeAsync() => await KillAsync();
 
-    // CliWrap's cancellation scans the process table for children first, which is too slow to crash several nodes together.
+    // Kills the process directly. CliWrap's cancellation first scans for child processes, which is too slow to crash several
+    // nodes at the same moment.
     private void Kill()
     {
         try

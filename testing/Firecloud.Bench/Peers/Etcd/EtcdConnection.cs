@@ -6,10 +6,13 @@ using Grpc.Core;
 
 namespace Firecloud.Bench.Peers.Etcd;
 
-/// <summary>Sends each call once over one gRPC channel. Reads are linearizable, which is etcd's default.</summary>
+/// <summary>
+/// An etcd client that uses one gRPC channel and does not retry. Reads are linearizable, which is etcd's default.
+/// </summary>
 internal sealed class EtcdConnection(CallInvoker invoker, Dataset data) : IConnection
 {
-    // The constructors that take a connection string add retries and load balancing, which would distort the measurement.
+    // Avoid the EtcdClient constructors that take a connection string. They add retries and load balancing, which would distort
+    // the results.
     private readonly EtcdClient _client = new(invoker);
 
     public void Send(Call call) => _ = RunAsync(call);
@@ -43,7 +46,7 @@ internal sealed class EtcdConnection(CallInvoker invoker, Dataset data) : IConne
         }
         catch (RpcException)
         {
-            done = false; // The caller counts the failure, and the load continues.
+            done = false; // Report the error as a failed call instead of stopping the benchmark.
         }
         call.Complete(done);
     }

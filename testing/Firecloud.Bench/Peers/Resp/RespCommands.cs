@@ -9,7 +9,7 @@ internal enum RespCompareAndSetMode
     /// <summary>SET with the IFEQ option, which Valkey and Firecloud support.</summary>
     IfEqual,
 
-    /// <summary>A Lua script, which Redis 7 requires.</summary>
+    /// <summary>A Lua script. This mode is for servers that lack the IFEQ option, such as Redis 7.</summary>
     Script,
 }
 

@@ -107,8 +107,8 @@ internal sealed class RespConnection : IConnection
         return true;
     }
 
-    // Matches a reply to the oldest in-flight call. A write that is followed by WAIT has a second reply, which contains the
-    // number of replicas.
+    // Matches a reply to the oldest in-flight call. A write followed by WAIT receives two replies, and the second is the number
+    // of replicas that acknowledged the write.
     private void ProcessReply(in ReplyHeader reply)
     {
         var call = _inFlight.Peek();
