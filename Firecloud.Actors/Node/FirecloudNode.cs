@@ -48,9 +48,10 @@ public sealed class FirecloudNode : IExtension, ILocalGateway
         // Wait until the coordinator exists, so that all requests go directly to its mailbox and keep their order. The actor
         // reference remains valid if the coordinator restarts.
         var created = coordinatorCreated.Task;
-        _coordinator = Task.WaitAny([created], StartTimeout) == 0 && created.IsCompletedSuccessfully
-            ? created.Result
-            : throw CreateStartFailure(created.Exception?.InnerException);
+        _coordinator =
+            Task.WaitAny([created], StartTimeout) == 0 && created.IsCompletedSuccessfully
+                ? created.Result
+                : throw CreateStartFailure(created.Exception?.InnerException);
         LocalGateways.Add(system, this);
     }
 

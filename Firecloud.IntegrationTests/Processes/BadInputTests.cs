@@ -42,11 +42,7 @@ public sealed class BadInputTests
         "The allowed range is 1 B to 8388608 B"
     )]
     [InlineData($"node = 0, {Members}, request-timeout = soon", "firecloud.request-timeout = soon", "10 ms to 600000 ms")]
-    public async Task Node_exits_with_code_2_and_explains_an_invalid_setting(
-        string settings,
-        string value,
-        string remedy
-    )
+    public async Task Node_exits_with_code_2_and_explains_an_invalid_setting(string settings, string value, string remedy)
     {
         var file = Path.GetTempFileName();
         try
@@ -70,11 +66,7 @@ public sealed class BadInputTests
     [InlineData("get key --node nonsense", "'nonsense' is not a valid address", "Use the form host:port")]
     [InlineData("get key --timeout 5", "--timeout 5", "Specify 10 to 600000 milliseconds")]
     [InlineData("cas key value", "Specify exactly one of", "--absent")]
-    public async Task Command_exits_with_code_2_and_explains_an_invalid_argument(
-        string arguments,
-        string value,
-        string remedy
-    )
+    public async Task Command_exits_with_code_2_and_explains_an_invalid_argument(string arguments, string value, string remedy)
     {
         var split = arguments.Split(' ', StringSplitOptions.RemoveEmptyEntries);
         AssertFailure(2, value, remedy, await Command.RunAsync(Command.Host(split)));

@@ -115,7 +115,9 @@ public sealed class PageTests : IAsyncLifetime
         foreach (var width in (int[])[1280, 390])
         {
             await page.SetViewportSizeAsync(width, 1400);
-            await page.ScreenshotAsync(new() { Path = Path.Combine(ScreenshotDirectory, $"{name}-{width}.png") });
+            await page.ScreenshotAsync(
+                new() { Path = Path.Combine(ScreenshotDirectory, $"{name}-{width}.png"), FullPage = true }
+            );
             Assert.InRange(await page.EvaluateAsync<int>("document.documentElement.scrollWidth"), 1, width);
         }
         await page.SetViewportSizeAsync(original.Width, original.Height);

@@ -41,6 +41,7 @@ internal sealed class ClusterBootstrap
     private MemberSet _diskFullMembers;
     private string? _progress;
     private string? _failure;
+
     // The first evidence that the store is stale. It is ignored if the store is not part of the cluster.
     private string? _staleStoreReason;
 

@@ -18,6 +18,7 @@ internal sealed class ReachabilityView(int memberCount, int self, int timeoutMs)
     // For each member, the send time of the oldest request that has no response yet.
     private readonly long[] _oldestPendingRequestMs = [.. Enumerable.Repeat(NoPendingRequest, memberCount)];
     private MemberSet _linksUp; // The members whose link is up.
+
     // The members whose link is known to be down. Until a link's state is known, it is neither up nor down.
     private MemberSet _linksDown;
     private MemberSet _responding;

@@ -42,6 +42,7 @@ internal sealed class ChangeLog(Random random, int self, ChangeLogLimits limits,
     public const int LookBack = 4096;
 
     private const int BytesPerEntry = 24; // The estimated size of one entry in bytes, excluding the key.
+
     // How long a poll waits for new entries. It is half of the polling node's response timeout.
     private const long LongPollTimeoutMs = 1500;
     private const long FullRetentionAfterPollMs = 60_000;

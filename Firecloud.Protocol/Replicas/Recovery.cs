@@ -63,6 +63,7 @@ internal sealed class Recovery
     private CrashVector _knownCrashVector; // The highest incarnation of each member that any response has reported.
     private int _startedShards; // The number of shards whose transfer has started, which is also the index of the next shard.
     private ulong _nonceCounter;
+
     // The expected size of the next chunk: the size of the largest recent chunk, reduced over time.
     private long _estimatedChunkBytes;
     private long _recordsInCompletedShards;

@@ -18,6 +18,7 @@ namespace Firecloud.Server.Web;
 internal sealed class WatchEndpoint
 {
     private const int MaxConcurrentWatches = 64;
+
     // The maximum number of watched prefixes, including those whose watches ended recently.
     private const int MaxPrefixes = 128;
     private const int KeepAliveMs = 15_000;

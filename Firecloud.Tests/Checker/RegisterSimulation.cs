@@ -54,6 +54,7 @@ internal sealed class RegisterSimulation(SimulationOptions options)
 
         // The time at which a get first returned the current value, or Operation.Never if no get has returned it.
         public long FirstReadAt;
+
         // The session that wrote the current value, while that write is still in progress. Otherwise null.
         public Session? Writer;
     }

@@ -27,7 +27,10 @@ public sealed class RouteTests(ITestOutputHelper output) : MultiNodeTestKit(outp
     [InlineData("chain with the master inside", "12 21 13 31 03 30")]
     [InlineData("star around node 1", "02 20 03 30 23 32")]
     [InlineData("one-way failures from the master", "01 02")]
-    public async Task Every_node_serves_requests_when_failed_links_can_be_bypassed_through_relays(string topology, string failedLinks)
+    public async Task Every_node_serves_requests_when_failed_links_can_be_bypassed_through_relays(
+        string topology,
+        string failedLinks
+    )
     {
         await StartClusterAsync(Settings);
         (int From, int To)[] links = [.. failedLinks.Split(' ').Select(link => (link[0] - '0', link[1] - '0'))];

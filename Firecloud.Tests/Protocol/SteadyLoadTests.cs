@@ -61,10 +61,7 @@ public class SteadyLoadTests
     [InlineData(3, true)]
     [InlineData(0, true)]
     [InlineData(-1, true)]
-    public void Slow_replica_responses_cause_neither_failed_requests_nor_a_change_of_owner(
-        int failedMember,
-        bool useBlindWrites
-    )
+    public void Slow_replica_responses_cause_neither_failed_requests_nor_a_change_of_owner(int failedMember, bool useBlindWrites)
     {
         var nodes = new VirtualTimeCluster(Limits, shards: 1) { ResponseDelayMs = 2000 };
         if (failedMember >= 0)

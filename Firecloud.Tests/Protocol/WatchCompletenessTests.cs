@@ -49,7 +49,11 @@ public sealed class WatchCompletenessTests
     [InlineData(0, 60_000, false)]
     [InlineData(5000, 60_000, true)]
     [InlineData(0, 10, true)]
-    public void WatchHub_relies_on_a_member_that_responds_late_only_if_its_log_covers_the_whole_watch(long after, long ageMs, bool isGap)
+    public void WatchHub_relies_on_a_member_that_responds_late_only_if_its_log_covers_the_whole_watch(
+        long after,
+        long ageMs,
+        bool isGap
+    )
     {
         Assert.Null(_bench.Send(new WatchRequest([], 0, 0, null)));
         Respond(after: 0, 1, 2, 3);

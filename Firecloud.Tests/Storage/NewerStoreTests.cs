@@ -23,10 +23,7 @@ public sealed class NewerStoreTests : IDisposable
         InlineData('H', "Header"),
         InlineData('N', "Batch")
     ]
-    public async Task Store_refuses_to_open_when_a_row_has_a_valid_checksum_but_an_unknown_format(
-        char table,
-        string tableName
-    )
+    public async Task Store_refuses_to_open_when_a_row_has_a_valid_checksum_but_an_unknown_format(char table, string tableName)
     {
         if (table == 'F')
             _fixture.LeavesPerRow = 0; // Store each Merkle tree leaf in its own row.

@@ -49,7 +49,8 @@ public class FaultTests(ITestOutputHelper output)
 
     [Fact]
     [Trait("Category", "Soak")]
-    public Task Akka_cluster_recovers_from_a_prolonged_even_network_split_without_quarantine() => PartitionAndHeal(TimeSpan.FromSeconds(5));
+    public Task Akka_cluster_recovers_from_a_prolonged_even_network_split_without_quarantine() =>
+        PartitionAndHeal(TimeSpan.FromSeconds(5));
 
     /// <param name="partitionDuration">How long the partition continues after Akka.Cluster has detected it.</param>
     private static async Task PartitionAndHeal(TimeSpan partitionDuration)

@@ -26,6 +26,7 @@ internal sealed class RespRequest : PendingRequest
 {
     private readonly RespBatch _batch;
     private readonly CommandSpec _spec;
+
     // The amount of this request's own increment, excluding any increments that were coalesced into it.
     private long _delta;
     private bool _isSum;

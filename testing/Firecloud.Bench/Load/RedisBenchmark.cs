@@ -9,6 +9,7 @@ namespace Firecloud.Bench.Load;
 internal sealed class RedisBenchmark(string command, int clients)
 {
     private const int Keys = 10_000; // redis-benchmark picks keys at random from a range of this size.
+
     // The number of random SETs in a preload, which is enough to write about 99% of the keys.
     private const int Sets = 50_000;
     private const int Bytes = 100;

@@ -23,6 +23,7 @@ internal sealed class SimWatcher(Simulation simulation)
     private int _incarnation;
     private bool _isListing;
     private long _lastResponseMs = -MaxSilenceMs; // The time of the last response from the current node.
+
     // Incremented for each new set of reads, so that results from previous sets are ignored.
     private int _readGeneration;
     private int _mismatches;
