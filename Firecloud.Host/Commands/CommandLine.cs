@@ -95,7 +95,7 @@ internal static class CommandLine
             (command, path) = (serve, [serve.Name]);
         if (command.Name == LockCommand.Name && (i == args.Length || operands.Count > 1))
             throw new BadInputException(
-                "The command to run must follow --: firecloud lock NAME [OPTIONS] -- COMMAND [ARGUMENTS]."
+                "The command to run must follow -- as in: firecloud lock NAME [OPTIONS] -- COMMAND [ARGUMENTS]."
             );
         if (i == args.Length - 1)
             throw new BadInputException(

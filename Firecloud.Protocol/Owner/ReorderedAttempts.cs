@@ -5,11 +5,13 @@ namespace Firecloud.Protocol.Owner;
 
 /// <summary>
 /// Tracks the requests whose retry may have reached the shard owner before the first attempt. If the first attempt then arrives
-/// under the same ballot, the owner treats it as a retry (see the retry ballot rule in docs/internals/protocol.md).
+/// under the same ballot, the owner checks for a duplicate before executing it, so that the request is applied only once (see
+/// the retry ballot rule in docs/internals/protocol.md).
 /// </summary>
 /// <remarks>
-/// The alternative is to take a higher ballot for each such retry, which also invalidates the first attempt. However, an owner
-/// that is slower than the gateway's timeout would then change its ballot repeatedly and abort its in-flight writes each time.
+/// The alternative is to take a higher ballot for each such retry, which makes the owner reject a late first attempt. However, an
+/// owner that is slower than the gateway's timeout would then change its ballot repeatedly and abort its in-flight writes each
+/// time.
 /// </remarks>
 internal sealed class ReorderedAttempts
 {

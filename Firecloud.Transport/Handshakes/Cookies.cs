@@ -20,7 +20,7 @@ internal sealed class Cookies
 
     /// <summary>Computes the cookie for a Hello. The result is never 0.</summary>
     /// <param name="hello">The sender's handshake fields.</param>
-    /// <param name="peerKey">The sender's IPv4 address and port, encoded by <see cref="PeerKey"/>.</param>
+    /// <param name="peerKey">The sender's IPv4 address and port, encoded by <see cref="Sockets.PeerKey"/>.</param>
     /// <param name="nowUs">The current time in microseconds.</param>
     public ulong Compute(in Hello hello, ulong peerKey, long nowUs)
     {

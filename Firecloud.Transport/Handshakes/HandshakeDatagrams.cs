@@ -49,7 +49,7 @@ internal sealed class HandshakeDatagrams(
     /// <param name="hello">The handshake fields to send.</param>
     /// <param name="secret">The secret that protects the datagram, or null if no secret is configured.</param>
     /// <param name="to">The destination address.</param>
-    /// <param name="key">The destination address, encoded by <see cref="PeerKey"/>.</param>
+    /// <param name="key">The destination address, encoded by <see cref="Sockets.PeerKey"/>.</param>
     /// <param name="paths">The paths over which the datagram is sent.</param>
     /// <param name="replyVia">The ID of the member that relayed the request, or -1 if there is none.</param>
     public void Send(
@@ -78,7 +78,7 @@ internal sealed class HandshakeDatagrams(
     /// <param name="receivedHeader">The header of the received datagram.</param>
     /// <param name="secret">The secret that protects the Reset, or null if no secret is configured.</param>
     /// <param name="to">The destination address.</param>
-    /// <param name="key">The destination address, encoded by <see cref="PeerKey"/>.</param>
+    /// <param name="key">The destination address, encoded by <see cref="Sockets.PeerKey"/>.</param>
     /// <param name="replyVia">The ID of the member that relayed the received datagram, or -1 if there is none.</param>
     public void SendReset(in DatagramHeader receivedHeader, SecretKey? secret, SocketAddress to, ulong key, int replyVia)
     {

@@ -12,7 +12,7 @@ namespace Firecloud.Transport.Links;
 /// Holds the authenticated identity of a link's peer: the handshake fields of both endpoints and the secret of the session.
 /// </summary>
 /// <param name="node">The local node.</param>
-/// <param name="key">The peer's IPv4 address and port, encoded by <see cref="PeerKey"/>.</param>
+/// <param name="key">The peer's IPv4 address and port, encoded by <see cref="Sockets.PeerKey"/>.</param>
 /// <param name="remote">The peer's IP endpoint.</param>
 internal sealed class KnownPeer(UdpNode node, ulong key, IPEndPoint remote)
 {

@@ -13,7 +13,7 @@ internal sealed class LocalCacheInvalidation(FirecloudClient client, IMemoryCach
     private readonly MemoryCache _memoryCache =
         memoryCache as MemoryCache
         ?? throw new InvalidOperationException(
-            $"AddFirecloudCacheInvalidation cannot clear a {memoryCache.GetType()} after missed changes. Use a MemoryCache."
+            $"AddFirecloudCacheInvalidation requires a MemoryCache, because it must be able to clear the cache. The registered cache is a {memoryCache.GetType()}."
         );
 
     protected override async Task ExecuteAsync(CancellationToken stoppingToken)

@@ -86,8 +86,8 @@ internal sealed record SimResult(Simulation Simulation, FailureKind Failure, str
         var verdict = LinearizabilityChecker.Check(SimHistory.ToHistory(simulation, operations), NoShrinking).Verdict;
         if (verdict == Verdict.Undecided)
         {
-            // The checker gave up, because operations with an unknown outcome enlarge its search. Check again without those that
-            // the simulator knows never reached a replica.
+            // The checker gave up, because operations with an unknown outcome enlarge its search. Some of these operations never
+            // reached a replica, so remove them and check again.
             var relevant = operations
                 .Where(a => HasKnownOutcome(a) || a.Ids.Any(id => simulation.Invariants?.HasWritten(id) != false))
                 .ToList();
