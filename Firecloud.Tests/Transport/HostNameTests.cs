@@ -31,7 +31,15 @@ public class HostNameTests
             () => b.GetPeerStatistics(a).Result is { Member: 0, DirectLinkUp: true, RouteKnown: true, Relays.Count: 0 },
             "the second node recognizes the first as a member"
         );
-        Assert.Equal((0, 0), ((await a.Statistics()).RelayRefused, (await b.Statistics()).RelayRefused));
+
+        // A node rejects the datagrams that arrive before it has resolved the sender's host name, but none after that.
+        var rejectedAtStartup = await CountRejectedAsync();
+        await a.AskUntilResponse(b, Timeout);
+        await b.AskUntilResponse(a, Timeout);
+        Assert.Equal(rejectedAtStartup, await CountRejectedAsync());
+
+        async Task<(long, long)> CountRejectedAsync() =>
+            ((await a.Statistics()).RelayRefused, (await b.Statistics()).RelayRefused);
     }
 
     [Fact]
