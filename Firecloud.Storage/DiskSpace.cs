@@ -4,11 +4,11 @@
 //
 // The following thresholds apply to the free space, where W is the size of one write buffer.
 //
-// Below 3 W plus the pending batch, the disk is full, because two buffers may await a flush while a third is being logged. At the
-// reserve size plus 6 W, the reserve is recreated and the disk is no longer full.
+// The disk counts as full below 3 W plus the pending batch, because two buffers may await a flush while a third is being logged.
+// When the free space reaches the reserve size plus 6 W, the reserve is recreated and the disk no longer counts as full.
 //
-// Below 2 W plus the pending batch, the disk is exhausted and the replica stops all writes, because the next sync could fail. At
-// 3 W plus the pending batch, the disk is no longer exhausted.
+// The disk counts as exhausted below 2 W plus the pending batch. The replica then stops all writes, because the next sync could
+// fail. Writes resume when the free space reaches 3 W plus the pending batch.
 //
 // The reserve requires a file system that honors fallocate. On a file system that compresses data or does not support the call,
 // the file occupies no space and there is no reserve.
@@ -57,7 +57,7 @@ internal sealed class DiskSpace
     public bool IsFull => _isFull;
 
     /// <summary>
-    /// Gets a value indicating whether the disk lacks space even for essential writes such as promises and tombstones.
+    /// Gets a value indicating whether the disk lacks space even for essential writes such as Paxos promises and tombstones.
     /// </summary>
     public bool IsExhausted => _isExhausted;
 

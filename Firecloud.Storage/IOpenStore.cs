@@ -9,8 +9,8 @@ namespace Firecloud.Storage;
 internal interface IOpenStore : IRecordStore, IDisposable
 {
     /// <summary>
-    /// Gets a human-readable reason why the store has no data from a previous run. Messages insert the text after the words "this
-    /// node".
+    /// Gets a human-readable reason why the store has no data from a previous run. The text completes a sentence that begins with
+    /// "This node", for example "kept its records in memory only and was restarted".
     /// </summary>
     string EmptyReason { get; }
 

@@ -67,7 +67,7 @@ internal sealed class LeafIndex(RecordHeap heap)
         for (var next = (slot + 1) & mask; _slots[next] != 0; next = (next + 1) & mask)
         {
             if (((next - GetHomeSlot(_slots[next] >> AddressBits)) & mask) < ((next - slot) & mask))
-                continue; // This entry must stay because its probe sequence starts after the gap.
+                continue; // This entry must stay because its probe sequence starts after the emptied slot.
             _slots[slot] = _slots[next];
             slot = next;
         }

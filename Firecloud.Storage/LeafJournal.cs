@@ -24,18 +24,18 @@ internal sealed class LeafJournal
     private readonly int _maxLeavesPerRow;
     private readonly LeafState[] _leaves; // Holds the state of each leaf after the most recent batch.
 
-    // For each leaf, the number of the write batch whose row in the ring holds the leaf's latest state, or 0 if that state is not
-    // in the ring.
+    // For each Merkle tree leaf, the number of the write batch that stored the leaf's latest state in the on-disk ring buffer, or
+    // 0 if the ring buffer does not hold that state.
     private readonly ulong[] _ringBatchByLeaf;
 
-    // For each leaf, the number of the write batch that last saved the leaf to its own row outside the ring, or 0 if the leaf has
-    // no such row.
+    // For each Merkle tree leaf, the number of the write batch that last saved the leaf to its own database row outside the ring
+    // buffer, or 0 if the leaf has no such row.
     private readonly ulong[] _dedicatedBatchByLeaf;
     private readonly (ulong Batch, int[] LeafIndexes)[] _ring;
 
     /// <summary>Creates a journal in which all leaves are empty.</summary>
     /// <param name="shards">The number of shards in the cluster.</param>
-    /// <param name="rows">The number of rows in the ring. The number must never decrease for an existing store.</param>
+    /// <param name="rows">The number of rows in the on-disk ring buffer. It must never decrease for an existing store.</param>
     /// <param name="maxLeavesPerRow">
     /// The maximum number of leaves in one row of the ring, which bounds the ring's size. A batch that changes more leaves writes
     /// a separate row for each leaf instead.

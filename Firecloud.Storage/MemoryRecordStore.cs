@@ -35,7 +35,7 @@ internal sealed class MemoryRecordStore : IOpenStore
 
     /// <summary>
     /// Gets a value indicating whether the store allows a record whose ballot is higher than the shard's promised ballot. Tests
-    /// set this property to reach other code that guards against such records.
+    /// set this property to create that invalid state and verify that other components handle it.
     /// </summary>
     internal bool AllowsBallotAbovePromise { get; init; }
 

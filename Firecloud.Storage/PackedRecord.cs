@@ -1,6 +1,6 @@
 // This encoding is never persisted or sent over the network, so it may change in any release.
 //
-// Most records are the result of a plain blind Put, for which only the version, the request ID and the value are encoded. All
+// Most records come from an unconditional Put, for which only the version, the request ID and the value are encoded. All
 // other records use the on-disk encoding of RecordCodec.
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Replicas;

@@ -35,7 +35,7 @@ internal sealed class RecordCache(int bytes)
     private readonly Slot[] _slots = new Slot[(1 << BitOperations.Log2((uint)bytes)) / BytesPerSlot];
     private readonly ByteWriter _writer = new(Votes.MaxMembers, 0);
 
-    // The write position only increases. It starts above 0 because position 0 marks an empty slot.
+    // The write position only increases. It starts above 0 because the index uses position 0 to mark an unused entry.
     private long _writePosition = UnitBytes;
 
     /// <summary>Gets the latest record of a key. Returns false if the key is not cached.</summary>

@@ -11,7 +11,7 @@ namespace Firecloud.Storage;
 internal static class RecordCodec
 {
     /// <summary>
-    /// The bit in the flags byte that marks a record that was copied by recovery or repair instead of being stored by an Accept
+    /// The flag bit of a record that recovery or repair copied from another replica, rather than one received in a Paxos Accept
     /// request.
     /// </summary>
     public const byte UnacceptedFlag = (byte)RecordFlags.Unaccepted;

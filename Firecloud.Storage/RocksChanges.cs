@@ -68,12 +68,13 @@ internal sealed class RocksChanges
         && Header is null;
 
     /// <summary>
-    /// Returns true if this set contains no change to the key's record, the shard's purge watermark or the crash vector.
+    /// Returns true if this set contains no change that affects a read of the key. A read depends on the key's record, the
+    /// highest version of a tombstone purged from its shard, and the members' incarnation numbers.
     /// </summary>
     public bool IsSynced(int shard, Key key) =>
         CrashVector is null && !PurgeWatermarks.ContainsKey(shard) && !Records.ContainsKey(key);
 
-    /// <summary>Returns true if this set contains no change to the shard's promise or the crash vector.</summary>
+    /// <summary>Returns true if this set changes neither the shard's promised ballot nor any incarnation number.</summary>
     public bool IsPromiseSynced(int shard) => CrashVector is null && !Promised.ContainsKey(shard);
 
     /// <summary>Adds all changes except the Merkle tree leaves to a write batch.</summary>

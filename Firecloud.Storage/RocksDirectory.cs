@@ -167,9 +167,9 @@ internal sealed class RocksDirectory : IDisposable
     }
 
     /// <summary>
-    /// Starts a flush to reclaim the disk space of deleted or replaced data. The flush starts only if the obsolete data amounts
-    /// to an eighth of the write buffer and the idle flush delay has passed since the last flush. Do not call this method while a
-    /// batch is being written.
+    /// Starts a flush to reclaim the disk space of deleted or replaced data. The flush starts only if that data is at least
+    /// an eighth of the write buffer size and there has been no recent flush. Do not call this method while a batch is being
+    /// written.
     /// </summary>
     public void FlushIdleGarbage()
     {
@@ -184,7 +184,7 @@ internal sealed class RocksDirectory : IDisposable
         _bufferedBytes += writtenBytes;
         _garbageBytes += garbageBytes;
         if (_bufferedBytes >= _writeBufferBytes)
-            // RocksDB flushes automatically at about this point, because the write buffer is full.
+            // Reset the estimates, because the write buffer is full and RocksDB flushes it automatically.
             (_bufferedBytes, _garbageBytes) = (0, 0);
         if (_garbageBytes >= 2 * _writeBufferBytes)
             Flush();
@@ -331,8 +331,8 @@ internal sealed class RocksDirectory : IDisposable
         );
     }
 
-    // Every Firecloud store has a sync marker file. A database without the file either belongs to another program or has lost the
-    // file.
+    // Every Firecloud store has a marker file that records the last synced batch. A database without that file either belongs to
+    // another program or is corrupt.
     private SyncMarker RequireSyncMarker(SyncMarker? syncMarker)
     {
         if (syncMarker is not null)

@@ -19,10 +19,10 @@ internal enum RocksTable : byte
 {
     Header = (byte)'H', // Holds the format, member index, shard count, votes and store identity.
     Batch = (byte)'N', // Holds the number of the last batch, starting at 1.
-    CrashVector = (byte)'L', // Holds the crash vector, with one incarnation number per member.
+    CrashVector = (byte)'L', // Holds each member's incarnation number, which increases when it recovers from data loss.
     Configuration = (byte)'C', // Holds the most recently installed cluster configuration.
     Promised = (byte)'P', // Maps a shard to its promised ballot.
-    PurgeWatermark = (byte)'D', // Maps a shard to its tombstone purge watermark.
+    PurgeWatermark = (byte)'D', // Maps a shard to the highest version of any tombstone that was purged from it.
     Leaf = (byte)'F', // Maps a shard and leaf to the leaf's hash, its key count and the batch that wrote the row.
 
     // Holds the LeafJournal's ring buffer. Each row contains a batch number and the Merkle tree leaves that the batch changed.

@@ -1,7 +1,7 @@
 // Writes are collected in memory and go to disk as one atomic batch per sync, on a dedicated thread. Writes that arrive during a
 // sync go into the next batch. Reads check the pending changes first, then the batch that is being synced, and then the disk.
 //
-// Promises, purge watermarks, the crash vector and the Merkle trees (12 bytes per leaf) are kept in memory, as are recently used
+// The protocol's metadata, such as promised ballots, and the Merkle trees (12 bytes per leaf) stay in memory, as do recently used
 // records. The hash and key count of each leaf are written in the same batch as its records, so that opening the store reads no
 // records.
 //

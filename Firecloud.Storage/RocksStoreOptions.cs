@@ -96,8 +96,8 @@ internal sealed record RocksStoreOptions
     internal int MaxCachedTombstones { get; init; } = 10_000;
 
     /// <summary>
-    /// Gets the number of rows in the ring of the <see cref="LeafJournal"/>. The number is part of the storage format and must
-    /// never decrease.
+    /// Gets the number of rows in the on-disk ring buffer of Merkle tree updates. The number is part of the storage format and
+    /// must never decrease.
     /// </summary>
     internal int LeafRows { get; init; } = 4096;
 

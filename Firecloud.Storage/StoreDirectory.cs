@@ -68,7 +68,7 @@ internal static partial class StoreDirectory
         catch (Exception e) when (e is IOException or UnauthorizedAccessException)
         {
             throw new StoreRefusedException(
-                $"The store in {directory} is corrupt and cannot be renamed to {name}: {e.Message} Move the directory away manually. ({reason})",
+                $"The store in {directory} is corrupt and cannot be renamed to {name}: {e.Message} Move the directory away manually. Details of the corruption: {reason}",
                 e
             );
         }

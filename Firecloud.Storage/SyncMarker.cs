@@ -1,7 +1,7 @@
 // The sync marker is a file outside the RocksDB log that records the number of the last synced batch.
 //
 // RocksDB tolerates a log that ends in the middle of a batch, because a crash leaves such a log. A log that lost synced data or
-// has a flipped bit near its end looks the same, and accepting it would revoke promises. A store whose last batch is lower than
+// has a flipped bit near its end looks the same, but using it would lose acknowledged writes. A store whose last batch is below
 // the marker is therefore treated as corrupt.
 //
 // The file has two slots, each in its own 4096-byte page. A slot holds the batch number (8 bytes, little-endian) and the 64-bit
@@ -37,7 +37,7 @@ internal sealed class SyncMarker : IDisposable
     public ulong Number { get; private set; }
 
     /// <summary>Opens the sync marker file in a data directory, or returns null if the file does not exist.</summary>
-    /// <exception cref="StoreCorruptedException">Both slots of the file are corrupt.</exception>
+    /// <exception cref="StoreCorruptedException">Both copies of the batch number in the file are corrupt.</exception>
     public static SyncMarker? Open(string directory)
     {
         var path = Path.Combine(directory, FileName);

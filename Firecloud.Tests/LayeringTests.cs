@@ -31,7 +31,7 @@ public sealed partial class LayeringTests
     public static TheoryData<string> Projects => new(ProductProject.All.Select(project => project.Name));
 
     [Fact]
-    public void Projects_use_only_the_lower_projects_that_the_document_allows()
+    public void Projects_reference_only_the_lower_layers_that_the_documentation_allows()
     {
         var rows = ReadTable("## Project dependencies");
         var order = rows.ConvertAll(row => row.Name);
@@ -52,7 +52,7 @@ public sealed partial class LayeringTests
 
     // If every dependency points to a folder that is listed later, the folders cannot form a cycle.
     [Theory, MemberData(nameof(Projects))]
-    public void Folders_depend_only_on_lower_folders(string name)
+    public void Source_folders_depend_only_on_folders_in_lower_layers(string name)
     {
         var folders = ProductProject
             .Get(name)

@@ -105,8 +105,8 @@ public sealed class UdpTransport : Akka.Remote.Transport.Transport
     /// </summary>
     /// <param name="system">An actor system that uses this transport.</param>
     /// <param name="address">
-    /// The address of the peer, for example <c>Sender.Path.Address</c>. If foreign-senders is off, a peer cannot forge the sender
-    /// address of a message.
+    /// The address of the peer, for example <c>Sender.Path.Address</c>. Unless the foreign-senders setting is on, a peer cannot
+    /// forge the sender address of a message.
     /// </param>
     /// <returns>The identity, or null if there is no session with the peer.</returns>
     public static PeerIdentity? FindPeer(ActorSystem system, Address address)
@@ -171,7 +171,7 @@ public sealed class UdpTransport : Akka.Remote.Transport.Transport
             throw CreateAssociationError(remoteAddress, "the transport has shut down");
         if (remoteAddress.Host is not { Length: > 0 } host || remoteAddress.Port is not (> 0 and <= 65_535))
         {
-            throw CreateAssociationError(remoteAddress, "the address has no valid host and port");
+            throw CreateAssociationError(remoteAddress, "the address must have the form akka.udp://system@host:port");
         }
         var timeout = TimeSpan.FromMicroseconds(_settings.ConnectTimeoutUs);
         IPEndPoint remote;
@@ -185,7 +185,10 @@ public sealed class UdpTransport : Akka.Remote.Transport.Transport
             throw CreateAssociationError(remoteAddress, $"the host {host} cannot be resolved to an IPv4 address ({e.Message})");
         }
         var link = node.Links.GetOrCreate(remote)
-            ?? throw CreateAssociationError(remoteAddress, $"the limit of {_settings.MaxPeers} peers is reached (max-peers)");
+            ?? throw CreateAssociationError(
+                remoteAddress,
+                $"the limit of {_settings.MaxPeers} peers is reached. Increase the max-peers setting"
+            );
         return await link.Associate(remoteAddress, MonotonicClock.NowUs).ConfigureAwait(false);
     }
 

@@ -70,7 +70,7 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
             TickMs = settings.TickMs,
             AnnounceIntervalMs = settings.AnnounceMs,
         };
-        // The random boot ID is a sufficient seed, because the retry jitter only needs to differ between nodes.
+        // Seed the retry jitter with the random ID of this run of the node. The jitter only needs to differ between nodes.
         _coordinator = new Firecloud.Protocol.Owner.Coordinator(
             node.Configuration,
             node.Self,
@@ -146,7 +146,8 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
                 break;
             case Recheck:
                 _isRecheckScheduled = false;
-                // The Flush message that is sent at the end of this method checks for hedged requests and queued replies.
+                // Nothing else is needed here. This method ends by scheduling a flush, which sends any hedged requests and queued
+                // replies that are due.
                 break;
             case ConfigurationInstalled installed:
                 (_node, _membershipView) = (_node.WithConfiguration(installed.Record), null);
@@ -282,8 +283,8 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
         }
     }
 
-    // The sender address can be trusted because the transport has authenticated it. Per-client quotas and the ownership of
-    // gateway IDs both depend on that address.
+    // The sender address can be trusted because the transport has authenticated it. The address is used to enforce per-client
+    // quotas and to prevent one sender from submitting requests under the ID of another.
     private void OnRequests(RequestBatch batch, IActorRef sender)
     {
         var address = sender.Path.Address;
@@ -313,8 +314,8 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
         _coordinator.OnRequests(batch, new ReplyTarget(sender), new Requester(address, address.Host, isTrusted));
     }
 
-    // Validates the key and value sizes. Only members and local callers may use reserved keys. The membership record has no size
-    // limit, because a small limit would block membership changes and restores.
+    // Validates the key and value sizes. Only members and local callers may use the keys reserved for cluster metadata. The
+    // record that stores the membership has no size limit, because a small limit would block membership changes and restores.
     private string? Validate(Key key, Operation operation, bool allowReservedKeys) =>
         allowReservedKeys && key == ConfigurationRecord.Key
             ? null
@@ -422,7 +423,7 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
     }
 }
 
-/// <summary>Requests the floor of a shard, which is the highest version that the gateway knows to be chosen.</summary>
+/// <summary>Requests the highest version in a shard that this node knows to be committed (the shard's floor).</summary>
 /// <param name="Shard">The shard index.</param>
 internal sealed record FloorQuery(int Shard)
 {

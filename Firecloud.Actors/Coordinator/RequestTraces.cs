@@ -38,8 +38,8 @@ internal sealed class RequestTraces
     /// </summary>
     public void OnSubmitted(PendingRequest pending, Activity? activity)
     {
-        // The request may already be finished: either it completed synchronously, or a full gateway refused it before assigning
-        // an ID.
+        // The request may already be finished: either it completed synchronously, or it was refused before it received an ID
+        // because too many requests were pending.
         var isInFlight = _submitted is not null && pending.Id != default;
         _submitted = null;
         if (activity is not null && !(isInFlight && TryAdd(pending.Id, activity, pending.Key)))

@@ -62,7 +62,7 @@ internal sealed class MasterActor : UntypedActor, IWithTimers
                 _membershipView = view;
                 break;
             case MembershipViewChanged:
-                break; // Ignore the view because it belongs to a different epoch, whose members may differ.
+                break; // Ignore a membership view from another configuration epoch, because the members may differ.
             case ConfigurationInstalled installed:
                 _node = _node.WithConfiguration(installed.Record);
                 _membershipView = _membershipView?.Epoch == _node.Configuration.Epoch ? _membershipView : null;
@@ -124,8 +124,8 @@ internal sealed class MasterActor : UntypedActor, IWithTimers
                 _changes.OnPage(page);
                 break;
             case AdminReply:
-                // An AdminReply means that a member could not return a page of keys. Ignore it, because re-replication retries
-                // the scan request.
+                // An AdminReply means that a member could not return a page of keys during a membership change. Ignore the
+                // reply, because the request for that page is retried.
                 break;
             case StatusRequest:
                 QueryTransportStatistics(asFrame: true);

@@ -154,7 +154,7 @@ public sealed class FirecloudNode : IExtension, ILocalGateway
     public void RaiseFloors(EntryVersion floor) => _coordinator.Tell(new RaiseFloors(floor), ActorRefs.NoSender);
 
     /// <summary>
-    /// Returns the floor of a key's shard, which is the highest version that this node's gateway knows to be chosen.
+    /// Returns the highest version in a key's shard that this node knows to be committed (the shard's floor).
     /// </summary>
     /// <param name="key">The key that identifies the shard.</param>
     public Task<EntryVersion> FloorAsync(Key key)
@@ -254,7 +254,7 @@ public sealed class FirecloudNode : IExtension, ILocalGateway
             return null;
         if (isInConfiguredSlot)
         {
-            return $"The data directory {settings.Storage.DataDirectory} predates the removal of {settings.Address}. Rejoining the cluster requires an empty data directory.";
+            return $"The data directory {settings.Storage.DataDirectory} was created before {settings.Address} was removed from the cluster. To rejoin, start the node with an empty data directory.";
         }
         return slot < 0
             ? $"{settings.Address} is no longer a member of this cluster. The stored configuration is {record.Configuration}. To rejoin, run 'firecloud member add' "

@@ -46,8 +46,8 @@ internal sealed class KeysActor(NodeContext node) : UntypedActor
         }
         if (_activeClients.Count == MaxConcurrentScans || !_activeClients.Add(Sender.Path.Address))
         {
-            const string busy =
-                "This node is already running a key scan for this client or has reached its limit of concurrent scans. Try again, or use another node.";
+            var busy =
+                $"This node is already running a key scan for this client or has reached its limit of {MaxConcurrentScans} concurrent scans. Try again, or use another node.";
             Sender.Tell(node.Encode(new AdminReply(false, busy)), Self);
             return;
         }

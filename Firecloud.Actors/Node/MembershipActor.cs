@@ -41,7 +41,7 @@ internal sealed class MembershipActor : UntypedActor, IWithTimers
     private long _lastHeartbeatMs;
     private MemberSet _immediateHeartbeatsSent;
 
-    // The write progress of each member's store, as reported in the last heartbeat that this node sent.
+    // The number of the last write batch that each member had synced to disk, as reported in this node's latest heartbeat.
     private IReadOnlyList<StoreWatermark> _lastSentWatermarks = [];
 
     // Holds the most recent heartbeat from each member, by member index.
@@ -148,8 +148,8 @@ internal sealed class MembershipActor : UntypedActor, IWithTimers
         }
     }
 
-    // A new epoch resets the reachability view, because a member that responded in the previous epoch may not have installed the
-    // new configuration yet.
+    // Forgets which members are reachable when the configuration changes, because a member that responded earlier may not have
+    // installed the new configuration yet.
     private void OnConfigurationInstalled(ConfigurationInstalled installed)
     {
         var (previous, bootstrap) = (_node.Configuration, _bootstrap);
@@ -193,7 +193,7 @@ internal sealed class MembershipActor : UntypedActor, IWithTimers
     }
 
     // Sends heartbeats when they are due. An idle cluster sends them less often, but new writes trigger a heartbeat on the next
-    // tick. Members need the write progress in heartbeats to detect a stale store.
+    // tick. Heartbeats report the last synced write, which lets the members detect a store that was rolled back to an old copy.
     private void SendHeartbeatsIfDue()
     {
         var watermarks = _bootstrap.CreateHeartbeat().StoreWatermarks;

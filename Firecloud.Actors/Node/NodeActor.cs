@@ -132,8 +132,8 @@ internal sealed class NodeActor : UntypedActor
                 ResolveFastPath(member, "watch")
             );
 
-        // Heartbeats use regular Akka remoting instead of the fast path, so that they also detect an Akka association that has
-        // stopped delivering messages.
+        // Heartbeats go through Akka.Remote, which most other messages bypass, so that they also detect an Akka association that
+        // has stopped delivering messages.
         IActorRef ResolveRemote(Firecloud.Protocol.Model.Member member, string name)
         {
             var address = provider.DefaultAddress.WithHost(member.Host).WithPort(member.Port);

@@ -8,7 +8,7 @@ namespace Firecloud.Actors.Node;
 /// </remarks>
 public interface INodeEvent;
 
-/// <summary>Indicates that the node has installed the membership of a new epoch.</summary>
+/// <summary>Indicates that the node has switched to a new cluster membership, which is identified by an epoch number.</summary>
 /// <param name="Epoch">
 /// The epoch number. It increases whenever a membership change, a forced recovery or a restore installs a new set of members or
 /// votes.
@@ -51,7 +51,7 @@ public sealed record ShardOwnershipChanged(IReadOnlyList<int> OwnedShards) : INo
 public enum VotingState
 {
     /// <summary>
-    /// The node is waiting for the cluster to bootstrap, or for the other members to confirm that its store is current.
+    /// The node is waiting for the cluster to bootstrap, or for the other members to confirm that its store is not an old copy.
     /// </summary>
     Waiting,
 

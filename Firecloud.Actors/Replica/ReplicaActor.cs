@@ -27,7 +27,8 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
     private const int DiskChecksPerSizeUpdate = 10;
     private const int TickMs = 20;
 
-    // An idle replica ticks about twice per expiration check and per disk space check.
+    // The tick interval of an idle replica. It is about half the interval of the periodic checks for expired keys and free disk
+    // space, so that those checks run on time.
     private const int IdleTickMs = 125;
 
     private readonly IOpenStore _store;
@@ -115,7 +116,7 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
         // An exception that reports a corrupt store is not caught here, so that the supervisor can restart the replica.
     }
 
-    // Returns true if a message can be handled without blocking on the disk. Confirm requests read only in-memory state, and a
+    // Returns true if a message can be handled without blocking on the disk. A ballot check (Confirm) reads only memory, and a
     // flush only starts a sync. These messages run on the sender's thread, which saves a thread switch on reads.
     private static bool CanRunWithoutDiskAccess(object message) =>
         message switch
@@ -248,7 +249,7 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
     private void OnMembershipViewChanged(MembershipViewChanged membership)
     {
         if (membership.StoreId != _store.Identity.Id || membership.Epoch != _replica.Epoch)
-            return; // Ignore a view that refers to an abandoned store or to a different epoch.
+            return; // Ignore a membership view that was computed for a previous store or for another configuration epoch.
         _notVotingReason = membership.NotVotingReason;
         var view = new ReplicaView(membership.State, membership.Reachable, membership.Voting, membership.Full)
         {

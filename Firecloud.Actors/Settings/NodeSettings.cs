@@ -103,7 +103,7 @@ public sealed class NodeSettings
     /// <summary>Gets the timeout, in milliseconds, for requests that do not specify their own.</summary>
     public int RequestTimeoutMs { get; }
 
-    /// <summary>Gets the resource limits and timeouts of the gateway.</summary>
+    /// <summary>Gets the resource limits and timeouts of the gateway, which routes client requests to shard owners.</summary>
     public GatewayLimits Gateway { get; }
 
     /// <summary>Gets the resource limits and timeouts of the coordinator.</summary>
@@ -115,7 +115,10 @@ public sealed class NodeSettings
     /// <summary>Gets the interval at which the coordinator announces the shards that it owns, in milliseconds.</summary>
     public int AnnounceMs { get; }
 
-    /// <summary>Gets the maximum number of gateways for which the coordinator tracks request order.</summary>
+    /// <summary>
+    /// Gets the maximum number of request senders (other nodes and client libraries) for which this node keeps the state that is
+    /// needed to execute each sender's requests in order.
+    /// </summary>
     public int MaxGateways { get; }
 
     /// <summary>Gets the approximate number of bytes that are batched into one frame.</summary>

@@ -17,7 +17,7 @@ namespace Firecloud.Actors.Shared;
 /// <param name="Watch">The member's watch actor, which notifies clients of changed keys.</param>
 internal sealed record Peer(IActorRef Replica, IActorRef Coordinator, IActorRef Membership, IActorRef Scans, IActorRef Watch)
 {
-    /// <summary>The placeholder for a vacant member slot.</summary>
+    /// <summary>The placeholder for an unused position in the member list.</summary>
     public static readonly Peer Vacant = new(
         ActorRefs.Nobody,
         ActorRefs.Nobody,
@@ -28,7 +28,7 @@ internal sealed record Peer(IActorRef Replica, IActorRef Coordinator, IActorRef 
 }
 
 /// <summary>
-/// Holds the state that all actors of a node share, regardless of each actor's epoch. This type is thread-safe.
+/// Holds the state that all actors of a node share and that outlives configuration changes. This type is thread-safe.
 /// </summary>
 /// <param name="log">The log for messages that cannot be decoded.</param>
 /// <param name="time">The clock of the node.</param>
@@ -126,7 +126,7 @@ internal sealed class NodeContext
 
     public Configuration Configuration => Record.Configuration;
 
-    /// <summary>Gets the member slot of this node, which does not change while the node runs.</summary>
+    /// <summary>Gets the index of this node in the member list. The index does not change while the node runs.</summary>
     public int Self => Settings.Self;
 
     /// <summary>
@@ -139,10 +139,10 @@ internal sealed class NodeContext
     /// <summary>Gets the clock of the node, which also drives the timers of the actors.</summary>
     public TimeProvider Time => _shared.Time;
 
-    /// <summary>Gets the actors of each member, indexed by member slot. The entry for this node holds local references.</summary>
+    /// <summary>Gets the actors of each member, by member index. The entry for this node holds local references.</summary>
     public IReadOnlyList<Peer> Peers => _peers.Value;
 
-    /// <summary>Gets the actors of all other members, excluding vacant slots.</summary>
+    /// <summary>Gets the actors of all other members, skipping unused positions in the member list.</summary>
     public IReadOnlyList<Peer> Others => _others.Value;
 
     /// <summary>Returns a context for the same node with a newly installed configuration.</summary>
@@ -158,7 +158,7 @@ internal sealed class NodeContext
     /// actors.
     /// </summary>
     /// <param name="resolver">
-    /// A function that returns the actors of each member of a configuration, indexed by member slot.
+    /// A function that returns the actors of each member of a configuration, by member index.
     /// </param>
     public void SetPeerResolver(Func<Configuration, IReadOnlyList<Peer>> resolver) => _shared.SetPeerResolver(resolver);
 

@@ -73,7 +73,7 @@ public sealed class NodeCounters
     public StoreStatus? Store { get; internal set; }
 
     /// <summary>
-    /// Gets or sets the highest write progress that this node has seen from each member's store. Only tests read this property.
+    /// Gets or sets the number of the last write batch that each member is known to have synced. Only tests read this property.
     /// </summary>
     internal IReadOnlyList<Firecloud.Protocol.Messages.StoreWatermark> StoreWatermarks { get; set; } = [];
 

@@ -17,7 +17,7 @@ namespace Firecloud.Actors.Shared;
 /// <param name="Full">The members whose disks are too full to accept new values.</param>
 /// <param name="StoreId">The ID of the local store to which this view applies. See <see cref="StoreIdentity.Id"/>.</param>
 /// <param name="InitialStoreIds">
-/// The store IDs of the initial members, or an empty list if the cluster has not been bootstrapped.
+/// The random IDs of the stores that the members had when the cluster was created, or an empty list before it is created.
 /// </param>
 /// <param name="NotVotingReason">
 /// A human-readable reason why this node cannot vote or is unhealthy, or null if there is no problem.
@@ -52,7 +52,10 @@ internal sealed record MembershipViewChanged(
 /// <param name="Identity">The identity of the store.</param>
 /// <param name="EmptyReason">A human-readable reason why the store contains no data from an earlier run.</param>
 /// <param name="SyncedBatch">A thread-safe function that returns the number of the most recently synced batch.</param>
-/// <param name="CrashVector">A thread-safe function that returns the crash vector of the store.</param>
+/// <param name="CrashVector">
+/// A thread-safe function that returns the latest known incarnation number of each member. The number increases whenever the
+/// member recovers from losing its data.
+/// </param>
 internal sealed record StoreOpened(
     StoreIdentity Identity,
     string EmptyReason,

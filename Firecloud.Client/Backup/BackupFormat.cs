@@ -152,6 +152,6 @@ internal static class BackupFormat
         var milliseconds = reader.ReadSigned();
         return milliseconds is >= 0 and < 253_402_300_800_000 // The upper bound is the start of the year 10000.
             ? DateTimeOffset.FromUnixTimeMilliseconds(milliseconds)
-            : throw new MalformedBytesException($"The timestamp {milliseconds} is out of range.");
+            : throw new MalformedBytesException($"The Unix time {milliseconds} ms is not within the years 1970 to 9999.");
     }
 }

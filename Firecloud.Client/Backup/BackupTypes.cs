@@ -20,7 +20,7 @@ public sealed record BackupRecord(byte[] Key, byte[] Value, EntryVersion Version
     internal static BackupRecord From(in ScannedKey key) =>
         new(key.Key.Bytes, key.Value ?? [], key.Version, key.ExpiresAt) { LeaseMs = key.LeaseMs };
 
-    /// <summary>Creates the record from a get that returned a value and its expiration.</summary>
+    /// <summary>Creates the record from the result of a read that returned a value and its expiration.</summary>
     internal static BackupRecord From(Key key, in OperationResult result) =>
         new(key.Bytes, result.Value!, result.Version, result.ExpiresAt) { LeaseMs = result.LeaseMs };
 
@@ -53,10 +53,10 @@ public sealed record BackupHeader(
 /// <param name="LongestKey">The length of the longest key, in bytes.</param>
 /// <param name="LongestValue">The length of the longest value, in bytes.</param>
 /// <param name="HighestEpoch">
-/// An upper bound on the configuration epochs of all versions that were assigned before the backup started.
+/// An upper bound on the configuration epoch of every write that the source cluster made before the backup started.
 /// </param>
 /// <param name="HighestRound">
-/// An upper bound on the ballot rounds of all versions that were assigned in <paramref name="HighestEpoch"/> before the backup
+/// An upper bound on the Paxos round number of every write that was made in <paramref name="HighestEpoch"/> before the backup
 /// started.
 /// </param>
 public sealed record BackupSummary(

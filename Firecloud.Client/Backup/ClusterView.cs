@@ -35,7 +35,7 @@ internal sealed record ClusterView(Configuration Configuration, SizeLimits Limit
                     .Nodes.RequestAsync(node, ActorNames.Clients, new ConfigurationRequest(), RequestTimeout, stop.Token)
                     .ConfigureAwait(false);
                 if (response is not ConfigurationReply reply || FromReply(reply) is not { } view)
-                    return (null, $"{node} returned an invalid configuration; check its version.");
+                    return (null, $"{node} returned an invalid configuration. Check that the node runs a compatible version.");
                 stop.CancelAfter(GracePeriod);
                 return (view, null);
             }

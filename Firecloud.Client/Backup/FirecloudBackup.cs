@@ -102,7 +102,7 @@ public static class FirecloudBackup
     /// other keys are kept.
     /// </param>
     /// <param name="ignoreVersions">
-    /// True to leave the cluster's epoch unchanged. New versions and fencing tokens may then be lower than those of the source
+    /// True to skip raising the configuration epoch. New versions and fencing tokens may then be lower than those of the source
     /// cluster.
     /// </param>
     /// <param name="progress">An optional receiver of progress updates, which are reported about ten times per second.</param>

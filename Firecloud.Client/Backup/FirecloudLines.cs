@@ -17,7 +17,7 @@ public static class FirecloudLines
 
     /// <summary>
     /// Exports all keys in no particular order, one line per key: {"key":…,"value":…,"version":…}. Each line contains the value
-    /// that a read would have returned at some point during the call.   Keys and values that are not valid UTF-8 are written as
+    /// that a read would have returned at some point during the call. Keys and values that are not valid UTF-8 are written as
     /// "keyBase64" and "valueBase64". A value that expires also has "expiresAtMs", in milliseconds since the Unix epoch. A key
     /// with a sliding expiration or a lease also has "leaseMs", which is the duration in milliseconds.
     /// </summary>
@@ -66,7 +66,7 @@ public static class FirecloudLines
     /// The stream of UTF-8 encoded lines. If the stream is seekable, all lines are validated before anything is written.
     /// </param>
     /// <param name="ignoreVersions">
-    /// True to leave the cluster's epoch unchanged. New versions and fencing tokens may then be lower than those of the source
+    /// True to skip raising the configuration epoch. New versions and fencing tokens may then be lower than those of the source
     /// cluster.
     /// </param>
     /// <param name="progress">An optional receiver of progress updates, which are reported about ten times per second.</param>
@@ -256,7 +256,7 @@ public static class FirecloudLines
             ? version
             : throw new ImportLineException(
                 lineNumber,
-                "\"version\" is not a version such as 1.4.0.9f3c.17. Correct or remove the field."
+                "\"version\" is not a version string. Use a value from an export, for example \"1.4.0.9f3c.17\", or remove the field."
             );
 
     private static bool IsBlank(ReadOnlySpan<byte> line) => line.Trim(" \t\r"u8).IsEmpty;

@@ -119,6 +119,6 @@ internal sealed class PutPipeline : IAsyncDisposable
         }
     }
 
-    private static string FormatKey(byte[] key) =>
+    internal static string FormatKey(byte[] key) =>
         System.Text.Unicode.Utf8.IsValid(key) ? $"\"{System.Text.Encoding.UTF8.GetString(key)}\"" : Convert.ToHexString(key);
 }

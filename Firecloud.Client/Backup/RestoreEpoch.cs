@@ -38,7 +38,7 @@ internal sealed class RestoreEpoch(FirecloudClient client, SizeLimits limits, Da
         {
             throw CreateError(
                 target,
-                $"The maximum epoch is {Epochs.MaxRestored}. The data has epoch {savedEpoch}, and the local clock shows {_startedAt:u}."
+                $"The maximum epoch is {Epochs.MaxRestored}. The new epoch is computed from the epoch of the saved data ({savedEpoch}) and the local time ({_startedAt:u}), so check that the clock is correct."
             );
         }
         try
@@ -98,7 +98,7 @@ internal sealed class RestoreEpoch(FirecloudClient client, SizeLimits limits, Da
 
     // Waits until a quorum has installed the new epoch, after which no shard can commit a version of an older epoch. The method
     // detects this by retrying a probe write that requires a version in the new epoch. Such a write succeeds only after a quorum
-    // has installed the epoch (see the retry ballot rule in docs/internals/protocol.md).
+    // has installed the epoch (see docs/internals/protocol.md).
     private async Task WaitForQuorumAsync(uint epoch, CancellationToken cancellationToken)
     {
         var floor = new EntryVersion(new Ballot(epoch, 0, 0, 0), 0);
@@ -107,7 +107,7 @@ internal sealed class RestoreEpoch(FirecloudClient client, SizeLimits limits, Da
         for (var clock = Stopwatch.StartNew(); ; )
         {
             // The random probe key is truncated to the key size limit, so it may match an existing key. A match is harmless,
-            // because the probe's condition then fails and the existing value is unchanged.
+            // because the probe is conditional on the key being absent and therefore never changes an existing value.
             var name = $"firecloud restore {Guid.NewGuid():n}";
             var key = name[Math.Max(0, name.Length - limits.MaxKeyBytes)..];
             var result = await client.RunAsync(key, deleteIfAbsent, RequestTimeout, cancellationToken).ConfigureAwait(false);

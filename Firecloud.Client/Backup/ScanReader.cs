@@ -1,5 +1,5 @@
-// Runs a Scan by requesting successive pages from every member. Keys whose value the pages do not determine are read with an
-// ordinary get.
+// Reads all keys by requesting successive pages from every member. If the pages do not establish the current value of a key,
+// that key is read with an ordinary get.
 //
 // Memory use is bounded by two pages per member plus the values of MaxConcurrentGets keys.
 //
@@ -133,7 +133,7 @@ internal sealed class ScanReader(FirecloudClient client, ClusterView cluster, bo
             SeparateGetCount++;
             _gets.Add(GetAsync(key, stop));
         }
-        // If the member that sends values lacks the latest value of many keys, switch to another member.
+        // Values are fetched from only one member. If that member lacks the latest value of many keys, switch to another member.
         if (missingValueCount > BatchSize / 2)
             _valueSource = -1 - _valueSource;
         return records;
@@ -160,8 +160,8 @@ internal sealed class ScanReader(FirecloudClient client, ClusterView cluster, bo
         }
     }
 
-    // Selects the member that sends values, in round-robin order. The master is the last choice, because it already has the
-    // highest load from voting.
+    // Selects, in round-robin order, the one member whose scan responses include values as well as versions. The master is the
+    // last choice, because it already has the highest load.
     private int SelectNextValueSource()
     {
         var last = _valueSource < 0 ? -1 - _valueSource : _valueSource;
@@ -265,7 +265,7 @@ internal sealed class ScanReader(FirecloudClient client, ClusterView cluster, bo
                 ClusterId = cluster;
             return cluster == ClusterId && cluster != 0
                 ? null
-                : $"{node} belongs to another cluster ({cluster:x}, not {ClusterId:x}).";
+                : $"{node} belongs to another cluster. Its cluster ID is {cluster:x}, but the scan started on cluster {ClusterId:x}.";
         }
     }
 
@@ -293,7 +293,9 @@ internal sealed class ScanReader(FirecloudClient client, ClusterView cluster, bo
             }
             stop.ThrowIfCancellationRequested();
             if (clock.Elapsed > QuorumTimeout)
-                throw new FirecloudException($"A key could not be read: {result.Message}");
+                throw new FirecloudException(
+                    $"The key {PutPipeline.FormatKey(key.Key.Bytes)} could not be read: {result.Message}"
+                );
             await Task.Delay(RetryDelay, stop).ConfigureAwait(false);
         }
     }

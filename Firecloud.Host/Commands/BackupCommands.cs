@@ -198,7 +198,7 @@ internal static class BackupCommands
         var option = new Option<bool>("--ignore-versions")
         {
             Description =
-                "Do not advance the cluster epoch. New versions and fencing tokens may then be lower than those that the source cluster issued.",
+                "Do not advance the cluster epoch, which is the most significant part of every key version. New versions and fencing tokens may then be lower than those that the source cluster issued.",
         };
         command.Options.Add(option);
         return option;

@@ -58,8 +58,8 @@ internal static class ChangeTracker
             return new ChangeProgress(ChangeState.Pending);
         var goal = MemberChange.FormatMembers(committed.Goal ?? committed.Configuration);
         var actual = string.Join(", ", status.Members.Select(m => $"{m.Address}={m.Votes}"));
-        // Skip the comparison with the target membership for an abort command, which has no target. If the status shows a target,
-        // it belongs to a new change that another operator has started.
+        // An abort command has no target membership, so skip the comparisons below for that command. Any target membership in the
+        // status then belongs to a new change that another operator has started.
         var isAbort = request.Command == MembershipCommand.Abort;
         if (!isAbort && status.Goal == goal)
             return new ChangeProgress(ChangeState.Pending, status.Change);
@@ -145,8 +145,8 @@ internal static class ChangeTracker
                 lastState
             );
 
-            // Record progress as each status arrives rather than after all members have been polled, because an unresponsive
-            // member delays the end of the polling round.
+            // Records the progress that one member reports, and returns true if the change has ended. Each status is handled as
+            // soon as it arrives, so that an unresponsive member does not delay the result.
             bool IsFinal(NodeStatus status)
             {
                 var (state, detail) = evaluate(status);

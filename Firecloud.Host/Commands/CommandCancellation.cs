@@ -21,9 +21,9 @@ internal static class CommandCancellation
 
     /// <summary>Runs a command and returns the exit code of the process.</summary>
     /// <remarks>
-    /// After a signal, the command must report its outcome within <see cref="CleanupTimeout"/>. If it is cancelled, is refused or
-    /// takes too long, the exit code is 128 plus the signal number. That exit code does not indicate whether in-flight writes
-    /// were applied.
+    /// After a signal, the command must report its outcome within <see cref="CleanupTimeout"/>. If the command is canceled, is
+    /// refused or takes too long, the exit code is 128 plus the signal number. That exit code does not indicate whether
+    /// in-flight writes were applied.
     /// </remarks>
     public static async Task<int> RunAsync(Func<CancellationToken, Task<int>> command)
     {

@@ -3,7 +3,7 @@ using System.CommandLine.Help;
 
 namespace Firecloud.Host.Commands;
 
-/// <summary>Parses the command line so that no key or value is mistaken for syntax.</summary>
+/// <summary>Parses the command line so that a key or value is never mistaken for an option or a parser directive.</summary>
 /// <remarks>
 /// System.CommandLine treats many ordinary strings as syntax, such as /h, @file, [name], -hello and --json:x. This class
 /// therefore separates options from operands by the rules of getopt, and places all operands after "--". If no command is given,
@@ -69,7 +69,7 @@ internal static class CommandLine
             }
             else if (argument is not ['-', not (>= '0' and <= '9'), ..])
             {
-                // A lone "-" and negative numbers also count as operands.
+                // The argument is not an option. A lone "-" and negative numbers are operands, although they start with a dash.
                 operands.Add(argument);
             }
             else if (HasName(help, argument))

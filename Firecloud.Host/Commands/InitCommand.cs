@@ -67,8 +67,8 @@ internal static class InitCommand
                 Printer.PrintError(e.Message);
                 return TryDelete(directories) ? ExitCodes.BadInput : ExitCodes.Unknown;
             }
-            // Print only after all files have been written. If printing fails, the exit code (6) then correctly reports that the
-            // command completed and only its output was lost.
+            // Print the directory names only after all files have been written. A failure to print causes exit code 6, which
+            // promises that the command completed and that only its output was lost.
             directories.ForEach(Console.WriteLine);
             return ExitCodes.Success;
         });
@@ -85,7 +85,7 @@ internal static class InitCommand
         }
         catch (Exception e) when (e is IOException or UnauthorizedAccessException)
         {
-            Printer.PrintError($"Failed to delete the incomplete output: {e.Message}");
+            Printer.PrintError($"Failed to delete the partially written configuration directories: {e.Message}");
             return false;
         }
     }

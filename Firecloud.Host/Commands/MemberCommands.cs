@@ -239,13 +239,13 @@ internal static class MemberCommands
         }
         catch (IOException)
         {
-            // Ignore the write error and keep waiting for the membership change. Failing now would return exit code 6, which
-            // implies that the change completed. The error occurs again when the final result is printed.
+            // Ignore the failure to print progress, and keep waiting for the membership change. The exit code for an output
+            // failure would wrongly imply that the change has completed. The failure is reported with the final result instead.
         }
     }
 
-    // Finds a node that is serving requests. The search is retried until the timeout, because nodes briefly stop serving at every
-    // epoch change.
+    // Finds a node that is serving requests. The search is retried until the timeout, because nodes briefly stop serving
+    // whenever they switch to a new cluster configuration.
     private static async Task<NodeStatus> FindServingNodeAsync(
         FirecloudClient client,
         string[] nodes,

@@ -23,7 +23,7 @@ internal static class Printer
 {
     private const string Absent = "(absent)";
     private const string NoValue = "nothing";
-    private const string PreviousValueUnknown = "(done; the previous value is no longer available)";
+    private const string PreviousValueUnknown = "(the write succeeded, but the previous value is no longer available)";
 
     private static readonly JsonSerializerOptions RelaxedJsonOptions = new()
     {

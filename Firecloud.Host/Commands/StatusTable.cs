@@ -4,7 +4,7 @@ using Spectre.Console;
 
 namespace Firecloud.Host.Commands;
 
-/// <summary>Prints the cluster status as a table, with one row per node that includes the node's route to each member.</summary>
+/// <summary>Prints the cluster status as a table. Each row shows one node and its network route to every member.</summary>
 internal static class StatusTable
 {
     // The console width to use for redirected output, which is large enough to prevent line wrapping.

@@ -237,14 +237,14 @@ internal static class ClusterChecks
                 yield return new Finding(
                     node.Node,
                     string.Create(CultureInfo.InvariantCulture, $"Packet loss to {member.Address} is {100 * loss:0}%."),
-                    "This value is cumulative and includes earlier outages of that member. If it keeps rising, check the cabling, the link utilization and the MTU."
+                    "The packet loss rate is cumulative and includes earlier outages of the remote member. If the rate keeps rising, check the cabling, the link utilization and the MTU."
                 );
             }
         }
     }
 
-    // Reports nodes whose clock differs from the local clock. To exclude network delay, only a time before the request was sent
-    // or after the response arrived counts as skew.
+    // Reports nodes whose clock differs from the local clock. To allow for network delay, a node's clock counts as skewed only
+    // if the time that it reports is before the status request was sent or after the response arrived.
     private static IEnumerable<Finding> FindClockSkew(List<NodeProbeResult> nodes)
     {
         foreach (var node in nodes.Where(n => n.Status!.ClockMs > 0))

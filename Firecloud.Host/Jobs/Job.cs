@@ -13,7 +13,8 @@ namespace Firecloud.Host.Jobs;
 /// </param>
 /// <param name="ExceededGrace">True if processes were killed because the grace period had ended.</param>
 /// <param name="InterceptedCtrlC">
-/// True if Ctrl-C ended the command while the command had the terminal. In that case, the calling script did not receive SIGINT.
+/// True if Ctrl-C ended the command while the command was the terminal's foreground process group. In that case, the calling
+/// script did not receive SIGINT.
 /// </param>
 internal sealed record JobResult(
     int ExitCode,
@@ -83,8 +84,8 @@ internal sealed class Job(TimeSpan gracePeriod, Func<bool> mayRun, Action<string
         // Record the descendants that already exist, so that they are not treated as part of the job. Examples are the watchdog
         // and the reader of a process substitution such as "> >(tee log)".
         _unrelatedProcessIds = [.. ProcessTable.GetDescendants([]).Select(p => p.Id)];
-        // Make the command the terminal's foreground process group only if neither input nor output is redirected. Otherwise, as
-        // in a pipeline, wait until the command tries to use the terminal.
+        // Move the command to the terminal's foreground immediately only if neither input nor output is redirected. A redirected
+        // command may share the terminal with the rest of a pipeline, so it is moved only when it tries to use the terminal.
         _wantsTerminal = !Console.IsInputRedirected && !Console.IsOutputRedirected;
         if (!mayRun())
             return new JobResult(0, WasRevoked: true, false, false, false);
@@ -160,8 +161,9 @@ internal sealed class Job(TimeSpan gracePeriod, Func<bool> mayRun, Action<string
         }
     }
 
-    // Returns true if all processes of the job have ended. Reading /proc is not atomic, but it cannot miss a running job. Every
-    // descendant is, or descends from, a direct child of this process, and a child stays in /proc until Reap collects it.
+    // Returns true if all processes of the job have ended. Reading /proc is not atomic, but this check cannot miss a running
+    // job, because a running job always includes a direct child of this process. A direct child stays in /proc until this
+    // process reaps it.
     private bool HasEnded() => !Libc.GroupExists(_leaderId) && ProcessTable.GetDescendants(_unrelatedProcessIds).Count == 0;
 
     private void SendSignal(int signal)

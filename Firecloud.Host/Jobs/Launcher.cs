@@ -28,7 +28,7 @@ internal static class Launcher
     private const int ExecutePermission = 1; // X_OK
     private const short NewGroupAndDefaultSignals = 2 | 4; // POSIX_SPAWN_SETPGROUP | POSIX_SPAWN_SETSIGDEF
 
-    // The length of the buffers for the opaque C structures of posix_spawn. 64 words (512 bytes) are enough for each of them.
+    // The buffer length, in 8-byte words, for each opaque C structure that posix_spawn uses. Each structure fits in 512 bytes.
     private const int OpaqueLength = 64;
 
     // Signals that are always reset to their default action in the child. The child would otherwise ignore them: the .NET runtime

@@ -8,8 +8,8 @@ internal static class MinimumMemoryCheck
 {
     private const long MiB = 1 << 20;
 
-    // A node needs a container limit of 256 MiB under load, and is killed at 192 MiB. The runtime gives the heap 75% of that
-    // limit, so this threshold lies between the two heap sizes (192 MiB and 144 MiB).
+    // Under load, a node runs in a 256 MiB container but runs out of memory in a 192 MiB container. .NET limits the heap to 75%
+    // of the container's memory, which is 192 MiB and 144 MiB respectively. This threshold lies between those two heap sizes.
     private const long MinHeapBytes = 160 * MiB;
 
     /// <summary>Returns an error message if the heap limit is too low, or null if the limit is sufficient.</summary>

@@ -39,8 +39,8 @@ internal sealed class NodeService(Config config, NodeSettings settings, IHostApp
 
     public async Task StopAsync(CancellationToken cancellationToken)
     {
-        // A coordinated shutdown notifies the other members immediately. Requests in flight are not drained, because their
-        // gateways retry them on other nodes.
+        // A coordinated shutdown notifies the other members immediately. Requests in flight are not drained, because the
+        // .NET client or the node that forwarded a request retries it on another node.
         if (_system is { WhenTerminated.IsCompleted: false })
             await CoordinatedShutdown.Get(_system).Run(CoordinatedShutdown.ClrExitReason.Instance);
     }

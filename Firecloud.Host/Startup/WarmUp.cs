@@ -6,8 +6,8 @@ using Firecloud.Server.Kv739;
 namespace Firecloud.Host.Startup;
 
 /// <summary>
-/// Sends a node one request of each kind before the node reports that it is ready. The first requests are slow because they run
-/// cold code. They can take up to 100 ms, which exceeds the timeout of some clients.
+/// Sends a node one request of each kind before the node reports that it is ready. Without this warm-up, the first client
+/// requests would run code for the first time and could take up to 100 ms, which exceeds the timeout of some clients.
 /// </summary>
 internal static class WarmUp
 {

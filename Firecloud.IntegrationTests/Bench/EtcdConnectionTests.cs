@@ -21,7 +21,7 @@ public sealed class EtcdConnectionTests
     [InlineData("abc", true)]
     [InlineData("ab", false)]
     [InlineData(null, false)]
-    public async Task Get_is_linearizable_and_succeeds_only_with_a_value_of_the_expected_length(string? value, bool expected)
+    public async Task Get_counts_as_successful_only_when_the_value_has_the_expected_length(string? value, bool expected)
     {
         var response = new RangeResponse();
         if (value is not null)

@@ -47,7 +47,7 @@ public sealed class ReportTests
     }
 
     [Fact]
-    public void GrowthPoints_replace_only_the_curve_that_was_measured_again()
+    public void GrowthPoints_keeps_the_results_of_other_stores_when_one_store_is_measured_again()
     {
         var earlier = GrowthPoints.Read(null);
         foreach (var x in (int[])[1, 10])

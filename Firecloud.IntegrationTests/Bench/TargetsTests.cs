@@ -29,7 +29,7 @@ public sealed class TargetsTests
         Assert.Throws<SetupException>(() => RedisBenchmark.ParseThroughput(output));
 
     [Fact]
-    public void Spread_contains_the_median_the_minimum_and_the_maximum()
+    public void Spread_summarizes_measurements_as_median_minimum_and_maximum()
     {
         Assert.Equal(new Spread(2, 1, 9), Spread.FromValues([9, 1, 2]));
         Assert.Equal(new Spread(1.5, 1, 2), Spread.FromValues([2, 1]));

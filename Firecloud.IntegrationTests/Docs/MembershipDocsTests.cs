@@ -13,7 +13,7 @@ public sealed partial class MembershipDocsTests(ITestOutputHelper output)
 {
     private const string Program = "/opt/firecloud/Firecloud.Host";
 
-    // The member slot of each node that deployment.md adds to the cluster, keyed by the last octet of the node's IP address.
+    // Maps the last octet of the IP address of each node that deployment.md adds to that node's index in the member list.
     private static readonly Dictionary<int, int> SlotsByLastOctet = new()
     {
         [5] = 3,

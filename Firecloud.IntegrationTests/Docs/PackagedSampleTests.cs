@@ -81,7 +81,7 @@ public sealed partial class PackagedSampleTests(SharedCluster shared, PackedSamp
     private readonly string _node = shared.Cluster.Addresses[0];
 
     [Fact]
-    public async Task Readme_example_runs_from_the_package_and_reports_a_missing_dependency()
+    public async Task Readme_example_runs_from_the_NuGet_package_and_fails_clearly_if_a_dependency_is_missing()
     {
         var sample = CSharpCodeBlock()
             .Match(await File.ReadAllTextAsync(Path.Combine(Command.Root, "README.md")))

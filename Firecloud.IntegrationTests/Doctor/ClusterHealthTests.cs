@@ -10,7 +10,7 @@ namespace Firecloud.IntegrationTests.Doctor;
 public sealed class ClusterHealthTests
 {
     [Fact]
-    public async Task Health_tools_report_a_dead_master_when_only_a_live_node_is_specified()
+    public async Task Health_tools_report_a_crashed_master_when_pointed_at_a_different_node()
     {
         await using var cluster = await InProcessCluster.StartAsync(settings: "firecloud.resp.listen = \"127.0.0.1:0\"");
         await cluster.CrashAsync(0);

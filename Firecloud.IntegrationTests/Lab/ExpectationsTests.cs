@@ -17,7 +17,7 @@ public class ExpectationsTests
     [Theory]
     [InlineData(true, 212)]
     [InlineData(false, 200)]
-    public void Serving_node_count_is_correct_over_all_combinations_of_two_way_link_failures(bool weighted, int serving)
+    public void Expected_number_of_serving_nodes_is_correct_across_all_two_way_link_failures(bool weighted, int serving)
     {
         var links = (from u in Enumerable.Range(0, 4) from v in Enumerable.Range(0, 4) where u < v select (u, v)).ToArray();
         var count = 0;
@@ -30,7 +30,7 @@ public class ExpectationsTests
     }
 
     [Fact]
-    public void Serving_node_count_is_correct_over_all_combinations_of_one_way_link_failures()
+    public void Expected_number_of_serving_nodes_is_correct_across_all_one_way_link_failures()
     {
         var directedLinks = (
             from u in Enumerable.Range(0, 4)
@@ -61,7 +61,7 @@ public class ExpectationsTests
     }
 
     [Fact]
-    public void Node_must_serve_while_a_fault_is_being_applied_only_if_it_can_serve_before_and_after()
+    public void Node_is_expected_to_serve_during_a_network_change_only_if_it_has_a_quorum_before_and_after()
     {
         var changes = new[] { new AppliedFault(1000, 1100, Split()), new AppliedFault(5000, 5200, Heal()) };
         var expected = ExpectedAvailability.Compute(WeightedVotes, changes, [], -500, 9000);

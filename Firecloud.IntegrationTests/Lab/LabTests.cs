@@ -23,7 +23,7 @@ public sealed class FullLabTests(ITestOutputHelper output) : LabTests(output, ti
         AssertAvailabilityAsync("kill-master", served: "abc", mayBeUnknown: 1);
 
     [LabFact]
-    public Task Side_with_the_master_keeps_serving_when_the_cluster_is_split_in_half() =>
+    public Task Half_that_contains_the_master_keeps_serving_after_an_even_network_partition() =>
         AssertAvailabilityAsync("split", served: "Ma");
 }
 
@@ -44,7 +44,7 @@ public abstract class LabTests(ITestOutputHelper output, double timeScale)
         Assert.True((await RunScenarioAsync("watch")).WatchEvents > 0);
 
     [LabFact]
-    public async Task LabSlot_cleanup_removes_the_resources_of_a_killed_run()
+    public async Task Cleanup_removes_the_processes_and_network_devices_left_by_a_killed_test_run()
     {
         // Simulate a test run that was killed. Its lock is released, but its directory, network devices and processes remain.
         var slot = await LabSlot.AcquireAsync();
@@ -69,7 +69,7 @@ public abstract class LabTests(ITestOutputHelper output, double timeScale)
 
     // mayBeUnknown is the number of unknown outcomes allowed per client. An unknown outcome can occur when the shard owner is
     // killed during a write. If later writes to the key evict that write's deduplication entry, the retry cannot determine
-    // whether the first attempt was applied. See the deduplication watermark rule in docs/internals/protocol.md.
+    // whether the first attempt was applied. See at-most-once execution in docs/internals/protocol.md.
     protected async Task AssertAvailabilityAsync(string name, string served, int mayBeUnknown = 0)
     {
         var result = await RunScenarioAsync(name);

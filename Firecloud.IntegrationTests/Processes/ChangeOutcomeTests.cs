@@ -36,7 +36,7 @@ public sealed class ChangeOutcomeTests
     }
 
     [Fact]
-    public async Task MemberAdd_exits_with_code_4_when_another_operator_aborts_it()
+    public async Task MemberAdd_reports_an_unknown_outcome_when_another_operator_aborts_the_change()
     {
         await using var cluster = await InProcessCluster.StartAsync([1], spares: 1);
         var add = Command.RunAsync(Command.Host("member", "add", cluster.GetEndpoint(1), "--node", cluster.GetEndpoint(0)));
@@ -48,7 +48,7 @@ public sealed class ChangeOutcomeTests
     }
 
     [Fact]
-    public async Task MemberReplace_exits_with_code_4_when_interrupted_before_the_new_member_can_vote()
+    public async Task MemberReplace_reports_an_unknown_outcome_when_interrupted_before_the_new_member_can_vote()
     {
         await using var cluster = await InProcessCluster.StartAsync([1, 1, 1], spares: 1);
         await cluster.CrashAsync(2);
@@ -90,7 +90,7 @@ public sealed class ChangeOutcomeTests
     }
 
     [Fact]
-    public async Task MasterMove_is_refused_when_the_new_master_would_exceed_the_vote_limit()
+    public async Task Moving_the_master_is_refused_when_the_new_master_would_need_more_than_100_votes()
     {
         await using var cluster = await InProcessCluster.StartAsync([100, 100]);
         var reply = await cluster
@@ -114,7 +114,7 @@ public sealed class ChangeOutcomeTests
     }
 
     [Fact]
-    public async Task Load_command_exits_with_code_4_when_interrupted_after_writing_keys()
+    public async Task Load_command_reports_an_unknown_outcome_when_interrupted_after_writing_keys()
     {
         await using var cluster = await InProcessCluster.StartAsync([1]);
         await using var load = ServerProcess.StartHost(
@@ -164,7 +164,7 @@ public sealed class ChangeOutcomeTests
     }
 
     [Fact]
-    public async Task AdminCommand_timeout_is_an_unknown_outcome_only_if_the_command_was_sent()
+    public async Task Timed_out_admin_command_has_an_unknown_outcome_only_if_it_was_sent()
     {
         var address = $"127.0.0.1:{FreePorts.Udp(1)[0]}";
         var config = ConfigurationFactory.ParseString(

@@ -26,7 +26,7 @@ public sealed class CliResultTests(InProcessNode node) : IClassFixture<InProcess
     }
 
     [Fact]
-    public async Task Put_and_get_support_binary_data_but_not_as_a_raw_argument()
+    public async Task Put_and_get_support_binary_data_except_as_a_raw_command_line_argument()
     {
         const string Bytes = "printf '\\xff\\x00\\n\\xfe'";
         var done = await RunInShellAsync($"put binary --stdin < <({Bytes}) && cmp <({Bytes}) <(dotnet $HOST get binary --raw)");

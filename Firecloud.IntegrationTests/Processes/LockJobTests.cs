@@ -31,7 +31,7 @@ public sealed class LockJobTests(CliFixture cli) : IClassFixture<CliFixture>
     }
 
     [Fact]
-    public async Task Lock_command_kills_only_the_leftover_processes_of_its_own_program()
+    public async Task Lock_command_kills_the_leftover_processes_of_its_program_but_no_unrelated_process()
     {
         using var job = cli.Start(
             """

@@ -37,7 +37,7 @@ public sealed class RollingRestartTests(SharedCluster shared, ITestOutputHelper 
         output.WriteLine($"{result}");
         Assert.Equal(0, result.Refused);
         // A write that was in flight on a killed node can end with an unknown outcome, because later writes to the key can evict
-        // its deduplication entry before the retry. See the deduplication watermark rule in docs/internals/protocol.md.
+        // its deduplication entry before the retry. See at-most-once execution in docs/internals/protocol.md.
         Assert.True(result.Unknown <= 4, $"{result}");
         foreach (var liveNode in cluster.RunningNodes.ToArray())
         {

@@ -25,7 +25,7 @@ public sealed class StartFailsClosedTests : IDisposable
     [InlineData("firecloud.resp.users = \"app HASH write\"", null, "firecloud.resp.users = ***: expected a list")]
     [InlineData("", "FIRECLOUD_SECRET_FILE", "FIRECLOUD_SECRET_FILE is empty")]
     [InlineData("", null, "--secret-file must not be empty", "--secret-file", "")]
-    public async Task Node_fails_on_bad_settings(string setting, string? emptyVariable, string expected, params string[] options)
+    public async Task Node_rejects_bad_settings(string setting, string? emptyVariable, string expected, params string[] options)
     {
         await File.WriteAllTextAsync(
             _file,
@@ -60,7 +60,7 @@ public sealed class StartFailsClosedTests : IDisposable
     [InlineData(HoconAddMode.Prepend, true, true)]
     [InlineData(HoconAddMode.Append, false, true)]
     [InlineData(HoconAddMode.Prepend, false, false)]
-    public async Task WithFirecloudNode_never_ignores_a_secret_from_another_configuration_source(
+    public async Task WithFirecloudNode_does_not_silently_drop_a_secret_that_is_configured_elsewhere(
         HoconAddMode mode,
         bool isFirst,
         bool fails

@@ -80,7 +80,7 @@ public sealed class CommandTableTests
     }
 
     [Fact]
-    public void CommandTable_documents_every_difference_from_Redis_in_the_scenario()
+    public void CommandTable_documents_every_command_whose_tested_response_differs_from_Redis()
     {
         // Skip the sections that use commands that Redis 7 lacks. Those commands fail on Redis, so later commands in the same
         // section see different data.
@@ -96,7 +96,7 @@ public sealed class CommandTableTests
     }
 
     [Fact]
-    public void Scenario_tests_every_command_with_each_option_and_with_a_wrong_argument_count()
+    public void Scenario_file_exercises_every_command_with_each_option_and_a_wrong_argument_count()
     {
         var steps = Scenario
             .Read()
@@ -127,7 +127,7 @@ public sealed class CommandTableTests
     }
 
     [Fact]
-    public void Scenario_covers_every_supported_command()
+    public void Scenario_file_covers_every_supported_command()
     {
         var covered = Scenario
             .Read()

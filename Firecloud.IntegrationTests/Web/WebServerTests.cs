@@ -81,7 +81,7 @@ public sealed partial class WebServerTests(WebNodes nodes) : IClassFixture<WebNo
     }
 
     [Fact]
-    public async Task Put_preserves_a_sliding_expiration_when_expiresMs_is_set_to_keep()
+    public async Task Put_preserves_a_sliding_expiration_when_the_request_asks_to_keep_the_expiration()
     {
         await using var client = FirecloudClient.For(_cluster.System(0));
         var version = (await client.PutAsync("sliding", "one", Expiry.Sliding(TimeSpan.FromMinutes(10)))).Result;

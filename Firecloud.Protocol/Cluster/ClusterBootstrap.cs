@@ -42,7 +42,8 @@ internal sealed class ClusterBootstrap
     private string? _progress;
     private string? _failure;
 
-    // The first evidence that the store is stale. It is ignored if the store is not part of the cluster.
+    // The first reason found for treating the local store as an outdated copy. The reason is ignored if the cluster was not
+    // bootstrapped with this store, because the node must then recover anyway.
     private string? _staleStoreReason;
 
     /// <param name="self">The member index of the local node.</param>
@@ -56,10 +57,10 @@ internal sealed class ClusterBootstrap
     /// A random non-zero number that becomes the cluster ID if this node bootstraps the cluster.
     /// </param>
     /// <param name="getSyncedBatch">
-    /// A function that returns the number of the newest batch that the local store has synced.
+    /// A function that returns the sequence number of the latest write batch that the local store has synced to disk.
     /// </param>
     /// <param name="getCrashVector">
-    /// A function that returns the local crash vector. See <see cref="IRecordStore.CrashVector"/>.
+    /// A function that returns the latest known incarnation number of each member. See <see cref="IRecordStore.CrashVector"/>.
     /// </param>
     public ClusterBootstrap(
         int self,
@@ -105,8 +106,8 @@ internal sealed class ClusterBootstrap
     }
 
     /// <summary>
-    /// Gets or sets the member list of a cluster that responded to this node, if this node is not one of its members. Otherwise,
-    /// the value is null.
+    /// Gets or sets the member list of a running cluster that this node has contacted but does not belong to. The value is null
+    /// if this node has not found such a cluster.
     /// </summary>
     public string? ForeignClusterMembers { get; set; }
 
@@ -122,7 +123,7 @@ internal sealed class ClusterBootstrap
 
     public IReadOnlyList<ulong> InitialStoreIds { get; private set; } = [];
 
-    /// <summary>Gets the highest synced batch number that this node knows for each member's store, indexed by member.</summary>
+    /// <summary>Gets the latest write batch that each member is known to have synced to disk, indexed by member.</summary>
     public IReadOnlyList<StoreWatermark> Watermarks => _freshness.Watermarks;
 
     /// <summary>
@@ -173,8 +174,8 @@ internal sealed class ClusterBootstrap
     public void OnStoreFailed(string reason) => (State, _failure) = (NodeState.StoreFailed, reason);
 
     /// <summary>
-    /// Bootstraps a cluster without waiting for the missing members. The operator thereby asserts that those members hold no data
-    /// of an earlier cluster.
+    /// Bootstraps a cluster at an operator's request, without waiting for unreachable members. The operator must make sure that
+    /// those members hold no data from an earlier cluster.
     /// </summary>
     /// <returns>Null on success, otherwise an error message.</returns>
     public string? TryBootstrap()
@@ -293,8 +294,8 @@ internal sealed class ClusterBootstrap
     {
         if (ForeignClusterMembers is not null)
         {
-            return $"This node is not a member of the responding cluster ({ForeignClusterMembers}). It waits until it is added with 'firecloud member add', 'replace' or 'address'. "
-                + "Its member slot in that cluster must match the setting firecloud.node.";
+            return $"This node is not a member of the cluster that it contacted ({ForeignClusterMembers}). It waits until it is added with 'firecloud member add', 'replace' or 'address'. "
+                + "The member index that it receives must match its firecloud.node setting.";
         }
         if (_replacesLostStore || !_membersWithLostStore.IsEmpty)
             return DescribeLostStores(getMemberName);

@@ -22,7 +22,7 @@ internal static class ConfigurationPlan
 {
     /// <summary>Returns the next step towards the target configuration of <paramref name="record"/>.</summary>
     /// <param name="record">The latest committed configuration record.</param>
-    /// <param name="activeMembers">The members that are reachable and have a complete store.</param>
+    /// <param name="activeMembers">The members that are reachable and are not recovering lost state.</param>
     /// <param name="rules">The protocol rules, which tests can override. Null selects the production rules.</param>
     public static PlannedStep PlanNextStep(ConfigurationRecord record, MemberSet activeMembers, Rules? rules = null)
     {
@@ -86,8 +86,8 @@ internal static class ConfigurationPlan
         return null;
     }
 
-    // Adds or removes one vote, choosing the change that lets the reachable members form the most quorums. This keeps the
-    // master's half of the cluster available if the network splits evenly during the membership change.
+    // Adds or removes one vote, choosing the change that lets the reachable members form the most quorums. If the network splits
+    // evenly during the membership change, this choice keeps the half with the tie-breaking member available.
     private static ConfigurationRecord? PlanVoteChange(
         ConfigurationRecord record,
         in MemberSlots current,

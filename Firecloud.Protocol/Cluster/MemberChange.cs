@@ -87,7 +87,9 @@ internal static class MemberChange
 
     private static PlannedChange PlanEpochIncrease(ConfigurationRecord record, uint epoch) =>
         epoch <= record.Configuration.Epoch
-            ? Reject($"The cluster is already at epoch {record.Configuration.Epoch}.")
+            ? Reject(
+                $"The cluster is already at epoch {record.Configuration.Epoch}. The requested epoch ({epoch}) must be higher."
+            )
             : new PlannedChange(record.WithEpoch(epoch), $"epoch {epoch}");
 
     // An address change needs no intermediate steps, because the votes and stores stay the same. It still starts a new epoch, so
@@ -200,7 +202,7 @@ internal static class MemberChange
             for (var i = 0; i < record.Configuration.Members.Count; i++)
             {
                 if (!activeMembers.Contains(i) && record.Configuration.Votes[i] < goal.Votes[i])
-                    return $"{record.Configuration.Members[i]} must receive more votes but is not voting. Start it, or wait until it votes.";
+                    return $"{record.Configuration.Members[i]} would gain votes in this change, but is unreachable or not voting. Start it, or wait until it has recovered.";
             }
         }
         var votes = record.Configuration.Votes;
@@ -241,7 +243,7 @@ internal static class MemberChange
 
         /// <summary>
         /// Gets a value indicating whether the votes follow the default scheme: each member has at most one vote, except for one
-        /// optional master with two.
+        /// optional tie-breaking member (the master) with two.
         /// </summary>
         public bool HasDefaultVotes => Votes.TrueForAll(v => v <= 2) && Votes.Count(v => v == 2) <= 1;
 

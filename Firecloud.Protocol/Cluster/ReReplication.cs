@@ -12,8 +12,8 @@ using Firecloud.Protocol.Safety;
 
 namespace Firecloud.Protocol.Cluster;
 
-/// <summary>Re-replicates all keys to a quorum of one epoch.</summary>
-/// <param name="configuration">The configuration of the epoch in which every key must be chosen.</param>
+/// <summary>Copies every key to a quorum of the new configuration after a membership change.</summary>
+/// <param name="configuration">The new configuration, in which a quorum must store every key.</param>
 /// <param name="rules">The protocol rules, which tests can override. Null selects the production rules.</param>
 internal sealed class ReReplication(Configuration configuration, Rules? rules = null)
 {
@@ -74,7 +74,7 @@ internal sealed class ReReplication(Configuration configuration, Rules? rules = 
         {
             foreach (var key in found)
             {
-                if (!key.IsDecided) // A deleted key is read too, because another member may still have its old value.
+                if (!key.IsDecided) // This includes deleted keys, because another member may still have the old value.
                     _keysToRead.Enqueue(key.Key);
             }
         }

@@ -6,7 +6,7 @@
 // that two concurrent reconfigurators are safe. The write uses a ballot of the current epoch. A successful write proves that a
 // quorum has installed that epoch, so nothing can be chosen in an earlier epoch any more.
 //
-// Only chosen records are published, that is, the result of a get or of a successful compare-and-set.
+// A configuration record is published only after a get or a successful compare-and-set has shown that it is committed.
 using Firecloud.Protocol.Gateways;
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;

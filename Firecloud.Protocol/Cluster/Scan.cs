@@ -21,7 +21,7 @@ namespace Firecloud.Protocol.Cluster;
 /// <param name="ExpiresAt">The expiration time in milliseconds since the Unix epoch, or 0 if the value never expires.</param>
 /// <param name="Value">The value, or null if values were not requested or the value is unknown.</param>
 /// <param name="IsDecided">
-/// True if a quorum has accepted this version. If false, the caller must read the key with a normal get.
+/// True if a quorum has accepted this version. If false, the caller must read the key separately to learn its current value.
 /// </param>
 internal readonly record struct ScannedKey(Key Key, EntryVersion Version, long ExpiresAt, byte[]? Value, bool IsDecided)
 {
@@ -158,7 +158,7 @@ internal sealed class Scan(Configuration configuration, Rules? rules = null, Sca
     }
 
     // Returns true if the members that sent the current pages form a quorum. A page does not count if its sender is known to have
-    // lost its state since sending it. If there is no quorum, such pages are requested again.
+    // lost its state since sending it. If the remaining senders do not form a quorum, such pages are requested again.
     private bool CurrentPagesFormQuorum()
     {
         if (!_currentPagesChanged)

@@ -1,6 +1,6 @@
 // Detects that the local store is a stale copy (see stale-store detection in docs/internals/protocol.md).
 //
-// Heartbeats spread the store watermarks, which are the newest synced batch numbers of all stores. If another member knows a
+// Heartbeats carry the number of the latest write batch that each member's store has synced to disk. If another member knows a
 // newer batch of this store or a later incarnation of this member, the store is a stale copy that has lost promises. If such
 // evidence arrives while the member is voting, two processes are using the same store identity, and both stop voting.
 using Firecloud.Protocol.Messages;
@@ -15,8 +15,8 @@ namespace Firecloud.Protocol.Cluster;
 /// <param name="self">The member index of the local node.</param>
 /// <param name="storeId">The ID of the local store.</param>
 /// <param name="memberCount">The number of member slots.</param>
-/// <param name="getSyncedBatch">A function that returns the number of the newest batch that the local store has synced.</param>
-/// <param name="getCrashVector">A function that returns the local crash vector.</param>
+/// <param name="getSyncedBatch">A function that returns the number of the latest write batch synced to the local disk.</param>
+/// <param name="getCrashVector">A function that returns the latest known incarnation number of each member.</param>
 internal sealed class StoreFreshnessCheck(
     int self,
     ulong storeId,
@@ -30,10 +30,10 @@ internal sealed class StoreFreshnessCheck(
     private ulong _batchAtStart = getSyncedBatch();
     private bool _isDuplicateProcessDetected;
 
-    /// <summary>Gets the highest synced batch number that this node knows for each member's store, indexed by member.</summary>
+    /// <summary>Gets the latest write batch that each member is known to have synced to disk, indexed by member.</summary>
     public IReadOnlyList<StoreWatermark> Watermarks => _watermarks;
 
-    /// <summary>Copies the known batch numbers of the members' stores from the previous epoch's instance.</summary>
+    /// <summary>Copies each member's last known write batch number from the instance used before a membership change.</summary>
     /// <param name="previous">The local node's instance from the previous epoch.</param>
     /// <param name="unchangedSlots">The member slots that hold the same member in both epochs.</param>
     public void InheritFrom(StoreFreshnessCheck previous, MemberSet unchangedSlots)
@@ -55,7 +55,7 @@ internal sealed class StoreFreshnessCheck(
         return [.. _watermarks];
     }
 
-    /// <summary>Updates the known batch number of each member's store from a received heartbeat.</summary>
+    /// <summary>Updates each member's last known write batch number from a received heartbeat.</summary>
     /// <remarks>
     /// A heartbeat also carries entries about members other than its sender. Such an entry can add an unknown store or raise a
     /// batch number, but cannot replace a known store ID.
@@ -72,7 +72,7 @@ internal sealed class StoreFreshnessCheck(
         }
     }
 
-    /// <summary>Returns the newest known batch number of a member's store, or 0 if the store is unknown.</summary>
+    /// <summary>Returns the latest write batch number seen for a member's store, or 0 if the store is unknown.</summary>
     public ulong GetNewestBatch(int member, ulong memberStoreId) =>
         _watermarks[member].StoreId == memberStoreId ? _watermarks[member].Batch : 0;
 
@@ -94,7 +94,7 @@ internal sealed class StoreFreshnessCheck(
         if (response.NewestBatch == StoreWatermark.UsedConcurrently)
             return $"member {response.From} reports that two processes used the store concurrently.";
         return response.NewestBatch > synced
-            ? $"its last batch is {synced}, but member {response.From} has seen batch {response.NewestBatch}."
+            ? $"the store is missing writes (its last batch is {synced}, but member {response.From} has seen batch {response.NewestBatch})."
             : null;
     }
 

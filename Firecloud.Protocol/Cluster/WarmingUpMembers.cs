@@ -36,8 +36,8 @@ internal sealed class WarmingUpMembers
         if (votes.IsQuorum(warmedUp))
             _warmingUp |= arrived;
         _warmingUp &= usable - warmedUp;
-        // If there is no quorum without the members that are warming up, end their warm-up for good. Moving shards back and forth
-        // would cost more than a slow owner.
+        // If a quorum needs the members that are warming up, end their warm-up early and do not resume it. Moving shard ownership
+        // back and forth would cost more than letting a slow member own shards.
         if (!votes.IsQuorum(usable - suspected - _warmingUp))
             _warmingUp = [];
         _available = usable;

@@ -39,7 +39,7 @@ internal sealed class Gateway
     private ulong _lastNumber;
     private MemberSet _reachable;
 
-    // The reachable members that are not suspected, or all reachable members if every one is suspected.
+    // The reachable members that are not suspected of having failed, or all reachable members if every one is suspected.
     private MemberSet _responsive;
     private long _nowMs;
     private long? _quorumLostMs;
@@ -55,7 +55,7 @@ internal sealed class Gateway
     /// </param>
     /// <param name="limits">The capacity limits and timeouts.</param>
     /// <param name="jitter">The random number generator for retry jitter.</param>
-    /// <param name="rules">The protocol rules, or null for the standard rules. Tests pass mutants here.</param>
+    /// <param name="rules">The protocol's safety rules, or null for the standard rules. Tests pass faulty rules here.</param>
     public Gateway(
         Configuration configuration,
         int self,
@@ -95,7 +95,8 @@ internal sealed class Gateway
         var previousMembers = _configuration.Members;
         _configuration = configuration;
         _shards.ForgetOwnersAndBallots();
-        // Let requests wait briefly instead of refusing them, because a quorum must first install the new configuration.
+        // No quorum exists until enough members have installed the new configuration. Restart the grace period, so that requests
+        // wait briefly instead of being refused.
         _quorumLostMs = _nowMs;
         for (var i = 0; i < _windows.Length; i++)
         {
@@ -132,7 +133,7 @@ internal sealed class Gateway
     public EntryVersion GetFloor(int shard) => _shards.GetFloor(shard);
 
     /// <summary>
-    /// Ensures that all requests submitted afterwards receive versions above <paramref name="floor"/>, in every shard.
+    /// Sets a minimum version for all shards. Writes that are submitted later receive versions above <paramref name="floor"/>.
     /// </summary>
     /// <param name="floor">
     /// The exclusive lower bound for new versions. The nodes must already know the epoch of this version, and its ballot must not
@@ -202,7 +203,7 @@ internal sealed class Gateway
                 break;
             case ReplyStatus.Deposed:
                 // The owner lost the shard after it assigned a version to the first attempt. No attempt of this request can
-                // receive a lower version, so raise the request's lower bound to just below the assigned version.
+                // receive a lower version, so raise the version that the write must exceed to just below the assigned one.
                 if (pending.Attempt == 1 && !reply.AssignedVersion.IsNone)
                     pending.Floor = EntryVersion.Max(pending.Floor, reply.AssignedVersion.Predecessor);
                 StartNextAttempt(pending, mayHaveRun: true, excludedMembers: []);
@@ -271,7 +272,7 @@ internal sealed class Gateway
         foreach (var pending in _pending.Values.ToArray())
         {
             if (pending.DeadlineMs <= nowMs)
-                Abandon(pending, RefusalReason.TimedOut, $"No response within {pending.TimeoutMs} ms.");
+                Abandon(pending, RefusalReason.TimedOut, $"No response arrived within {pending.TimeoutMs} ms.");
             else if (pending.RetryAtMs > nowMs)
                 continue;
             else if (pending.Target < 0)
@@ -293,8 +294,8 @@ internal sealed class Gateway
 
     private void OnDone(PendingRequest pending, Reply reply)
     {
-        // A failed condition is final only if the owner stored it in the record or the request was never retried. Otherwise,
-        // another attempt may still succeed, so ignore this reply.
+        // The failure of a conditional write is final only if the shard owner stored it or the request was never retried.
+        // Otherwise, another attempt may still succeed, so ignore this reply.
         var isConditionFailed = reply.Outcome != Outcome.Applied;
         if (isConditionFailed && !pending.Operation.IsGet && !_rules.AtMostOnce.IsFailedConditionFinal(reply, pending.Attempt))
             return;

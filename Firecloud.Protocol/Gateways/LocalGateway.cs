@@ -29,7 +29,7 @@ internal interface ILocalGateway
     /// <param name="request">A request that was submitted to this gateway.</param>
     void Cancel(PendingRequest request);
 
-    /// <summary>Ensures that all requests submitted afterwards receive versions above <paramref name="floor"/>.</summary>
+    /// <summary>Sets a minimum version, so that all later writes receive versions above <paramref name="floor"/>.</summary>
     /// <param name="floor">The exclusive lower bound for new versions.</param>
     void RaiseFloors(EntryVersion floor);
 }

@@ -30,8 +30,8 @@ public abstract class PendingRequest(Key key, Operation operation, int timeoutMs
     public int TimeoutMs { get; } = timeoutMs;
 
     /// <summary>
-    /// Gets the ID and the lower version bound of the original request if this request is a retry, or null for a new request. The
-    /// original may have been sent through another gateway, so it may have been applied even if this gateway refuses the retry.
+    /// Gets the ID of the request that this one retries and the version that its write must exceed, or null for a new request.
+    /// The original may have gone through another gateway, so it may have been applied even if this gateway refuses the retry.
     /// </summary>
     public (RequestId Id, EntryVersion Floor)? RetryOf
     {
@@ -43,8 +43,8 @@ public abstract class PendingRequest(Key key, Operation operation, int timeoutMs
     internal string? TraceParent { get; set; }
 
     /// <summary>
-    /// Gets a lower bound for the request's version. A write receives a version above this bound, and no request executes in an
-    /// epoch before the bound's epoch.
+    /// Gets the version that a write by this request must exceed. The request also never executes under a cluster configuration
+    /// that is older than the one in which this version was assigned.
     /// </summary>
     internal EntryVersion MinFloor
     {

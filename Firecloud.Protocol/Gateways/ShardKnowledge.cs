@@ -26,7 +26,7 @@ internal sealed class ShardKnowledge(int shards)
 
     public void ForgetOwner(int shard) => _owners[shard] = -1;
 
-    /// <summary>Discards all owners and ballots, which are valid only within one epoch.</summary>
+    /// <summary>Discards the cached shard owners and ballots, which become invalid when the configuration changes.</summary>
     public void ForgetOwnersAndBallots()
     {
         Array.Clear(_ballots);
@@ -46,7 +46,7 @@ internal sealed class ShardKnowledge(int shards)
         RaiseFloor(announcement.Shard, announcement.Chosen);
     }
 
-    /// <summary>Raises the floor of every shard to at least the given version.</summary>
+    /// <summary>Raises the highest known chosen version of every shard to at least the given version.</summary>
     public void RaiseFloors(EntryVersion floor)
     {
         for (var shard = 0; shard < _floors.Length; shard++)

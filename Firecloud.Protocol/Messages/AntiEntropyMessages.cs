@@ -60,7 +60,7 @@ internal sealed record RecordsRequest(int From, ulong Nonce, IReadOnlyList<Key> 
 /// </param>
 internal sealed record RecordsResponse(int From, ulong Nonce, IReadOnlyList<KeyedRecord> Records);
 
-/// <summary>A replica's request that a shard owner rewrite the latest record of each listed key under a new version.</summary>
+/// <summary>Asks a shard owner to rewrite the listed keys under new versions, so that all replicas store them again.</summary>
 /// <param name="From">The member index of the requesting replica.</param>
 /// <param name="TooOld">
 /// The keys that are missing on the replica and too old to copy. The replica has purged a tombstone of the same or a higher

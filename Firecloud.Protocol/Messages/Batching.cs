@@ -23,8 +23,8 @@ internal static class Batching
         Split(replies, maxBytes, r => r.Value?.Length ?? 0);
 
     /// <summary>
-    /// Merges consecutive responses to the same coordinator into one response. Responses with different boot IDs stay separate,
-    /// because the coordinator restarted between the requests.
+    /// Merges consecutive responses to the same coordinator into one response. Responses stay separate if the coordinator
+    /// restarted between the requests.
     /// </summary>
     public static IEnumerable<ReplicaResponse> Merge(IReadOnlyList<ReplicaResponse> responses)
     {

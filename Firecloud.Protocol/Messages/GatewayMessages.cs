@@ -13,9 +13,13 @@ namespace Firecloud.Protocol.Messages;
 /// The attempt number, starting at 1. Numbering starts at 2 if another gateway may already have sent the request.
 /// </param>
 /// <param name="FirstAttemptBallot">
-/// The ballot that the gateway specified when it last sent attempt 1, or none if the gateway knew no ballot for the shard.
+/// The ballot that the gateway expected the shard owner to have when it sent the first attempt, or none if it knew no ballot.
+/// A retry must not execute under a lower ballot.
 /// </param>
-/// <param name="Floor">The highest version of the shard that the gateway knew to be chosen before the first attempt.</param>
+/// <param name="Floor">
+/// The highest version that the gateway knew to be committed in the shard before the first attempt. Any write that this request
+/// makes has a higher version.
+/// </param>
 /// <param name="Mode">The flags that control how the coordinator may handle the request.</param>
 internal sealed record Request(
     RequestId Id,
@@ -59,8 +63,8 @@ internal enum RequestMode : byte
     Forward = 4,
 
     /// <summary>
-    /// The request must execute under a higher ballot than the one that its first attempt specified. The gateway sets this flag
-    /// when attempts may have taken different routes and can arrive out of order.
+    /// The retry must execute under a higher ballot than the first attempt, so that a late first attempt is not applied as well.
+    /// The gateway sets this flag when attempts may have taken different routes and can arrive out of order.
     /// </summary>
     RequireHigherBallot = 8,
 }
@@ -68,7 +72,7 @@ internal enum RequestMode : byte
 /// <summary>The status of a coordinator's reply to a request.</summary>
 internal enum ReplyStatus : byte
 {
-    /// <summary>The request was decided, and the reply contains the result.</summary>
+    /// <summary>The request completed, and the reply contains the result.</summary>
     Done = 1,
 
     /// <summary>
@@ -86,8 +90,8 @@ internal enum ReplyStatus : byte
     Deposed = 4,
 
     /// <summary>
-    /// The outcome cannot be determined. A previous attempt of the request may have been applied, but the record's deduplication
-    /// list does not reach back that far.
+    /// The outcome cannot be determined. A previous attempt may have been applied, but the key's list of recently applied request
+    /// IDs no longer covers that attempt.
     /// </summary>
     Unknown = 5,
 
@@ -136,9 +140,9 @@ internal sealed record Reply
     public Ballot Ballot { get; init; }
 
     /// <summary>
-    /// Gets a version of the shard that the gateway uses as a lower bound for subsequent requests. This is the version of the
-    /// record that produced the result or, if there is no such record, the latest version known to be chosen. With
-    /// <see cref="ReplyStatus.BallotMismatch"/>, it may be an unused version that is lower than all future versions.
+    /// Gets a version that later writes in the shard will exceed. The gateway sends it with later requests. It belongs to the
+    /// record that produced the result or, without such a record, is the latest version known to be committed. With
+    /// <see cref="ReplyStatus.BallotMismatch"/>, it may be a version that no write has used.
     /// </summary>
     public EntryVersion Chosen { get; init; }
 
@@ -175,8 +179,9 @@ internal sealed record Reply
     public long LeaseMs { get; init; }
 
     /// <summary>
-    /// Gets a value indicating whether the outcome is stored in the key's record. If it is not stored, another attempt of the
-    /// request could still succeed, so the gateway can trust a failed condition only if it sent a single attempt.
+    /// Gets a value indicating whether the outcome is stored with the key, so that every retry returns the same outcome. If it is
+    /// not stored, a conditional write that failed in this attempt could still succeed in another attempt. The gateway can then
+    /// report the failure only if it sent a single attempt.
     /// </summary>
     public bool IsOutcomeRecorded { get; init; }
 

@@ -54,7 +54,7 @@ internal sealed record HeartbeatResponse(
 )
 {
     /// <summary>
-    /// Gets the highest batch number that the responder has seen for the requester's store, or 0 if it has seen none.
+    /// Gets the number of the latest write batch that the responder knows the requester has synced, or 0 if it knows of none.
     /// </summary>
     public ulong NewestBatch { get; init; }
 

@@ -4,8 +4,8 @@ using Firecloud.Protocol.Model;
 namespace Firecloud.Protocol.Messages;
 
 /// <summary>
-/// Instructs a gateway's actor to raise the lower bound for new versions in every shard. Subsequent requests receive versions
-/// above that bound.
+/// Instructs a gateway's actor to ensure that all subsequent writes, in every shard, receive versions that are higher than the
+/// given version.
 /// </summary>
 /// <param name="Floor">The exclusive lower bound for new versions.</param>
 internal sealed record RaiseFloors(EntryVersion Floor);

@@ -21,7 +21,8 @@ internal enum MembershipCommand : byte
     Abort = 5,
 
     /// <summary>
-    /// Advances the epoch without changing members or votes, so that new versions are higher than those in a backup.
+    /// Advances the epoch without changing members or votes. A restore uses this command so that new writes receive higher
+    /// versions than the entries in the backup.
     /// </summary>
     RaiseEpoch = 6,
 

@@ -9,7 +9,7 @@ namespace Firecloud.Protocol.Messages;
 /// <summary>A key together with its stored record.</summary>
 /// <param name="Key">The key of the record.</param>
 /// <param name="Stored">
-/// The record, with a flag that indicates whether the record was copied rather than received in an Accept request.
+/// The record, with a flag that indicates whether it was copied from another replica instead of accepted in Paxos phase 2.
 /// </param>
 internal readonly record struct KeyedRecord(Key Key, StoredRecord Stored);
 
@@ -64,7 +64,7 @@ internal sealed record StateTransferRequest(int From, ulong Nonce, int Shard, in
 /// <param name="Next">The position of the next chunk, or -1 if this is the last chunk of the shard.</param>
 /// <param name="Records">The records in this chunk.</param>
 /// <param name="PurgeWatermark">
-/// The shard's purge watermark (the highest version of a purged tombstone), read after the records.
+/// The highest version of any tombstone that the responder had purged in the shard after it read the records of this chunk.
 /// </param>
 internal sealed record StateChunk(
     int From,

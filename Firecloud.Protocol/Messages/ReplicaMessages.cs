@@ -55,7 +55,7 @@ internal enum ReplicaStatus : byte
 
 /// <summary>One operation in a <see cref="ReplicaRequest"/>.</summary>
 /// <param name="Operation">The operation to perform.</param>
-/// <param name="CallId">The ID of the coordinator's quorum call, which the response echoes.</param>
+/// <param name="CallId">The correlation ID that the coordinator uses to match responses to this operation.</param>
 /// <param name="Shard">The shard index.</param>
 /// <param name="Ballot">The coordinator's ballot, or none for a Read operation.</param>
 /// <param name="Key">The key to operate on, or the default value for a Confirm operation.</param>
@@ -72,13 +72,13 @@ internal readonly record struct ReplicaItem(
 /// <summary>A batch of operations that a coordinator sends to replicas.</summary>
 /// <param name="From">The coordinator's member index.</param>
 /// <param name="Epoch">The epoch of the coordinator's configuration.</param>
-/// <param name="Boot">The coordinator's boot ID, which the response echoes.</param>
+/// <param name="Boot">The ID of the coordinator's current run, which changes on restart. The response echoes the ID.</param>
 /// <param name="Items">The operations to perform.</param>
 internal sealed record ReplicaRequest(int From, uint Epoch, ulong Boot, IReadOnlyList<ReplicaItem> Items);
 
 /// <summary>A replica's response to one operation.</summary>
 /// <param name="Status">The status of the operation.</param>
-/// <param name="CallId">The quorum call ID from the request.</param>
+/// <param name="CallId">The correlation ID, copied from the request.</param>
 internal readonly record struct ReplicaResponseItem(ReplicaStatus Status, ulong CallId)
 {
     // Stored out of line to keep the struct small, because responses to writes have no payload and are copied often.
@@ -116,7 +116,7 @@ internal readonly record struct ReplicaResponseItem(ReplicaStatus Status, ulong 
 /// <summary>A replica's response to one or more requests from the same coordinator.</summary>
 /// <param name="From">The replica's member index.</param>
 /// <param name="Epoch">The epoch of the replica's configuration.</param>
-/// <param name="Boot">The coordinator's boot ID from the request.</param>
+/// <param name="Boot">The ID of the coordinator's current run, copied from the request.</param>
 /// <param name="CrashVector">
 /// The replica's crash vector, which contains the latest known incarnation number of each member.
 /// </param>

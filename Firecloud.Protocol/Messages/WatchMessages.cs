@@ -50,7 +50,7 @@ internal readonly record struct Change(Key Key, EntryVersion Version);
 /// node keeps no state per client.
 /// </summary>
 /// <param name="Prefix">The prefix of the watched keys, or an empty array to watch all keys.</param>
-/// <param name="Channel">The channel ID from the previous response, or 0 in the first request to a node.</param>
+/// <param name="Channel">The ID of the node's change buffer from the previous response, or 0 in the first request.</param>
 /// <param name="After">The <see cref="WatchResponse.UpTo"/> value of the previous response.</param>
 /// <param name="Token">The latest resume token that the caller received from any node, or null for a new watch.</param>
 internal sealed record WatchRequest(byte[] Prefix, ulong Channel, long After, WatchToken? Token)
@@ -62,14 +62,14 @@ internal sealed record WatchRequest(byte[] Prefix, ulong Channel, long After, Wa
 }
 
 /// <summary>Contains the changes to the watched keys since the previous request.</summary>
-/// <param name="Channel">The channel ID to send in the next request.</param>
+/// <param name="Channel">The ID of the node's change buffer for this watch, to send in the next request.</param>
 /// <param name="UpTo">The position to send as <see cref="WatchRequest.After"/> in the next request.</param>
 /// <param name="Token">
 /// A resume token that covers all changes reported so far, or null if the previous token remains the latest one.
 /// </param>
 /// <param name="IsNewChannel">
-/// True if the node could not continue from the requested channel and position, and started a new channel.
-/// <paramref name="Missed"/> then lists the keys that may have changed in the gap.
+/// True if the node could not continue from the requested position in its change buffer, so changes may have been skipped.
+/// <paramref name="Missed"/> then lists the keys that may have changed in the meantime.
 /// </param>
 /// <param name="Missed">
 /// The keys that may have changed since the request's resume token was issued. The client must read these keys again. Null means

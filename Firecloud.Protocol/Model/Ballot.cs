@@ -23,13 +23,13 @@ namespace Firecloud.Protocol.Model;
 public readonly record struct Ballot(uint Epoch, ulong Round, int Node, ulong Boot) : IComparable<Ballot>
 {
     /// <summary>
-    /// The maximum round number, which has 62 bits. At one million takeovers per second, the range lasts 146,000 years.
+    /// The maximum round number of a ballot. At one million ownership changes per second, reaching it takes 146,000 years.
     /// </summary>
     public const ulong MaxRound = (1UL << 62) - 1;
 
     /// <summary>
-    /// The maximum number of rounds by which one client request may raise a shard's ballot. At one million such requests per
-    /// second, the range of rounds lasts 142 years.
+    /// The maximum amount by which one client request may increase the round number of a shard's ballot. Even at one million such
+    /// requests per second, a faulty client would need 142 years to exhaust the round numbers.
     /// </summary>
     public const ulong MaxRoundJump = 1024;
 

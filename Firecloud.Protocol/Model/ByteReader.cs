@@ -88,7 +88,9 @@ internal ref struct ByteReader(ReadOnlySpan<byte> bytes, int memberCount, int sh
         var expiresAt = ReadSigned();
         leaseMs = expiresAt < 0 ? (long)ReadVarint() : 0;
         return expiresAt == long.MinValue || (expiresAt < 0 && leaseMs <= 0)
-            ? throw new MalformedBytesException($"The lease duration of {leaseMs} ms or its expiration time is invalid.")
+            ? throw new MalformedBytesException(
+                $"A lease has an invalid duration ({leaseMs} ms) or expiration time ({expiresAt})."
+            )
             : Math.Abs(expiresAt);
     }
 
@@ -165,7 +167,7 @@ internal ref struct ByteReader(ReadOnlySpan<byte> bytes, int memberCount, int sh
         var incarnation = ReadVarint();
         return incarnation <= CrashVector.MaxIncarnation
             ? (long)incarnation
-            : throw new MalformedBytesException($"Incarnation number {incarnation} is out of range.");
+            : throw new MalformedBytesException($"Incarnation number {incarnation} exceeds {CrashVector.MaxIncarnation}.");
     }
 
     public uint ReadEpoch()

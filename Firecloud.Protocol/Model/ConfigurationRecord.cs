@@ -27,7 +27,7 @@ internal sealed record ConfigurationRecord(Configuration Configuration)
     /// </summary>
     public Configuration? Goal { get; init; }
 
-    /// <summary>Gets a value indicating whether a membership change step or a re-replication is still pending.</summary>
+    /// <summary>Gets a value indicating whether a membership change or the subsequent data copying is unfinished.</summary>
     public bool IsChangeInProgress => Goal is not null || Unsettled.Count > 0;
 
     /// <summary>Returns true if this record was committed later than <paramref name="other"/>.</summary>

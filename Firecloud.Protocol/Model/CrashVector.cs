@@ -30,8 +30,8 @@ internal sealed class CrashVector : IEquatable<CrashVector>
     public int Count => _incarnations.Length;
 
     /// <summary>
-    /// Returns the next incarnation number for a recovering member. The result exceeds <paramref name="known"/> and every number
-    /// issued before the current epoch, because the members that stored those numbers may have left the cluster.
+    /// Returns the next incarnation number for a recovering member. The result exceeds <paramref name="known"/>. It also exceeds
+    /// every number issued in an earlier epoch, because the members that stored those numbers may have left the cluster.
     /// </summary>
     /// <param name="known">The highest incarnation number that a quorum has reported for the member.</param>
     /// <param name="epoch">The epoch of the current configuration.</param>
@@ -42,7 +42,7 @@ internal sealed class CrashVector : IEquatable<CrashVector>
     /// <param name="member">The zero-based member index.</param>
     public long this[int member] => member < _incarnations.Length ? _incarnations[member] : 0;
 
-    /// <summary>Returns true if all nonzero incarnation numbers belong to the first <paramref name="members"/> members.</summary>
+    /// <summary>Returns true if every entry at index <paramref name="members"/> or higher is 0.</summary>
     public bool FitsWithin(int members) => TrimmedEntries.Length <= members;
 
     /// <summary>

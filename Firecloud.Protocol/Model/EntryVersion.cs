@@ -20,7 +20,7 @@ public readonly record struct EntryVersion(Ballot Ballot, ulong Sequence) : ICom
     public static EntryVersion None => default;
 
     /// <summary>
-    /// Gets a well-formed version that no record can have, because no coordinator uses the maximum boot ID. Decoders substitute
+    /// Gets a well-formed placeholder version that never matches the version of a real record. Decoders substitute
     /// it for an invalid version, so that the request can still be forwarded.
     /// </summary>
     internal static EntryVersion Unmatchable => new(new Ballot(1, Ballot.MaxRound, 0, ulong.MaxValue), ulong.MaxValue);

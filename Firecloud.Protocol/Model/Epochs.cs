@@ -13,8 +13,8 @@ internal static class Epochs
     public const uint ForcedRecoveryJump = 1 << 10;
 
     /// <summary>
-    /// The minimum number of epochs that a restore skips. The jump is large enough to pass the old cluster's epoch, even after
-    /// 255 forced recoveries and 1,023 configuration changes since the backup.
+    /// The minimum number of epochs that a restore from a backup skips. The new epoch exceeds the old cluster's epoch even if
+    /// that cluster has gone through 255 forced recoveries and 1,023 configuration changes since the backup.
     /// </summary>
     public const uint RestoreJump = 256 * ForcedRecoveryJump;
 

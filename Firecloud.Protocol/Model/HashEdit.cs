@@ -19,7 +19,7 @@ internal static class HashEdit
     public static string? Validate(UpdateChange change, ReadOnlySpan<byte> fields)
     {
         if (!HashValue.IsHash(fields))
-            return $"{change} requires at least one field.";
+            return $"The {change} operation requires at least one field.";
         if (change is UpdateChange.HashSet or UpdateChange.HashRemove)
             return null;
         var reader = new HashFields(fields);
@@ -30,8 +30,8 @@ internal static class HashEdit
             UpdateChange.HashAddDecimal => Decimals.TryRead(reader.Value, out _),
             _ => true,
         };
-        return !isNumber ? $"{change} requires a numeric field value."
-            : reader.MoveNext() ? $"{change} accepts only one field."
+        return !isNumber ? $"The {change} operation requires a numeric field value."
+            : reader.MoveNext() ? $"The {change} operation accepts only one field."
             : null;
     }
 

@@ -118,7 +118,7 @@ public sealed record Operation
 
     /// <summary>Gets the reason why the operation's expiration is invalid, or null if it is valid.</summary>
     internal string? ExpiryValidationError =>
-        ExpiresAt < 0 ? $"The expiration time is {ExpiresAt}, but it must be at least 1."
+        ExpiresAt < 0 ? $"The expiration time is {ExpiresAt}, but it must be at least 1 ms."
         : IsLease && (!ExpiresFromNow || ExpiresAt == 0)
             ? "A lease requires a positive duration instead of an absolute expiration time."
         : LeaseMs > MaxLeaseMs ? $"The lease duration is {LeaseMs} ms, but the maximum is {MaxLeaseMs} ms (one year)."

@@ -61,7 +61,7 @@ public readonly record struct OperationResult(ResultKind Kind)
     public EntryVersion Version { get; init; }
 
     /// <summary>
-    /// Gets the version of the record that produced the result, even if that record is a tombstone. The version is none if the
+    /// Gets the version of the record that produced the result, even if that record is a tombstone. The version is empty if the
     /// key has no record.
     /// </summary>
     internal EntryVersion Chosen { get; init; }

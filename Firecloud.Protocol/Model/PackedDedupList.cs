@@ -7,8 +7,8 @@
 namespace Firecloud.Protocol.Model;
 
 /// <summary>
-/// An immutable encoding of a record's deduplication watermark and its most recent deduplication entries. The default value has
-/// no watermark and no entries.
+/// An immutable, compact list of the last requests that wrote a record, which is used to detect retries. The list also stores a
+/// watermark, which is the version up to which entries may have been evicted. The default value has no entries and no watermark.
 /// </summary>
 /// <remarks>
 /// To save space, an entry's ballot is omitted if it equals the record's ballot. The caller must therefore supply the record's
@@ -41,7 +41,7 @@ internal readonly struct PackedDedupList
 
     private ByteReader Reader => new(Packed, Votes.MaxMembers, 0);
 
-    /// <summary>Encodes a deduplication watermark and a list of deduplication entries.</summary>
+    /// <summary>Encodes a record's recent requests, together with the version up to which older requests were evicted.</summary>
     /// <param name="ballot">The ballot of the record that the list belongs to.</param>
     /// <param name="dedupWatermark">The deduplication watermark. See <see cref="DedupWatermark"/>.</param>
     /// <param name="entries">

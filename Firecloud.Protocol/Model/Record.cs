@@ -4,9 +4,10 @@ namespace Firecloud.Protocol.Model;
 /// The unique ID of a request. All attempts of a request have the same ID, so that retries can be deduplicated.
 /// </summary>
 /// <param name="Client">
-/// The random 64-bit ID of the gateway that issued the request, or an ID derived from a kv739 client's address.
+/// The random 64-bit ID of the gateway that issued the request. For the kv739 UDP protocol, it is derived from the client's
+/// address.
 /// </param>
-/// <param name="Number">The gateway's sequence number for the request, or the ID that a kv739 client chose.</param>
+/// <param name="Number">The gateway's sequence number for the request, or the ID that a UDP (kv739) client chose.</param>
 public readonly record struct RequestId(ulong Client, ulong Number)
 {
     /// <inheritdoc/>
@@ -127,7 +128,7 @@ public sealed class Record
         init => PackedDedupList = PackedDedupList.Pack(Version.Ballot, value, [.. RecentRequests]);
     }
 
-    /// <summary>Gets the deduplication list and its watermark in their compact stored form.</summary>
+    /// <summary>Gets <see cref="RecentRequests"/> and <see cref="DedupWatermark"/> in their compact stored form.</summary>
     internal PackedDedupList PackedDedupList { get; init; }
 
     /// <summary>
@@ -181,7 +182,7 @@ public sealed class Record
 
     /// <summary>
     /// Returns a record that represents an absent key. The key may have had a tombstone that was purged along with its request
-    /// IDs, so the record's deduplication watermark is set to <paramref name="purgeWatermark"/>.
+    /// IDs, so the record marks the request history up to version <paramref name="purgeWatermark"/> as unknown.
     /// </summary>
     /// <param name="purgeWatermark">The highest version of a purged tombstone that any replica reported for the shard.</param>
     public static Record Absent(EntryVersion purgeWatermark) =>
@@ -283,7 +284,7 @@ public sealed class Record
 
     /// <summary>
     /// Creates the record for a put or delete that does not read the previous record. The previous deduplication list is unknown,
-    /// so the new list contains only this request, and its watermark covers all versions below <paramref name="version"/>.
+    /// so the new list contains only this request and marks the history before <paramref name="version"/> as unknown.
     /// </summary>
     /// <param name="version">The version of the new record.</param>
     /// <param name="request">The ID of the request.</param>
@@ -303,7 +304,7 @@ public sealed class Record
             ),
         };
 
-    /// <summary>Creates the record for a blind put without an expiration.</summary>
+    /// <summary>Creates the record for a put that sets no expiration and does not read the previous record.</summary>
     /// <param name="version">The version of the new record.</param>
     /// <param name="request">The ID of the request.</param>
     /// <param name="value">The value to store.</param>

@@ -207,8 +207,8 @@ public sealed record Update
             : Change == UpdateChange.SetBit && operation.Value is not [0 or 1] ? "SetBit requires a value of 0 or 1."
             : HashEdit.IsHashChange(Change) && HashEdit.Validate(Change, operation.Value!) is { } error ? error
             : Expiry == ExpiryRule.At && operation.ExpiresAt < 1
-                ? $"The expiration time is {operation.ExpiresAt}, but it must be at least 1."
-            : (byte)ExpiryIf > 15 ? $"The expiration conditions {(byte)ExpiryIf} contain unknown flags."
+                ? $"The expiration time is {operation.ExpiresAt}, but it must be at least 1 ms."
+            : (byte)ExpiryIf > 15 ? $"The expiration conditions {(byte)ExpiryIf} contain flags outside the mask 15."
             : null;
     }
 

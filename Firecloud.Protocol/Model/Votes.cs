@@ -7,7 +7,7 @@ namespace Firecloud.Protocol.Model;
 /// </remarks>
 public sealed class Votes
 {
-    /// <summary>The maximum number of members in a replica group. Inline arrays are sized for this limit.</summary>
+    /// <summary>The maximum number of members in a replica group. Fixed-size arrays use this length.</summary>
     public const int MaxMembers = 8;
 
     private readonly int[] _votes;
@@ -59,7 +59,7 @@ public sealed class Votes
     /// <summary>Gets the number of votes that a quorum requires, which is more than half of <see cref="Total"/>.</summary>
     public int Quorum { get; }
 
-    /// <summary>Gets all occupied member slots.</summary>
+    /// <summary>Gets the indexes of all current members.</summary>
     public MemberSet AllMembers { get; }
 
     /// <summary>Gets the number of votes of a member.</summary>

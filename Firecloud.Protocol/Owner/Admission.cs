@@ -30,7 +30,7 @@ internal sealed class Admission(Proposer proposer)
 
     /// <summary>
     /// Admits or rejects a request. If the request's ballot is far above the highest known ballot, the reply is delayed until a
-    /// quorum has been asked whether that ballot can exist.
+    /// quorum has been asked whether that ballot is real.
     /// </summary>
     /// <param name="request">The request to check.</param>
     /// <param name="gateway">The gateway that sent the request.</param>
@@ -73,8 +73,8 @@ internal sealed class Admission(Proposer proposer)
             _context.Outbox.Reply(gateway, CreateReply(request, ReplyStatus.Busy)); // The gateway retries the same attempt.
             return false;
         }
-        // Only the first attempt of a write under the current ballot must prove that it is recent. If the request's lower version
-        // bound has a higher ballot, the owner will take a new ballot, so no proof is needed.
+        // A delayed first attempt of a write could be applied again after its retry, so it must prove that it is recent. No proof
+        // is needed if the request's minimum version has a higher ballot, because the owner then takes a new ballot anyway.
         var isFirstWrite =
             request.Attempt == 1
             && !request.Operation.IsGet
@@ -84,7 +84,7 @@ internal sealed class Admission(Proposer proposer)
         if (!isFirstWrite || _context.Rules.AtMostOnce.WasSentSince(request, gateway.TrackedSinceSequence))
             return true;
         // The attempt may be outdated, so reply with a new, unused version. The gateway resends the attempt with that version as
-        // its lower bound, which proves that the attempt is recent.
+        // the minimum that the write must exceed, which proves that the attempt was sent after this reply.
         var reply = CreateReply(request, ReplyStatus.BallotMismatch) with
         {
             Ballot = owner.Ballot,
@@ -127,7 +127,7 @@ internal sealed class Admission(Proposer proposer)
         if (Proposer.CanUseQuorumRead(request, owner))
             return false;
         // An attempt that specifies the current ballot can normally execute under that ballot. It needs a higher one only if its
-        // lower version bound belongs to a higher ballot.
+        // write must exceed a version that was assigned under a higher ballot.
         var requiredBallot = request.FirstAttemptBallot == owner.Ballot ? request.Floor.Ballot : minBallot;
         var (isHigher, isRemoteOwner) = (
             requiredBallot > owner.HighestSeen,
@@ -143,8 +143,8 @@ internal sealed class Admission(Proposer proposer)
 
     private static bool CanForward(Request request) => (request.Mode & RequestMode.Forward) != 0;
 
-    // Checks whether an unusually high ballot in a request can exist, because this node may have missed recent ballots. The node
-    // takes over the shard and sends a Confirm call. If a quorum confirms the node's ballot, the request's ballot is treated as
+    // Checks whether an unusually high ballot in a request is real, because this node may have missed recent ballots. The node
+    // takes over the shard and asks the replicas to confirm its own, lower ballot. If a quorum does, the request is rejected as
     // invalid.
     private void VerifyBallot(Request request, GatewayPeer gateway, ShardOwner owner, Ballot requestedBallot)
     {

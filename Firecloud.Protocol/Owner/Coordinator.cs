@@ -76,7 +76,7 @@ internal sealed class Coordinator
     /// </param>
     /// <param name="limits">The capacity limits and intervals.</param>
     /// <param name="jitter">The random number generator for retry jitter.</param>
-    /// <param name="rules">The protocol rules, or null for the standard rules. Tests pass mutants here.</param>
+    /// <param name="rules">The protocol's safety rules, or null for the standard rules. Tests pass faulty rules here.</param>
     /// <param name="gatewayId">
     /// The ID of the local gateway. Tests pass null to use the boot ID. The ID must be kept secret from clients, because a client
     /// could use it to mark one of this node's requests as already applied.
@@ -356,8 +356,8 @@ internal sealed class Coordinator
             return;
         }
         var request = forwardable.Request with { Mode = (forwardable.Request.Mode | RequestMode.AsOwner) & ~RequestMode.Forward };
-        // Clear the ballot and the lower version bound of a get, which needs neither. This node has not validated them, and the
-        // owner would trust them.
+        // Clear the ballot and the minimum version before forwarding a get, which needs neither. This node has not validated
+        // these fields, and the shard owner would trust them.
         if (request.Operation.IsGet)
             request = request with { FirstAttemptBallot = Ballot.None, Floor = EntryVersion.None };
         if (owner == _self)

@@ -33,8 +33,8 @@ internal sealed class DeferredReplyQueue(ProposerContext context, ShardOwner own
     }
 
     /// <summary>
-    /// Returns the Confirm call that is about to be sent, and stops adding replies to it. A get that arrives afterwards needs a
-    /// new Confirm call.
+    /// Returns the call that is about to confirm the owner's ballot with a quorum, and stops attaching gets to it. A get that
+    /// arrives afterwards needs a new call, because an earlier one cannot prove that the ballot is still current.
     /// </summary>
     public ConfirmCall? SealConfirm()
     {

@@ -22,7 +22,7 @@ internal readonly record struct Requester(object? Address, string? Host, bool Is
 /// <param name="from">The authenticated peer that runs the gateway.</param>
 /// <param name="replyTo">The destination of the replies to the gateway.</param>
 /// <param name="trackedSinceSequence">
-/// The last sequence number that the coordinator had assigned to a version when this entry was created. The value is 0 if no
+/// The coordinator's version counter when it started tracking this gateway, used to detect delayed requests. It is 0 if no
 /// gateway had been evicted from the table by then.
 /// </param>
 internal sealed class GatewayPeer(ulong id, Requester from, ReplyTarget replyTo, ulong trackedSinceSequence)
@@ -34,7 +34,7 @@ internal sealed class GatewayPeer(ulong id, Requester from, ReplyTarget replyTo,
     public Requester From { get; } = from;
 
     /// <summary>
-    /// Gets the last sequence number that the coordinator had assigned to a version when this entry was created. Requests sent
+    /// Gets the value of the coordinator's version counter at the time when it started tracking this gateway. Requests sent
     /// before that point may be out of order, because an earlier entry for this gateway may have been evicted. The value is 0 if
     /// no gateway had been evicted by then.
     /// </summary>
@@ -113,8 +113,8 @@ internal sealed class GatewayTable(int limit)
         }
         if (_byId.Count >= limit)
             EvictOne();
-        // After any eviction, pass a sequence number of at least 1, even if no version has been assigned yet. A value of 0 would
-        // disable the check for outdated first attempts.
+        // After any eviction, this gateway may have been tracked before, so its delayed requests must be detected. Pass at least
+        // 1 even if no version has been assigned yet, because 0 disables that check.
         var peer = new GatewayPeer(id, from, replyTo, _hasEvicted ? Math.Max(1, sequence) : 0);
         var group = GetGroup(from);
         if (!_byHost.TryGetValue(group, out var groupEntries))

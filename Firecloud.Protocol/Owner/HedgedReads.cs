@@ -60,7 +60,7 @@ internal sealed class HedgedReads(QuorumCallTable calls, Votes votes, int self, 
         return (members, Array.ConvertAll(batchCalls, r => r.Item));
     }
 
-    /// <summary>Records the latency of a member's response to a batch, unless the batch was hedged.</summary>
+    /// <summary>Records the latency of a member's response, unless the batch was later sent to additional members.</summary>
     /// <param name="call">Any call from the batch.</param>
     /// <param name="member">The index of the responding member.</param>
     /// <param name="nowMs">The current monotonic time, in milliseconds.</param>

@@ -65,7 +65,7 @@ internal sealed class KeyCache(int maxKeys, long maxBytes)
             if (isUsed || !keys.TryEvict(state))
             {
                 // Move the key to the main queue if it was accessed again or has in-flight work. If keys with in-flight work
-                // stayed in the small queue, deletes that wait for an unreachable member would fill it.
+                // stayed in the small queue, it would fill up with tombstones that cannot be purged while a member is down.
                 state.AccessCount = 0;
                 _mainQueue.Enqueue((keys, state));
                 retained++;

@@ -23,7 +23,7 @@ internal sealed class KeyState(Key key, KeyCache cache)
         }
     }
 
-    /// <summary>Gets or sets the time at which the value's lease starts for this owner, in monotonic milliseconds.</summary>
+    /// <summary>Gets or sets the time from which this owner measures the value's lease, in monotonic milliseconds.</summary>
     public long KnownSinceMs { get; set; }
 
     /// <summary>
@@ -53,7 +53,7 @@ internal sealed class KeyState(Key key, KeyCache cache)
 
     /// <summary>
     /// Gets or sets a value indicating whether the owner must rewrite the record under a new version after reading it. This is
-    /// needed when a replica cannot store the record under its current version.
+    /// needed when a replica rejects the current version because it is older than a tombstone that the replica has purged.
     /// </summary>
     public bool NeedsRewrite { get; set; }
 

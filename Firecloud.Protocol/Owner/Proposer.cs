@@ -72,7 +72,7 @@ internal sealed class Proposer
             return;
         Calls.Retransmit(reconnected, sentUntilMs: long.MaxValue);
         // Announce the latest chosen version of every owned shard, because a reconnected member has missed the announcements.
-        // With outdated versions, that member's retries are more likely to have an unknown outcome.
+        // Its gateway needs recent versions to determine whether a retried request was already applied.
         foreach (var owner in _shards)
             if (owner is { IsOwner: true })
                 Outbox.Announce(owner);
@@ -114,13 +114,13 @@ internal sealed class Proposer
     {
         StepDownAll();
         foreach (var read in Calls.PendingReads)
-            AbortRead(read, ReplyStatus.BallotMismatch); // This status makes the gateway resend the same attempt immediately.
+            AbortRead(read, ReplyStatus.BallotMismatch); // This status makes the gateway resend the request immediately.
         var next = new Proposer(new ProposerContext(configuration, Context.Self, Context.Boot, Context.Limits, Rules, Context));
         next.Outbox.Replies.AddRange(Outbox.Replies);
         for (var shard = 0; shard < _shards.Length; shard++)
         {
-            // Carry over the highest ballot, so that the next takeover briefly disables blind writes. A blind write would erase
-            // the deduplication entries that retries of the previous epoch's requests still need.
+            // Carry over the highest ballot, so that writes briefly read the current record first after the next takeover.
+            // Otherwise, they would erase the request IDs that are needed to detect retries from the previous epoch.
             if (_shards[shard] is { HighestSeen.IsNone: false } owner)
                 next.ObserveBallot(shard, owner.HighestSeen);
         }

@@ -85,7 +85,7 @@ internal sealed class QuorumCallTable(
     /// <summary>Returns true if the ID belongs to a call that writes no record (Prepare, Read or Confirm).</summary>
     public static bool IsReadCall(ulong id) => (id & 1) != 0;
 
-    /// <summary>Creates a Confirm call that is sent at the next flush. Until then, further gets can share the call.</summary>
+    /// <summary>Creates a call that confirms the owner's ballot. Gets share the call until the next flush sends it.</summary>
     public ConfirmCall ConfirmAtFlush(ShardOwner owner, DeferredReplyQueue replies)
     {
         _toConfirm.Add(replies);

@@ -11,7 +11,7 @@ namespace Firecloud.Protocol.Owner;
 /// <param name="Origin">The source of the request, which receives the reply.</param>
 /// <param name="IsFirstAttempt">
 /// True if this is the request's first attempt and it executes under the ballot that the gateway expected. Only such an attempt
-/// may skip reading the current record, or report a failed condition without storing the failure.
+/// may skip reading the current record, or report that a conditional write failed without storing that result.
 /// </param>
 internal readonly record struct PendingOperation(Request Request, IRequestOrigin Origin, bool IsFirstAttempt);
 

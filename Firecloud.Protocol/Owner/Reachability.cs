@@ -13,7 +13,7 @@ internal sealed class Reachability(Configuration configuration, int self)
     /// <summary>Gets the reachable members including the local member.</summary>
     public MemberSet Members { get; private set; } = configuration.Votes.AllMembers;
 
-    /// <summary>Gets the reachable members that are not suspected. Shard owners are selected from these members.</summary>
+    /// <summary>Gets the reachable members that are not suspected of failure. Shard owners are selected from them.</summary>
     public MemberSet Responsive { get; private set; } = configuration.Votes.AllMembers;
 
     /// <summary>Gets or sets the members whose disks have no space for new values.</summary>

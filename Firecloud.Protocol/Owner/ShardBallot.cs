@@ -11,7 +11,7 @@ internal sealed class ShardBallot(ProposerContext context)
     /// <summary>Gets the highest ballot that this coordinator has seen for the shard.</summary>
     public Ballot HighestSeen { get; private set; }
 
-    /// <summary>Gets the coordinator's current ballot, or none if it does not own the shard.</summary>
+    /// <summary>Gets the coordinator's current ballot, or the empty ballot if it does not own the shard.</summary>
     public Ballot Current => IsOwner ? _localBallot : Ballot.None;
 
     public bool IsOwner { get; private set; }

@@ -18,9 +18,9 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
     // The time at which a quorum first promised the current ballot. After that, no write under a lower ballot can be chosen.
     private long? _confirmedMs;
 
-    // The last time at which this owner read a previous owner's lease that was not known to be chosen.
+    // The last time at which this owner found a value with a lease that a previous owner may not have finished writing.
     private long _adoptedMs;
-    private int _consecutiveReads; // Consecutive quorum reads. Enough of them make this node the owner again.
+    private int _consecutiveReads; // The number of consecutive quorum reads. At a threshold, this node retakes the shard.
 
     // The call that confirms the current ballot. It is set only if this node took back the shard to serve gets.
     private ConfirmCall? _reclaimCall;
@@ -30,7 +30,7 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
     /// <summary>Gets the highest ballot that this coordinator has seen for the shard.</summary>
     public Ballot HighestSeen => _ballot.HighestSeen;
 
-    /// <summary>Gets the coordinator's current ballot, or none if it does not own the shard.</summary>
+    /// <summary>Gets the coordinator's current ballot, or the empty ballot if it does not own the shard.</summary>
     public Ballot Ballot => _ballot.Current;
 
     public bool IsOwner => _ballot.IsOwner;
@@ -295,8 +295,8 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
         state.NeedsRewrite = false;
         // No rewrite is needed if the latest record is already in flight or is still being retransmitted.
         var isInFlight = state.LastAccept?.Record == state.Latest;
-        // The latest record may be absent while one member still stores an old record that the others have purged. The rewrite
-        // then writes a new tombstone, which removes the old record.
+        // Rewrite even an absent key, because one member may still store an old value that the others have deleted and purged.
+        // The rewrite then creates a new tombstone, which removes the old value.
         if (!isInFlight)
             Rewrite(state, state.Latest!);
     }
@@ -335,9 +335,9 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
         // Otherwise, the previous owner may have written it just now, so the current time is the only safe bound.
         if (record.Version.Ballot != Ballot)
             return isDecided ? _confirmedMs!.Value : context.NowMs;
-        // A previous owner wrote the value, and this owner rewrote it and later evicted it. The original write happened before
-        // the rewrite, and also before this owner last took over a lease. Use the earlier of these two times, so that a rewrite
-        // does not restart the lease.
+        // A previous owner wrote the value, and this owner rewrote it and later evicted it from the cache. A rewrite must not
+        // restart the lease, so use the earlier of two upper bounds for the original write: the time of the rewrite, and the
+        // last time at which this owner inherited a lease.
         var inheritedMs = Math.Max(_confirmedMs!.Value, _adoptedMs);
         return Math.Min(inheritedMs, context.Leases.GetAssignedByMs(record.Version.Sequence, context.NowMs));
     }
@@ -379,8 +379,8 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
             ? context.Rules.Expiration.AsExpired(latest)
             : latest;
         var decision = Decide(request.Operation, effective);
-        // Reply without writing if the condition of a first attempt has failed. A retry must store its failure in the record, to
-        // supersede any partial write from an earlier attempt.
+        // If a conditional write fails on its first attempt, reply without writing. A retry must store the failure in the record
+        // instead, so that a partially replicated write from an earlier attempt can never take effect.
         if (!decision.Writes && !context.Rules.AtMostOnce.RecordsFailedCondition(pendingOperation.IsFirstAttempt))
         {
             DeferredReplies.Add(
@@ -419,7 +419,7 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
         else if (latest.LeaseMs > 0 && latest.EffectiveExpiresAt <= context.WallMs)
         {
             // The lease is still running on this owner's clock, so move the stored expiration time forward. Otherwise, replicas
-            // would keep reporting this key instead of others.
+            // would keep reporting this key as expired, which would crowd out the keys that really have expired.
             var remainingMs = latest.LeaseMs - (context.NowMs - state.KnownSinceMs);
             Accept(state, latest.WithVersion(NextVersion(), context.WallMs + remainingMs), null, default);
         }

@@ -6,8 +6,8 @@
 // otherwise pauses. Every response is bounded in size, so that anti-entropy neither floods a link nor delays voting for long.
 // Messages may be delayed, duplicated or lost.
 //
-// Copied records are stored as unaccepted. A record for a missing key is rejected and reported to the shard owner if its version
-// is at or below the purge watermark.
+// Copied records do not count towards a quorum. A record for a missing key is rejected and reported to the shard owner if it is
+// not newer than every purged tombstone of the shard, because copying it could restore a deleted value.
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Safety;
@@ -75,8 +75,8 @@ internal sealed class AntiEntropy(
     public IReadOnlyList<int> DifferingShards => _differingShards;
 
     /// <summary>
-    /// Gets the number of records that this replica was missing in the latest comparison with each member, as the maximum over
-    /// all members.
+    /// Gets an estimate of how many records this replica is missing. The estimate is the largest number that the latest
+    /// comparison with any one member found.
     /// </summary>
     public long MissingRecords => _missingRecords.Max();
 
@@ -291,7 +291,7 @@ internal sealed class AntiEntropy(
 
     private void FinishComparison(int pauseMs)
     {
-        // If the member had records to copy, it may have more, so compare with the same member again next time.
+        // If records were copied from this member, more may be missing, so compare with the same member again next time.
         if (pauseMs == limits.BusyPauseMs)
             _previousPeer = (_currentPeer + configuration.Members.Count - 1) % configuration.Members.Count;
         _currentPeer = -1;

@@ -82,7 +82,7 @@ internal interface IRecordStore
     /// <param name="shard">The shard index.</param>
     EntryVersion GetPurgeWatermark(int shard);
 
-    /// <summary>Raises the purge watermark of a shard. A version below the current watermark has no effect.</summary>
+    /// <summary>Raises the highest version at which the shard has purged a tombstone. A lower version has no effect.</summary>
     /// <param name="shard">The shard index.</param>
     /// <param name="version">The version of a purged tombstone.</param>
     void RaisePurgeWatermark(int shard, EntryVersion version);

@@ -15,7 +15,7 @@
 // becomes invalid and the transfer restarts.
 //
 // The data that is requested or buffered is limited in bytes. The hosting actor sends the outbox only after the next sync, which
-// limits the unsynced data to one round of requests.
+// limits the unsynced data to the responses to one batch of requests.
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Safety;
@@ -267,10 +267,10 @@ internal sealed class Recovery
 
     // Merges a received crash vector and returns true if the state transfer must restart. There are two reasons for a restart.
     //
-    // A source member has lost its state since it sent data. That data may contain a value that all other members have since
+    // Either a source member has lost its state since it sent data. That data may contain a value that the others have since
     // deleted and purged.
     //
-    // An earlier, abandoned recovery of this replica registered a higher incarnation number than the current recovery. The
+    // Or, an earlier, abandoned recovery of this replica registered a higher incarnation number than the current one. The
     // replica must then register a new number with a quorum, or a later recovery could reuse the number with which it votes.
     private bool ObserveCrashVector(int from, CrashVector crashVector)
     {

@@ -18,7 +18,7 @@ namespace Firecloud.Protocol.Replicas;
 internal sealed class Replica
 {
     private readonly int _self;
-    private Member _member; // The member that this replica represents, even if it has since lost its slot.
+    private Member _member; // The member that this replica represents, even if it has since been removed.
     private readonly IRecordStore _store;
     private readonly ReplicaLimits _limits;
     private readonly Random _random;
@@ -41,7 +41,7 @@ internal sealed class Replica
     private ConfigurationRecord? _pendingConfiguration; // A new configuration record that is waiting for the next sync.
     private ConfigurationRecord? _syncingConfiguration; // The configuration record that the current sync is persisting.
 
-    // True if the replica has been a voter since it started, which proves that the cluster knew its address.
+    // True if the replica has been able to vote at any time since it started, which proves that the cluster knew its address.
     private bool _hasVoted;
     private bool _isSyncing;
     private bool _hadRequestsSinceTick; // True if a coordinator has sent a request since the last tick.
@@ -334,7 +334,7 @@ internal sealed class Replica
         {
             var notifications = _immediate.GetHostNotifications().Concat(_afterSync.GetHostNotifications()).ToArray();
             StartEpoch(record.Configuration);
-            // A replica that is still joining or recovering takes its join epoch from the new configuration.
+            // A replica that is still joining or recovering learns from the new configuration in which epoch it became a member.
             if (!_store.Identity.IsComplete && record.Configuration.IsInSlot(_member, _self))
                 _member = SlotOccupant;
             foreach (var notification in notifications)
@@ -398,8 +398,8 @@ internal sealed class Replica
             outbox.Add(request.From, response);
     }
 
-    // Drops the operations that a full disk cannot hold. Writes of values are kept only if this replica is needed for a quorum,
-    // because owners then only rewrite existing values. With no space at all, only reads are kept.
+    // Drops the operations that a full disk cannot hold. Writes of values are kept only if no quorum with free space exists.
+    // Shard owners then refuse new values, so such writes only rewrite existing ones. With no space at all, only reads are kept.
     private ReplicaRequest FilterByDiskSpace(ReplicaRequest request)
     {
         var othersFormQuorum = _configuration.Votes.IsQuorum(_view.Usable.Without(_self) - _view.DiskFull);

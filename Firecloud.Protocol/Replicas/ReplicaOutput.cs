@@ -11,8 +11,8 @@ namespace Firecloud.Protocol.Replicas;
 internal sealed record ReplicaLimits(int FrameSize, AntiEntropyLimits AntiEntropy)
 {
     /// <summary>
-    /// Gets the number of keys that one scan for expired values or old tombstones may return. A tombstone scan can raise its
-    /// limit to a multiple of this number.
+    /// Gets the number of keys that one scan for expired values or old tombstones may return. If many tombstones remain, a
+    /// tombstone scan may return a multiple of this number.
     /// </summary>
     public int KeysPerScan { get; init; } = 300;
 

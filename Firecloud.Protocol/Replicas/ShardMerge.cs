@@ -3,7 +3,7 @@
 // All members send a shard in the order of its Merkle tree leaves. A leaf is written and released as soon as enough members have
 // sent it, so only the leaves between the slowest and the fastest sender are buffered.
 //
-// A record is stored as unaccepted unless a quorum of the senders has accepted that version.
+// A stored record counts towards future quorums only if a quorum of the senders has accepted that version.
 using Firecloud.Protocol.Messages;
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Safety;
@@ -100,8 +100,8 @@ internal sealed class ShardMerge(int shard, Configuration configuration, IRecord
             transfer.Leaf = MerkleTree.LeafCount;
         else if (chunk.Records.Count > 0)
             transfer.Leaf = chunk.Records[^1].Key.Leaf;
-        // Adopt the sender's purge watermark. The sender reads it after the records, so it covers any tombstone that was purged
-        // during the transfer.
+        // Adopt the highest version at which the sender has purged a tombstone. The sender reads this version after the records,
+        // so it also covers tombstones that were purged during the transfer.
         store.RaisePurgeWatermark(Shard, rules.Recovery.GetPurgeWatermark(chunk));
     }
 
@@ -153,8 +153,8 @@ internal sealed class ShardMerge(int shard, Configuration configuration, IRecord
     private void Write(Key key, in StoredRecord stored)
     {
         ClearLeafOnce(key.Leaf);
-        // Skip the store lookup unless this leaf was partly written earlier. The leaf was cleared, so the key cannot exist, and
-        // such lookups would dominate the recovery time.
+        // Look up the key only if this Merkle tree leaf was partly written earlier. Otherwise, the leaf has just been cleared,
+        // so the key cannot exist. Needless lookups would dominate the recovery time.
         var (local, version) = (_hasEarlyWrites[key.Leaf] ? store.GetMetadata(Shard, key) : default, stored.Record.Version);
         if (local.Version > version || (local.Version == version && (stored.IsUnaccepted || !local.IsUnaccepted)))
             return;

@@ -1,5 +1,5 @@
 // The sending side of a recovery. A replica with a complete store registers the new incarnation of a recovering member. It then
-// sends its promises, followed by its records in chunks, shard by shard. The purge watermark of a shard is read after the
+// sends its promises, followed by its records in chunks, shard by shard. A shard's highest purged version is read after the
 // records.
 //
 // Keys are sent in the order of the Merkle tree leaves. All members use the same order, so that the recovering member can merge
@@ -68,7 +68,7 @@ internal sealed class StateTransferServer(
             var key = list.Keys[consumed++];
             var stored = store.Get(request.Shard, key);
             if (!stored.Record.Exists)
-                // The tombstone was purged after its key was listed. The chunk's purge watermark accounts for it.
+                // The tombstone was purged after its key was listed. The chunk's highest purged version covers it.
                 continue;
             records.Add(new KeyedRecord(key, stored));
             bytes += Batching.SizeOf(key, stored.Record);

@@ -21,9 +21,9 @@ internal class AtMostOnceRules
         request.Attempt == 1 && request.FirstAttemptBallot == currentBallot && !isReordered;
 
     /// <summary>
-    /// Returns the lowest ballot under which a request may execute. The result is at least the ballot of the request's lower
-    /// version bound. For a retry, it is also at least the ballot of the first attempt. If the attempts can be reordered, the
-    /// maximum boot ID is used to make the result strictly higher than the first attempt's ballot. Mutation tests cover this rule
+    /// Returns the lowest ballot under which a request may execute. The result is at least the ballot of the version that the
+    /// write must exceed. For a retry, it is also at least the ballot of the first attempt. If the attempts can be reordered, the
+    /// result is strictly higher than that ballot, so that a late first attempt is rejected. Mutation tests cover this rule
     /// with the mutant RetryBelowFirstAttemptBallot.
     /// </summary>
     public virtual Ballot GetMinBallot(Request request)

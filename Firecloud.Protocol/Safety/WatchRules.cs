@@ -20,13 +20,14 @@ internal class WatchRules
         quorums.IsQuorum(votes, tailedMembers);
 
     /// <summary>
-    /// Returns true if a member still counts towards the watch quorum after it has lost change log entries. The member counts
-    /// only if no watcher needs the lost entries. Relying on the other members' logs would be unsafe, because they may later lose
-    /// the same entries. Mutation tests cover this rule with the mutant CountMemberWithMissingEntries.
+    /// Returns true if a member's change log still counts towards the quorum of logs that watches need, after the log has lost
+    /// entries. The log counts only if no watcher needs the lost entries. Relying on the other members' logs would be unsafe,
+    /// because they may later lose the same entries. Mutation tests cover this rule with the mutant
+    /// CountMemberWithMissingEntries.
     /// </summary>
     /// <param name="isHarmless">True if all lost entries were written before any of the current watchers started.</param>
     /// <param name="votes">The votes of the members.</param>
-    /// <param name="counting">The members that counted towards the watch quorum before the entries were lost.</param>
+    /// <param name="counting">The members whose change logs counted towards the quorum before the entries were lost.</param>
     public virtual bool CountsAfterMissingEntries(bool isHarmless, Votes votes, MemberSet counting) => isHarmless;
 
     /// <summary>

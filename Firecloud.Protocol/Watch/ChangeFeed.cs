@@ -56,8 +56,8 @@ internal sealed class ChangeFeed
     public ulong LogId { get; private set; }
 
     /// <summary>
-    /// Gets or sets a value indicating whether this member's log has been received without gaps since the watchers last read all
-    /// their keys. Watchers miss no change as long as such members form a quorum.
+    /// Gets or sets a value indicating whether every entry of this member's log has been received since the watchers last read
+    /// all their keys. Watchers miss no change as long as the members with complete logs form a quorum.
     /// </summary>
     public bool CountsTowardsQuorum { get; set; }
 
@@ -72,7 +72,7 @@ internal sealed class ChangeFeed
     /// </summary>
     public long? NextPollMs { get; set; }
 
-    /// <summary>Gets or sets the nonce of the latest poll whose response included the last entry of the member's log.</summary>
+    /// <summary>Gets or sets the request number of the latest poll that reached the end of the member's log.</summary>
     public ulong CaughtUpNonce { get; set; }
 
     /// <summary>Gets the log position of the next entry.</summary>
@@ -116,8 +116,8 @@ internal sealed class ChangeFeed
     public void TrackUnsettled(long position, PendingKey key) => _unsettled.Enqueue(key, position);
 
     /// <summary>
-    /// Stops tracking the entries that no longer wait for a read, if too many entries are tracked. Otherwise, one slow key would
-    /// keep all later entries in memory.
+    /// Removes the log entries whose keys have been read, once the queue of tracked entries has grown large. Without this
+    /// cleanup, one slow read would keep all later entries in memory.
     /// </summary>
     public void RemoveSettled()
     {

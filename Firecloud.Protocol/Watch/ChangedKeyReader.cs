@@ -16,7 +16,7 @@ internal sealed class ChangedKeyReader(WatchLimits limits, WatchRules rules)
     // regular timer tick.
     private const int MaxFastRetries = 8;
 
-    // How long after its latest log entry a key is still read again if the reads find no record.
+    // How long to keep retrying reads that find no record of a key, measured from the key's latest change log entry.
     private const long PollAbsentMs = 5000;
     private const int MaxPublishedKeys = 64 * 1024;
 
@@ -41,8 +41,8 @@ internal sealed class ChangedKeyReader(WatchLimits limits, WatchRules rules)
     public bool IsBusy => _pending.Values.Any(p => p.RetryCount <= MaxFastRetries);
 
     /// <summary>
-    /// Returns the logged version at which the reader gave up on a key because it found no record, or
-    /// <see cref="EntryVersion.None"/> if it has not given up.
+    /// Returns the version of the logged write that the reader stopped waiting for because its reads found no record of the key,
+    /// or <see cref="EntryVersion.None"/> if no such write exists.
     /// </summary>
     public EntryVersion GetAbandonedVersion(Key key) => _published.GetValueOrDefault(key).Abandoned;
 
@@ -190,8 +190,8 @@ internal sealed class ChangedKeyReader(WatchLimits limits, WatchRules rules)
     /// <summary>The state of a key that was last published to watchers.</summary>
     /// <param name="Chosen">The version of the last record read. Log entries up to this version need no further read.</param>
     /// <param name="Abandoned">
-    /// The logged version at which the reader gave up on the key because it found no record. That write may still take effect
-    /// later.
+    /// The version of a logged write that the reader stopped waiting for because its reads found no record. The write may still
+    /// take effect later.
     /// </param>
     /// <param name="Version">The version of the value, or of the write that deleted the value.</param>
     /// <param name="Exists">True if the key had a value.</param>

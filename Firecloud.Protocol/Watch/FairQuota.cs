@@ -6,13 +6,14 @@ namespace Firecloud.Protocol.Watch;
 /// <summary>
 /// Divides a fixed number of slots fairly among clients, without taking slots back. A client gets another slot only while more
 /// slots are free than it already holds. One client can therefore hold at most half of the slots. A similar rule limits all
-/// clients on one machine to seven eighths.
+/// clients on one machine together to seven eighths of the slots.
 /// </summary>
 /// <param name="capacity">The total number of slots.</param>
 /// <remarks>The algorithm is the dynamic threshold scheme of Choudhury and Hahne (1998).</remarks>
 internal sealed class FairQuota(int capacity)
 {
-    // The clients on one machine get another slot only while they hold fewer than this factor times the number of free slots.
+    // Limits the clients on one machine to 7/8 of the quota. Their combined usage must stay below this factor times the unused
+    // capacity.
     private const int MachineFactor = 7;
 
     private readonly Dictionary<Requester, int> _byClient = [];

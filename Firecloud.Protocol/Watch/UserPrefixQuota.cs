@@ -3,8 +3,9 @@ using Firecloud.Protocol.Owner;
 namespace Firecloud.Protocol.Watch;
 
 /// <summary>
-/// Divides a quota of watched prefixes among the users of a server, because the <see cref="WatchHub"/> sees the whole server as
-/// one client. A prefix counts once for each user that subscribes to it. This class is not thread-safe.
+/// Limits the number of key prefixes that each user of a server can watch. The <see cref="WatchHub"/> cannot enforce this limit,
+/// because it sees the whole server as one client. A prefix counts once for each user that subscribes to it. This class is not
+/// thread-safe.
 /// </summary>
 /// <param name="capacity">The total number of prefixes. One user gets at most half of them.</param>
 internal sealed class UserPrefixQuota(int capacity)
@@ -28,7 +29,7 @@ internal sealed class UserPrefixQuota(int capacity)
         var (requested, remaining) = (prefixes.Count(p => !_subscriptions.ContainsKey((user, p))), _quota.RemainingFor(user));
         if (requested > remaining)
         {
-            return $"This user can subscribe to {remaining} more prefixes on this node, but requested {requested}. A user gets at most half of {capacity}, and "
+            return $"This user can subscribe to {remaining} more prefixes on this node, but requested {requested}. One user may use at most half of the node's {capacity} prefixes, and "
                 + $"a prefix still counts for {ReleaseDelayMs} ms after it is released. Use another node, or subscribe to a common prefix.";
         }
         foreach (var prefix in prefixes)

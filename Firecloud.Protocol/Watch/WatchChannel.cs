@@ -151,7 +151,7 @@ internal sealed class WatchChannel(byte[] prefix, ulong id)
 /// <param name="Token">The watcher's resume token, or null if it has none.</param>
 /// <param name="After">The channel's position when the request arrived.</param>
 /// <param name="Nonce">
-/// The nonce of the first change log poll after the request arrived. Responses to this poll or a later one reflect all writes
+/// The number of the first change log poll sent after the request arrived. Responses to this or a later poll include all writes
 /// that were logged before the request.
 /// </param>
 /// <param name="ReceivedMs">The time at which the request arrived, in milliseconds.</param>

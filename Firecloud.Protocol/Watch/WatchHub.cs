@@ -33,8 +33,8 @@ internal sealed record WatchLimits(long MaxBufferedBytes)
     public int MaxChannels { get; init; } = 1024;
 
     /// <summary>
-    /// Gets the maximum number of changed keys that are waiting to be read. If the limit is exceeded, watchers receive a gap
-    /// event.
+    /// Gets the maximum number of changed keys that are waiting to be read. If the limit is exceeded, watchers are notified that
+    /// they may have missed changes.
     /// </summary>
     public int MaxPendingKeys { get; init; } = 128 * 1024;
 
@@ -58,7 +58,7 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
 
     private const long MinResponseIntervalMs = 5; // The minimum interval between two responses to one watcher.
 
-    // The interval between responses grows by 1 ms for each group of this many waiting watchers.
+    // The number of waiting watchers that adds 1 ms to the interval between responses, so that a busy node sends larger batches.
     private const int WatchersPerMs = 20;
 
     // How long the start of a watch waits for poll responses from all reachable members. After this time, a quorum is enough.
@@ -74,7 +74,7 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
     private readonly ChangedKeyReader _reader = new(limits, (rules ?? Rules.Protocol).Watches);
     private Configuration _configuration = configuration;
 
-    // The resume token of the watcher that activated the hub. The first poll of each log starts at the token's position.
+    // The resume token of the node's first watcher. Polling of each member's change log starts at the position in this token.
     private WatchToken? _firstToken;
     private MemberSet _reachable;
     private ulong _nonce;
@@ -113,7 +113,7 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
     private bool HasWatchers => _channels.All.Any(c => c.HasStartedWatchers);
 
     /// <summary>
-    /// Switches to a new cluster configuration. If a slot has a different member now, the local copy of its change log is
+    /// Switches to a new cluster configuration. If a member has been replaced, the local copy of that member's change log is
     /// discarded.
     /// </summary>
     public void SetConfiguration(Configuration next, long nowMs)
@@ -233,8 +233,8 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
         _reader.StartReads(nowMs);
         PollMembers(nowMs);
         var responding = MembersWhere(f => nowMs - f.LastResponseMs < UnresponsiveAfterMs);
-        // Watchers may miss changes if the responding members whose logs have no gaps do not form a quorum, so restart the
-        // watchers. A member's log has a gap if the member restarted after the watchers started.
+        // Watchers see every change only while a quorum of members responds and has complete change logs. Otherwise, restart the
+        // watchers. A member's log is incomplete if the member restarted after the watchers started.
         if (Votes.IsQuorum(responding) && !CanContinueWithoutGap(WatchQuorumMembers & responding))
             RestartWatchers(nowMs);
         var isUnavailable =
@@ -267,8 +267,8 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
         }
     }
 
-    // Replays the recent log entries for a new channel, because a write that is already logged may take effect only after the
-    // watcher has started.
+    // Replays the recent change log entries for a newly watched prefix, because a write that is already logged may commit only
+    // after the watcher has started.
     private void ReplayRecentEntries(WatchChannel channel)
     {
         foreach (var feed in _feeds)
@@ -303,7 +303,7 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
     private bool CanContinueWithoutGap(MemberSet tailedMembers) =>
         _rules.Watches.CanContinueWithoutGap(_rules.Quorums, Votes, tailedMembers);
 
-    // Restarts all watchers if the members whose logs have no gaps no longer form a quorum.
+    // Restarts all watchers if the members with complete change logs no longer form a quorum, because changes could be missed.
     private void CheckWatchQuorum(long nowMs)
     {
         if (HasWatchers && !CanContinueWithoutGap(WatchQuorumMembers))
@@ -360,8 +360,8 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
             var responded = MembersWhere(f => f.CaughtUpNonce >= start.Nonce && nowMs - f.LastResponseMs < UnresponsiveAfterMs);
             if (!CanContinueWithoutGap(responded & WatchQuorumMembers))
                 continue;
-            // Wait briefly for all reachable members. A resume token with positions in more members' logs stays usable after more
-            // failures.
+            // Wait briefly for all reachable members to respond. The resume token records a log position for each member that
+            // responds, so the token then stays usable even if some members fail.
             var waitedMs = nowMs - start.ReceivedMs;
             if (!(_reachable - responded).IsEmpty && waitedMs < StartWaitForMembersMs)
                 continue;
@@ -411,7 +411,7 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
     private void RejectWatchers(WatchChannel channel, MemberSet responding) =>
         _channels.RejectAll(
             channel,
-            $"This node cannot track changes. It receives change logs from members with {Votes.CountVotes(responding)} votes ({Votes.Quorum} are required), or its reads are failing. Use another node."
+            $"This node cannot track changes, because too few members are responding or its reads are failing. The responding members have {Votes.CountVotes(responding)} votes ({Votes.Quorum} are required). Use another node."
         );
 
     private WatchToken CreateToken()

@@ -16,7 +16,7 @@ namespace Firecloud.Protocol.Watch;
 /// <param name="rules">The protocol rules, which tests can override. Null selects the production rules.</param>
 internal sealed class WatchReader(WatchRequest initialRequest, Rules? rules = null)
 {
-    // How long after the watcher has read a key the node may still publish an older state of that key. Every read on the node
+    // After the watcher reads a key, the node may still send an older state of that key for this long. Every read on the node
     // completes or times out within this time.
     private const long RaceWindowMs = 5000;
 
@@ -67,7 +67,7 @@ internal sealed class WatchReader(WatchRequest initialRequest, Rules? rules = nu
         return (changes, keysToRead);
     }
 
-    /// <summary>Records that the caller has read all watched keys after a possible gap.</summary>
+    /// <summary>Records that the caller has read all watched keys again, because changes may have been missed.</summary>
     public void OnListed(long nowMs)
     {
         _listedMs = nowMs;

@@ -323,7 +323,9 @@ internal sealed class Codec(int memberCount, int shardCount, uint epoch = Config
         var kind = (MessageKind)reader.ReadByte();
         reader.ReadFixed64(); // Skip the cluster ID, which callers read separately from the frame header.
         if (format == FormatWithEpoch && (!IsEpochScoped(kind) || reader.ReadEpoch() <= Configuration.FirstEpoch))
-            throw new MalformedBytesException($"The frame has an epoch field that is not valid for message kind {(byte)kind}.");
+            throw new MalformedBytesException(
+                $"The frame's epoch field is invalid. Either message kind {(byte)kind} must not have one, or the epoch is not above {Configuration.FirstEpoch}."
+            );
         return kind switch
         {
             MessageKind.ReplicaRequest => ReplicaCodec.ReadRequest(ref reader),

@@ -105,11 +105,13 @@ internal static class GatewayCodec
         var id = reader.ReadRequestId();
         var attempt = reader.ReadVarint();
         if (attempt is < 1 or > int.MaxValue)
-            throw new MalformedBytesException($"Attempt number {attempt} is out of range.");
+            throw new MalformedBytesException($"Attempt number {attempt} is out of range. It must be from 1 to {int.MaxValue}.");
         var mode = reader.ReadByte();
         var isInRange = reader.TryReadBallot(out var firstAttemptBallot) & reader.TryReadVersion(out var floor);
         var (key, operation) = (reader.ReadKey(), ReadOperation(ref reader, out var validationError));
-        validationError ??= isInRange ? null : "The request's ballot or floor version is out of range for this cluster.";
+        validationError ??= isInRange
+            ? null
+            : "The request contains a ballot or a minimum version that is out of range for this cluster.";
         validationError ??=
             (mode & ~(SupportedModes | HasTrace)) == 0
                 ? null
@@ -211,8 +213,8 @@ internal static class GatewayCodec
 
     private static bool HasOffset(UpdateChange change) => change is UpdateChange.SetRange or UpdateChange.SetBit;
 
-    // An out-of-range expected version never matches, so the condition simply fails. The other requests in the frame are still
-    // processed.
+    // Reads the expected version of a conditional write. An out-of-range version fails the condition instead of throwing, so
+    // that the other requests in the frame are still processed.
     private static EntryVersion ReadExpectedVersion(ref ByteReader reader)
     {
         reader.TryReadVersion(out var version);

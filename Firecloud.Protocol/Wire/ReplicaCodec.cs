@@ -118,13 +118,15 @@ internal static class ReplicaCodec
         )
         {
             throw new MalformedBytesException(
-                $"The record flags {(byte)flags} mark the value as withheld, which is not allowed here."
+                $"The record flags {(byte)flags} mark the value as withheld (omitted by the sender), which this message type or flag combination does not allow."
             );
         }
         if ((flags & RecordFlags.Exists) == 0)
         {
             if (flags != RecordFlags.None)
-                throw new MalformedBytesException($"An absent record has the unexpected flags {(byte)flags}.");
+                throw new MalformedBytesException(
+                    $"An absent record has the unexpected flags {(byte)flags}. The flags must be 0 if the key does not exist."
+                );
             var dedupWatermark = reader.ReadVersion();
             return new StoredRecord(dedupWatermark.IsNone ? Record.None : Record.Absent(dedupWatermark), false);
         }
@@ -148,7 +150,7 @@ internal static class ReplicaCodec
         return new StoredRecord(record, (flags & RecordFlags.Unaccepted) != 0);
     }
 
-    // Only the ballot's round is written, because its epoch, node and boot ID are the same as in the request header.
+    // Writes one operation. Only the round number of the ballot is written, because the request header has its other fields.
     private static void Write(ByteWriter writer, ReplicaRequest request, in ReplicaItem item)
     {
         writer.WriteByte((byte)item.Operation);

@@ -148,7 +148,7 @@ internal static class WatchCodec
         var positions = new LogPosition[reader.ReadCount(10)];
         if (positions.Length > Votes.MaxMembers)
             throw new MalformedBytesException(
-                $"The resume token has {positions.Length} log positions, which exceeds the maximum number of members."
+                $"The resume token has {positions.Length} log positions, which exceeds the maximum number of members ({Votes.MaxMembers})."
             );
         for (var i = 0; i < positions.Length; i++)
         {
@@ -176,7 +176,9 @@ internal static class WatchCodec
     {
         var (key, flags, version) = (reader.ReadKey(), reader.ReadFlags(HasValue | HasExpiry | Exists), reader.ReadVersion());
         if (((flags & Exists) == 0 || version.IsNone) && flags != 0)
-            throw new MalformedBytesException("A watched key that is absent or has no version has a value or other state flags.");
+            throw new MalformedBytesException(
+                "A watch response has the state flags {flags} for a key that is absent or has no version. The flags must be 0."
+            );
         return new WatchedState(
             key,
             version,

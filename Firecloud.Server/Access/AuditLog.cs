@@ -77,7 +77,8 @@ internal sealed class AuditLog(AuditKind kind, ILoggingAdapter log, TimeProvider
             log.Info("F303 {LoginAttempt}", text);
         else
             _loginWarning.Log(
-                text + " (rejected without verification: the password has failed before, or there are too many attempts)"
+                text
+                    + " (rejected without verification: the password is already known to be wrong, or there were too many login attempts)"
             ); // Rate-limit this warning, because a client can cause these rejections at an unlimited rate.
     }
 

@@ -128,8 +128,8 @@ internal sealed class PasswordCheckQueue
         }
     }
 
-    // Frees a slot in a full queue by evicting the newest check of the address with the most queued checks. Returns false if that
-    // address does not have at least two more queued checks than the requesting address.
+    // Frees a slot in a full queue by evicting the newest check of the address with the most queued checks. For fairness, evicts
+    // nothing and returns false unless that address has at least two more queued checks than the requesting address.
     private bool TryEvictCheck(int queuedForSource)
     {
         var largestGroup = _waiting.GroupBy(c => c.Source).MaxBy(g => g.Count())!;

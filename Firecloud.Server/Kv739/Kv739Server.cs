@@ -1,9 +1,9 @@
 // Serves the legacy kv739 text protocol (docs/reference/kv739.md) on the node's UDP port.
 //
 // A client may send the same PUT to several nodes. The client address and the request ID identify the request. The first node to
-// receive it stores a claim: a reserved key that holds the latest known version of the target key's shard. Every node then runs
-// the PUT as a retry that started at this version, so the PUT is applied at most once (see the deduplication watermark rule in
-// docs/internals/protocol.md).
+// receive the request stores a claim, which is an internal key that records the latest known version in the target key's shard.
+// Every node then submits the PUT with the same request ID and the version from the claim. The store therefore treats the copies
+// as retries of one write and applies the PUT at most once. See "deduplication watermark" in docs/internals/protocol.md.
 //
 // Each claim costs one additional write and expires after ten minutes. A duplicate that arrives after that is treated as a new
 // request.
@@ -89,7 +89,7 @@ internal sealed class Kv739Server : IAsyncDisposable
             var error =
                 AccessPolicy.Authorize(_node.Settings.Access.TextClient, required, request.Key) == AccessDecision.Allowed
                     ? _node.Settings.Limits.Validate(request.Key, request.Value.Length)
-                    : "The request is not authorized.";
+                    : "Clients of the kv739 protocol do not have permission to perform this operation on this key.";
             var result =
                 error is not null ? OperationResult.Refused(RefusalReason.BadRequest, error)
                 : request.IsPut ? await PutAsync(request, reply.From)
@@ -109,7 +109,10 @@ internal sealed class Kv739Server : IAsyncDisposable
     private async Task<OperationResult> PutAsync(Kv739Request request, IPEndPoint client)
     {
         if (_claims.Count >= _node.Settings.Kv739MaxIds)
-            return OperationResult.Refused(RefusalReason.Busy, "The node has reached its limit of tracked kv739 request IDs.");
+            return OperationResult.Refused(
+                RefusalReason.Busy,
+                $"The node has reached its limit of {_node.Settings.Kv739MaxIds} tracked kv739 request IDs. Retry later."
+            );
         var claim = ReservedKeys.Create($"kv739 {client} {request.Id}");
         var floor = await _node.FloorAsync(new Key(request.Key));
         var claimOperation = Operation.FromUpdate(CreateClaim, Encoding.ASCII.GetBytes(floor.ToString()), ClaimLifetimeMs) with
@@ -125,7 +128,7 @@ internal sealed class Kv739Server : IAsyncDisposable
         }
         else if (!claimResult.ValueKnown || !EntryVersion.TryParse(Encoding.ASCII.GetString(claimResult.Value ?? []), out floor))
         {
-            return OperationResult.Unknown("The deduplication claim for this request ID can no longer be read.");
+            return OperationResult.Unknown("The PUT may already have been applied, because its request ID was used before.");
         }
         var id = new RequestId(XxHash3.HashToUInt64(Encoding.ASCII.GetBytes($"kv739 {client}")), request.Id);
         return await RunAsync(request.Key, Operation.Put(request.Value, returnsOld: true), (id, floor));

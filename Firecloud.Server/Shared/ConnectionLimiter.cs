@@ -43,7 +43,7 @@ internal readonly record struct ConnectionQuota(int Clients, int Unauthenticated
 
     /// <summary>
     /// Computes the connection limits from the settings. Each connection needs a file descriptor, so the limits are lowered if
-    /// too few descriptors remain after the store's share is reserved.
+    /// too few descriptors remain after those for the storage engine have been reserved.
     /// </summary>
     /// <param name="settings">The settings of the Redis protocol server.</param>
     /// <param name="limit">The maximum number of files that this process can open.</param>

@@ -220,7 +220,7 @@ internal sealed class KeyEndpoints
         await JsonResponses.WriteErrorAsync(
             context,
             StatusCodes.Status400BadRequest,
-            $"The If-Match header '{text}' is not a valid version."
+            $"The If-Match header '{text}' is not a valid version. Use the version that a GET request for the key returns."
         );
         return (false, null);
     }

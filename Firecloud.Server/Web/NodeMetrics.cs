@@ -37,7 +37,7 @@ internal sealed class NodeMetrics : IDisposable
         AddGauge(
             "firecloud.votes.spare",
             "{vote}",
-            "The reachable votes in excess of a quorum that would remain if the other member with the most votes failed. If negative, that failure would leave this node without a quorum.",
+            "The number of spare votes: the reachable votes, minus the quorum size, minus the votes of the reachable peer that has the most. A negative value means that losing that peer would leave this node without a quorum.",
             s =>
                 s.VotesReachable
                     - s.VotesNeeded
@@ -123,7 +123,7 @@ internal sealed class NodeMetrics : IDisposable
         AddCounter(
             "firecloud.frames.bad",
             "{frame}",
-            "The number of frames dropped because they could not be decoded.",
+            "The number of incoming messages dropped because they could not be decoded.",
             "badFrames"
         );
         AddCounter(

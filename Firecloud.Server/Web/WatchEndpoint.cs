@@ -19,7 +19,7 @@ internal sealed class WatchEndpoint
 {
     private const int MaxConcurrentWatches = 64;
 
-    // The maximum number of watched prefixes, including those whose watches ended recently.
+    // The maximum number of watched key prefixes. A prefix still counts toward this limit for a short time after its watch ends.
     private const int MaxPrefixes = 128;
     private const int KeepAliveMs = 15_000;
 

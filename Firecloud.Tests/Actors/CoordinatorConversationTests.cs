@@ -35,7 +35,7 @@ public sealed class CoordinatorConversationTests(ITestOutputHelper output) : Con
     }
 
     [Fact]
-    public void Write_needs_all_three_other_members_when_the_master_has_not_accepted()
+    public void Write_needs_all_three_non_master_members_when_the_master_does_not_respond()
     {
         StartCoordinator(Master);
 
@@ -62,7 +62,7 @@ public sealed class CoordinatorConversationTests(ITestOutputHelper output) : Con
     }
 
     [Fact]
-    public void Read_at_a_non_owner_contacts_the_smallest_quorum()
+    public void Read_on_a_node_that_does_not_own_the_shard_contacts_only_a_minimal_quorum()
     {
         StartCoordinator(1);
 
@@ -77,7 +77,7 @@ public sealed class CoordinatorConversationTests(ITestOutputHelper output) : Con
     }
 
     [Fact]
-    public void Read_is_hedged_to_the_other_members_when_the_master_is_late()
+    public void Read_is_sent_to_the_remaining_members_when_the_master_responds_too_slowly()
     {
         StartCoordinator(1);
         Submit(Operation.Get);
@@ -113,7 +113,7 @@ public sealed class CoordinatorConversationTests(ITestOutputHelper output) : Con
     }
 
     [Fact]
-    public void Read_at_the_owner_returns_the_cached_value_after_a_quorum_has_confirmed_the_ballot()
+    public void Shard_owner_returns_a_cached_value_only_after_a_quorum_confirms_its_ballot()
     {
         StartCoordinator(Master);
         Submit(Make.Put("v"));
@@ -155,7 +155,7 @@ public sealed class CoordinatorConversationTests(ITestOutputHelper output) : Con
     }
 
     [Fact]
-    public void Takeover_completes_the_previous_owners_write_instead_of_applying_it_again()
+    public void New_shard_owner_completes_a_partially_replicated_write_instead_of_applying_it_twice()
     {
         StartCoordinator(1);
         AnnounceMasterAsOwner();

@@ -127,7 +127,7 @@ public sealed class MasterConversationTests(ITestOutputHelper output) : Conversa
     }
 
     [Fact]
-    public void Scan_request_after_a_vote_change_is_retransmitted_when_no_page_arrives()
+    public void Master_resends_an_unanswered_scan_request_after_the_vote_weights_change()
     {
         StartMasterActor(Master);
 

@@ -129,7 +129,7 @@ public sealed class ReplicaConversationTests : ConversationTestKit
     }
 
     [Fact]
-    public void Expired_value_is_reported_to_the_owner_after_a_grace_period()
+    public void Replica_reports_an_expired_value_to_the_shard_owner_after_a_grace_period()
     {
         var record = new Record
         {

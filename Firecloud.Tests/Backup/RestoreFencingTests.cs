@@ -15,7 +15,7 @@ public sealed class RestoreFencingTests : IDisposable
     public void Dispose() => Directory.Delete(_directory, recursive: true);
 
     [Fact]
-    public async Task Restore_keeps_fencing_tokens_increasing_when_the_old_cluster_raised_its_epoch_after_the_backup()
+    public async Task Fencing_tokens_increase_after_a_restore_even_if_the_source_cluster_has_since_changed_epoch()
     {
         var (backup, lastToken) = (default(string), "");
         for (var generation = 0; generation < 3; generation++)
@@ -79,7 +79,7 @@ public sealed class RestoreFencingTests : IDisposable
     }
 
     [Fact]
-    public async Task Restore_requires_the_epoch_of_the_backup_to_be_below_the_maximum()
+    public async Task Restore_is_refused_when_the_backup_has_already_reached_the_maximum_epoch()
     {
         await using var cluster = await InProcessCluster.StartAsync([1, 1, 1]);
         await using var client = await FirecloudClient.ConnectAsync(cluster.GetEndpoint(1));

@@ -57,7 +57,7 @@ public sealed partial class ClientFeatureTests(ClientFixture fixture) : IClassFi
     }
 
     [Fact]
-    public async Task Update_deletes_the_key_when_a_conditional_expression_returns_null()
+    public async Task Update_deletes_the_key_when_the_callback_returns_null_from_a_conditional_expression()
     {
         Func<Entry?, StoreValue?>[] deletes =
         [
@@ -203,7 +203,7 @@ public sealed partial class ClientFeatureTests(ClientFixture fixture) : IClassFi
     }
 
     [Fact]
-    public async Task Client_starts_a_new_trace_for_background_operations_after_the_parent_activity_has_stopped()
+    public async Task Client_starts_a_new_trace_when_the_parent_activity_has_already_stopped()
     {
         var activities = new ConcurrentBag<Activity>();
         using var listener = new ActivityListener

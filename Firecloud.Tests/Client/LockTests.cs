@@ -69,7 +69,7 @@ public sealed class LockTests(ClientFixture fixture) : IClassFixture<ClientFixtu
     [Theory]
     [InlineData(false)]
     [InlineData(true)]
-    public async Task Lock_signals_Lost_before_the_next_renewal_when_the_watched_key_is_deleted_or_overwritten(bool isLocal)
+    public async Task Lock_detects_a_deleted_or_overwritten_key_without_waiting_for_the_next_renewal(bool isLocal)
     {
         var (client, longLease) = (isLocal ? fixture.Local : _client, new LockOptions { Lease = TimeSpan.FromHours(1) });
         await using var untouched = await client.LockAsync($"{isLocal}", longLease);

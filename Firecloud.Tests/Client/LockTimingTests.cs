@@ -63,7 +63,7 @@ public sealed class LockTimingTests : IAsyncLifetime
     }
 
     [Fact]
-    public async Task TryLock_measures_the_lease_from_the_renewal_when_the_first_outcome_was_unknown()
+    public async Task TryLock_renews_the_lease_to_confirm_an_acquire_whose_outcome_is_unknown()
     {
         var locking = _node.Client.TryLockAsync("k", NoWait);
         await _node.RespondAsync(Unknown, 9.5);

@@ -39,7 +39,7 @@ public sealed class RefusalTests : IAsyncLifetime
     }
 
     [Fact]
-    public async Task Batch_on_a_disposed_client_does_not_fail_calls_that_are_already_in_flight()
+    public async Task Calling_GetMany_on_a_disposed_client_does_not_fail_a_put_that_is_still_in_flight()
     {
         var put = _node.Client.PutAsync("k", "v").AsTask();
         _bench.Gateway.Submit(await _node.NextAsync());
@@ -79,7 +79,7 @@ public sealed class RefusalTests : IAsyncLifetime
     }
 
     [Fact]
-    public async Task GetAndRenew_is_not_refused_after_the_renewal_was_applied()
+    public async Task GetAndRenew_returns_Unknown_when_the_renewal_succeeds_but_reading_the_value_fails()
     {
         var renewing = _node.Client.GetAndRenewAsync("k").AsTask();
         await _node.RespondAsync(ScriptedNode.Applied() with { ValueKnown = false });

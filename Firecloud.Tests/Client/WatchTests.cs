@@ -1,4 +1,4 @@
-// Tests watches through the client. A watcher must receive every change or a gap event, even if nodes fail.
+// Tests watches through the client. Even if nodes fail, a watcher must receive every change or be notified that it missed some.
 using System.Collections.Concurrent;
 using Firecloud.Client;
 using Firecloud.Testing.Clusters;

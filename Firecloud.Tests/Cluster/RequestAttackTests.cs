@@ -30,7 +30,7 @@ public sealed class RequestAttackTests
     // Regression test: a client could raise a shard's ballot round to the maximum with a forged get. Every node then treated its
     // store as corrupt on the next start.
     [Fact]
-    public async Task Client_cannot_exhaust_the_ballot_rounds_of_a_shard()
+    public async Task Client_cannot_raise_the_ballot_number_of_a_shard_to_its_maximum()
     {
         await using var cluster = await InProcessCluster.StartAsync(settings: Settings, onDisk: true);
         await cluster.PutAsync(0, "k", "v");
@@ -62,7 +62,7 @@ public sealed class RequestAttackTests
     // Regression test: a client could impersonate a node's gateway, because the gateway ID was the node's publicly visible boot
     // ID. One forged batch then caused every later write through that node to have an unknown outcome.
     [Fact]
-    public async Task Client_cannot_impersonate_the_gateway_of_a_node()
+    public async Task Client_cannot_send_requests_under_the_identity_of_a_node()
     {
         await using var cluster = await InProcessCluster.StartAsync(settings: Settings);
         var boots = new HashSet<ulong>();
@@ -152,7 +152,7 @@ public sealed class RequestAttackTests
     }
 
     [Fact]
-    public async Task Shard_owner_keeps_its_ballot_when_the_gateway_limit_is_exceeded()
+    public async Task Shard_owner_does_not_step_down_when_a_client_floods_it_with_new_sender_IDs()
     {
         await using var cluster = await InProcessCluster.StartAsync(settings: Settings);
         var ballot = (await cluster.PutAsync(0, "k", "v")).Version.Ballot;

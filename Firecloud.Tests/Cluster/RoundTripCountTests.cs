@@ -28,7 +28,7 @@ public sealed class RoundTripCountTests
         Assert.Equal(Cost(at: 0, OneRoundTrip), await CountAsync(cluster, () => cluster.GetAsync(0, "b")));
         Assert.Equal(Cost(at: 0, OneRoundTrip), await CountAsync(cluster, () => cluster.PutAsync(0, "c", "v")));
 
-        // Node 0 now owns the shard. A blind write on node 0 and a read on any node each take one round trip to the replicas.
+        // Node 0 now owns the shard. A plain put on node 0 and a read on any node each take one round trip to the replicas.
         Assert.Equal(Cost(at: 0, OneRoundTrip), await CountAsync(cluster, () => cluster.PutAsync(0, "d", "v")));
         Assert.Equal(Cost(at: 0, OneRoundTrip), await CountAsync(cluster, () => cluster.GetAsync(0, "d")));
         Assert.Equal(

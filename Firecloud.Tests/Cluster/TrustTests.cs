@@ -75,7 +75,7 @@ public sealed class TrustTests
     // If the filter blocked Akka.Cluster heartbeats, all members would appear unreachable and each node would log an attack
     // warning every ten seconds.
     [Fact]
-    public void Member_allowlist_contains_all_Akka_Cluster_message_manifests_except_router_pools()
+    public void Allowlist_permits_every_Akka_Cluster_message_type_except_router_pools()
     {
         var allowed = AkkaOverUdp.Config.GetStringList("akka.remote.firecloud-udp.member-manifests");
         var manifests = typeof(Akka.Cluster.Serialization.ClusterMessageSerializer)

@@ -28,9 +28,9 @@ public sealed class HowToTests(ClientFixture fixture) : IClassFixture<ClientFixt
             var (name, blocks, isInside) = (Path.GetFileName(path), new List<string>(), false);
             foreach (var line in lines)
             {
-                if (line.EndsWith($"// {name} begins", StringComparison.Ordinal))
+                if (line.EndsWith($" {name} shows starts here.", StringComparison.Ordinal))
                     (isInside, blocks) = (true, [.. blocks, ""]);
-                else if (line.EndsWith($"// {name} ends", StringComparison.Ordinal))
+                else if (line.EndsWith($" {name} shows ends here.", StringComparison.Ordinal))
                     isInside = false;
                 else if (isInside)
                     blocks[^1] += $"{(line.Length > 8 ? line[8..] : "")}\n";

@@ -78,7 +78,7 @@ public sealed class LogWriterTests
     }
 
     [Fact]
-    public void LogDeduplicator_suppresses_a_repeated_message_for_ten_minutes_and_then_returns_the_repeat_count()
+    public void LogDeduplicator_suppresses_and_counts_repeats_of_a_message_for_ten_minutes()
     {
         var deduplicator = new LogDeduplicator();
         Assert.Equal(0, deduplicator.RecordOccurrence("a", 0));

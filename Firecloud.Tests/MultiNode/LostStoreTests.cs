@@ -54,7 +54,7 @@ public sealed class LostStoreTests(ITestOutputHelper output) : MultiNodeTestKit(
     [Theory]
     [InlineData(false)]
     [InlineData(true)]
-    public async Task A_stale_copy_of_a_store_is_moved_aside_and_its_member_recovers(bool changesAddress)
+    public async Task Member_started_from_a_stale_copy_of_its_store_moves_the_copy_aside_and_recovers(bool changesAddress)
     {
         await StartClusterAsync(onDisk: true, spares: 1);
         await PutAsync(0, "key", "old");

@@ -43,7 +43,7 @@ public sealed class MembershipTests(ITestOutputHelper output) : MultiNodeTestKit
     }
 
     [Fact]
-    public async Task Clients_are_served_while_the_votes_of_a_crashed_master_move_to_another_member()
+    public async Task Clients_are_served_while_another_member_takes_over_from_a_crashed_master()
     {
         await StartClusterAsync();
         var load = CreateLoad([0, 1]);

@@ -9,6 +9,6 @@ public class AvailableMemoryTests
     [InlineData(16L << 30, 256 << 20)]
     [InlineData(160 << 20, 20 << 20)]
     [InlineData(1 << 20, 1 << 20)]
-    public void Default_size_is_limited_to_a_share_of_the_available_memory(long available, long share) =>
+    public void Default_memory_budget_is_limited_to_a_share_of_the_available_memory(long available, long share) =>
         Assert.Equal(share, AvailableMemory.GetFraction(256 << 20, divisor: 8, available));
 }

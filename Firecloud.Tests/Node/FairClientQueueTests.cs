@@ -42,7 +42,7 @@ public class FairClientQueueTests
     }
 
     [Fact]
-    public void Queue_drops_only_the_frames_of_the_host_that_fills_it()
+    public void Full_queue_drops_frames_only_from_the_host_that_filled_it()
     {
         for (var i = 0; i < 100; i++)
             Offer(new Client("a", i % 7), i);

@@ -26,7 +26,7 @@ public class StartupRequestBufferTests
     }
 
     [Fact]
-    public void Buffer_releases_a_request_at_its_own_timeout_or_at_the_startup_timeout()
+    public void Buffer_holds_a_request_no_longer_than_the_request_timeout_or_the_startup_timeout()
     {
         var (shortTimeout, longTimeout) = (CreateRequest(300), CreateRequest(10_000));
         Assert.True(_buffer.TryAdd(shortTimeout, StartMs + 100) && _buffer.TryAdd(longTimeout, StartMs + 100));

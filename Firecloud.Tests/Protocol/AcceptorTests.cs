@@ -21,7 +21,7 @@ public class AcceptorTests
     [InlineData(ReplicaOperation.Prepare)]
     [InlineData(ReplicaOperation.Accept)]
     [InlineData(ReplicaOperation.Confirm)]
-    public void Acceptor_promises_the_ballot_of_a_Prepare_Accept_or_Confirm(object operationValue)
+    public void Acceptor_raises_its_promised_ballot_on_a_Prepare_Accept_or_Confirm_request(object operationValue)
     {
         var operation = (ReplicaOperation)operationValue;
         Assert.NotEqual(ReplicaStatus.Refused, Send(operation, Make.Ballot(5)).Status);
@@ -41,7 +41,7 @@ public class AcceptorTests
     [InlineData(4096, 0, false)]
     [InlineData(4097, 0, true)]
     [InlineData(4097, 2, false)] // The request comes from the local coordinator.
-    public void Read_returns_a_large_value_only_to_the_local_coordinator(int length, int from, bool isWithheld)
+    public void Replica_omits_a_large_value_from_a_read_response_to_another_node(int length, int from, bool isWithheld)
     {
         Accept(Make.BlindWriteRecord(Make.Version(1, 1), new string('v', length)));
         var request = new ReplicaRequest(from, 1, 1, [new ReplicaItem(ReplicaOperation.Read, 1, 0, Ballot.None, Make.Key, null)]);
@@ -118,7 +118,7 @@ public class AcceptorTests
     }
 
     [Fact]
-    public void Accept_clears_IsUnaccepted_only_if_its_version_is_at_least_the_stored_version()
+    public void Repaired_record_counts_as_accepted_only_after_an_Accept_of_the_same_or_a_newer_version()
     {
         StoreUnaccepted(Make.Version(1, 2));
         Accept(Make.BlindWriteRecord(Make.Version(1, 1), "v"));
@@ -148,13 +148,14 @@ public class AcceptorTests
     }
 
     [Fact]
-    public void Accept_at_or_below_the_purge_watermark_returns_TooOld_if_the_key_is_absent()
+    public void Acceptor_rejects_a_write_to_an_absent_key_unless_it_is_newer_than_all_purged_tombstones()
     {
         _store.RaisePurgeWatermark(0, Make.Version(1, 5));
         Assert.Equal(ReplicaStatus.TooOld, Accept(Make.BlindWriteRecord(Make.Version(1, 5), "v")).Status);
         Assert.False(_store.Get(0, Make.Key).Record.Exists);
         Assert.Equal(ReplicaStatus.Ok, Accept(Make.BlindWriteRecord(Make.Version(1, 6), "v")).Status);
-        // The purge watermark applies only to absent keys. The key now exists, so an Accept below the watermark is acknowledged.
+        // A write that is older than a purged tombstone is rejected only if its key is absent. The key now exists, so the replica
+        // acknowledges the write.
         Assert.Equal(ReplicaStatus.Ok, Accept(Make.BlindWriteRecord(Make.Version(1, 4), "v")).Status);
     }
 

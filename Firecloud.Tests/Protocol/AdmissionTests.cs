@@ -109,7 +109,7 @@ public class AdmissionTests
     // The node missed more than 1,000 changes of the shard owner, so the client's ballot is far above its own. The node executes
     // the request once a quorum of replicas has confirmed that ballot.
     [Fact]
-    public void Coordinator_trusts_a_client_ballot_far_above_its_own_after_a_quorum_confirms_the_ballot()
+    public void Coordinator_trusts_a_much_higher_ballot_from_a_client_once_a_quorum_confirms_it()
     {
         var node = CreateNode();
         GetOwnedBallot(node);
@@ -127,7 +127,7 @@ public class AdmissionTests
     // A restored cluster starts with ballots far above those of the original cluster. Members may therefore raise a ballot much
     // further than clients may.
     [Fact]
-    public void Coordinator_lets_a_trusted_member_raise_the_ballot_up_to_half_of_the_maximum_round()
+    public void Coordinator_lets_a_cluster_member_raise_the_ballot_number_to_at_most_half_its_maximum()
     {
         var node = CreateNode();
         var ballot = GetOwnedBallot(node);
@@ -148,7 +148,7 @@ public class AdmissionTests
     }
 
     [Fact]
-    public void Client_that_spoofs_the_gateway_ID_of_a_node_does_not_block_the_requests_of_that_node()
+    public void Client_that_spoofs_the_sender_ID_of_a_node_does_not_block_the_requests_of_that_node()
     {
         var node = CreateNode();
         SendRequests(node, Client, ulong.MaxValue, Make.Request(1, Make.Put("a")));
@@ -160,7 +160,7 @@ public class AdmissionTests
     // The gateway ID of a node must be secret, but its boot ID is visible in every version. A client that knew the gateway ID
     // could forge a request ID, so that the node's next put would be skipped as a duplicate.
     [Fact]
-    public void Coordinator_uses_a_gateway_ID_that_differs_from_its_boot_ID()
+    public void Node_does_not_use_its_publicly_visible_boot_ID_to_identify_its_requests()
     {
         var node = new Coordinator(Make.Configuration(), 1, 77, Limits, new Random(1), gatewayId: 4711) { IsReady = true };
         node.OnTick(100_000);
@@ -211,10 +211,11 @@ public class AdmissionTests
         Assert.Equal(ballot, GetOwnedBallot(node));
     }
 
-    // The coordinator's gateway table is full, so an unknown gateway may be one that was evicted. Its first write is rejected
-    // with the latest chosen version. Writes that include this version succeed.
+    // The coordinator tracks a limited number of gateways (request senders). At the limit, an unknown gateway may be one that the
+    // coordinator has forgotten, so its write may be a duplicate. The coordinator therefore rejects the first write and replies
+    // with the latest committed version. Writes that include this version succeed.
     [Fact]
-    public void Coordinator_requires_a_possibly_evicted_gateway_to_know_a_recently_chosen_version()
+    public void Coordinator_with_a_full_gateway_table_makes_a_new_gateway_resend_its_first_write()
     {
         var node = CreateNode(1);
         var ballot = GetOwnedBallot(node);
@@ -232,7 +233,7 @@ public class AdmissionTests
     // Regression test: after a restore, a gateway knew of a chosen version with a higher ballot than the ballot in its request.
     // The coordinator asked that gateway to retry indefinitely.
     [Fact]
-    public void Coordinator_serves_a_possibly_evicted_gateway_after_a_restore()
+    public void Coordinator_with_a_full_gateway_table_accepts_writes_from_a_new_gateway_after_a_restore()
     {
         var node = CreateNode(1);
         var ballot = GetOwnedBallot(node);
@@ -249,10 +250,10 @@ public class AdmissionTests
         Assert.Equal(ReplyStatus.Done, Assert.Single(RunUntilIdle(node)).Status);
     }
 
-    // The table must remember an eviction even if no write has a version yet. This happens when the evicted gateway's retry is
-    // still waiting for a Prepare response.
+    // The table of known gateways must remember that it evicted one, even if no write has been assigned a version yet. That case
+    // occurs when a retry from the evicted gateway is still waiting for a Prepare response.
     [Fact]
-    public void GatewayTable_records_an_eviction_that_occurs_before_the_first_version_is_assigned()
+    public void GatewayTable_remembers_evicting_an_entry_even_if_nothing_has_been_written_yet()
     {
         var table = new GatewayTable(1);
         Assert.Equal(0ul, table.GetOrAdd(1, Client, new ReplyTarget("there"), 0).TrackedSinceSequence);

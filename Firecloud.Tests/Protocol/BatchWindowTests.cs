@@ -9,7 +9,7 @@ namespace Firecloud.Tests.Protocol;
 public sealed class BatchWindowTests
 {
     [Fact]
-    public void BatchWindow_closes_when_full_and_reopens_after_a_response()
+    public void BatchWindow_blocks_new_batches_at_the_in_flight_limit_until_a_response_arrives()
     {
         var window = new BatchWindow(2);
         Assert.True(window.IsOpen);
@@ -17,9 +17,9 @@ public sealed class BatchWindowTests
         Assert.True(window.IsOpen);
         window.OnSent(5, 0);
         Assert.False(window.IsOpen);
-        window.OnResponse(0); // Call 0 precedes both in-flight batches, so its response frees no slot.
+        window.OnResponse(0); // Call 0 was sent before both in-flight batches, so its response completes neither.
         Assert.False(window.IsOpen);
-        window.OnResponse(4); // Call 4 is the last item of the first batch, so its response frees a slot.
+        window.OnResponse(4); // Call 4 is the last item of the first batch, so its response completes that batch.
         Assert.True(window.IsOpen);
     }
 
@@ -35,7 +35,7 @@ public sealed class BatchWindowTests
     }
 
     [Fact]
-    public void BatchWindow_reopens_after_100_ms_without_a_response()
+    public void BatchWindow_allows_a_new_batch_after_100_ms_without_a_response()
     {
         var window = new BatchWindow(1);
         window.OnSent(1, 1000);
@@ -77,7 +77,7 @@ public sealed class BatchWindowTests
     }
 
     [Fact]
-    public void Abandoned_call_stops_blocking_the_batch_window_after_any_replica_responds()
+    public void Response_to_an_aborted_request_still_allows_the_next_batch_to_be_sent()
     {
         var proposer = new Proposer(new Replicas().Configuration, 0, 100, OwnerHarness.Limits with { MaxBatches = 1 });
         proposer.Submit(Make.Request(1, Operation.Increment(1), attempt: 2), LocalOrigin.Instance);
@@ -90,7 +90,7 @@ public sealed class BatchWindowTests
     }
 
     [Fact]
-    public void Items_that_expect_no_response_do_not_occupy_the_batch_window()
+    public void Messages_that_expect_no_response_do_not_count_towards_the_limit_of_in_flight_batches()
     {
         var outbox = new ProposerOutbox(4, 1);
         outbox.ToAll.Add(CreatePurgeItem());
@@ -102,7 +102,7 @@ public sealed class BatchWindowTests
         Assert.Equal(2, outbox.TakeToAll(0).Length);
         outbox.ToAll.Add(CreatePurgeItem());
         Assert.Empty(outbox.TakeToAll(0));
-        outbox.Window.OnResponse(6); // Call 6 precedes the in-flight batch, so its response frees no slot.
+        outbox.Window.OnResponse(6); // Call 6 was sent before the in-flight batch, so that batch stays in flight.
         Assert.Empty(outbox.TakeToAll(0));
         outbox.Window.OnResponse(7);
         Assert.Single(outbox.TakeToAll(0));

@@ -35,7 +35,7 @@ public class BatchingTests
     }
 
     [Fact]
-    public void Batching_creates_no_new_parts_for_a_small_or_empty_batch()
+    public void Batching_does_not_split_a_small_or_empty_batch()
     {
         Request[] requests = [Make.Request(1, Make.Put("v")), Make.Request(2, Make.Put("v"))];
         Assert.Same(requests, Batching.Split(requests, 1024).Single());

@@ -68,7 +68,7 @@ public class ClusterBootstrapTests
     }
 
     [Fact]
-    public void Initial_member_restarted_before_persisting_the_cluster_identity_rejoins_without_recovery()
+    public void Initial_member_that_restarts_during_bootstrap_rejoins_without_recovery()
     {
         for (var i = 1; i < 4; i++)
             ExchangeHeartbeat(0, i);
@@ -228,7 +228,7 @@ public class ClusterBootstrapTests
     }
 
     [Fact]
-    public void Heartbeat_response_with_the_wrong_number_of_initial_store_IDs_marks_its_sender_as_incompatible()
+    public void Peer_is_marked_as_incompatible_when_it_reports_a_different_number_of_initial_members()
     {
         _nodes[1].OnHeartbeatResponse(new HeartbeatResponse(0, 10, 11, SettingsFingerprint, 4444, [10, 11], true, false));
         Assert.Equal((NodeState.Waiting, MemberSet.Of(0)), (_nodes[1].State, _nodes[1].MismatchedMembers));

@@ -132,7 +132,7 @@ public class CoordinatorTests
     }
 
     [Fact]
-    public void Coordinator_replies_Deposed_to_a_forwarded_request_when_the_owner_becomes_unreachable()
+    public void Coordinator_tells_the_gateway_to_retry_a_forwarded_request_if_the_owner_becomes_unreachable()
     {
         var node = CreateNode(2);
         node.OnAnnouncements(new AnnouncementBatch(0, [new Announcement(0, Make.Ballot(5, 0), Make.Version(5, 1))]));
@@ -234,7 +234,7 @@ public class CoordinatorTests
     }
 
     [Fact]
-    public void RecentGateways_keeps_a_gateway_for_one_announcement_interval()
+    public void Coordinator_remembers_an_idle_gateway_for_one_announcement_interval()
     {
         var node = CreateNode(0, Limits with { AnnounceIntervalMs = 5000 });
         node.OnRequests(new RequestBatch(1, 1, [Make.Request(1, Make.Put("a"))]), new ReplyTarget("there"));
@@ -245,7 +245,7 @@ public class CoordinatorTests
     }
 
     [Fact]
-    public void Shard_owner_sends_only_replica_requests_for_a_local_put()
+    public void Put_on_the_shard_owner_sends_messages_only_to_the_replicas()
     {
         var node = CreateNode(0);
         node.Submit(new PendingCall(Make.Key, Make.Put("v"), 5000));

@@ -13,14 +13,14 @@ public class EpochsTests
     private static readonly Gen<uint> AnyEpoch = Gen.OneOf(Gen.UInt[1, 100], Gen.UInt[1, uint.MaxValue]);
 
     [Fact]
-    public void AfterRestore_skips_the_documented_number_of_epochs_regardless_of_the_clock() =>
+    public void Restore_advances_the_epoch_by_the_documented_amount_regardless_of_the_clock() =>
         Gen.Select(AnyEpoch, Gen.DateTimeOffset, Gen.DateTimeOffset)
             .Sample(
                 (epoch, savedAt, now) => AfterRestore(epoch, savedAt, now) > epoch + (255L * Epochs.ForcedRecoveryJump) + 1023
             );
 
     [Fact]
-    public void AfterRestore_adds_one_epoch_for_each_second_of_backup_age() =>
+    public void Restore_advances_the_epoch_by_one_for_each_second_since_the_backup() =>
         Gen.Select(AnyEpoch, Gen.Int[0, 100_000_000], Gen.Int[1, 100_000_000])
             .Sample(
                 (epoch, age, pause) =>
@@ -29,7 +29,7 @@ public class EpochsTests
             );
 
     [Fact]
-    public void AfterRestore_gives_the_later_of_two_restores_a_higher_epoch_even_if_its_backup_is_older()
+    public void Later_restore_gets_a_higher_epoch_than_an_earlier_one_even_from_an_older_backup()
     {
         var newerBackup = AfterRestore(5000, Start.AddDays(-1), Start);
         var olderBackup = AfterRestore(1, Start.AddDays(-30), Start.AddSeconds(1));
@@ -37,7 +37,7 @@ public class EpochsTests
     }
 
     [Fact]
-    public void AfterRestore_stays_within_the_epoch_limit_for_7900_successive_restores()
+    public void Epoch_stays_within_its_limit_after_7900_successive_restores()
     {
         var epoch = 1L;
         for (var generation = 0; generation < 7900; generation++)

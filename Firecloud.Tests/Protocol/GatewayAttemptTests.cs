@@ -26,7 +26,7 @@ public class GatewayAttemptTests
     }
 
     [Fact]
-    public void Gateway_resends_the_first_attempt_with_the_ballot_from_a_BallotMismatch_reply()
+    public void Gateway_resends_a_request_with_the_current_ballot_after_a_ballot_mismatch()
     {
         _bench.Submit(Make.Put("v"));
         var first = _bench.TakeSingleRequest();
@@ -51,7 +51,7 @@ public class GatewayAttemptTests
     }
 
     [Fact]
-    public void Gateway_includes_the_chosen_version_from_a_Done_reply_in_its_next_request()
+    public void Gateway_includes_the_last_committed_version_that_it_learned_in_its_next_request()
     {
         _bench.Submit(Make.Put("v"));
         _bench.ReplyDone(_bench.TakeSingleRequest(), chosen: new EntryVersion(OwnerBallot, 3));
@@ -76,7 +76,7 @@ public class GatewayAttemptTests
     }
 
     [Fact]
-    public void Gateway_starts_a_new_attempt_after_a_Deposed_reply()
+    public void Gateway_retries_a_request_when_the_shard_owner_reports_that_it_lost_ownership()
     {
         _bench.Submit(Make.Put("v"));
         _bench.Reply(_bench.TakeSingleRequest(), ReplyStatus.Deposed, Make.Ballot(5, node: 1));
@@ -165,7 +165,7 @@ public class GatewayAttemptTests
     }
 
     [Fact]
-    public void Gateway_ignores_suspicion_when_all_members_are_suspected()
+    public void Gateway_still_sends_requests_when_all_members_are_suspected_to_have_failed()
     {
         _bench.Gateway.SetReachable([0, 1, 2, 3], suspected: [0, 1, 2, 3]);
         _bench.Submit(Make.Put("v"));
@@ -173,7 +173,7 @@ public class GatewayAttemptTests
     }
 
     [Fact]
-    public void Gateway_derives_the_version_lower_bound_of_a_retry_only_from_the_first_attempt()
+    public void Gateway_keeps_the_minimum_write_version_of_the_first_attempt_across_retries()
     {
         _bench.Submit(Make.Put("v"));
         _bench.ReplyDeposed(_bench.TakeSingleRequest(), Make.Version(5, 7));
@@ -215,7 +215,7 @@ public class GatewayAttemptTests
     }
 
     [Fact]
-    public void Node_gateway_sends_a_get_to_the_local_coordinator_and_then_to_the_owner_if_redirected()
+    public void Get_goes_to_the_local_coordinator_first_and_to_the_shard_owner_only_if_redirected()
     {
         var bench = new GatewayHarness(self: 2);
         bench.Submit(Operation.Get);

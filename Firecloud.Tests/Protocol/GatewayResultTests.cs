@@ -68,7 +68,7 @@ public class GatewayResultTests
     // therefore waits for a failure that the owner has stored on the replicas. Mutation tests cover this rule with the mutant
     // TrustUnrecordedFailedCondition.
     [Fact]
-    public void Gateway_returns_the_failure_of_a_retried_compare_and_set_only_after_the_failure_is_stored()
+    public void Gateway_reports_a_retried_compare_and_set_as_failed_only_once_the_failure_is_replicated()
     {
         var call = _bench.Submit(CompareAndSet);
         var first = _bench.TakeSingleRequest();
@@ -151,7 +151,7 @@ public class GatewayResultTests
     }
 
     [Fact]
-    public void Node_gateway_without_a_quorum_refuses_immediately_and_reports_the_vote_counts()
+    public void Node_without_a_quorum_refuses_a_request_immediately_and_reports_the_vote_counts()
     {
         var bench = new GatewayHarness(self: 0);
         bench.Gateway.SetReachable([0]);
@@ -164,7 +164,7 @@ public class GatewayResultTests
     }
 
     [Fact]
-    public void Node_gateway_that_reaches_a_quorum_tries_another_coordinator_after_a_NoQuorum_reply()
+    public void Node_that_can_reach_a_quorum_tries_another_coordinator_after_a_NoQuorum_reply()
     {
         var bench = new GatewayHarness(self: 1);
         bench.AdvanceTime(1000);
@@ -178,7 +178,7 @@ public class GatewayResultTests
     }
 
     [Fact]
-    public void Node_gateway_that_reaches_a_quorum_retries_after_a_NoQuorum_reply_from_the_local_coordinator()
+    public void Node_that_can_reach_a_quorum_retries_when_its_own_coordinator_replies_NoQuorum()
     {
         var bench = new GatewayHarness(self: 0);
         bench.AdvanceTime(1000);
@@ -282,7 +282,7 @@ public class GatewayResultTests
     }
 
     [Fact]
-    public void Gateway_keeps_retrying_while_a_NoQuorum_reply_reports_enough_reachable_votes()
+    public void Gateway_keeps_retrying_as_long_as_any_coordinator_reports_a_reachable_quorum()
     {
         _bench.AdvanceTime(1000);
         var call = _bench.Submit(Make.Put("v"));
@@ -310,7 +310,7 @@ public class GatewayResultTests
     }
 
     [Fact]
-    public void Client_gateway_with_a_recent_success_waits_for_the_grace_period_despite_NoQuorum_replies()
+    public void Client_keeps_retrying_for_a_grace_period_when_the_quorum_is_lost_just_after_a_success()
     {
         _bench.AdvanceTime(1000);
         _bench.Submit(Make.Put("u"));
@@ -333,7 +333,7 @@ public class GatewayResultTests
     }
 
     [Fact]
-    public void Client_gateway_retries_a_possibly_applied_write_after_all_coordinators_reply_NoQuorum()
+    public void Client_keeps_retrying_a_possibly_applied_write_when_no_coordinator_has_a_quorum()
     {
         var call = _bench.Submit(Make.Put("v"), timeoutMs: 60_000);
         // The put may have been applied, so the gateway cannot refuse it.

@@ -19,7 +19,7 @@ public sealed class HashFloodingTests
     private static ReadOnlySpan<byte> CollisionConstant => [0xde, 0xd4, 0x6d, 0xe9, 0x83, 0x90, 0x97, 0xdb];
 
     [Fact]
-    public void Keys_with_colliding_placement_hashes_have_distinct_hash_codes()
+    public void Keys_whose_shard_hashes_collide_still_have_distinct_dictionary_hash_codes()
     {
         var keys = Enumerable.Range(0, 1000).Select(CollidingKey).ToArray();
         Assert.Single(keys.Select(k => k.Hash).Distinct());
@@ -48,7 +48,7 @@ public sealed class HashFloodingTests
     // Regression test: reading one scan page iterated over the entire Merkle tree leaf, which blocked the replica from voting in
     // the meantime.
     [Fact]
-    public void ScanServer_lists_only_about_one_page_of_keys_from_a_large_leaf()
+    public void ScanServer_reads_only_about_one_page_of_keys_from_a_large_Merkle_tree_leaf()
     {
         var (store, listed) = CreateCountingStore(10_000);
         var configuration = Make.Configuration();
@@ -122,7 +122,7 @@ public sealed class HashFloodingTests
     }
 
     [Theory, InlineData("memory"), InlineData("rocks")]
-    public async Task Store_lists_the_keys_of_a_leaf_in_ordered_pages_including_unsynced_changes(string kind)
+    public async Task Store_lists_the_keys_of_a_Merkle_tree_leaf_in_ordered_pages_including_unsynced_changes(string kind)
     {
         using var bench = new StoreFixture();
         var store = bench.Open(kind);

@@ -17,7 +17,7 @@ public class HedgedReadsTests
 
     // The local replica and the master together form a quorum, so the get needs only one remote response.
     [Fact]
-    public void Get_on_a_non_owner_reads_from_the_local_replica_and_the_master()
+    public void Get_on_a_node_that_does_not_own_the_shard_reads_the_local_replica_and_the_master()
     {
         _replicas.StoreAccepted(Make.BlindWriteRecord(Make.Version(1, 1), "v"), 0, 1, 2, 3);
         var node = CreateProposer(self: 2);

@@ -17,7 +17,7 @@ public class MemberChangeTests
     );
 
     [Fact]
-    public void Resizing_between_three_and_four_members_tolerates_one_failure_during_re_replication()
+    public void Cluster_tolerates_one_failure_while_it_is_resized_between_three_and_four_members()
     {
         var threeMembers = new ConfigurationRecord(
             new Configuration([new Member("a", 1), new Member("b", 1), new Member("c", 1)], new Votes([1, 1, 1]), 1)

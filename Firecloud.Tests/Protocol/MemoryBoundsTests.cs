@@ -88,7 +88,7 @@ public class MemoryBoundsTests
     }
 
     [Fact]
-    public void Tombstones_that_retain_the_previous_value_use_at_most_an_eighth_of_the_memory_limit()
+    public void Deleted_values_kept_for_retries_use_at_most_an_eighth_of_the_memory_limit()
     {
         var owner = new OwnerHarness(
             limits: OwnerHarness.Limits with

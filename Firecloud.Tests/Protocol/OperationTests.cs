@@ -26,7 +26,7 @@ public class OperationTests
     }
 
     [Fact]
-    public void Delete_of_an_absent_key_writes_a_tombstone_only_when_returnsOld_is_false()
+    public void Delete_of_an_absent_key_writes_a_tombstone_unless_the_previous_value_is_requested()
     {
         foreach (var record in new[] { Absent, Tombstone, RecordA })
             AssertWrites(Operation.Delete().Decide(record), null);

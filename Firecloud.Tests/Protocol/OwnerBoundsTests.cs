@@ -132,7 +132,7 @@ public class OwnerBoundsTests
     }
 
     [Fact]
-    public void Owner_throttles_retransmission_only_for_writes_that_are_already_chosen()
+    public void Owner_throttles_retransmission_only_for_writes_that_a_quorum_has_already_accepted()
     {
         var owner = new OwnerHarness().BecomeOwner();
         for (var i = 1ul; i <= 600; i++)
@@ -155,7 +155,7 @@ public class OwnerBoundsTests
     }
 
     [Fact]
-    public void Non_preferred_member_acquires_an_unowned_shard_only_when_a_takeover_is_requested()
+    public void Member_that_is_not_the_preferred_owner_acquires_an_unowned_shard_only_on_request()
     {
         var preferred = Make.Configuration().GetPreferredOwner(0, [0, 1, 2, 3]);
         var other = new OwnerHarness(self: (preferred + 1) % 4);
@@ -178,7 +178,8 @@ public class OwnerBoundsTests
         owner.Submit(4, Operation.Increment(1), new Key("unknown"));
         owner.Proposer.SetReachable([0]);
         owner.Flush();
-        // The Deposed reply lets the gateway retry the in-flight write on another member immediately.
+        // The owner replies that it has lost the shard (Deposed), so that the gateway can immediately retry the in-flight write
+        // on another member.
         Assert.Equal(
             (ReplyStatus.Deposed, new EntryVersion(owner.Ballot, 2)),
             (owner.ReplyTo(2)!.Status, owner.ReplyTo(2)!.AssignedVersion)
@@ -278,7 +279,7 @@ public class OwnerBoundsTests
     }
 
     [Fact]
-    public void StepDownAll_replies_Deposed_to_in_flight_writes()
+    public void Owner_that_steps_down_reports_the_loss_of_ownership_to_in_flight_writes()
     {
         var owner = new OwnerHarness().BecomeOwner();
         owner.Submit(1, Make.Put("v"));
@@ -300,7 +301,7 @@ public class OwnerBoundsTests
 
     // The owner must release a record once every member has accepted it, so that the value can be garbage collected.
     [Fact]
-    public void Owner_releases_records_that_every_member_has_accepted()
+    public void Owner_frees_the_memory_of_a_record_once_every_member_has_accepted_it()
     {
         var owner = new OwnerHarness(limits: OwnerHarness.Limits with { MaxCachedKeys = 0 }).BecomeOwner();
         var values = new List<WeakReference>();

@@ -112,7 +112,7 @@ public class OwnerExpiryTests
     }
 
     [Fact]
-    public void Non_owner_redirects_a_get_if_the_value_has_expired_by_its_own_clock()
+    public void Node_redirects_a_get_to_the_shard_owner_if_the_value_has_expired_by_the_local_clock()
     {
         CreateOwner(ExpirationMs - 1);
         var reader = new OwnerHarness(_replicas, self: 1);
@@ -257,7 +257,7 @@ public class OwnerExpiryTests
         );
         foreach (var (durationMs, expectedExpiresAt) in new[] { (70L, ExpirationMs - 30), (long.MaxValue, long.MaxValue) })
         {
-            // This loop covers a put on a cached key. The code after the loop covers a blind put.
+            // This loop tests a put on a cached key. The code after the loop tests a put that does not read the key first.
             owner.Run(
                 6 + (ulong)expectedExpiresAt,
                 Operation.Put(Make.Bytes("w")) with
@@ -330,7 +330,7 @@ public class OwnerExpiryTests
     // The old owner writes a lease to one replica 9 s after it lost the shard. The new owner finds that lease and must honor its
     // full 10 s duration, even if the key is evicted from the cache.
     [Theory, InlineData(1), InlineData(1000)]
-    public void Owner_keeps_a_lease_from_the_previous_owner_for_its_full_duration_after_cache_eviction(int cachedKeys)
+    public void New_owner_honors_the_full_duration_of_an_existing_lease_despite_cache_eviction(int cachedKeys)
     {
         var replicas = new Replicas();
         var old = new OwnerHarness(replicas, self: 3).BecomeOwner();
@@ -370,7 +370,7 @@ public class OwnerExpiryTests
     // Client B keeps retrying to take a lock that client A holds. Each failed retry is stored in the record, which gives the
     // lease a new version. These writes must not extend the lease.
     [Fact]
-    public void Lease_from_the_previous_owner_expires_despite_repeated_rewrites_and_cache_evictions()
+    public void Lease_still_expires_after_an_owner_change_despite_repeated_rewrites_and_cache_evictions()
     {
         var replicas = new Replicas();
         var old = new OwnerHarness(replicas, self: 3).BecomeOwner();
@@ -389,7 +389,7 @@ public class OwnerExpiryTests
     }
 
     [Fact]
-    public void New_owner_extends_a_lease_from_the_previous_owner_once_before_expiring_it()
+    public void New_shard_owner_waits_one_full_lease_duration_before_expiring_an_existing_lease()
     {
         var owner = new OwnerHarness(_replicas).BecomeOwner();
         owner.Run(1, Operation.Put(Make.Bytes("v")) with { ExpiresAt = 250, ExpiresFromNow = true, IsLease = true });

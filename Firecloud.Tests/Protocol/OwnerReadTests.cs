@@ -12,7 +12,7 @@ public class OwnerReadTests
     private readonly OwnerHarness _owner = new OwnerHarness().BecomeOwner();
 
     [Fact]
-    public void Get_of_a_cached_key_completes_after_a_quorum_acknowledges_a_new_Confirm()
+    public void Get_of_a_cached_key_completes_after_a_quorum_confirms_the_ballot_of_the_owner()
     {
         _owner.Run(1, Make.Put("v"));
         var sent = Assert.Single(_owner.Submit(2, Operation.Get));
@@ -24,7 +24,7 @@ public class OwnerReadTests
     }
 
     [Fact]
-    public void Concurrent_gets_share_a_Confirm_but_a_later_get_needs_a_new_Confirm()
+    public void Concurrent_gets_share_one_quorum_check_but_a_later_get_needs_its_own()
     {
         _owner.Run(1, Make.Put("v"));
         var sharedItems = _owner.Submit(
@@ -46,7 +46,7 @@ public class OwnerReadTests
     [Theory]
     [InlineData(ReplicaOperation.Accept)]
     [InlineData(ReplicaOperation.Confirm)]
-    public void Get_during_an_in_flight_write_waits_for_both_the_Accept_and_the_Confirm(object firstValue)
+    public void Get_during_an_in_flight_write_waits_for_both_the_write_and_a_quorum_check_of_ownership(object firstValue)
     {
         var first = (ReplicaOperation)firstValue;
         _owner.Submit(1, Make.Put("v"));
@@ -60,7 +60,7 @@ public class OwnerReadTests
     }
 
     [Fact]
-    public void Get_during_an_in_flight_write_is_redirected_if_the_ballot_is_lost_before_the_Confirm()
+    public void Get_during_an_in_flight_write_is_redirected_if_the_owner_loses_the_shard_while_it_waits()
     {
         _owner.Submit(1, Make.Put("v"));
         _owner.Submit(2, Operation.Get);
@@ -184,7 +184,7 @@ public class OwnerReadTests
     }
 
     [Fact]
-    public void Failed_CompareAndSet_requires_a_Confirm_and_writes_nothing()
+    public void Failed_CompareAndSet_confirms_ownership_with_a_quorum_but_writes_nothing()
     {
         _owner.Run(1, Make.Put("v"));
         var sent = Assert.Single(_owner.Submit(2, Operation.CompareAndSet(Make.Bytes("x"), Make.Bytes("y"))));
@@ -199,7 +199,7 @@ public class OwnerReadTests
     }
 
     [Fact]
-    public void Get_on_a_non_owner_uses_a_quorum_read_and_changes_no_promise()
+    public void Get_on_a_node_that_does_not_own_the_shard_reads_a_quorum_without_raising_any_ballot()
     {
         var replicas = new Replicas();
         replicas.StoreAccepted(Make.BlindWriteRecord(Make.Version(1, 1), "v"), 0, 1, 2, 3);

@@ -88,7 +88,7 @@ public class OwnerRetryTests
     }
 
     [Fact]
-    public void Owner_acquires_a_higher_ballot_when_the_table_of_reordered_attempts_is_full()
+    public void Owner_raises_its_ballot_when_it_cannot_track_any_more_out_of_order_retries()
     {
         var owner = new OwnerHarness(_replicas).BecomeOwner();
         for (var i = 0; i <= ReorderedAttempts.MaxCount; i++)
@@ -140,7 +140,7 @@ public class OwnerRetryTests
     }
 
     [Fact]
-    public void Retry_is_never_executed_as_a_blind_write()
+    public void Retried_write_always_reads_the_stored_record_before_writing()
     {
         var owner = new OwnerHarness(_replicas).BecomeOwner();
         Assert.Equal(ReplicaOperation.Prepare, Assert.Single(owner.Retry(1, Make.Put("v"))).Operation);
@@ -150,7 +150,7 @@ public class OwnerRetryTests
     // Shortly after a takeover, gateways retry the requests that the previous owner did not complete. A blind put does not read
     // the record first, so it would erase the deduplication entries that those retries need.
     [Fact]
-    public void Owner_disables_blind_writes_for_the_configured_delay_after_a_takeover()
+    public void New_owner_reads_before_every_write_for_a_configured_period_after_a_takeover()
     {
         var first = new OwnerHarness(_replicas).BecomeOwner();
         first.Run(1, Make.Put("v"));
@@ -167,14 +167,14 @@ public class OwnerRetryTests
     }
 
     [Fact]
-    public void First_owner_of_a_shard_uses_blind_writes_immediately()
+    public void First_owner_of_a_shard_can_immediately_write_without_reading_first()
     {
         var owner = new OwnerHarness(_replicas, limits: OwnerHarness.Limits with { BlindWriteDelayMs = 2000 }).BecomeOwner();
         Assert.Equal(ReplicaOperation.Accept, Assert.Single(owner.Submit(1, Make.Put("v"))).Operation);
     }
 
     [Fact]
-    public void Retry_with_a_deduplication_entry_returns_the_recorded_result_without_being_applied_again()
+    public void Retry_of_an_applied_write_returns_the_recorded_result_and_is_not_applied_again()
     {
         var first = new OwnerHarness(_replicas).BecomeOwner();
         var done = first.Run(1, Operation.Increment(5));
@@ -191,7 +191,7 @@ public class OwnerRetryTests
     }
 
     [Fact]
-    public void Retry_completes_only_after_the_record_with_its_deduplication_entry_is_chosen()
+    public void Retry_of_an_applied_write_completes_only_after_a_quorum_has_accepted_the_write()
     {
         var first = new OwnerHarness(_replicas).BecomeOwner();
         first.Submit(1, Operation.Increment(5));
@@ -233,7 +233,7 @@ public class OwnerRetryTests
     }
 
     [Fact]
-    public void Retry_returns_the_previous_value_only_until_the_next_write()
+    public void Retried_put_can_return_the_value_that_it_replaced_only_until_the_key_is_written_again()
     {
         var owner = new OwnerHarness(_replicas).BecomeOwner();
         owner.Run(1, Make.Put("a"));

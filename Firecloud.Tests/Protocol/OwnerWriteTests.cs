@@ -206,7 +206,7 @@ public class OwnerWriteTests
     }
 
     [Fact]
-    public void Owner_rewrites_a_record_with_a_new_version_if_a_member_rejects_it_as_TooOld()
+    public void Owner_rewrites_a_record_with_a_new_version_if_a_replica_rejects_the_version_as_too_old()
     {
         var sent = _owner.Submit(1, Make.Put("v"));
         var tooOld = new ReplicaResponseItem(ReplicaStatus.TooOld, sent[0].CallId);
@@ -232,7 +232,7 @@ public class OwnerWriteTests
     }
 
     [Fact]
-    public void Refresh_repairs_a_missed_write_that_is_older_than_a_purged_tombstone()
+    public void Repair_delivers_a_missed_write_even_if_it_is_older_than_a_purged_tombstone()
     {
         var owner = CreateOwnerWithWriteMissedBeforePurge(OwnerHarness.Limits with { MaxCachedKeys = 1 });
         owner.Submit(3, Make.Put("w"), new Key("third"));

@@ -57,7 +57,7 @@ public class ReReplicationTests
     // The vote assignments of previous configurations must be kept until re-replication completes. Otherwise, the next
     // configuration change could lose a value that only an old quorum stores.
     [Fact]
-    public void Reconfigurator_keeps_earlier_vote_assignments_until_re_replication_completes()
+    public void Reconfigurator_remembers_the_old_quorums_until_all_data_is_replicated_again()
     {
         var record = new ConfigurationRecord(ThreeMembers) { Unsettled = [new Votes([2, 1, 1])] };
         var reconfigurator = new Reconfigurator(self: 0, record) { PollIntervalMs = 1 };

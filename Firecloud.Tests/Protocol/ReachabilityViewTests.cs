@@ -126,7 +126,7 @@ public class ReachabilityViewTests
     }
 
     [Fact]
-    public void Two_ends_of_a_link_report_unresponsiveness_at_different_times()
+    public void Two_unresponsive_peers_use_different_timeouts_to_report_each_other()
     {
         var other = new ReachabilityView(memberCount: 4, self: 2, TimeoutMs);
         foreach (var (view, member) in new[] { (_node, 2), (other, 1), (_client, 1) })

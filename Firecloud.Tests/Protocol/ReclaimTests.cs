@@ -37,11 +37,11 @@ public class ReclaimTests
     }
 
     [Fact]
-    public void Gets_do_not_depose_another_owner() =>
+    public void Gets_do_not_take_a_shard_away_from_another_owner() =>
         Assert.Equal(ReadOnlySequence, RunFourGets(CreateRestartedNode(self: 0, lastOwner: 1)));
 
     [Fact]
-    public void Gets_do_not_depose_an_owner_that_is_known_only_from_a_stored_version()
+    public void Gets_do_not_take_over_a_shard_whose_stored_records_were_written_by_another_owner()
     {
         var node = CreateRestartedNode(self: 0, lastOwner: 0);
         node.Replicas.StoreAccepted(Make.BlindWriteRecord(Make.Version(2, 1, node: 1), "v"), 0, 1, 2, 3);
@@ -49,7 +49,7 @@ public class ReclaimTests
     }
 
     [Fact]
-    public void Gets_do_not_wait_for_the_new_promise_to_be_synced_during_a_reclaim()
+    public void Gets_complete_without_waiting_while_a_restarted_node_reacquires_its_shard()
     {
         var node = CreateRestartedNode(self: 0, lastOwner: 0);
         for (var number = 1ul; number <= 4; number++)

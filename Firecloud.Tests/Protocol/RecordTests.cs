@@ -26,7 +26,7 @@ public class RecordTests
     }
 
     [Fact]
-    public void Blind_write_creates_a_record_whose_deduplication_list_contains_only_that_write()
+    public void Write_without_a_prior_read_creates_a_record_that_remembers_only_its_own_request_ID()
     {
         var record = Record.ForBlindWrite(Make.Version(3, 1), Make.Id(1), Make.Put("v").Decide(Record.None));
         Assert.Equal([new DedupEntry(Make.Id(1), Make.Version(3, 1), Outcome.Applied, 0)], record.RecentRequests);
@@ -86,7 +86,7 @@ public class RecordTests
     }
 
     [Fact]
-    public void Absent_record_sets_DedupWatermark_to_the_highest_purged_version()
+    public void Absent_record_treats_its_write_history_as_unknown_up_to_the_newest_purged_tombstone()
     {
         Assert.Same(Record.None, Record.Absent(EntryVersion.None));
         var absent = Record.Absent(Make.Version(4, 2));

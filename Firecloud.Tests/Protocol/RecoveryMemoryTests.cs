@@ -13,7 +13,7 @@ public class RecoveryMemoryTests
     [Theory]
     [InlineData(1)] // All members respond at the same rate.
     [InlineData(10)] // The master responds only in every tenth round.
-    public void Recovery_transfers_over_ten_times_its_memory_limit_with_bounded_memory_use(int masterInterval)
+    public void Recovery_keeps_memory_use_bounded_while_it_transfers_over_ten_times_its_memory_limit(int masterInterval)
     {
         var rig = new RecoveryHarness(Make.Configuration(shards: 32), keys: 2000, ChunkSize, MaxBufferedBytes, valueLength: 1000);
         Assert.True(rig.Stores[0].Count * 1000 > 10 * 2 * MaxBufferedBytes);
@@ -47,7 +47,7 @@ public class RecoveryMemoryTests
     }
 
     [Fact]
-    public void Recovery_transfers_a_leaf_that_exceeds_its_memory_limit()
+    public void Recovery_transfers_a_Merkle_tree_leaf_that_is_larger_than_the_memory_limit()
     {
         // Each Merkle tree leaf holds about 31 KB, but the memory limit is 4 KB.
         var rig = new RecoveryHarness(Make.Configuration(), keys: 2000, ChunkSize, maxBufferedBytes: 4096, valueLength: 1000);

@@ -31,7 +31,7 @@ public class RecoveryTests
     }
 
     [Fact]
-    public void Recovery_completes_when_a_member_becomes_unresponsive_during_a_shard()
+    public void Recovery_completes_when_a_member_becomes_unresponsive_while_a_shard_is_transferred()
     {
         var rig = new RecoveryHarness(Make.Configuration(shards: 20), KeyCount, chunkSize: 400);
         var senders = new HashSet<(int Shard, int Member)>();
@@ -89,7 +89,7 @@ public class RecoveryTests
     }
 
     [Fact]
-    public void Recovery_sets_IsUnaccepted_on_a_record_whose_version_lacks_a_quorum()
+    public void Recovery_marks_a_copied_record_as_not_accepted_when_no_quorum_has_its_version()
     {
         var (replicatedKey, partialKey) = (new Key("key-1"), new Key("key-2"));
         // Member 2 has accepted the latest version of this key, and member 1 has only a repaired copy. No quorum has accepted
@@ -144,7 +144,7 @@ public class RecoveryTests
     // Here, member 2 responds late and reveals that unfinished recoveries already used numbers up to 2. The member must then
     // choose a higher number and register it again.
     [Fact]
-    public void Recovery_registers_its_final_incarnation_with_a_quorum()
+    public void Recovery_registers_the_new_incarnation_number_of_the_member_with_a_quorum()
     {
         _rig.Stores[2].CrashVector = _rig.Stores[2].CrashVector.WithIncarnation(3, 2);
         _rig.Unresponsive = [2];

@@ -35,7 +35,7 @@ public class ScanTests
     [InlineData(true, 1, 2, 3)]
     [InlineData(false, 0)]
     [InlineData(false, 2, 3)]
-    public void Scan_sets_IsDecided_only_if_a_quorum_has_the_latest_version_of_the_key(bool decided, params int[] holders)
+    public void Scan_trusts_a_value_only_if_a_quorum_has_the_latest_version_of_the_key(bool decided, params int[] holders)
     {
         var bench = new ScanHarness();
         bench.StoreAccepted("k", Make.Version(1, 1), "old", 0, 1, 2, 3);
@@ -145,7 +145,7 @@ public class ScanTests
         Assert.Single(bench.Read(0, default, 1).Entries);
         var empty = new ScanHarness(shards: 256);
         Assert.Empty(empty.Run());
-        // There are 256 × 64 leaves and a page covers 4,096, so each of the four members sends four pages.
+        // The 256 shards have 64 Merkle tree leaves each. A page covers 4,096 leaves, so each of the 4 members sends 4 pages.
         Assert.Equal(4 * 4, empty.PageCount);
     }
 

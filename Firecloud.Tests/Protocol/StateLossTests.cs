@@ -95,7 +95,7 @@ public class StateLossTests
     // Member 3 has just restarted, so it does not know how much member 1 had written. Member 3 therefore cannot detect that the
     // store of member 1 is stale.
     [Fact]
-    public void Member_with_a_stale_store_does_not_vote_after_contacting_only_a_restarted_member()
+    public void Member_with_a_stale_store_does_not_vote_when_its_only_contact_is_a_restarted_peer()
     {
         ExchangeAllHeartbeats();
         _synced[1] = 1;
@@ -149,7 +149,7 @@ public class StateLossTests
 
     // During a reconfiguration, every node creates a new ClusterBootstrap instance for the new epoch.
     [Fact]
-    public void Stale_store_detection_state_survives_an_epoch_change()
+    public void Stale_store_is_still_detected_after_a_membership_change()
     {
         ExchangeAllHeartbeats();
         _crashVectors[2] = _crashVectors[2].WithIncarnation(3, 1);
@@ -169,7 +169,7 @@ public class StateLossTests
     }
 
     [Fact]
-    public void Voting_member_stops_when_another_process_has_recovered_as_the_same_member()
+    public void Member_stops_voting_when_another_process_has_recovered_under_its_identity()
     {
         ExchangeAllHeartbeats();
         _crashVectors[2] = _crashVectors[2].WithIncarnation(3, 1);

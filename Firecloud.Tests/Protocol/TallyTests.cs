@@ -86,7 +86,7 @@ public class TallyTests
     }
 
     [Fact]
-    public void Tally_ignores_the_incarnations_of_members_that_have_not_responded()
+    public void Tally_ignores_the_state_loss_of_a_member_that_has_not_responded()
     {
         var votes = Make.Votes(1, 1, 1);
         var tally = default(Tally);

@@ -94,7 +94,7 @@ public class TombstonePurgerTests
     }
 
     [Fact]
-    public void Refresh_rewrites_and_purges_a_tombstone_if_one_member_missed_the_first_purge()
+    public void Repair_purges_a_tombstone_again_if_one_member_missed_the_first_purge()
     {
         var replicas = new Replicas();
         var owner = CreateOwner(delayMs: 0, replicas: replicas);
@@ -115,7 +115,7 @@ public class TombstonePurgerTests
     }
 
     [Fact]
-    public void Refresh_is_ignored_while_the_purge_of_the_tombstone_is_pending()
+    public void Repair_skips_a_tombstone_whose_purge_is_already_scheduled()
     {
         _owner.Run(1, Operation.Delete());
         _owner.Proposer.Refresh(Make.Key, isTombstone: true);

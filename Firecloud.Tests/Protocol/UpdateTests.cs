@@ -81,7 +81,7 @@ public class UpdateTests
     }
 
     [Fact]
-    public void Keep_and_Delete_updates_require_an_existing_value()
+    public void Update_that_keeps_or_deletes_the_value_fails_when_the_key_is_absent()
     {
         foreach (var record in new[] { Absent, Tombstone })
         {

@@ -28,7 +28,7 @@ public class VersionTests
         select epoch == 0 ? EntryVersion.None : new EntryVersion(new Ballot(epoch, round, node, boot), sequence);
 
     [Fact]
-    public void Versions_are_ordered_by_epoch_round_node_boot_and_sequence()
+    public void Versions_are_ordered_by_epoch_then_round_then_node_then_boot_ID_then_sequence_number()
     {
         EntryVersion[] ascending =
         [
@@ -79,7 +79,7 @@ public class VersionTests
         });
 
     [Fact]
-    public void None_version_round_trips_as_the_text_none()
+    public void EntryVersion_formats_and_parses_the_empty_version_as_none()
     {
         Assert.Equal(("none", "none"), (EntryVersion.None.ToString(), Ballot.None.ToString()));
         Assert.True(EntryVersion.TryParse("none", out var parsed) && parsed.IsNone);

@@ -11,7 +11,7 @@ public class WarmingUpMembersTests
     private readonly WarmingUpMembers _warmingUp = new();
 
     [Fact]
-    public void Returning_member_is_reported_as_warming_up_for_a_fixed_period()
+    public void Member_that_becomes_reachable_again_is_reported_as_warming_up_for_a_fixed_period()
     {
         Assert.Equal(MemberSet.Empty, GetWarmingUp([0, 1, 2, 3], 0));
         Assert.Equal(MemberSet.Empty, GetWarmingUp([0, 1, 2, 3], WarmingUpMembers.WarmUpMs));

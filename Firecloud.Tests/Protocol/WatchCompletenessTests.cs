@@ -9,7 +9,7 @@ using Xunit;
 namespace Firecloud.Tests.Protocol;
 
 /// <summary>
-/// Tests that a watcher receives either every change or a gap event, regardless of delays and change log overflows.
+/// Tests that a watcher receives every change or is notified that it missed some, despite delays and change log overflows.
 /// </summary>
 public sealed class WatchCompletenessTests
 {
@@ -19,12 +19,12 @@ public sealed class WatchCompletenessTests
     private readonly WatchHubHarness _bench = new(Rules.Protocol);
 
     // The change logs of the members overflow one after another, so the same write may have been dropped from all of them. The
-    // hub must report a gap, even if each response claims to be up to date.
+    // watcher must be notified of missed changes, even if each member reports that its log is up to date.
     [Theory]
     [InlineData(false, 5)]
     [InlineData(true, 5)]
     [InlineData(true, 20_000)]
-    public void WatchHub_reports_a_gap_when_the_logs_overflow_one_after_another(bool isComplete, int intervalMs)
+    public void Watch_reports_missed_changes_when_the_change_logs_of_all_members_overflow_in_turn(bool isComplete, int intervalMs)
     {
         var initialResponse = _bench.StartWatch();
         var next = new long[4];
@@ -43,13 +43,13 @@ public sealed class WatchCompletenessTests
         Assert.True(_bench.SendNext(initialResponse) is { IsNewChannel: true, Missed: null });
     }
 
-    // Member 0 sends its first response only after the watch has started. Member 1 then restarts, so the hub needs member 0 for a
-    // quorum. The hub must report a gap if the change log of member 0 does not reach back to the start of the watch.
+    // Member 0 sends its first response only after the watch has started. Member 1 then restarts, so a quorum needs member 0. If
+    // the change log of member 0 does not reach back to the start of the watch, the watcher must be notified of missed changes.
     [Theory]
     [InlineData(0, 60_000, false)]
     [InlineData(5000, 60_000, true)]
     [InlineData(0, 10, true)]
-    public void WatchHub_relies_on_a_member_that_responds_late_only_if_its_log_covers_the_whole_watch(
+    public void Watch_relies_on_a_late_member_only_if_its_change_log_reaches_back_to_the_start_of_the_watch(
         long after,
         long ageMs,
         bool isGap
@@ -75,7 +75,7 @@ public sealed class WatchCompletenessTests
     }
 
     [Fact]
-    public void WatchHub_rereads_a_new_key_if_its_write_reaches_a_quorum_during_the_final_read_attempt()
+    public void Watch_reports_a_new_key_whose_write_commits_during_the_last_attempt_to_read_it()
     {
         var initialResponse = _bench.StartWatch();
         _bench.RespondWithChanges(1, log: 11, after: 0, ageMs: 60_000, FirstWrite);
@@ -89,7 +89,7 @@ public sealed class WatchCompletenessTests
     }
 
     [Fact]
-    public void WatchHub_reads_a_key_again_when_a_delayed_read_finds_it_absent()
+    public void Watch_reads_a_changed_key_again_when_a_slow_read_reports_it_as_absent()
     {
         var initialResponse = _bench.StartWatch();
         _bench.RespondWithChanges(1, log: 11, after: 0, ageMs: 60_000, FirstWrite);
@@ -113,7 +113,7 @@ public sealed class WatchCompletenessTests
     // A replica must add repaired records to its change log. Watchers may have no other way to learn of the write, because the
     // members that accepted it may be unreachable or may have lost their logs.
     [Fact]
-    public void Replica_logs_a_record_that_it_receives_by_repair()
+    public void Replica_adds_a_repaired_record_to_its_change_log()
     {
         var store = new MemoryRecordStore(1, 4) { Identity = new StoreIdentity(1) { ClusterId = 1 } };
         var configuration = Make.Configuration();

@@ -16,7 +16,7 @@ public sealed class WatchHubTests
     private static readonly Key Key = new("k");
 
     [Fact]
-    public void WatchHub_reports_a_gap_if_only_a_minority_of_members_has_complete_change_logs()
+    public void Watch_reports_missed_changes_if_only_a_minority_of_members_has_complete_change_logs()
     {
         Assert.True(ReportsGap(Rules.Protocol));
         Assert.False(ReportsGap(new Rules { Watches = new MutantRules.SuppressGapEvent() }));
@@ -37,7 +37,7 @@ public sealed class WatchHubTests
     }
 
     [Fact]
-    public void WatchHub_reports_a_gap_if_all_members_lose_log_entries_in_turn()
+    public void Watch_reports_missed_changes_if_all_members_lose_change_log_entries_in_turn()
     {
         var bench = new WatchHubHarness(Rules.Protocol);
         var initialResponse = bench.StartWatch();
@@ -49,7 +49,7 @@ public sealed class WatchHubTests
     }
 
     [Fact]
-    public void WatchHub_reports_no_gap_while_a_quorum_of_members_has_lost_no_log_entries()
+    public void Watch_continues_uninterrupted_while_a_quorum_of_members_has_complete_change_logs()
     {
         var bench = new WatchHubHarness(Rules.Protocol);
         var initialResponse = bench.StartWatch();
@@ -77,9 +77,9 @@ public sealed class WatchHubTests
     }
 
     // Members 0 and 1 may have accepted a write. Member 0 then restarts and loses its change log, and member 1 does not respond.
-    // The hub would never see that write, so it must report a gap.
+    // The watch would never see that write, so the watcher must be notified that it may have missed changes.
     [Fact]
-    public void WatchHub_reports_a_gap_if_the_quorum_depends_on_a_member_with_missing_log_entries()
+    public void Watch_reports_missed_changes_if_its_quorum_needs_a_member_with_an_incomplete_change_log()
     {
         var bench = new WatchHubHarness(Rules.Protocol);
         var initialResponse = bench.StartWatch();
@@ -92,7 +92,7 @@ public sealed class WatchHubTests
     }
 
     [Fact]
-    public void WatchHub_reports_no_gap_when_a_single_member_restarts()
+    public void Watch_continues_uninterrupted_when_a_single_member_restarts()
     {
         var bench = new WatchHubHarness(Rules.Protocol);
         var initialResponse = bench.StartWatch();
@@ -131,7 +131,7 @@ public sealed class WatchHubTests
     }
 
     [Fact]
-    public void WatchHub_reports_an_in_flight_write_only_after_a_get_returns_its_version()
+    public void Watch_reports_an_in_flight_write_only_after_the_write_is_visible_to_reads()
     {
         var bench = new WatchHubHarness(Rules.Protocol);
         var initialResponse = bench.StartWatch();
@@ -153,7 +153,7 @@ public sealed class WatchHubTests
     }
 
     [Fact]
-    public void WatchHub_reports_a_gap_to_a_slow_watcher_when_the_memory_limit_is_exceeded()
+    public void Slow_watcher_is_notified_of_missed_changes_when_the_memory_limit_is_exceeded()
     {
         var bench = new WatchHubHarness(Rules.Protocol, bytes: 10_000);
         var initialResponse = bench.StartWatch();
@@ -238,7 +238,7 @@ public sealed class WatchHubTests
     }
 
     [Fact]
-    public void Watcher_resuming_from_another_node_is_asked_to_reread_keys_that_the_hub_is_still_reading()
+    public void Watcher_that_resumes_on_another_node_must_reread_keys_whose_changes_are_still_pending()
     {
         var bench = new WatchHubHarness(Rules.Protocol);
         var positions = bench.StartWatch().Token!.Positions;

@@ -13,7 +13,7 @@ public sealed class FlushErrorTests
     [InlineData(0, "unknown refused", "UNKNOWN")]
     [InlineData(0, "refused unknown", "UNKNOWN")]
     [InlineData(5, "done unknown refused", "UNKNOWN")]
-    public void FlushError_reports_a_refusal_only_if_the_flush_definitely_deleted_nothing(
+    public void Failed_FLUSHALL_is_reported_as_refused_only_if_no_key_can_have_been_deleted(
         int deleted,
         string kinds,
         string? expected

@@ -1,4 +1,4 @@
-// Verifies that no notification channel loses a change silently. Each channel must deliver the change, signal a gap, or close.
+// Verifies that no notification channel loses a change silently. Each channel must deliver the change, report the loss, or close.
 using System.Net;
 using System.Text;
 using Firecloud.Actors.Settings;
@@ -154,7 +154,7 @@ public sealed class NotificationLossTests
     }
 
     [Fact]
-    public async Task HTTP_watch_reports_a_gap_again_when_the_client_resumes_from_a_gap_event()
+    public async Task HTTP_watch_repeats_a_missed_changes_event_when_the_client_resumes_from_that_event()
     {
         await using var cluster = await InProcessCluster.StartAsync([1], Http);
         var web = await cluster.StartWebServerAsync(0);

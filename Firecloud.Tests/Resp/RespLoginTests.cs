@@ -158,7 +158,7 @@ public sealed class RespLoginTests
 
     // The legitimate client shares its address with the attacker, for example because both are behind the same proxy.
     [Fact]
-    public async Task Login_succeeds_during_backoff_for_a_user_that_previously_logged_in_from_the_same_address()
+    public async Task Login_backoff_exempts_a_user_that_has_already_logged_in_from_the_same_address()
     {
         var users = new UserRegistry(
             [new RespUserSettings("default", PasswordHash.Create("open sesame"u8.ToArray(), 1000), true, true, [])],

@@ -19,7 +19,7 @@ public sealed class RespMemoryTests
     private static readonly IPAddress SecondAddress = IPAddress.Parse("192.0.2.2");
 
     [Fact]
-    public void RespMemory_rounds_usage_down_to_its_granularity()
+    public void RespMemory_rounds_the_memory_usage_of_a_client_down_to_whole_accounting_units()
     {
         var memory = new RespMemory(10 * GranularityBytes);
         var (large, small) = (CreateAccount(memory, "a", FirstAddress), CreateAccount(memory, "b", FirstAddress));

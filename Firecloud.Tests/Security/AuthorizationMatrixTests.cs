@@ -148,7 +148,7 @@ public sealed class AuthorizationMatrixTests
     }
 
     [Fact]
-    public async Task Client_secret_derived_from_the_cluster_secret_is_rejected_when_client_secrets_is_empty()
+    public async Task Derived_client_secret_is_rejected_when_the_client_secrets_setting_is_an_empty_list()
     {
         const string Named = $"akka.remote.firecloud-udp.client-secrets = [{{ name = web, secret = \"{TestSecrets.Clients}\" }}]";
         await using var cluster = await InProcessCluster.StartAsync([1], $"{Secret}firecloud.cluster = off\n{Named}");

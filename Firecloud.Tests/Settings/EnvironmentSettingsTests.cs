@@ -39,7 +39,7 @@ public sealed class EnvironmentSettingsTests
     }
 
     [Fact]
-    public void EnvironmentSettings_parses_numbered_variables_as_lists_and_string_settings_as_literals()
+    public void EnvironmentSettings_reads_numbered_variables_as_lists_and_takes_string_values_literally()
     {
         var variables = Enumerable.Range(0, 11).ToDictionary(i => $"AKKA__CLUSTER__ROLES__{i}", i => $"r{i}");
         variables.Add("FIRECLOUD__STORAGE__DATA_DIR", "{address}");

@@ -177,7 +177,7 @@ public class NodeSettingsTests
     ) => Assert.Equal(expectedTimeoutMs, Read($"firecloud.heartbeat-interval = {interval}").UnresponsiveTimeoutMs);
 
     [Fact]
-    public void Fingerprint_depends_only_on_cluster_wide_settings()
+    public void Settings_fingerprint_depends_only_on_cluster_wide_settings()
     {
         var fingerprints = new[]
         {

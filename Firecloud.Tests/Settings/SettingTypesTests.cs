@@ -124,7 +124,7 @@ public sealed partial class SettingTypesTests : IDisposable
     [InlineData("level = writes\nfirecloud.resp.audit = ${level}")]
     [InlineData("// JSON\n{ \"firecloud\": { \"resp\": { \"audit\": \"writes\" } } } # end\n\n")]
     [InlineData("firecloud.resp = { users = [] } { audit = writes }\nfirecloud.storage {}")]
-    public void Start_accepts_a_section_written_with_substitution_JSON_or_concatenation(string text) =>
+    public void Start_accepts_a_HOCON_section_written_as_a_substitution_as_JSON_or_as_a_concatenation(string text) =>
         Assert.Equal(AuditKind.Writes, NodeSettings.From(Start(ReadFile(text))).Resp.Audit);
 
     [Theory]

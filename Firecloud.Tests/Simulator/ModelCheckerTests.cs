@@ -61,11 +61,11 @@ public sealed class ModelCheckerTests
     }
 
     [Theory, MemberData(nameof(Mutants))]
-    public void ModelChecker_finds_a_violation_in_the_mutant_but_not_in_the_unmodified_protocol(string mutant) =>
+    public void ModelChecker_finds_a_violation_only_when_a_bug_is_injected_into_the_protocol(string mutant) =>
         AssertMutantIsDetected(mutant, maxControlStates: 30_000);
 
     [Theory, MemberData(nameof(Mutants)), Trait("Category", "Soak")]
-    public void Unmodified_protocol_has_no_violation_in_a_search_as_large_as_the_one_that_detects_the_mutant(string mutant) =>
+    public void Correct_protocol_passes_a_search_that_is_large_enough_to_find_an_injected_bug(string mutant) =>
         AssertMutantIsDetected(mutant, maxControlStates: long.MaxValue);
 
     // Asserts that the model checker finds a violation in the mutant. A control run with the unmodified protocol must find none,
@@ -87,7 +87,7 @@ public sealed class ModelCheckerTests
     }
 
     [Fact]
-    public void Every_simulator_mutant_has_a_model_checker_scope_or_a_documented_exemption()
+    public void Every_injected_protocol_bug_is_model_checked_or_has_a_documented_exemption()
     {
         Assert.Equal(Mutant.All.Select(t => t.Name).Order(), NamedScope.ByMutant.Keys.Concat(NotModelled.Keys).Order());
         Assert.Equal(ModelRules.ByMutant.Keys.Order(), NamedScope.ByMutant.Keys.Order());
@@ -134,7 +134,7 @@ public sealed class ModelCheckerTests
     [InlineData("--calls p:2,g:1")]
     [InlineData("--calls p --calls g")]
     [InlineData("--nothing 1")]
-    public void Scope_rejects_invalid_flags(string flags) => Assert.Throws<ArgumentException>(() => new Scope(flags));
+    public void ModelChecker_rejects_invalid_flags(string flags) => Assert.Throws<ArgumentException>(() => new Scope(flags));
 
     private static (SearchResult Result, string Trace) Explore(string flags, ModelRules rules, SearchLimits limits)
     {

@@ -31,7 +31,7 @@ public sealed class MutantTests(ITestOutputHelper output)
     public static TheoryData<string> Random => [.. Mutant.All.Select(t => t.Name).Where(n => !Scripts.ByName.ContainsKey(n))];
 
     [Theory, MemberData(nameof(Scripted))]
-    public void Scripted_schedule_is_linearizable_under_the_protocol_but_not_under_its_mutant(string script)
+    public void Scripted_schedule_violates_linearizability_only_when_a_protocol_bug_is_injected(string script)
     {
         var unmodified = Scripts.Run(script, Rules.Protocol);
         Assert.True(unmodified.IsOk, unmodified.IsOk ? "" : unmodified.Report());
@@ -40,7 +40,7 @@ public sealed class MutantTests(ITestOutputHelper output)
     }
 
     [Theory, MemberData(nameof(Random))]
-    public void Random_schedules_detect_the_mutant(string name)
+    public void Random_simulations_detect_an_injected_protocol_bug(string name)
     {
         var mutant = Mutant.GetByName(name);
         for (var i = 0ul; i < MaxSchedules; i++)
@@ -54,10 +54,10 @@ public sealed class MutantTests(ITestOutputHelper output)
         Assert.Fail($"The mutant {name} was not detected within {MaxSchedules} schedules.");
     }
 
-    // Ordinary random schedules rarely evict gateways. This test therefore reuses the schedules of the IgnoreGatewayEviction
-    // mutant, but runs them with the unmodified protocol.
+    // Ordinary random schedules rarely make a coordinator evict a gateway from its table. This test therefore reuses schedules
+    // that were designed to expose an injected eviction bug (IgnoreGatewayEviction), but runs them with the correct protocol.
     [Fact]
-    public void Schedules_that_evict_gateways_are_linearizable_under_the_unmodified_protocol()
+    public void Simulation_stays_linearizable_when_coordinators_evict_gateways_from_their_tables()
     {
         var unmodified = Mutant.GetByName("IgnoreGatewayEviction") with { CreateRules = () => Rules.Protocol };
         for (var seed = 0ul; seed < 400; seed++)
@@ -73,7 +73,7 @@ public sealed class MutantTests(ITestOutputHelper output)
     [InlineData("UnacceptedRecordAbovePromise")]
     [InlineData("UnacceptedRecordAbovePromise, an increment")]
     [InlineData("UnacceptedRecordAbovePromise, in a recovery")]
-    public void Either_ballot_check_protects_clients_from_a_record_above_the_promised_ballot(string script)
+    public void Ballot_check_on_either_the_owner_or_the_replica_keeps_scripted_schedules_linearizable(string script)
     {
         foreach (
             var redundantCheck in (Rules[])
@@ -90,6 +90,6 @@ public sealed class MutantTests(ITestOutputHelper output)
     }
 
     [Fact]
-    public void Every_scripted_schedule_belongs_to_a_mutant() =>
+    public void Every_scripted_schedule_targets_an_injected_protocol_bug() =>
         Assert.All(Scripts.ByName.Keys, name => Mutant.GetByName(Scripts.GetMutantName(name)));
 }

@@ -33,7 +33,7 @@ public sealed class StateInvariantsTests
     [InlineData(nameof(StateInvariant.RequestsAreDecidedOnce), "RetryIgnoresDedupWatermark")]
     [InlineData(nameof(StateInvariant.PurgedTombstonesAreAcceptedByAll), "PurgeTombstoneAfterQuorum")]
     [InlineData(nameof(StateInvariant.ChosenVersionsAreDurable), "RespondBeforeSync")]
-    public void Mutant_violates_its_invariant_under_random_schedules(string invariant, string mutant)
+    public void Injected_protocol_bug_violates_the_expected_invariant_in_random_simulations(string invariant, string mutant)
     {
         var expected = Enum.Parse<StateInvariant>(invariant);
         for (var seed = 0ul; seed < MaxSchedules; seed++)
@@ -65,7 +65,7 @@ public sealed class StateInvariantsTests
     }
 
     [Fact]
-    public void Invariants_allow_out_of_order_ballot_acknowledgements_only_within_one_output_batch()
+    public void Invariants_let_a_replica_acknowledge_ballots_out_of_order_only_within_one_response_batch()
     {
         SendRequest(1, ReplicaOperation.Confirm, FirstBallot);
         SendRequest(2, ReplicaOperation.Confirm, SecondBallot);
@@ -78,7 +78,7 @@ public sealed class StateInvariantsTests
     }
 
     [Fact]
-    public void Invariants_detect_a_broken_promise_to_the_same_coordinator_within_one_output_batch()
+    public void Invariants_detect_a_replica_that_acknowledges_a_lower_ballot_of_the_same_coordinator()
     {
         SendRequest(1, ReplicaOperation.Confirm, FirstBallot);
         SendRequest(2, ReplicaOperation.Confirm, FirstBallot with { Round = 2 });

@@ -29,7 +29,7 @@ public sealed class DiskSpaceTests : IDisposable
     }
 
     [Fact]
-    public void DiskSpace_deletes_the_reserve_file_when_free_space_falls_below_three_times_the_write_buffer_size()
+    public void DiskSpace_deletes_the_reserve_file_when_less_than_three_write_buffers_of_space_is_free()
     {
         var space = Open();
         _freeBytesWithoutReserve = ReserveBytes + 3 * WriteBufferBytes;
@@ -98,7 +98,7 @@ public sealed class DiskSpaceTests : IDisposable
     }
 
     [Fact]
-    public void Store_rejects_a_reserve_smaller_than_three_write_buffers()
+    public void Store_rejects_a_disk_space_reserve_smaller_than_three_write_buffers()
     {
         using var fixture = new StoreFixture();
         var error = Assert.Throws<ArgumentOutOfRangeException>(() =>

@@ -136,7 +136,7 @@ public sealed class RocksTruncatedLogTests : IDisposable
     }
 
     [Fact]
-    public async Task SyncMarker_uses_the_intact_slot_when_the_other_slot_is_corrupt()
+    public async Task SyncMarker_uses_its_intact_copy_when_the_other_copy_is_corrupt()
     {
         await FillAsync();
         foreach (var slot in new[] { 0, 4096 })
@@ -150,8 +150,8 @@ public sealed class RocksTruncatedLogTests : IDisposable
             }
             _fixture.Crash();
             FlipMarkerBit(slot);
-            // The store must still detect the truncation, because the intact slot of the sync marker is at most one batch behind
-            // the corrupt slot.
+            // The sync marker file stores the number of the last synced batch twice. The intact copy is at most one batch behind
+            // the corrupt copy, so the store must still detect the truncation.
             TruncateLog(_logLengths[^3]);
             Assert.Throws<StoreCorruptedException>(() => _fixture.Open());
             _fixture.UseOriginalDirectory();
@@ -159,7 +159,7 @@ public sealed class RocksTruncatedLogTests : IDisposable
     }
 
     [Fact]
-    public async Task Store_reports_corruption_when_both_sync_marker_slots_are_corrupt()
+    public async Task Store_reports_corruption_when_both_copies_of_the_sync_marker_are_corrupt()
     {
         await FillAsync();
         _fixture.Crash();

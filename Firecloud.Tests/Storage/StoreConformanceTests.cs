@@ -137,7 +137,7 @@ public sealed class StoreConformanceTests : IDisposable
     }
 
     [Theory, InlineData("memory"), InlineData("rocks")]
-    public void Store_never_lowers_the_purge_watermark(string kind)
+    public void Store_never_lowers_the_recorded_version_of_the_newest_purged_tombstone(string kind)
     {
         var store = _fixture.Open(kind);
         store.RaisePurgeWatermark(2, Make.Version(3, 1));

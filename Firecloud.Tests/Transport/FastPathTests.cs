@@ -110,7 +110,7 @@ public sealed class FastPathTests
     // Akka's mailboxes are unbounded. Without a limit on queued bytes, a node would encode all of its large responses at once and
     // hold them in memory.
     [Fact]
-    public async Task HasCapacity_limits_the_bytes_queued_in_Akka_when_the_fast_path_is_off()
+    public async Task Transport_limits_the_bytes_queued_in_Akka_when_the_fast_path_is_off()
     {
         await using var node = UdpSystem.Start(hocon: FrameFastPathTests.FrameSerializerHocon + FastPathOff);
         await using var peer = UdpSystem.Start(hocon: FrameFastPathTests.FrameSerializerHocon);
@@ -144,7 +144,7 @@ public sealed class FastPathTests
     }
 
     [Fact]
-    public void AkkaBacklog_empties_when_its_last_frame_is_written_even_if_another_thread_serialized_the_frame()
+    public void AkkaBacklog_becomes_empty_only_when_its_last_frame_has_been_written()
     {
         var (backlog, first, last) = (new AkkaBacklog(), new Frame("first"u8.ToArray()), new Frame("last"u8.ToArray()));
         backlog.Send(ActorRefs.Nobody, first, null);

@@ -167,7 +167,7 @@ public sealed class FrameFastPathTests
     [InlineData(FrameSerializer.SerializerId, false)]
     [InlineData(FrameSerializer.SerializerId, true)]
     [InlineData(1, false)]
-    public void MessageGuard_gives_the_same_result_for_a_decoded_envelope_as_for_its_bytes(int serializer, bool allowsForeign)
+    public void MessageGuard_makes_the_same_decision_for_a_message_before_and_after_decoding(int serializer, bool allowsForeign)
     {
         var permissions = new MessagePermissions(["/user/x"], [serializer], []) { AllowsForeignSenders = allowsForeign };
         var guard = new MessageGuard(permissions, new Address("akka.udp", "s", "h", 2));

@@ -69,7 +69,7 @@ public sealed class InlineWorkQueueTests
     [Theory]
     [InlineData(true)]
     [InlineData(false)]
-    public async Task Inline_dispatcher_runs_frames_on_the_receive_thread_and_local_messages_on_the_thread_pool(
+    public async Task Inline_dispatcher_runs_remote_messages_on_the_receive_thread_and_local_ones_on_the_pool(
         bool isInlineEnabled
     )
     {
@@ -104,7 +104,7 @@ public sealed class InlineWorkQueueTests
     }
 
     [Fact]
-    public async Task Work_started_with_QueueOnPool_can_queue_further_work_inline()
+    public async Task Work_item_on_the_thread_pool_can_queue_further_work_to_run_inline()
     {
         var order = new ConcurrentQueue<string>();
         var done = new TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously);

@@ -65,7 +65,7 @@ public sealed class WebWatchTests : IAsyncLifetime, IDisposable
     }
 
     [Fact]
-    public async Task Watch_reports_a_gap_when_it_resumes_from_an_incomplete_initial_snapshot()
+    public async Task Watch_reports_missed_changes_when_it_resumes_from_an_incomplete_initial_snapshot()
     {
         await PutAsync("a", "1");
         using var first = new StreamReader(await (await WatchAsync("ann")).Content.ReadAsStreamAsync());

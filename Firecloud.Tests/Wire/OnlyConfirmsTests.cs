@@ -11,7 +11,7 @@ public sealed class OnlyConfirmsTests
     [Theory]
     [InlineData(1u)]
     [InlineData(300u)]
-    public void HasOnlyConfirms_is_true_only_for_a_complete_frame_of_Confirm_requests(uint epoch)
+    public void HasOnlyConfirms_is_true_only_for_an_intact_frame_that_contains_only_Confirm_requests(uint epoch)
     {
         var confirm = new ReplicaItem(ReplicaOperation.Confirm, 1, 0, new Ballot(epoch, 500, 2, 7), default, null);
         var prepare = confirm with { Operation = ReplicaOperation.Prepare, Key = Make.Key };

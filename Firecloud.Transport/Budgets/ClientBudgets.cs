@@ -24,7 +24,7 @@ internal sealed class ClientGroup(KeyOwner owner, uint host)
 
     private long _bytes;
 
-    // The tokens available in the handshake rate limiter, where one handshake costs one million tokens. Only the receive thread
+    // The balance of the token bucket that limits the handshake rate, in millionths of a handshake. Only the receive thread
     // uses this field.
     private long _microTokens;
     private long _refilledAtUs = long.MinValue;
@@ -115,7 +115,10 @@ internal sealed class ClientBudgets(long limitBytes)
         Interlocked.Add(ref _bytes, -bytes);
     }
 
-    /// <summary>Finds the client with the most links, and returns that client's group with the most links.</summary>
+    /// <summary>
+    /// Finds the client with the most links. If that client connects from several IP addresses, returns the group for the
+    /// address with the most links.
+    /// </summary>
     /// <returns>The group, or null if no client has a link.</returns>
     public ClientGroup? FindLargestGroup()
     {
@@ -150,7 +153,7 @@ internal sealed class ClientAccount(ClientBudgets budgets, ClientGroup group) : 
 
     public long ReservedBytes => Interlocked.Read(ref _reservedBytes);
 
-    /// <summary>Gets whether a reservation has exceeded the memory budget. If so, the session must be closed.</summary>
+    /// <summary>Gets whether a reservation has exceeded the memory budget, in which case the session must be closed.</summary>
     public bool IsExceeded { get; private set; }
 
     public bool TryReserve(long bytes)

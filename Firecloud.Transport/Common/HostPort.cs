@@ -25,7 +25,7 @@ internal static class HostPort
         return isValidPort ? null : $"'{text}' has an invalid port. Specify a port from {minPort} to 65535 after the colon.";
     }
 
-    /// <summary>Checks that a text is an ASCII host name or an IPv4 address.</summary>
+    /// <summary>Returns true if the text is an ASCII host name or an IPv4 address.</summary>
     public static bool IsHost(string text) =>
         Ascii.IsValid(text) && Uri.CheckHostName(text) is UriHostNameType.Dns or UriHostNameType.IPv4;
 

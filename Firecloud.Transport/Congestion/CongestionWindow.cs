@@ -2,7 +2,7 @@
 // RFC, the window shrinks only when the loss rate of a round trip exceeds a threshold.
 //
 // A local network loses single packets at random. Halving the window for each loss would limit a sender to a few packets per
-// round trip: NewReno (RFC 9002) allows 5 at 5 % loss, and CUBIC is hardly better at short round-trip times (RFC 9438, section
+// round trip: NewReno (RFC 9002) allows 5 packets at 5 % loss, and CUBIC is hardly better at short RTTs (RFC 9438, section
 // 4.3). In contrast, an overflowing buffer drops every excess packet.
 //
 // The threshold is modeled on BBR (draft-ietf-ccwg-bbr, 2 % per round trip) but is higher; see LossPercent. Pacing and ECN are
@@ -71,7 +71,7 @@ internal sealed class CongestionWindow(long initialBytes, long maxBytes)
             EndRound(nowUs);
         }
         if (sentAtUs <= _recoveryStartUs || bytesInFlight < Bytes / 2)
-            return; // Do not grow the window during the recovery period or while the sender is application-limited.
+            return; // Do not grow the window during loss recovery, or while the sender has too little data to fill it.
         if (Bytes < _slowStartThresholdBytes)
         {
             Bytes = Math.Min(MaxBytes, Bytes + bytes);

@@ -40,7 +40,7 @@ internal sealed class PathMtu(int maxSize)
     /// </summary>
     private const int PrecisionBytes = 16;
 
-    // The maximum UDP payload sizes of common links. In order, they apply to loopback (three sizes), jumbo frames (IPv4 and
+    // The maximum UDP payload sizes of common network types, from largest to smallest: loopback, jumbo frames (IPv4 and
     // IPv6), standard Ethernet (IPv4 and IPv6), and tunneled Ethernet.
     private static readonly int[] CommonSizes = [65_507, 32_768, 16_384, 8_972, 8_952, 1_472, 1_452, 1_372];
 
@@ -156,7 +156,7 @@ internal sealed class PathMtu(int maxSize)
         (_consecutiveLargeLosses, _minLostSize, _smallerAcked) = (0, int.MaxValue, false);
     }
 
-    /// <summary>Restarts the search for a larger size if the raise timer has expired.</summary>
+    /// <summary>Restarts the search for a larger path MTU if the delay since the last search has elapsed.</summary>
     public void OnTimer(long nowUs)
     {
         if (nowUs < _raiseAtUs)

@@ -17,7 +17,8 @@ internal sealed class ReorderingThresholds
     public const int MaxPacketThreshold = 64;
 
     /// <summary>
-    /// The initial time threshold (kTimeThreshold in RFC 9002), in eighths of the RTT. The threshold can grow to two RTTs.
+    /// The initial time after which an unacknowledged packet can be declared lost, in units of RTT / 8 (kTimeThreshold in
+    /// RFC 9002). The threshold can grow to two RTTs.
     /// </summary>
     public const int MinTimeThresholdEighths = 9;
     public const int MaxTimeThresholdEighths = 16;
@@ -48,7 +49,7 @@ internal sealed class ReorderingThresholds
     public int PacketThreshold { get; private set; } = MinPacketThreshold;
 
     /// <summary>
-    /// Gets the time threshold in eighths of the RTT. A packet that has been in flight for this long is declared lost if a packet
+    /// Gets the time threshold for loss detection, in units of RTT / 8. A packet older than this is declared lost if a packet
     /// sent after it has been acknowledged.
     /// </summary>
     public int TimeThresholdEighths { get; private set; } = MinTimeThresholdEighths;

@@ -3,7 +3,7 @@
 // packet number (8).
 //
 // The first byte is both the magic number and the format version. It is not an ASCII letter, which distinguishes these datagrams
-// from text datagrams (GET [, PUT [).
+// from plain-text requests, which start with "GET [" or "PUT [".
 //
 // Between cluster members, origin and destination hold the member IDs, and hops holds the remaining route (see RoutePath). Other
 // senders write NoMemberId and 0. Relays modify the hops field, so the header is authenticated with that field set to 0. The key
@@ -23,7 +23,7 @@ internal enum DatagramKind : byte
     Data = 4, // Carries the frames of an established session.
     Reset = 5, // Reports that a packet has an unknown session token, and echoes that packet's number.
 
-    // A link probe, which a member sends directly to another member to report which of its inbound links are up.
+    // A link probe: a periodic heartbeat between two members, which lists the members that the sender receives from directly.
     Probe = 6,
 }
 
@@ -62,7 +62,7 @@ internal readonly record struct DatagramHeader(
     /// <summary>The maximum UDP payload size over IPv4 in bytes: 65,535 - 20 (IP header) - 8 (UDP header).</summary>
     public const int MaxDatagramSize = 65_507;
 
-    /// <summary>The byte offset of the hops field in the header.</summary>
+    /// <summary>The byte offset of the header's hops field, which encodes the remaining relay route.</summary>
     public const int HopsOffset = 2;
 
     /// <summary>
@@ -72,7 +72,7 @@ internal readonly record struct DatagramHeader(
         Between((NoMemberId, NoMemberId), kind, token, number);
 
     /// <summary>
-    /// Creates a header with the given origin and destination IDs. The hops field is set when the datagram is sent.
+    /// Creates a header with the given origin and destination IDs. The relay route is filled in when the datagram is sent.
     /// </summary>
     public static DatagramHeader Between((ushort Origin, ushort Destination) ids, DatagramKind kind, ulong token, long number) =>
         new(kind, 0, 0, ids.Origin, ids.Destination, token, number);
@@ -140,7 +140,7 @@ internal readonly record struct DatagramHeader(
 
     /// <summary>Parses, authenticates and decrypts a datagram.</summary>
     /// <param name="datagram">The received bytes, which may be decrypted in place.</param>
-    /// <param name="seal">The packet protection that verifies the trailer.</param>
+    /// <param name="seal">The cipher or checksum that verifies the datagram.</param>
     /// <param name="header">The parsed header, or the default value on an error.</param>
     /// <param name="payload">The bytes between the header and the trailer, or an empty span on an error.</param>
     public static DatagramError TryRead(

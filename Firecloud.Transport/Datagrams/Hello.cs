@@ -48,7 +48,7 @@ internal readonly record struct Hello(ulong BootId, ulong Nonce, ulong Echo, ulo
     public VersionRange Versions { get; init; } = VersionRange.Supported;
 
     /// <summary>
-    /// Gets the token of an existing session to verify, or 0 for none. In a Hello, the token asks whether the peer still has that
+    /// Gets the token of an existing session to verify, or 0 for none. A Hello sets it to check whether the peer still has that
     /// session. In a HelloAck, the token is echoed if the peer has the session, and is 0 otherwise.
     /// </summary>
     public ulong Session { get; init; }

@@ -33,7 +33,7 @@ internal sealed class InlineWorkQueue
     /// </summary>
     public TimeSpan TimeLimit { get; init; } = DefaultTimeLimit;
 
-    /// <summary>Gets whether the calling thread runs actors inline and therefore must not block.</summary>
+    /// <summary>Gets whether the calling thread runs actors directly from its own queue and therefore must not block.</summary>
     public static bool IsInlineThread => _current is not null;
 
     /// <summary>Binds this queue to the calling receive thread.</summary>
@@ -77,7 +77,7 @@ internal sealed class InlineWorkQueue
         for (var i = 0; i < _pumps.Count; i++)
             _pumps[i].RequestNow(inline: true);
         _pumps.Clear();
-        MoveToThreadPool(); // Sending can end a session, which queues more actor work.
+        MoveToThreadPool(); // A send can end a session and thereby queue more actor work, which must not stay in this queue.
     }
 
     private static void RunOnPool(IRunnable work)

@@ -14,7 +14,7 @@ internal sealed class SendPump(Func<int, bool> sendBatch, Action<Exception> onEr
 
     private const int Idle = 0;
 
-    // The state in which a thread pool work item is queued to send the data. Another thread may still send the data inline before
+    // In this state, a thread pool work item is queued to send the data. Another thread may still send the data itself before
     // the work item runs.
     private const int Scheduled = 1;
     private const int Running = 2;

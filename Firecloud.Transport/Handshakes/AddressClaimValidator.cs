@@ -32,7 +32,7 @@ internal sealed class AddressClaimValidator(UdpSettings settings, MemberTable? m
             if (settings.Members[i] == $"{host}:{claimed.Port}")
                 member = i;
         }
-        // The host name of a non-member is not verified. A peer that claims a wrong name only harms itself.
+        // The host name of a non-member is not verified. A peer that claims a wrong name only misdirects its own responses.
         if (member < 0 || members is null)
             return true;
         if (members.TryGetAddress(member, out var known, out _, out _) && known.Equals(from))

@@ -5,8 +5,8 @@ using Firecloud.Transport.Datagrams;
 namespace Firecloud.Transport.Handshakes;
 
 /// <summary>
-/// Issues and verifies stateless address validation cookies. A cookie is an HMAC of the sender's address, boot ID and nonce and
-/// of the current time period. Only the receive thread uses this class.
+/// Issues and verifies stateless address validation cookies. A cookie is an HMAC over the sender's address, boot ID and nonce,
+/// and the current time period. Only the receive thread uses this class.
 /// </summary>
 internal sealed class Cookies
 {

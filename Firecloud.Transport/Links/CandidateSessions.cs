@@ -90,7 +90,7 @@ internal sealed class CandidateSessions(UdpNode node, PeerLink link)
     }
 
     /// <summary>
-    /// Empties the list when a candidate becomes the established session. That candidate stays usable, and all other candidates
+    /// Removes the candidate that has become the established session from the list, without disposing it. All other candidates
     /// are discarded.
     /// </summary>
     public void Promote(CandidateSession candidate)

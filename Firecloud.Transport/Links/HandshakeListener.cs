@@ -76,7 +76,7 @@ internal sealed class HandshakeListener(UdpNode node)
         node.Handshakes.SendReset(header, secret, from, key, replyVia: via);
     }
 
-    // Selects the secret that protects a Reset. Several secrets can share a key ID, so successive Resets try each of them in
+    // Selects the secret for encrypting a Reset datagram. Several secrets can share a key ID, so successive Resets use each in
     // turn. The peer keeps retransmitting until it receives a Reset that it can authenticate.
     private bool TryGetResetSecret(byte keyId, out SecretKey? secret)
     {

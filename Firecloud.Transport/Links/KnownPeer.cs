@@ -73,8 +73,8 @@ internal sealed class KnownPeer(UdpNode node, ulong key, IPEndPoint remote)
         IsClient && !IsPersistent ? Secret!.Owner.Keys : node.Settings.Ring?.Members;
 
     /// <summary>
-    /// Returns true if the given secret has the same owner (a client or the cluster) as this peer's current secret. A secret with
-    /// another owner must not authenticate this peer.
+    /// Returns true if the given secret belongs to the same identity (one client, or the cluster members) as this peer's current
+    /// secret. A secret of another identity must not authenticate this peer.
     /// </summary>
     public bool HasSameOwner(SecretKey? secret) => secret?.Owner == Secret?.Owner;
 

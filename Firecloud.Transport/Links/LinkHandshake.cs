@@ -120,7 +120,7 @@ internal sealed class LinkHandshake(UdpNode node, PeerLink link, LinkSessions se
     }
 
     /// <summary>
-    /// Fails the pending associations when the peer's response shows that it has no protocol version in common with this node.
+    /// Fails the pending association requests because the peer has no protocol version in common with this node.
     /// </summary>
     public void OnVersionMismatch(in Hello hello, string error, long nowUs)
     {
@@ -298,10 +298,11 @@ internal sealed class LinkHandshake(UdpNode node, PeerLink link, LinkSessions se
             if (sessions.PendingAssociations.IsPendingFor(address))
                 return true;
             sessions.PendingAssociations.FailAll(
-                $"the peer advertises the address {address?.ToString() ?? "(invalid)"}; use exactly that address"
+                $"the peer advertises the address {address?.ToString() ?? "(invalid)"}, which differs from the requested address. "
+                    + "Connect to the advertised address instead."
             );
-            // End the handshake now. The failed associations held the expected address, so a later response could not be checked
-            // against it.
+            // End the handshake now. Only the association requests that just failed recorded the expected peer address, so a
+            // later response could not be validated.
             if (!peer.IsPersistent)
                 EndAttempt(nowUs);
             return false;

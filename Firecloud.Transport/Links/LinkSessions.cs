@@ -108,7 +108,7 @@ internal sealed class LinkSessions : ISessionOwner
         if (!_budget.IsExceeded || Current is null)
             return false;
         _node.Rejections.CountMessage(
-            $"the session with {_peer.Name} was closed, because client-buffers is exhausted "
+            $"the session with {_peer.Name} was closed, because the memory budget set by client-buffers is exhausted "
                 + $"and the client uses {_budget.ReservedBytes} bytes, which exceeds its fair share"
         );
         CloseGracefully(reconnect: false, nowUs);
@@ -124,7 +124,7 @@ internal sealed class LinkSessions : ISessionOwner
     /// <param name="nowUs">The current time in microseconds.</param>
     /// <param name="payload">The decrypted payload, or an empty span if the datagram is dropped.</param>
     /// <returns>
-    /// The reason why the datagram is dropped, or None on success. A datagram of a session that has just ended yields None and an
+    /// The reason why the datagram is dropped, or None on success. If the session has just ended, the method returns None and an
     /// empty payload.
     /// </returns>
     public DatagramError Open(ulong token, Span<byte> datagram, long nowUs, out ReadOnlySpan<byte> payload)
@@ -197,8 +197,8 @@ internal sealed class LinkSessions : ISessionOwner
             PathMtu.BaseSize
         );
 
-    // A member is not suspected while datagrams still arrive from it, such as the small link probes that pass even a congested
-    // link. Clients send no link probes.
+    // Do not suspect a member of having failed while datagrams still arrive from it. Members send small periodic link probes,
+    // which get through even on a congested link. Clients send no link probes.
     /// <inheritdoc/>
     public bool CanSuspect(long sinceUs) => !_node.Network.HasReceivedSince(_peer.Member, sinceUs);
 

@@ -41,8 +41,7 @@ internal sealed class PeerEventPublisher(ActorSystem system, ILoggingAdapter log
         if (_isStopped)
             return;
         PeerDirectory.For(system).SetReachable(change.Peer, false);
-        const string Template =
-            "F106 Peer {Peer} is unreachable over UDP: no round trip completed for {SuppressionIntervalMs:0} ms.";
+        const string Template = "F106 Peer {Peer} is unreachable over UDP: no round trip completed for {SilentMs:0} ms.";
         var (peer, silentMs) = (change.Peer, change.SilentFor.TotalMilliseconds);
         // Log a client disconnect at the Info level. Such disconnects are routine, because every CLI command connects as a
         // short-lived client.

@@ -29,7 +29,7 @@ internal sealed class PeerLink
     private const long HousekeepingIntervalUs = 500_000;
 
     private const string LinkRemovedReason =
-        "the link was just removed because it was idle or was evicted for another peer (max-peers); retry the operation";
+        "the connection to the peer was just closed because it was idle or the max-peers limit was reached. Retry the operation.";
 
     private readonly UdpNode _node;
     private readonly Lock _gate = new();
@@ -377,7 +377,7 @@ internal sealed class PeerLink
         }
         finally
         {
-            // Flush now, even inside an outer batch. Otherwise, another thread could send newer datagrams to this peer before the
+            // Flush now, even if the caller is still batching. Otherwise, another thread could send newer datagrams before the
             // batched ones.
             _node.Network.Sender.EndBatch(batch);
         }

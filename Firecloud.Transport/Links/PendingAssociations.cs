@@ -115,14 +115,22 @@ internal sealed class PendingAssociations(UdpNode node, KnownPeer peer, Associat
         if (!KnownPeer.MatchesAddress(peer.Address, pending.Remote))
         {
             _pending.Remove(pending);
-            Fail(pending, $"the peer advertises the address {peer.Address?.ToString() ?? "(invalid)"}; use exactly that address");
+            Fail(
+                pending,
+                $"the peer advertises the address {peer.Address?.ToString() ?? "(invalid)"}, which differs from the requested address. "
+                    + "Connect to the advertised address instead."
+            );
             return;
         }
         var association = session.Open(nowUs);
         if (association is null)
         {
             _pending.Remove(pending);
-            Fail(pending, $"the limit of {node.Settings.MaxAssociations} associations per peer is reached (max-associations)");
+            Fail(
+                pending,
+                $"the peer has reached its limit of associations (max-associations = {node.Settings.MaxAssociations}). "
+                    + "For a client, client-max-associations and the memory budget also apply."
+            );
             return;
         }
         pending.Association = association;
@@ -141,7 +149,7 @@ internal sealed class PendingAssociations(UdpNode node, KnownPeer peer, Associat
         }
         _pending.Remove(pending);
         if (!accepted)
-            Fail(pending, "the peer rejected the association");
+            Fail(pending, "the peer rejected the association. The peer may be starting or may have too many associations.");
         else if (!pending.Completion.TrySetResult(handle))
             AssociationHandles.CloseWithoutListener(handle);
     }

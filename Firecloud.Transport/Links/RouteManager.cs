@@ -105,7 +105,7 @@ internal sealed class RouteManager(UdpNode node, MemberTable members, Router rou
         var elapsedUs = nowUs - _sampledAtUs;
         if (elapsedUs < RateSampleIntervalUs)
             return;
-        // Link probes do not count toward the send rate.
+        // Exclude link probes from the send rate, because an idle node sends them too.
         var sent = node.Network.Sender.Datagrams - (router.Sequence * (members.Count - 1));
         router.IsBusy = (sent - _sentAtLastSample) * 1_000_000 > BusyDatagramsPerSecond * elapsedUs;
         (_sentAtLastSample, _sampledAtUs) = (sent, nowUs);

@@ -122,7 +122,7 @@ internal sealed class UdpNode
     /// <summary>Gets the directory of the peers that have a session.</summary>
     public PeerDirectory Peers { get; }
 
-    /// <summary>Gets the fast path, which lets frames bypass Akka.Remote.</summary>
+    /// <summary>Gets the component that sends and delivers messages directly, bypassing the mailboxes of Akka.Remote.</summary>
     public FrameFastPath FastPath { get; }
 
     /// <summary>Gets the validator for the addresses that peers claim in their handshakes.</summary>
@@ -141,7 +141,7 @@ internal sealed class UdpNode
     public bool IsStopped => _isClosing || Alarm.IsOff;
 
     /// <summary>Replaces the list of cluster members. Existing sessions are kept, and all routes are recomputed.</summary>
-    /// <param name="names">The lowercase "host:port" names, indexed by member ID. The name of a vacant slot is empty.</param>
+    /// <param name="names">The lowercase "host:port" names, indexed by member ID. An unused ID has an empty name.</param>
     public void SetMembers(IReadOnlyList<string> names)
     {
         Settings.Members = names;

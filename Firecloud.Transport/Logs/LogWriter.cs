@@ -2,7 +2,7 @@
 // reader of a pipe has stalled.
 //
 // Memory is bounded by MaxBufferedChars plus the batch being written. Lines that cannot be written are dropped and counted. When
-// the stream recovers, a warning line marks the gap.
+// the stream recovers, a warning reports how many lines were dropped.
 using System.Text;
 using Firecloud.Transport.Timing;
 
@@ -137,7 +137,7 @@ public sealed class LogWriter(Func<Stream> open)
             (_isWriting, _isFailing) = (false, failed);
             _dropped += lines;
             Monitor.PulseAll(_gate);
-            // New lines must not end the retry delay early, because each line would then trigger another failing write.
+            // Wait for the full delay even if more lines arrive. Otherwise, each line would trigger another failing write.
             for (
                 var deadlineMs = NowMs + (long)RetryDelay.TotalMilliseconds;
                 failed && deadlineMs - NowMs is > 0 and var remainingMs;

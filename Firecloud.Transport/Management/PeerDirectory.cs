@@ -7,7 +7,8 @@ namespace Firecloud.Transport.Management;
 
 /// <summary>The identity of a connected peer, which was verified with a secret and by address validation.</summary>
 /// <param name="Address">
-/// The peer's Akka address. If foreign-senders is off, every <c>Sender</c> of the peer's messages has this address.
+/// The peer's Akka address. Unless the foreign-senders setting is on, the peer can only send messages whose <c>Sender</c> has
+/// this address.
 /// </param>
 /// <param name="Member">The peer's member ID, or -1 if the peer is not a cluster member.</param>
 /// <param name="Client">

@@ -12,7 +12,7 @@ namespace Firecloud.Transport.Management;
 public sealed record PeerReachable(Address Peer);
 
 /// <summary>
-/// Published on the event stream when no round trip to a peer completes within unreachable-after, or when the session with the
+/// Published on the event stream when a peer does not respond within the unreachable-after timeout, or when the session with the
 /// peer ends.
 /// </summary>
 /// <param name="Peer">The Akka address of the peer.</param>
@@ -20,8 +20,8 @@ public sealed record PeerReachable(Address Peer);
 public sealed record PeerUnreachable(Address Peer, TimeSpan SilentFor);
 
 /// <summary>
-/// Published on the event stream when a peer becomes suspected and when it responds again. A peer is suspected if no round trip
-/// completes within suspect-after. A <see cref="PeerUnreachable"/> event also ends the suspicion.
+/// Published on the event stream when a peer is suspected of having failed, and when it responds again. A peer is suspected if it
+/// does not respond within the suspect-after timeout. A <see cref="PeerUnreachable"/> event also ends the suspicion.
 /// </summary>
 /// <param name="Peer">The Akka address of the peer.</param>
 /// <param name="Suspected">True if the peer is now suspected, and false if the suspicion has ended.</param>
@@ -84,7 +84,7 @@ internal sealed record GetStatistics(Action<TransportStatistics> Callback);
 internal sealed record RenewSession(Address Peer);
 
 /// <summary>A management command that replaces the list of cluster members.</summary>
-/// <param name="Names">The lowercase host:port names, indexed by member ID. The name of a vacant slot is empty.</param>
+/// <param name="Names">The lowercase host:port names, indexed by member ID. An unused ID has an empty name.</param>
 internal sealed record SetMembers(IReadOnlyList<string> Names);
 
 /// <summary>A test command that simulates a process crash by closing the socket immediately without notifying any peer.</summary>

@@ -64,7 +64,7 @@ public sealed record TransportStatistics(Address LocalAddress, IReadOnlyList<Pee
     /// <summary>Gets the number of datagrams dropped because their session is unknown.</summary>
     public long UnknownSession { get; init; }
 
-    /// <summary>Gets the number of text datagrams received, which start with "GET [" or "PUT [".</summary>
+    /// <summary>Gets the number of received plain-text request datagrams, which start with "GET [" or "PUT [".</summary>
     public long TextDatagrams { get; init; }
 
     /// <summary>Gets the number of exceptions thrown by the text datagram handler.</summary>
@@ -91,7 +91,7 @@ public sealed record TransportStatistics(Address LocalAddress, IReadOnlyList<Pee
     /// <summary>Gets the number of relay datagrams dropped because their source, destination or route was invalid.</summary>
     public long RelayRefused { get; init; }
 
-    /// <summary>Gets the number of datagrams that were not relayed because relay-rate was exceeded.</summary>
+    /// <summary>Gets the number of datagrams that were not relayed because the relay-rate limit was exceeded.</summary>
     public long RelayRateLimited { get; init; }
 
     /// <summary>Gets the number of datagrams that this node received through a relay.</summary>
@@ -108,7 +108,7 @@ public sealed record TransportStatistics(Address LocalAddress, IReadOnlyList<Pee
     /// <summary>Gets the number of times that the route to a member changed.</summary>
     public long RouteChanges { get; init; }
 
-    /// <summary>Gets the number of times that a peer was suspected, including false suspicions.</summary>
+    /// <summary>Gets the number of times that a peer was suspected of having failed, including false positives.</summary>
     public long Suspicions { get; init; }
 
     /// <summary>Gets the number of unexpected exceptions caught in the transport. Each exception is also logged.</summary>
@@ -135,7 +135,7 @@ public sealed record PeerStatistics(Address? Peer, string EndPoint)
     /// </summary>
     public int Sessions { get; init; }
 
-    /// <summary>Gets the peer's authenticated name from client-secrets, or null if the peer is not a client.</summary>
+    /// <summary>Gets the client's name from the client-secrets setting, or null if the peer is not a client.</summary>
     public string? Client { get; init; }
 
     /// <summary>

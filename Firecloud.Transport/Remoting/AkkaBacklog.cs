@@ -14,7 +14,7 @@ internal sealed class AkkaBacklog
     private long _bytes;
 
     /// <summary>
-    /// Gets whether Akka has written all queued frames. If so, a new frame can use the fast path without being reordered.
+    /// Gets whether Akka has written all queued frames. If so, a new frame can bypass Akka without overtaking earlier frames.
     /// </summary>
     public bool IsEmpty => _last is null;
 

@@ -27,7 +27,7 @@ internal sealed class AssociationChannel(LinkBudget budget, SendPump pump, Actio
     /// <param name="association">An association of this link.</param>
     /// <param name="message">The message, which must not be modified afterwards.</param>
     /// <param name="isFrame">
-    /// True if <see cref="FrameEnvelope.Write"/> created the message. The calling thread then sends the message unless another
+    /// True if the message bypasses Akka.Remote. In that case, the calling thread sends the message itself unless another
     /// thread is already sending.
     /// </param>
     public bool Write(Association association, ReadOnlyMemory<byte> message, bool isFrame)

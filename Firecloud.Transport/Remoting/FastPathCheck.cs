@@ -6,7 +6,7 @@ using Firecloud.Transport.Common;
 
 namespace Firecloud.Transport.Remoting;
 
-/// <summary>Compares the fast path with Akka.Remote's own codec, without any network traffic.</summary>
+/// <summary>Verifies, without network traffic, that the transport encodes envelopes exactly as Akka.Remote does.</summary>
 /// <param name="system">An actor system whose remoting has started.</param>
 /// <param name="codec">The codec to compare with.</param>
 internal sealed class FastPathCheck(ExtendedActorSystem system, IAkkaCodec codec)
@@ -40,7 +40,7 @@ internal sealed class FastPathCheck(ExtendedActorSystem system, IAkkaCodec codec
     /// <returns>A description of the first mismatch, or null if there is none.</returns>
     public string? FindMismatch()
     {
-        // These sizes need length prefixes of one, two and three bytes.
+        // Test payload sizes whose protobuf length prefixes take one, two and three bytes.
         foreach (var size in (int[])[1, 200, 20_000])
         {
             var content = new byte[size];
@@ -55,7 +55,7 @@ internal sealed class FastPathCheck(ExtendedActorSystem system, IAkkaCodec codec
         foreach (var control in codec.EncodeControlMessages())
         {
             if (FrameEnvelope.IsForActor(control) || FrameEnvelope.TryRead(control, out _))
-                return "a control message of Akka.Remote looks like a message for an actor";
+                return "the fast path mistakes an Akka.Remote control message, such as a heartbeat, for an actor message";
         }
         return null;
     }

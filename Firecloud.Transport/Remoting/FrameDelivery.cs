@@ -9,7 +9,7 @@ namespace Firecloud.Transport.Remoting;
 /// <param name="fastPath">The fast path of the local actor system.</param>
 internal sealed class FrameDelivery(FrameFastPath fastPath)
 {
-    private const int CacheSize = 4; // Enough for the replica and coordinator actors of a node, with spare entries.
+    private const int CacheSize = 4; // The cache only needs to hold a few actors, such as a node's replica and coordinator.
 
     private readonly (byte[] Path, IActorRef Actor)[] _receivers = new (byte[], IActorRef)[CacheSize];
     private readonly (byte[] Path, IActorRef Actor)[] _senders = new (byte[], IActorRef)[CacheSize];

@@ -43,8 +43,8 @@ internal sealed class FrameRef(FrameFastPath fastPath, IActorRef actor) : ActorR
         }
         if (TryWrite(frame.Bytes.Span, sender))
             return;
-        // Without an association, there is no notification when Akka writes this frame. In that case, use a new backlog that
-        // never empties. This forces the next frame through Akka as well, which preserves the order.
+        // Without an association, this class cannot detect when Akka has written the frame. In that case, use a backlog that
+        // never becomes empty, so that the next frame also goes through Akka and cannot overtake this frame.
         var backlog = fastPath.FindHandle(actor.Path.Address)?.Backlog ?? new AkkaBacklog();
         backlog.Send(actor, new Frame(frame.Bytes), sender);
         _backlog = backlog;

@@ -224,7 +224,7 @@ internal sealed class MessageGuard(MessagePermissions permissions, Address peer)
     }
 
     // Field 1 holds an acknowledgement of system messages, and field 2 holds the message envelope. Acknowledgements are rejected,
-    // because a false one would make Akka abandon the peer. The exception is the empty acknowledgement, which every peer sends
+    // because an invalid one would make Akka disconnect the peer. The empty acknowledgement is allowed, because peers send it
     // when a session restarts.
     private MessageError CheckContainer(ReadOnlySpan<byte> container)
     {

@@ -149,8 +149,8 @@ internal sealed class UdpAssociationHandle : AssociationHandle, IAssociationSink
 
     public void OnClosed()
     {
-        // Report Unknown because it preserves Akka's resend state. Shutdown would discard that state, and Quarantined would block
-        // the peer.
+        // Use the reason Unknown so that Akka keeps its resend buffer. The reason Shutdown would discard that buffer, and the
+        // reason Quarantined would block the peer.
         var disassociated = new Disassociated(DisassociateInfo.Unknown);
         _fastPath.Remove(this);
         lock (_gate)

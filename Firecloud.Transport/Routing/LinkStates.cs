@@ -60,7 +60,9 @@ internal sealed class LinkStates
 
     public bool IsUp(int from, int to) => _upSinceUs[(from * Count) + to] != Down;
 
-    /// <summary>Returns true if a link is stable: it has been up for the hold-down time, or it has never failed.</summary>
+    /// <summary>
+    /// Returns true if a link has never failed, or has stayed up for <see cref="RouteSettings.HoldDownUs"/> since it recovered.
+    /// </summary>
     public bool IsStable(int from, int to, long nowUs) =>
         IsUp(from, to) && nowUs - _upSinceUs[(from * Count) + to] >= _settings.HoldDownUs;
 
@@ -108,8 +110,8 @@ internal sealed class LinkStates
             return false;
         if (!sameBoot)
         {
-            // The member has restarted. Its inbound links count as new rather than recovered, so the hold-down time does not
-            // apply.
+            // The member has restarted, so treat its inbound links as new. A new link is used immediately, whereas a recovered
+            // link must first stay up for a while.
             for (var from = 0; from < Count; from++)
                 _wasUp[(from * Count) + member] = false;
         }
@@ -173,7 +175,7 @@ internal sealed class LinkStates
         return nextUs;
     }
 
-    // A report expires after two link timeouts, because it may be forwarded twice and a probe may be lost on each hop.
+    // A link-state report stays valid for twice the link timeout, because it may be forwarded twice and be lost on each hop.
     private long ExpiryUs(int member) => 2 * _linkTimeoutUs[member];
 
     // Scales the link timeout so that the same number of probes may be lost at any probe interval.

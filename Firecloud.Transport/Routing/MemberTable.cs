@@ -34,7 +34,7 @@ internal sealed class MemberTable
         _listHash = (int)(hash & 0x7FF);
     }
 
-    /// <summary>Gets the "host:port" name of each member, indexed by member ID. The name of a vacant slot is empty.</summary>
+    /// <summary>Gets the "host:port" name of each member, indexed by member ID. An unused ID has an empty name.</summary>
     public IReadOnlyList<string> Names { get; }
 
     /// <summary>Gets the member ID of this node.</summary>

@@ -25,21 +25,21 @@ internal sealed class RelayPolicy(int self, long bytesPerSecond)
     private long _refilledAtUs = long.MinValue;
 
     /// <summary>Returns the member ID of a datagram's next hop.</summary>
-    /// <param name="hops">The hops field of the header, which must not be <see cref="RoutePath.Arrived"/>.</param>
+    /// <param name="hops">The remaining route from the header, which must not be <see cref="RoutePath.Arrived"/>.</param>
     /// <param name="destination">The member ID of the final destination.</param>
     public static int GetNextHop(byte hops, int destination) =>
         hops == RoutePath.LastRelay ? destination : hops - RoutePath.SecondRelayBase;
 
-    /// <summary>Returns the value of the hops field for the relayed datagram.</summary>
+    /// <summary>Returns the remaining route to write into the header of a datagram before it is relayed.</summary>
     public static byte GetNextHopsField(byte hops) => hops == RoutePath.LastRelay ? RoutePath.Arrived : RoutePath.LastRelay;
 
     /// <summary>Decides whether to relay a datagram that is addressed to another member.</summary>
     /// <param name="kind">The datagram kind from the header.</param>
-    /// <param name="hops">The hops field from the header.</param>
+    /// <param name="hops">The header field that encodes the remaining route.</param>
     /// <param name="source">The ID of the member from whose address the datagram arrived, or -1 for a non-member.</param>
     /// <param name="origin">The ID of the member that created the datagram, or -1 for a non-member.</param>
     /// <param name="destination">The ID of the destination member, or -1 for a non-member.</param>
-    /// <param name="memberCount">The number of member slots.</param>
+    /// <param name="memberCount">The length of the member list, including unused IDs.</param>
     /// <param name="length">The size of the datagram in bytes.</param>
     /// <param name="nowUs">The current time in microseconds.</param>
     public RelayDecision Evaluate(

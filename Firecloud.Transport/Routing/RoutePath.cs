@@ -41,7 +41,7 @@ internal readonly record struct RoutePath(sbyte First, sbyte Second)
         : Second < 0 ? 2
         : 3;
 
-    /// <summary>Gets the hops value that the sender writes into the datagram header.</summary>
+    /// <summary>Gets the encoded form of this path, which the sender writes into the header's hops field.</summary>
     public byte Hops =>
         First < 0 ? Arrived
         : Second < 0 ? LastRelay
@@ -118,8 +118,8 @@ internal sealed record RouteTable(
         return count;
     }
 
-    // Adds the direct path, then the paths with one relay, then the paths with two relays. With four members, all possible paths
-    // fit.
+    // Adds the direct path, then the paths with one relay, then the paths with two relays, until the buffer is full. The buffer
+    // holds all possible paths of a cluster with up to four members.
     private void AddAll(Span<RoutePath> paths, ref int count, int member)
     {
         Add(paths, ref count, RoutePath.Direct);

@@ -84,7 +84,7 @@ internal sealed class RoutedNetwork(DatagramSender sender)
     public void OnReceivedFrom(int member) => GetRouter(member)?.OnReceivedFrom(member, MonotonicClock.NowUs);
 
     /// <summary>Sends a datagram over the current route if the peer is a member, and directly otherwise.</summary>
-    /// <param name="datagram">The encrypted or checksummed datagram. This method sets its hops field.</param>
+    /// <param name="datagram">The encrypted or checksummed datagram. This method writes the route into its header.</param>
     /// <param name="to">The peer's address.</param>
     /// <param name="key">The peer's IPv4 address and port, encoded by <see cref="PeerKey"/>.</param>
     /// <param name="selection">The paths to use if the peer is a member.</param>

@@ -40,7 +40,7 @@ internal sealed class Router
 
     /// <summary>Initializes a router without any known links. The first probe is due immediately.</summary>
     /// <param name="self">The member ID of this node.</param>
-    /// <param name="count">The number of member slots, from 1 to <see cref="ProbePayload.MaxMembers"/>.</param>
+    /// <param name="count">The length of the member list, from 1 to <see cref="ProbePayload.MaxMembers"/>.</param>
     /// <param name="settings">The timing parameters of link probing.</param>
     /// <param name="bootId">
     /// The ID of this process. The ID is derived from the start time, so it increases with each restart unless the clock has
@@ -169,7 +169,7 @@ internal sealed class Router
     /// <summary>Dequeues the next route change to report, and returns false if there is none.</summary>
     public bool TryTakeChange(out RouteChange change) => _changes.TryDequeue(out change);
 
-    // Handles a member's probe that echoes this node's own report. The echo confirms the direct link only if the member also
+    // Handles a probe that echoes this node's own link-state report. The echo confirms the direct link only if the member also
     // lists this node among its inbound links. Otherwise, the report may have reached the member indirectly.
     private void OnReportEchoed(int from, in LinkReport localReport)
     {

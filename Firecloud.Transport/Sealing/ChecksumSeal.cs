@@ -25,7 +25,7 @@ internal sealed class ChecksumSeal : ISeal
     private static uint Checksum(ReadOnlySpan<byte> bytes)
     {
         var crc = BitOperations.Crc32C(uint.MaxValue, BinaryPrimitives.ReadUInt16LittleEndian(bytes));
-        crc = BitOperations.Crc32C(crc, (byte)0); // The hops field is treated as 0 because relays modify it.
+        crc = BitOperations.Crc32C(crc, (byte)0); // Checksum the header's route (hops) field as 0, because relays modify it.
         bytes = bytes[(DatagramHeader.HopsOffset + 1)..];
         foreach (var word in MemoryMarshal.Cast<byte, ulong>(bytes))
             crc = BitOperations.Crc32C(crc, word);

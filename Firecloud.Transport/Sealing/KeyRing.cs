@@ -61,7 +61,7 @@ internal sealed class KeyOwner(string name, bool isClient)
 
 internal sealed class KeyRing
 {
-    /// <summary>The maximum number of secrets per owner, which is sufficient for any secret rotation.</summary>
+    /// <summary>The maximum number of secrets that the members or one client may have, for example during a rotation.</summary>
     public const int MaxSecrets = 8;
 
     /// <summary>The maximum total number of client secrets.</summary>

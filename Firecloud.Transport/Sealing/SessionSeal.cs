@@ -19,7 +19,8 @@ internal sealed class SessionSeal : ISeal, IDisposable
     public const long PacketsPerKey = 1L << 22;
 
     /// <summary>
-    /// After a forged packet is detected, this many valid packets are decrypted with the slower method that throws no exceptions.
+    /// The number of valid packets that are decrypted with <see cref="Gcm.TryOpenWithoutException"/> after a forged packet. That
+    /// method is slower for valid packets, but avoids a costly exception for each further forgery.
     /// </summary>
     private const int SafeOpenPacketsAfterForgery = 1_000;
 
@@ -59,8 +60,8 @@ internal sealed class SessionSeal : ISeal, IDisposable
             return DatagramError.WrongKey;
         if (!_window.IsNew(number))
             return DatagramError.Replayed;
-        // Derive the key from the packet number, even if that skips several keys. A long link failure can drop all packets that
-        // used the skipped keys.
+        // The packet number determines the key. Allow the sender to be several key rotations ahead, because all packets in
+        // between may have been lost during a long link failure.
         var key = keys.GetKey(number / PacketsPerKey);
         var opened =
             _safeOpenPacketsLeft > 0

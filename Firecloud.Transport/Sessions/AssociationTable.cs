@@ -40,7 +40,7 @@ internal sealed class AssociationTable
     public long LastUsedUs { get; private set; }
 
     /// <summary>
-    /// Gets whether the session is in use, which means that it is persistent or has associations. The peer's liveness is
+    /// Gets whether the session is in use, because it has associations or is kept open permanently. The peer's liveness is
     /// monitored while the session is in use.
     /// </summary>
     public bool AreInUse => _settings.IsPersistent || _all.Count > 0;
@@ -172,7 +172,7 @@ internal sealed class AssociationTable
         return dropped;
     }
 
-    /// <summary>Aborts the closing associations whose data the peer has not acknowledged within the linger time.</summary>
+    /// <summary>Aborts the closing associations whose remaining data the peer has not acknowledged in time.</summary>
     public void AbortLingering(long nowUs)
     {
         for (var i = _all.Count - 1; i >= 0; i--)
@@ -254,7 +254,7 @@ internal sealed class AssociationIds(bool opensEven)
     /// <summary>Records an association ID that the peer has used.</summary>
     /// <param name="id">An association ID with the peer's parity.</param>
     /// <param name="isNew">True if the peer has not used the ID before.</param>
-    /// <returns>False if the peer has left too many gaps in its IDs.</returns>
+    /// <returns>False if the peer's IDs form too many separate ranges to be tracked.</returns>
     public bool TryRecordPeerId(long id, out bool isNew)
     {
         isNew = _peerIds.Add(id >> 1, (id >> 1) + 1) > 0;

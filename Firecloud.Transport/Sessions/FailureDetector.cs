@@ -16,7 +16,8 @@ namespace Firecloud.Transport.Sessions;
 internal sealed class FailureDetector(SessionSettings settings, ISessionOwner owner, long nowUs)
 {
     /// <summary>
-    /// The number of probe timeouts required before a peer is suspected, so that a single lost packet causes no suspicion.
+    /// The number of retransmission (probe) timeouts after which a peer may be suspected of having failed. The value exceeds one
+    /// so that a single lost packet causes no suspicion.
     /// </summary>
     private const int SuspectAfterProbeTimeouts = 2;
 
@@ -37,7 +38,7 @@ internal sealed class FailureDetector(SessionSettings settings, ISessionOwner ow
 
     /// <summary>
     /// The half-life, in microseconds, with which the suspicion timeout decays after a false suspicion has raised it. The decay
-    /// is slow because garbage collection pauses a loaded process about every ten seconds.
+    /// is slow so that the timeout still covers the peer's next GC pause, which occurs about every ten seconds under load.
     /// </summary>
     private const long FalseSuspicionHalfLifeUs = 20_000_000;
 
@@ -86,7 +87,7 @@ internal sealed class FailureDetector(SessionSettings settings, ISessionOwner ow
             Math.Min(LastRoundTripUs + settings.UnreachableAfterUs, Suspected ? Never : _awaitingAckSinceUs + _suspicionTimeoutUs)
         );
 
-    /// <summary>Restarts the unreachability timeout after an idle period in which no response was expected.</summary>
+    /// <summary>Restarts the failure detection timeout after an idle period in which no response was expected.</summary>
     public void RestartTimeout(long nowUs)
     {
         if (Reachable)
@@ -106,7 +107,7 @@ internal sealed class FailureDetector(SessionSettings settings, ISessionOwner ow
     /// <summary>Records that an ack-eliciting packet was sent.</summary>
     public void OnAckElicitingSent(long nowUs) => _awaitingAckSinceUs = Math.Min(_awaitingAckSinceUs, nowUs);
 
-    /// <summary>Records a round trip of the link probes, which run outside the session.</summary>
+    /// <summary>Records that the peer has confirmed a link probe, which is a heartbeat sent outside the session.</summary>
     /// <returns>
     /// True if the round trip counts as evidence of liveness. A link probe never clears a suspicion or makes an unreachable peer
     /// reachable.

@@ -15,12 +15,12 @@ internal struct FallbackPath()
     private PathSelection _selection = PathSelection.Primary;
     private long _untilUs = long.MinValue;
 
-    /// <summary>Returns the path selection that currently applies to regular datagrams.</summary>
+    /// <summary>Returns the fallback paths while a fallback is active, and the primary path otherwise.</summary>
     public readonly PathSelection GetSelection(long nowUs) => nowUs < _untilUs ? _selection : PathSelection.Primary;
 
     /// <summary>
     /// Chooses the fallback path from the results of an ACK frame. If packets were lost but their redundant copies arrived,
-    /// traffic moves to the path selection that delivered the copies. An acknowledged packet on the primary path ends the
+    /// traffic moves to the paths that delivered the copies. An acknowledged packet on the primary path ends the
     /// fallback.
     /// </summary>
     /// <param name="acked">The packets that the ACK frame newly acknowledged.</param>

@@ -13,7 +13,7 @@ internal enum FrameResult
 /// <summary>Parses the frames of received packets and dispatches them to the components of the session.</summary>
 /// <param name="associations">The association table, which receives STREAM and control frames.</param>
 /// <param name="sent">The sent packet tracker, which receives ACK frames.</param>
-/// <param name="envelope">The packet envelope, which provides the next unused packet number.</param>
+/// <param name="envelope">The source of the next unused packet number, against which ACK frames are validated.</param>
 /// <param name="liveness">The failure detector, which is notified of completed round trips.</param>
 /// <param name="counters">The counters of the session.</param>
 internal sealed class FrameReader(

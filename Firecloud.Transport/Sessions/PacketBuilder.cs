@@ -7,7 +7,7 @@ using Firecloud.Transport.Datagrams;
 namespace Firecloud.Transport.Sessions;
 
 /// <summary>Builds the datagrams of a session, one at a time.</summary>
-/// <param name="envelope">The packet envelope, which adds the header and the packet protection.</param>
+/// <param name="envelope">The component that adds the header to each packet and encrypts or checksums it.</param>
 /// <param name="associations">The association table, which supplies control frames and stream data.</param>
 /// <param name="received">The received packet tracker, which supplies acknowledgements.</param>
 /// <param name="sent">The tracker of sent packets.</param>
@@ -92,7 +92,7 @@ internal sealed class PacketBuilder(
         {
             return sent.ProbeTimeouts > 1 || fallback == PathSelection.All ? PathSelection.All : PathSelection.Both;
         }
-        // Only probe packets use all paths, because duplicating all traffic would worsen congestion.
+        // Only retransmissions after a timeout use all paths, because duplicating regular traffic would worsen congestion.
         return fallback == PathSelection.All ? PathSelection.Primary : fallback;
     }
 
@@ -176,7 +176,7 @@ internal sealed class PacketBuilder(
             var association = all[(_roundRobinIndex + i) % all.Count];
             if (association.State == AssociationState.Opening)
                 continue;
-            // The sender returns lost data one range at a time, so loop until it has no more data or the datagram is full.
+            // Each STREAM frame holds one contiguous range, so add frames until no data is left or the datagram is full.
             while (writer.Remaining >= MinStreamSpaceBytes && association.Sender.HasData)
             {
                 var count = writer.WriteStream(association.Id, association.Sender, out var offset);

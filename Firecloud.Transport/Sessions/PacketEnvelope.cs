@@ -3,9 +3,9 @@ using Firecloud.Transport.Datagrams;
 
 namespace Firecloud.Transport.Sessions;
 
-/// <summary>Adds the header and the packet protection to the payloads of a session. Packet numbers are never reused.</summary>
+/// <summary>Adds a header with a unique packet number to each packet of a session, and encrypts or checksums it.</summary>
 /// <param name="token">The session token.</param>
-/// <param name="seal">The packet protection of the session.</param>
+/// <param name="seal">The cipher or checksum that protects the packets of the session.</param>
 /// <param name="counters">The counters of the session.</param>
 internal sealed class PacketEnvelope(ulong token, ISeal seal, SessionCounters counters)
 {

@@ -51,7 +51,7 @@ internal sealed class SentPackets(
     /// </summary>
     public long DeadlineUs => loss.DeadlineUs;
 
-    /// <summary>Returns the path selection that currently applies to regular datagrams.</summary>
+    /// <summary>Returns the fallback paths while a fallback is active, and the primary path otherwise.</summary>
     public PathSelection GetPathSelection(long nowUs) => _fallbackPath.GetSelection(nowUs);
 
     /// <summary>
@@ -69,7 +69,7 @@ internal sealed class SentPackets(
             path.Mtu.OnProbeSent(packet.Bytes);
     }
 
-    /// <summary>Decrements the probe allowance after a data packet has been built.</summary>
+    /// <summary>Counts a newly built data packet against <see cref="ProbesLeft"/>.</summary>
     public void UseProbe() => ProbesLeft = Math.Max(0, ProbesLeft - 1);
 
     /// <summary>Processes an ACK frame.</summary>

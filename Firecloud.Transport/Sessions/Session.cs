@@ -46,7 +46,7 @@ internal sealed class Session
     /// <param name="peerWindowBytes">
     /// The peer's receive window: the number of stream bytes that it accepts beyond the acknowledged offset.
     /// </param>
-    /// <param name="seal">The packet protection of the session.</param>
+    /// <param name="seal">The cipher or checksum that protects the packets of the session.</param>
     /// <param name="owner">The session owner, which receives incoming associations and reachability changes.</param>
     /// <param name="nowUs">The current time in microseconds.</param>
     public Session(
@@ -77,9 +77,9 @@ internal sealed class Session
         _sent = new SentPackets(loss, _path, _associations, owner, Counters);
         _failureDetector = new FailureDetector(settings, owner, nowUs);
         _keepalive = new Keepalive(settings.KeepaliveUs, nowUs);
-        // Link probes make keep-alives unnecessary, but arrive at about the keep-alive interval. The extra delay prevents a
-        // keep-alive from being sent just before the next probe. The delay is capped to leave time for two keep-alives before the
-        // peer is declared unreachable.
+        // Each confirmed link probe (a heartbeat between members) postpones the next keep-alive. Both have similar intervals, so
+        // add a delay to avoid a needless keep-alive just before the next probe. Cap the delay so that two keep-alives can still
+        // be sent before the peer is declared unreachable.
         _keepaliveExtraDelayUs = Math.Clamp(
             (settings.UnreachableAfterUs - settings.KeepaliveUs) / 2 - settings.KeepaliveUs,
             0,
@@ -91,7 +91,7 @@ internal sealed class Session
 
     public ulong Token => _envelope.Token;
 
-    /// <summary>Gets the packet protection that encrypts and authenticates the datagrams of this session.</summary>
+    /// <summary>Gets the cipher or checksum that protects the datagrams of this session.</summary>
     public ISeal Seal => _envelope.Seal;
 
     /// <summary>
@@ -280,7 +280,7 @@ internal sealed class Session
     public void CompensateForPause(long pauseUs) => _failureDetector.CompensateForPause(pauseUs);
 
     /// <summary>
-    /// Resets the datagram size to the base size after a route change, until a probe confirms the new path MTU. The owner must
+    /// Reduces the datagram size to 1,200 bytes after a route change, until a probe confirms the new path MTU. The caller must
     /// call <see cref="Build"/> afterwards.
     /// </summary>
     public void OnPathChanged() => _path.Mtu.OnPathChanged();

@@ -43,7 +43,7 @@ internal interface ISessionOwner
 
     void OnReachability(bool reachable, TimeSpan silentFor);
 
-    /// <summary>Called when <see cref="Session.Suspected"/> changes while the peer is reachable.</summary>
+    /// <summary>Called when a reachable peer becomes suspected of having failed, and when it responds again.</summary>
     void OnSuspicion(bool suspected);
 
     /// <summary>Called on a probe timeout, which indicates that the peer is slow or its port is closed.</summary>

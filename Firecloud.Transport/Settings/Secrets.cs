@@ -32,7 +32,7 @@ internal static class Secrets
     /// attacker who captures one datagram can run an offline brute-force attack.
     /// </summary>
     /// <param name="secret">The secret to check.</param>
-    /// <returns>A description of the weakness to append to the secret's name, or null if the secret is acceptable.</returns>
+    /// <returns>The reason why the secret is weak, for use in an error message, or null if the secret is acceptable.</returns>
     public static string? FindWeakness(string secret)
     {
         ArgumentNullException.ThrowIfNull(secret);

@@ -10,7 +10,7 @@ internal sealed class UdpSocket : IDisposable
 {
     private const int LevelSocket = 1; // SOL_SOCKET on Linux.
     private const int SendBufferForce = 32; // SO_SNDBUFFORCE can exceed net.core.wmem_max and requires CAP_NET_ADMIN.
-    private const int ReceiveBufferForce = 33; // SO_RCVBUFFORCE
+    private const int ReceiveBufferForce = 33; // SO_RCVBUFFORCE can exceed net.core.rmem_max and requires CAP_NET_ADMIN.
 
     private const int LevelIp = 0; // IPPROTO_IP
     private const int MtuDiscover = 10; // IP_MTU_DISCOVER

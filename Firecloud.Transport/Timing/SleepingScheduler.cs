@@ -19,7 +19,7 @@ public sealed class SleepingScheduler(Config config, ILoggingAdapter log)
         IDateTimeOffsetNowTimeProvider,
         IDisposable
 {
-    // Used as a concurrent set. The values are ignored.
+    // The scheduled jobs. The dictionary serves as a concurrent set, so its values are ignored.
     private readonly ConcurrentDictionary<Job, bool> _jobs = new();
     private volatile bool _isDisposed;
 

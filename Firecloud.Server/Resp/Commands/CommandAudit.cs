@@ -12,8 +12,8 @@ internal static class CommandAudit
     /// <param name="error">The first error in the command's response, or null if the command succeeded.</param>
     public static void Log(CommandCall call, string? error)
     {
-        // If EXEC ended without running its queued commands one by one, audit each of them with the error of EXEC. If EXEC
-        // returned no error, the watched key has changed, so audit the commands as aborted.
+        // If EXEC aborted the transaction, its queued commands have not been audited yet, so audit each of them with the error
+        // that EXEC returned. An abort caused by a change to the watched key returns no error, so it is audited as EXECABORT.
         if (call.Session.Executing is { } commands)
         {
             call.Session.Executing = null;

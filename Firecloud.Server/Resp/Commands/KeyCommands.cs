@@ -57,7 +57,7 @@ internal static class KeyCommands
             Keys = KeyPositions.One,
             Summary =
                 "Deletes a key if its value or digest equals (IFEQ, IFDEQ) or differs from (IFNE, IFDNE) the argument. Returns 1 if the key was deleted, and 0 otherwise.",
-            Differences = "This command requires Redis 8.4 or later.",
+            Differences = "Redis has this command only in version 8.4 and later.",
             Plan = DeleteIf,
         },
         new("EXISTS", -2, Read | Fast)

@@ -89,8 +89,8 @@ internal static class ScriptCommands
         var set = time.ApplyTo(CreateUpdate(UpdateCondition.Absent, UpdateChange.Set, holder));
         while (true)
         {
-            // The emulated script is still atomic. The loop ends as soon as an operation changes the key, and that single
-            // operation has the same effect as the whole script.
+            // This loop may run several operations, but the script remains atomic because at most one of them changes the key.
+            // That single operation has the same effect as the whole script.
             var renewed = await call.RunAsync(key, renew);
             if (script == KnownScript.ExpireIfEqual || renewed is not { Kind: ResultKind.Done, Outcome: Outcome.NotMatched })
                 return RespondWithApplied(call, renewed);

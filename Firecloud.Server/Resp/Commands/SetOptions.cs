@@ -47,8 +47,8 @@ internal sealed class SetOptions
     }
 
     /// <summary>
-    /// True if a successful SET implies what the previous value was. With NX, the key did not exist. With IFEQ, the key had the
-    /// expected value.
+    /// True if the previous value can be inferred from the success of the SET. With NX, the key did not exist. With IFEQ, the key
+    /// had the expected value.
     /// </summary>
     public bool ConditionImpliesPreviousValue => Condition is UpdateCondition.Absent or UpdateCondition.ValueEquals;
 

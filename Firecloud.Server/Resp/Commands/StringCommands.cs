@@ -51,7 +51,7 @@ internal static class StringCommands
                 "Sets the value of a key. The write can be conditional on the key not existing (NX), on the key existing (XX), or on its current value or digest being equal to "
                 + "(IFEQ, IFDEQ) or different from (IFNE, IFDNE) the argument. Returns OK, or null if the condition fails. With GET, returns the previous value instead. "
                 + "Without EX, PX, EXAT, PXAT or KEEPTTL, the key does not expire.",
-            Differences = "IFEQ, IFNE, IFDEQ and IFDNE require Redis 8.4 or later.",
+            Differences = "Redis has IFEQ, IFNE, IFDEQ and IFDNE only in version 8.4 and later.",
             Plan = Set,
         },
         new("SETEX", 4, Write)
@@ -128,7 +128,7 @@ internal static class StringCommands
             Keys = KeyPositions.One,
             Summary =
                 "Returns the XXH3 digest of a value as 16 hexadecimal digits, for use with SET and DELEX. Returns null if the key does not exist.",
-            Differences = "This command requires Redis 8.4 or later.",
+            Differences = "Redis has this command only in version 8.4 and later.",
             Plan = Digest,
         },
         new("MGET", -2, Read | Fast)

@@ -18,8 +18,8 @@ internal sealed record WatchedKey(Key Key, EntryVersion? Version);
 /// <summary>The commands that a client has queued between MULTI and EXEC.</summary>
 internal sealed class QueuedCommands
 {
-    // The command definition that the audit log sees while a command is being queued. It has no flags, so the command is not
-    // audited until EXEC runs it.
+    // A placeholder definition that is passed to the audit log when a command is queued. The placeholder has no write or admin
+    // flag, so the command is not audited until EXEC runs it.
     private static readonly CommandSpec Queued = new("QUEUED", -1, CommandFlags.None) { Summary = "", Group = "" };
 
     private readonly List<CommandCall> _calls = [];

@@ -59,8 +59,8 @@ internal sealed class RespRequest : PendingRequest
     /// </summary>
     public string? Error => Failure ?? (HasWrongType ? RespErrors.WrongType : null);
 
-    // True if the key holds a different type than the command requires. The outcome NotANumber means either a wrong type or an
-    // increment of a non-numeric value, so for increments the value's type is checked as well.
+    // True if the key holds a different type than the command requires. The store reports NotANumber both for a wrong type and
+    // for an increment of a non-numeric string. For increments, the value's type is inspected to distinguish the two cases.
     private bool HasWrongType
     {
         get
@@ -288,8 +288,8 @@ internal sealed class RespBatch(FirecloudNode node, long maxBytes, ClientMemoryA
             _completion!.TrySetResult();
     }
 
-    // The state of one key's request chain: the index of its first request in the list of initial requests, and its last two
-    // requests.
+    // Tracks the requests for one key, which run in sequence. Holds the index of the key's first request in _initialRequests, and
+    // the key's last two requests.
     private struct KeyChain
     {
         public int FirstIndex;

@@ -160,7 +160,8 @@ internal sealed class RespConnection
         }
     }
 
-    // Called on a thread pool thread when the client is evicted. Cancels all pending waits, so that the connection can close.
+    // Called on a thread pool thread when the client is evicted to free memory. Cancels all pending waits, so that the connection
+    // can close.
     private void OnEvicted()
     {
         _eviction.Cancel();
@@ -188,8 +189,8 @@ internal sealed class RespConnection
             {
                 if (evictionError is null)
                 {
-                    // Await the batch here rather than in a helper method, which would allocate a state machine for every batch.
-                    // The other two calls usually complete synchronously.
+                    // Do not move these three calls into an async helper method. Batch.RunAsync usually completes asynchronously,
+                    // so the helper would allocate a state machine for every batch.
                     await ExecuteAsync();
                     await Batch.RunAsync();
                     await WriteResponsesAsync();
@@ -326,8 +327,8 @@ internal sealed class RespConnection
         }
     }
 
-    // Throws if the client was evicted. No further responses may be written to it, because eviction can discard the values that
-    // they need.
+    // Throws if the client was evicted to free memory. No further responses may be written, because eviction can discard the
+    // values that those responses would contain.
     private void ThrowIfEvicted()
     {
         if (MemoryAccount.IsEvicted)

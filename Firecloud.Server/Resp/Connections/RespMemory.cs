@@ -61,7 +61,8 @@ internal sealed class RespMemory(long limit)
             .MaxBy(g => g.Bytes)!
             .Accounts.MaxBy(h => h.Bytes)!;
 
-    // An account belongs to a group only while its usage is above zero.
+    // Adds bytes to a client's usage. The account is a member of the group for its user and address only while its usage is
+    // above zero.
     private void Add(ClientMemoryAccount account, long bytes)
     {
         var group = account.Group ??= GetOrAddGroup((account.User, account.Address));

@@ -207,7 +207,7 @@ internal sealed class RespServer : IAsyncDisposable
     public void LogOut(ConnectionSlot slot)
     {
         Limiter.LogOut(slot, Time.MonotonicMs(), out var evicted);
-        CloseUnauthenticated(evicted, "the limit firecloud.resp.max-unauthenticated-connections was exceeded");
+        CloseUnauthenticated(evicted, "too many clients are waiting to log in (firecloud.resp.max-unauthenticated-connections)");
     }
 
     /// <summary>Logs a rate-limited warning that a client sent an HTTP request to the Redis port.</summary>
@@ -234,7 +234,7 @@ internal sealed class RespServer : IAsyncDisposable
     {
         TcpProgress.EnableKeepAlive(context.Features.Get<IConnectionSocketFeature>()?.Socket, Settings.KeepAliveMs);
         var slot = Limiter.Acquire(context, Time.MonotonicMs(), out var evicted);
-        CloseUnauthenticated(evicted, "the limit firecloud.resp.max-unauthenticated-connections was exceeded");
+        CloseUnauthenticated(evicted, "too many clients are waiting to log in (firecloud.resp.max-unauthenticated-connections)");
         context.Features.Set(slot);
         try
         {
@@ -336,13 +336,16 @@ internal sealed class RespServer : IAsyncDisposable
     {
         var now = Time.MonotonicMs();
         foreach (var slot in Limiter.GetUnauthenticatedBefore(now - Settings.LoginTimeoutMs))
-            CloseUnauthenticated(slot, "the client did not log in within firecloud.resp.login-timeout");
+            CloseUnauthenticated(
+                slot,
+                $"the client did not log in within {Settings.LoginTimeoutMs} ms (firecloud.resp.login-timeout)"
+            );
         if (Settings.IdleTimeoutMs == 0)
             return;
         foreach (var client in _clients.Values.Where(c => c.IsWaiting && c.Session.LastActivityMs < now - Settings.IdleTimeoutMs))
         {
             if (!client.Notifications.IsListening)
-                client.Abort("The connection was idle for longer than firecloud.resp.idle-timeout.");
+                client.Abort($"The connection was idle for over {Settings.IdleTimeoutMs} ms (firecloud.resp.idle-timeout).");
         }
     }
 
@@ -362,8 +365,9 @@ internal sealed class RespServer : IAsyncDisposable
         var builder = WebApplication.CreateEmptyBuilder(new WebApplicationOptions());
         builder.Services.AddSingleton<IHostLifetime, NoOpHostLifetime>();
         builder.Services.AddLogging();
-        // Inline scheduling serves a client on the thread that received its socket event, which is safe because the server never
-        // blocks. Allocating the buffer before data arrives saves one system call per read, at a cost of 4 KiB per idle client.
+        // Serve each client directly on the thread that received its socket event. This is safe because the server never blocks.
+        // Also allocate the receive buffer before data arrives, which saves one system call per read but costs 4 KiB per idle
+        // client.
         builder
             .WebHost.UseKestrelCore()
             .UseSockets(sockets =>

@@ -243,7 +243,7 @@ internal sealed class ClientNotifications(RespConnection connection, Action wake
         // Redis pub/sub has no message that reports missed changes, so disconnect the subscriber instead. Redis clients assume
         // that they have missed messages after a lost connection, and subscribe again.
         if (_channels.ContainsValue(prefix) || _patterns.ContainsValue(prefix))
-            Disconnect("The client's subscriptions may have missed changes.");
+            Disconnect("The client may have missed key change notifications and must reconnect and subscribe again.");
     }
 
     private void OnChange(string prefix, byte[] key, in WatchEvent watchEvent)

@@ -65,7 +65,7 @@ internal sealed class KeyWatches(Func<FirecloudClient> client, TimeProvider time
     /// <param name="prefixes">The key prefixes to add.</param>
     /// <returns>
     /// Null on success, or the error for the client. After a successful call, the subscriber receives every subsequent change, or
-    /// a gap event if changes were missed.
+    /// an event that reports that changes may have been missed.
     /// </returns>
     public async Task<string?> SubscribeAsync(IKeySubscriber subscriber, IReadOnlySet<string> prefixes)
     {
@@ -78,7 +78,7 @@ internal sealed class KeyWatches(Func<FirecloudClient> client, TimeProvider time
             string[] added = [.. prefixes.Where(p => !ownedPrefixes.ContainsKey(p))];
             var count = ownedPrefixes.Count + added.Length;
             if (count > MaxPrefixesPerClient)
-                return $"ERR This client would watch {count} prefixes; the limit is {MaxPrefixesPerClient}.";
+                return $"ERR This client would watch {count} prefixes; the limit is {MaxPrefixesPerClient}. Use fewer, shorter key prefixes.";
             var user = new Requester(subscriber.User, null, IsTrusted: false);
             if (_quota.Acquire(user, added, time.MonotonicMs()) is { } reason)
                 return $"ERR {reason}";
@@ -173,8 +173,8 @@ internal sealed class KeyWatches(Func<FirecloudClient> client, TimeProvider time
                 {
                     await foreach (var watchEvent in client().WatchAsync(prefix, Options, stop))
                     {
-                        // The watch has recovered from a failure. Send the subscribers a second gap event, because they may have
-                        // cached keys since the failure was reported.
+                        // The watch has recovered from a failure. Notify the subscribers again that they may have missed changes,
+                        // because they may have cached more keys since the failure was first reported.
                         if (hasFailed)
                             Notify(prefix, Gap);
                         hasFailed = false;

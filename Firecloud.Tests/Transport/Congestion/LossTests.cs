@@ -203,7 +203,7 @@ public class LossTests(ITestOutputHelper output)
     }
 
     [Fact]
-    public void ReorderingThresholds_stay_raised_only_while_spurious_losses_occur()
+    public void Packet_reordering_thresholds_stay_raised_only_while_spurious_losses_keep_occurring()
     {
         var reordering = new ReorderingThresholds();
         reordering.OnLost(10);

@@ -93,7 +93,7 @@ public class DatagramLayoutTests
     }
 
     [Fact]
-    public void Hello_round_trips_at_its_max_size_and_rejects_truncated_input()
+    public void Hello_message_round_trips_at_its_maximum_size_and_rejects_truncated_input()
     {
         var bytes = new byte[Hello.PaddedSize];
         var hello = new Hello(1, 2, 3, 4, 5, new string('a', Hello.MaxAddressLength))

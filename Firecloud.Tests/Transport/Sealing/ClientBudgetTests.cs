@@ -16,7 +16,7 @@ namespace Firecloud.Tests.Transport.Sealing;
 public class ClientBudgetTests
 {
     [Fact]
-    public void ClientBudgets_still_grants_other_clients_a_fair_share_after_one_client_exhausts_the_memory_limit()
+    public void Other_clients_still_get_a_fair_share_of_memory_after_one_client_exhausts_the_limit()
     {
         var budgets = new ClientBudgets(limitBytes: 1_000);
         var owners = Enumerable.Range(0, 2).Select(i => new KeyOwner($"c{i}", isClient: true)).ToArray();
@@ -160,7 +160,7 @@ public class ClientBudgetTests
     }
 
     [Fact]
-    public async Task Transport_evicts_a_link_of_the_client_with_the_most_links_when_the_peer_limit_is_reached()
+    public async Task Transport_evicts_a_connection_of_the_client_with_the_most_connections_at_the_peer_limit()
     {
         await using var node = UdpSystem.Start(
             hocon: ClientSecretTests.NodeHocon(("one", TestSecrets.Old), ("two", TestSecrets.New))

@@ -15,14 +15,14 @@ public class SealCostTests(ITestOutputHelper output)
     [InlineData(64)]
     [InlineData(1_024)]
     [InlineData(16_384)]
-    public void Seals_round_trip_a_series_of_datagrams(int payload) => Measure(payload, count: 200);
+    public void Datagrams_round_trip_through_checksum_and_encryption(int payload) => Measure(payload, count: 200);
 
     [Theory]
     [Trait("Category", "Soak")]
     [InlineData(64)]
     [InlineData(1_024)]
     [InlineData(16_384)]
-    public void Benchmark_reports_the_time_to_seal_and_open_one_datagram(int payload) => Measure(payload, count: 20_000);
+    public void Benchmark_reports_the_time_to_protect_and_verify_one_datagram(int payload) => Measure(payload, count: 20_000);
 
     private void Measure(int payload, int count)
     {

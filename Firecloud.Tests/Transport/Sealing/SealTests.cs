@@ -109,7 +109,7 @@ public class SealTests
     [Theory]
     [InlineData(true)]
     [InlineData(false)]
-    public void Seal_detects_any_flipped_bit_outside_the_hops_field(bool handshake)
+    public void Decryption_detects_any_flipped_bit_outside_the_hop_count(bool handshake)
     {
         var ring = CreateKeyRing(NewSecret, OldSecret);
         ISeal sender = handshake ? new HandshakeSeal(ring) : CreateSessionSeal(ring, NewAgreement());
@@ -201,7 +201,7 @@ public class SealTests
     }
 
     [Fact]
-    public void SessionSeal_of_a_member_accepts_any_member_secret_but_no_client_secret()
+    public void Session_with_a_member_accepts_any_member_secret_but_no_client_secret()
     {
         var (one, two) = (CreateKeyRing(OldSecret, NewSecret), CreateKeyRing(NewSecret, OldSecret));
         using var a = new SessionSeal(one.Members[0], NewAgreement());
@@ -277,7 +277,7 @@ public class SealTests
     }
 
     [Fact]
-    public void SessionSeal_seals_and_opens_without_allocating()
+    public void SessionSeal_encrypts_and_decrypts_without_allocating()
     {
         var ring = CreateKeyRing(OldSecret);
         using var sender = CreateSessionSeal(ring, NewAgreement());
@@ -294,7 +294,7 @@ public class SealTests
     }
 
     [Fact]
-    public void Seals_reject_forged_datagrams_without_allocating_per_datagram()
+    public void Decryption_rejects_forged_datagrams_without_allocating_per_datagram()
     {
         var ring = CreateKeyRing(OldSecret);
         var handshake = new HandshakeSeal(ring);
@@ -327,7 +327,7 @@ public class SealTests
 
     internal static SessionSeal CreateSessionSeal(KeyRing ring, KeyAgreement agreement) => new(ring.Members[0], agreement);
 
-    // Creates a new key agreement. Seals cannot share one, because disposing a seal erases the agreement's shared secret.
+    // Creates a new key agreement. Each SessionSeal needs its own, because Dispose erases the agreement's shared secret.
     internal static KeyAgreement NewAgreement(ulong boot = 1, ulong number = 2, ulong peerBoot = 3, ulong peerNumber = 4) =>
         new(
             [.. Enumerable.Repeat((byte)7, Bytes32.Size)],

@@ -18,7 +18,7 @@ public class SecretRotationRelayTests(ITestOutputHelper output)
     [Theory]
     [InlineData(New + "," + Old, Old)]
     [InlineData(Old + "," + New, New)]
-    public async Task Node_with_only_one_of_two_secrets_relays_between_nodes_that_have_both(
+    public async Task Node_relays_traffic_during_a_secret_rotation_even_if_it_has_only_one_of_the_two_secrets(
         string endpointSecrets,
         string relaySecrets
     )

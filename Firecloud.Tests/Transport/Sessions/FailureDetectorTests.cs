@@ -121,7 +121,7 @@ public class FailureDetectorTests
     }
 
     [Fact]
-    public void FailureDetector_stops_trusting_link_probes_when_the_session_itself_is_silent_for_too_long()
+    public void FailureDetector_declares_a_silent_session_unreachable_even_if_link_probes_still_arrive()
     {
         Assert.True(_detector.OnLinkProbeConfirmed(StartUs + 900_000));
         Assert.Equal(StartUs + 900_000, _detector.LastRoundTripUs);

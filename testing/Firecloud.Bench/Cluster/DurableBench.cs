@@ -67,7 +67,7 @@ internal static class DurableBench
         {
             var sum = Median(concurrentSyncMs) + Median(memory[callers]);
             PrintLine(
-                $"{callers, 3} callers: put latency {Median(memory[callers]):f2} ms in memory, {Median(disk[callers]):f2} ms on disk; ratio {Median(disk[callers]) / sum:f2} to one concurrent sync plus one in-memory put ({sum:f2} ms)"
+                $"{callers, 3} callers: put latency {Median(memory[callers]):f2} ms in memory, {Median(disk[callers]):f2} ms on disk, which is {Median(disk[callers]) / sum:f2} times the combined latency of a disk sync and an in-memory put ({sum:f2} ms)"
             );
         }
         return 0;

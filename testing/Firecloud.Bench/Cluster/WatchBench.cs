@@ -79,8 +79,8 @@ internal static class WatchBench
     {
         using var directory = new WorkDirectory();
         using var stop = new CancellationTokenSource();
-        await using var watched = await FirecloudServers.StartAsync(directory.CreateSubdirectory("watched"), onDisk: false);
-        await using var other = await FirecloudServers.StartAsync(directory.CreateSubdirectory("other"), onDisk: false);
+        await using var watched = await FirecloudNodes.StartAsync(directory.CreateSubdirectory("watched"), onDisk: false);
+        await using var other = await FirecloudNodes.StartAsync(directory.CreateSubdirectory("other"), onDisk: false);
         // The timeout is long because eight nodes are JIT-compiling concurrently.
         var clientOptions = new FirecloudClientOptions { ConnectTimeout = TimeSpan.FromSeconds(30) };
         var all = new FirecloudClient[2 * clients];
@@ -99,7 +99,7 @@ internal static class WatchBench
             await client.DisposeAsync();
         Console.WriteLine(table.ToMarkdown());
 
-        static async Task<double> MeasureCpuPercentAsync(FirecloudServers nodes)
+        static async Task<double> MeasureCpuPercentAsync(FirecloudNodes nodes)
         {
             var before = nodes.Servers.Sum(s => s.CpuSeconds);
             await Task.Delay(IdleTime);

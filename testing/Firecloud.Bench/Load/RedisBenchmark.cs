@@ -24,7 +24,7 @@ internal sealed class RedisBenchmark(string command, int clients)
     public async Task<double> RunAsync(int[] ports, TimeSpan time)
     {
         // Preload before every run. The nodes are paused while other stores are measured, and after a pause the first write to
-        // each key needs an extra Prepare round.
+        // each key needs an extra round trip (the Paxos Prepare phase).
         await FillAsync(ports[0]);
         if (_perSecond == 0)
             _perSecond = await RunAsync(ports, 100 * clients);

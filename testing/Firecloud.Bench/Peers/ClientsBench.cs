@@ -47,7 +47,7 @@ internal static class ClientsBench
     private static async Task<int> RunAsync(int callers, int rounds)
     {
         using var directory = new WorkDirectory();
-        await using var servers = await FirecloudServers.StartAsync(directory.Path, onDisk: false);
+        await using var servers = await FirecloudNodes.StartAsync(directory.Path, onDisk: false);
         await using var firecloud = await FirecloudClient.ConnectAsync(servers.Addresses[0]);
         await using var redis = await ConnectionMultiplexer.ConnectAsync(
             string.Create(CultureInfo.InvariantCulture, $"127.0.0.1:{servers.RespPorts[0]}")
@@ -112,6 +112,6 @@ internal static class ClientsBench
     private static void EnsureSucceeded(bool isDone)
     {
         if (!isDone)
-            throw new SetupException("A benchmark operation failed.");
+            throw new SetupException("The benchmark was stopped because an operation failed. Check the health of the nodes.");
     }
 }

@@ -55,7 +55,7 @@ internal static class ComparisonRunner
             {
                 var contender = contenders[(round + i) % contenders.Length];
                 // Preload the store each time it is resumed, so that every round starts in the same state. Otherwise Firecloud
-                // would need an extra Prepare round for each key after the pause.
+                // would need an extra round trip (the Paxos Prepare phase) for each key after the pause.
                 if (!contender.StopsAfterEachRun)
                     await FillAsync(await stores.ActivateAsync(contender), contender, cases);
                 foreach (var (workload, _) in cases.Where(e => e.Contenders.Contains(contender)))

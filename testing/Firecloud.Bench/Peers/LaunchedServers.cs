@@ -38,7 +38,7 @@ internal sealed class LaunchedServers(ProcessCluster cluster, int[] respPorts, i
     /// <summary>Waits until every node has completed a put, and returns the seconds since the script was started.</summary>
     public async Task<double> SecondsToServeAsync()
     {
-        await FirecloudServers.WaitUntilServingAsync("scripts/launch.sh", Servers, respPorts);
+        await FirecloudNodes.WaitUntilServingAsync("scripts/launch.sh", Servers, respPorts);
         return sinceLaunch.Elapsed.TotalSeconds;
     }
 

@@ -35,7 +35,7 @@ internal static class RatioTable
         return table;
     }
 
-    /// <summary>Builds a table with the absolute value of a metric for each contender and workload.</summary>
+    /// <summary>Builds a table with the absolute value of a metric for each store and workload.</summary>
     public static Table Absolute(IReadOnlyList<Result> results, Func<Result, string> format)
     {
         Contender[] contenders = [.. Contender.All.Where(c => results.Any(r => r.Contender == c))];

@@ -53,7 +53,7 @@ internal static class ReplaceBench
     private static async Task<int> RunAsync(int keys, int clients, bool onDisk, CancellationToken stop)
     {
         using var directory = new WorkDirectory();
-        await using var servers = await FirecloudServers.StartAsync(directory.Path, onDisk);
+        await using var servers = await FirecloudNodes.StartAsync(directory.Path, onDisk);
         await using var peer = new FirecloudResp(servers, servers.RespPorts[..ReplacedSlot]);
         var load = new Workload { Keys = keys, Clients = clients };
         PrintLine($"Preloading {keys:n0} keys with {load.Bytes} B values…");

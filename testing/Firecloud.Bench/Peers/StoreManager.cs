@@ -68,7 +68,7 @@ internal sealed record Contender(string Id, string Title, bool Durable)
         IsMonitored = true,
     };
 
-    /// <summary>Gets the external program that this contender requires, or null if it requires none.</summary>
+    /// <summary>Gets the external program that this store requires, or null if it requires none.</summary>
     public ExternalProgram? RequiredProgram { get; private init; }
 
     /// <summary>
@@ -78,8 +78,8 @@ internal sealed record Contender(string Id, string Title, bool Durable)
     public bool StopsAfterEachRun { get; private init; }
 
     /// <summary>
-    /// Gets a value indicating whether the contender uses the baseline build named by
-    /// <see cref="FirecloudServers.BaselineHostVariable"/>.
+    /// Gets a value indicating whether this store runs the baseline Firecloud build, whose path is in the environment variable
+    /// <see cref="FirecloudNodes.BaselineHostVariable"/>.
     /// </summary>
     public bool IsBaseline { get; private init; }
 
@@ -104,10 +104,10 @@ internal sealed record Contender(string Id, string Title, bool Durable)
         Plain,
     ];
 
-    /// <summary>Returns the contenders selected by the --only option, in their original order.</summary>
-    /// <param name="only">The comma-separated contender IDs, or null to select all contenders.</param>
-    /// <param name="all">The available contenders.</param>
-    /// <exception cref="SetupException">An ID does not match any available contender.</exception>
+    /// <summary>Returns the stores selected by the --only option, in their original order.</summary>
+    /// <param name="only">The comma-separated store IDs, or null to select all stores.</param>
+    /// <param name="all">The available stores.</param>
+    /// <exception cref="SetupException">An ID does not match any available store.</exception>
     public static Contender[] Select(string? only, Contender[] all)
     {
         if (only is null)
@@ -131,7 +131,7 @@ internal sealed class StoreManager : IAsyncDisposable
     private static readonly TimeSpan SettleTime = TimeSpan.FromSeconds(1);
 
     private readonly WorkDirectory _directory = new();
-    private readonly Dictionary<string, FirecloudServers> _nodes = [];
+    private readonly Dictionary<string, FirecloudNodes> _nodes = [];
     private readonly Dictionary<Contender, IBenchmarkStore> _stores = [];
     private IReadOnlyList<ServerProcess>? _serving;
 
@@ -198,7 +198,7 @@ internal sealed class StoreManager : IAsyncDisposable
         if (!_nodes.TryGetValue(name, out var nodes))
         {
             var directory = _directory.CreateSubdirectory(name);
-            nodes = await FirecloudServers.StartAsync(directory, contender.Durable, contender.IsBaseline, contender.IsMonitored);
+            nodes = await FirecloudNodes.StartAsync(directory, contender.Durable, contender.IsBaseline, contender.IsMonitored);
             _nodes.Add(name, nodes);
         }
         if (contender == Contender.DiskOwner)

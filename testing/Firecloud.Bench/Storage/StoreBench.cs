@@ -130,7 +130,9 @@ internal static class StoreBench
         {
             var key = KeyOf(random.Next(keys));
             if (!store.Get(key.Shard(Shards), key).Record.Exists)
-                throw new InvalidOperationException($"{key} is missing.");
+                throw new InvalidOperationException(
+                    $"Key {key} was written during the fill phase but is missing from the store."
+                );
         }
         PrintLine($"random reads: {reads / stopwatch.Elapsed.TotalSeconds:f0}/s; memory {WorkingSetMiB()} MiB");
         var times = new List<double>();

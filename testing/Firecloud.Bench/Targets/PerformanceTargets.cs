@@ -139,13 +139,14 @@ internal static class PerformanceTargets
         {
             Baseline = Metric.PerSecond(Contender.RedisAsync, PipelinedGets),
         },
-        // The raw UDP baseline takes two round trips, so a limit of 1.5 times the baseline equals three round trips.
+        // A put may take as long as three network round trips. The raw UDP baseline takes two, so the limit is 1.5 times that.
         new("idle-put", "in-memory put latency relative to plain datagrams on the same path", 1.5, InMemoryPut)
         {
             Baseline = Metric.P50(Contender.Plain, new Workload()),
             IsUpperBound = true,
         },
-        // Keep this target before the cold-start SET targets. They share a cluster, and the launch time must be measured first.
+        // This target must precede the two cold-start targets below. All three use the same newly launched cluster, so running
+        // the others first would inflate the measured launch time.
         new("launch", "seconds from launching four nodes until every node has completed a put", 5, LaunchTime)
         {
             IsUpperBound = true,

@@ -44,7 +44,7 @@ internal sealed class LabLocks : IAsyncDisposable
             .ToList();
         var exits = await Task.WhenAll(_holders.Where(h => h.IsRunning).Select(h => h.TerminateAsync()));
         if (exits.Any(e => e.ExitCode != 0))
-            violations.Add("a lock client process exited with a non-zero exit code");
+            violations.Add($"a lock client process exited with code {exits.First(e => e.ExitCode != 0).ExitCode} on SIGTERM");
         var holds = _holders
             .SelectMany(h => h.Log.Split('\n'))
             .Select(HoldInterval.ParseOrNull)

@@ -37,7 +37,9 @@ internal sealed class LabWatchers : IAsyncDisposable
         new(await Task.WhenAll(Enumerable.Range(0, watchers).Select(_ => store.ConnectAsync())), seed);
 
     /// <summary>Stops the writers, waits for the watchers to catch up, and checks the received events.</summary>
-    /// <returns>The number of change events and gap events received, and a description of each violation.</returns>
+    /// <returns>
+    /// The number of change events, the number of events that warned of missed changes, and a description of each violation.
+    /// </returns>
     public async Task<(int Changes, int Gaps, IReadOnlyList<string> Violations)> StopAsync()
     {
         await _stopWriting.CancelAsync();

@@ -1,4 +1,5 @@
-// A test run reserves its slot of network resources with a file lock, which the operating system releases when the process exits.
+// Each test run reserves a slot, which is a set of network namespaces, interface names and addresses. The reservation is a file
+// lock, which the operating system releases when the process exits.
 // A process that acquires a slot first removes anything that the slot's previous user left behind.
 using System.Globalization;
 using Firecloud.Testing.Processes;
@@ -39,8 +40,8 @@ internal sealed class LabSlot : IAsyncDisposable
 
     public string Address(int member) => $"10.213.{Number}.{member + 1}";
 
-    /// <summary>Acquires the first free slot, and removes the leftovers of earlier runs from all free slots.</summary>
-    /// <exception cref="InvalidOperationException">All slots are in use.</exception>
+    /// <summary>Reserves the first unused set of network resources, and cleans up after earlier runs that crashed.</summary>
+    /// <exception cref="InvalidOperationException">The maximum number of concurrent test runs is reached.</exception>
     public static async Task<LabSlot> AcquireAsync()
     {
         Directory.CreateDirectory(Root);
@@ -59,7 +60,10 @@ internal sealed class LabSlot : IAsyncDisposable
             else
                 slot.Release();
         }
-        return acquired ?? throw new InvalidOperationException($"All {Slots} test slots in {Root} are in use.");
+        return acquired
+            ?? throw new InvalidOperationException(
+                $"The limit of {Slots} concurrent test runs is reached (see the lock files in {Root}). Wait for a run to finish."
+            );
     }
 
     /// <summary>Removes the resources left behind by runs that crashed or were killed.</summary>
@@ -86,7 +90,7 @@ internal sealed class LabSlot : IAsyncDisposable
     }
 
     /// <summary>
-    /// Releases the slot without cleaning it. The lock file is kept, because deleting it would allow a race in which two
+    /// Releases the reservation without cleaning up. The lock file is kept, because deleting it would allow a race in which two
     /// processes lock different files at the same path.
     /// </summary>
     internal void Release() => _lock.Dispose();

@@ -30,7 +30,10 @@ internal static class TimelineSvg
         var clients = result.Clients.Count;
         using var plot = SvgRenderer.CreatePlot();
         plot.Title($"{result.Scenario} ({result.Name}): {result.Description}", size: 14);
-        plot.XLabel($"seconds; green: operations per 0.1 s, red: refused or unknown, black: gap over {MinGapUs / 1000} ms", 12);
+        plot.XLabel(
+            $"seconds; green: operations per 0.1 s, red: refused or unknown, black: outage over {MinGapUs / 1000} ms",
+            12
+        );
         plot.HideGrid();
         foreach (var span in timeline.Expectations.UnhealthyIntervals)
             AddBox(plot, span, -clients, 0, UnhealthyColor);

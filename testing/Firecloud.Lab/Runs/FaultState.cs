@@ -4,7 +4,7 @@ internal enum NodeState
 {
     Up,
 
-    /// <summary>The node's process has started but has not served an operation yet.</summary>
+    /// <summary>The node's process has started but has not yet served a client operation.</summary>
     Starting,
 
     Paused,

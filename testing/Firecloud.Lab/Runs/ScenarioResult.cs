@@ -105,7 +105,7 @@ internal sealed record ScenarioResult
             {
                 if (ms >= target)
                     missed.Add(
-                        FormattableString.Invariant($"client {client.Client} {description} {ms:0} ms (target {target:0})")
+                        FormattableString.Invariant($"client {client.Client} {description} {ms:0} ms (limit {target:0} ms)")
                     );
             }
         }

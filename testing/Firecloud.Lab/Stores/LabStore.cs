@@ -40,7 +40,7 @@ internal abstract class LabStore(LabNetwork network, int members) : IAsyncDispos
     /// <summary>Runs the admin commands that are required before a member with a wiped data directory is started.</summary>
     public virtual Task PrepareRejoinAsync(int member) => Task.CompletedTask;
 
-    /// <summary>Runs the admin commands that assign a member's slot to a new node. The caller then starts that node.</summary>
+    /// <summary>Runs the admin commands that replace a member with a new node. The caller then starts that node.</summary>
     public virtual Task ReplaceMemberAsync(int member) => PrepareRejoinAsync(member);
 
     /// <summary>Runs the admin command that makes a member the master.</summary>

@@ -39,7 +39,7 @@ internal enum CallKind
 /// The zero-based index of the call that must complete before this call starts, or -1 for none.
 /// </param>
 /// <param name="IsTriedOnce">
-/// True if the call is never retried, even if the scope allows retries. This reduces the number of states.
+/// True if the call is never retried, even if the model allows retries. This reduces the number of states.
 /// </param>
 internal sealed record Call(CallKind Kind, int Expected, int Coordinator, int PrecedingCall, bool IsTriedOnce)
 {

@@ -74,8 +74,8 @@ internal sealed class Canonicalizer(Step step, Messages messages, GatewaySteps g
         }
         if (state == AttemptState.Finished)
         {
-            // Keep the version that the owner assigned to the first attempt until the gateway retries. Until then, the owner's
-            // report of that version can still reach the gateway.
+            // The shard owner notifies the gateway of the version that it assigned to a request's first attempt. That
+            // notification can arrive until the gateway retries, so the version is cleared only after a retry.
             if (_after.Call(call, CallField.Attempt) > 1)
                 _after.Attempt(attemptIndex, AttemptField.Version) = 0;
             _after.Attempt(attemptIndex, AttemptField.Coordinator) =
@@ -162,7 +162,8 @@ internal sealed class Canonicalizer(Step step, Messages messages, GatewaySteps g
         return true;
     }
 
-    // Returns true if the replica would reject the version because of its purge watermark and report that to the shard owner.
+    // Returns true if the replica would reject the version and notify the shard owner, because the version does not exceed that
+    // of a tombstone that the replica has purged.
     private bool IsBelowPurgeWatermark(int replica, int version) =>
         PackedRecord.Version(_after.Replica(replica, ReplicaField.Record)) == 0
         && version <= _after.Replica(replica, ReplicaField.PurgeWatermark)

@@ -2,7 +2,7 @@ using System.Globalization;
 
 namespace Firecloud.Simulator.ModelChecker;
 
-/// <summary>The membership of one epoch in the model: the replica in each member slot and the votes of each slot.</summary>
+/// <summary>The membership of one epoch in the model: the list of member replicas and the votes of each member.</summary>
 internal sealed record Configuration(IReadOnlyList<int> Members, IReadOnlyList<int> Votes)
 {
     /// <summary>
@@ -31,7 +31,8 @@ internal sealed record Configuration(IReadOnlyList<int> Members, IReadOnlyList<i
     }
 
     /// <summary>
-    /// Returns true if every quorum of this configuration shares a member slot with every quorum of the other configuration.
+    /// Returns true if every quorum of this configuration intersects every quorum of the other configuration. Members are
+    /// compared by their position in the member list.
     /// </summary>
     public bool QuorumsIntersect(Configuration other)
     {

@@ -123,8 +123,8 @@ internal sealed class GatewaySteps(
         step.End();
     }
 
-    // Sends the first attempt, which carries the coordinator's ballot and a floor (the highest version that the gateway knows to
-    // be chosen). Generates one successor state for each possible floor: none, or the latest chosen version of any owner.
+    // Sends a request's first attempt, which carries the coordinator's ballot and a version that the write must exceed. One
+    // successor state is generated for each possible lower bound: none, or the latest chosen version of any shard owner.
     private void SendWithBallot(int call, int coordinator, int ballot)
     {
         for (var c = -1; c < _scope.Coordinators; c++)
@@ -137,7 +137,7 @@ internal sealed class GatewaySteps(
                 continue;
             step.Begin(
                 $"call {call + 1} ({_scope.Calls[call].Describe(call + 1)}), attempt 1, is sent to coordinator {coordinator} "
-                    + $"with ballot {_scope.FormatBallot(ballot)}, floor {_scope.FormatVersion(floor)}"
+                    + $"with ballot {_scope.FormatBallot(ballot)} and must write above version {_scope.FormatVersion(floor)}"
             );
             StartCall(call);
             if (ballot != _before.Owner(coordinator, OwnerField.Ballot))
@@ -149,9 +149,9 @@ internal sealed class GatewaySteps(
         }
     }
 
-    // Sends a retry. If the owner has reported the version of the first attempt, the gateway raises the retry's floor (the
-    // version that the write must exceed) to just below the reported version. The model covers both cases: the report arrives, or
-    // it is lost.
+    // Sends a retry, which carries a version that the write must exceed. If the shard owner has reported the version of the first
+    // attempt, the gateway raises this lower bound to just below the reported version. The model covers both the arrival and the
+    // loss of that report.
     private void Retry(int call, int coordinator, int attempt)
     {
         var (first, floor) = (call * _scope.Attempts, _before.Call(call, CallField.Floor));
@@ -160,7 +160,7 @@ internal sealed class GatewaySteps(
         for (var raisesFloor = 0; raisesFloor <= (raisedFloor > floor ? 1 : 0); raisesFloor++)
         {
             step.Begin(
-                $"call {call + 1}, attempt {attempt}, is sent to coordinator {coordinator} with floor {_scope.FormatVersion(raisesFloor > 0 ? raisedFloor : floor)}"
+                $"call {call + 1}, attempt {attempt}, is sent to coordinator {coordinator} and must write above version {_scope.FormatVersion(raisesFloor > 0 ? raisedFloor : floor)}"
             );
             if (raisesFloor > 0)
                 _after.Call(call, CallField.Floor) = raisedFloor;

@@ -20,7 +20,8 @@ internal static class ReplicaField
     public const int AcceptAcks = 3;
 
     /// <summary>
-    /// The offset of the bit mask of Confirm requests that the replica has acknowledged, with one bit per client attempt.
+    /// The offset of the bit mask of Confirm requests that the replica has acknowledged, with one bit per client attempt. A
+    /// Confirm request checks that a coordinator's ballot is still current.
     /// </summary>
     public const int Confirms = 4;
 
@@ -142,7 +143,7 @@ internal static class AttemptField
     public const int Result = 3;
 
     /// <summary>
-    /// The offset of the attempt's flags. Bit 0 is set if the attempt needs no further Confirm request. Bit 1 is set if the
+    /// The offset of the attempt's flags. Bit 0 is set if the ballot needs no further check by a quorum. Bit 1 is set if the
     /// result is stored in the key's deduplication list.
     /// </summary>
     public const int Confirmed = 4;
@@ -170,7 +171,7 @@ internal static class GlobalField
     public const int StateLosses = 6;
     public const int Restarts = 7;
 
-    /// <summary>The offset of the latest epoch (zero-based) whose configuration is chosen.</summary>
+    /// <summary>The offset of the latest epoch (zero-based) whose membership has been decided by consensus.</summary>
     public const int Epoch = 8;
 
     /// <summary>
@@ -220,7 +221,7 @@ internal static class MessageFlags
     public const long OtherKey = 4;
 }
 
-/// <summary>The start offset of each section of a model state, computed for one scope.</summary>
+/// <summary>The start offset of each section of a model state, computed from the bounds of the model.</summary>
 internal sealed class Layout
 {
     public const int MaxMessages = 16;

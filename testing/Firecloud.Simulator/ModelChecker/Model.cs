@@ -1,5 +1,5 @@
 // A model of the quorum protocol (docs/internals/protocol.md) for one key of one shard. The model enumerates all successors of
-// Step.Before that stay within the scope, and invokes a callback with each successor in canonical form in Step.After.
+// Step.Before that stay within the model's bounds, and invokes a callback with each one in canonical form in Step.After.
 //
 // Change a protocol rule in this model first, and then in Firecloud.Protocol.
 //

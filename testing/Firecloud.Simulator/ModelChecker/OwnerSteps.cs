@@ -219,7 +219,7 @@ internal sealed class OwnerSteps(
         if (_rules.StepsDownOnHigherVersion && version >> 3 > _before.Owner(coordinator, OwnerField.Ballot))
         {
             if (step.IsTracing)
-                step.Description += "; the version is higher than its ballot, so it steps down";
+                step.Description += "; the coordinator steps down because the record has a higher ballot than its own";
             requests.ReleaseBallot(coordinator);
             ref var highest = ref _after.Owner(coordinator, OwnerField.HighestBallot);
             highest = Math.Max(highest, version >> 3);

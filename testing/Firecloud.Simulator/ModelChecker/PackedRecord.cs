@@ -1,8 +1,10 @@
-// Packs a record of the model into 64 bits. From the lowest bit: the version (8 bits), the value (3), the unaccepted flag (1),
-// two deduplication entries (15 each) and the deduplication watermark (8). A deduplication entry consists of the call index plus
-// one (3 bits), the version (8) and the result (4).
+// Packs a record of the model into 64 bits. The fields are, starting from the lowest bit, the version (8 bits), the value (3), a
+// flag for records copied by repair or recovery (1), two deduplication entries (15 each) and the version up to which such
+// entries may be missing (8).
 //
-// A response also contains the replica's purge watermark (8 bits) and sets bit 63.
+// A deduplication entry consists of the one-based call number (3 bits), the version (8) and the result (4).
+//
+// A response also contains the highest tombstone version that the replica has purged (8 bits), and sets bit 63.
 namespace Firecloud.Simulator.ModelChecker;
 
 internal static class PackedRecord

@@ -4,7 +4,7 @@ namespace Firecloud.Simulator.ModelChecker;
 internal sealed class RecoverySteps(Step step, IReadOnlyList<Quorums> quorums)
 {
     // Flags that track a recovering replica's progress with one source member. They share a word with the source's crash vector
-    // and promised ballot (bits 8 to 15). A second word holds the source's record and purge watermark.
+    // and promised ballot (bits 8 to 15). A second word holds the source's record and its highest purged tombstone version.
     private const long Registered = 1L << 60;
     private const long HasRecord = 1L << 61;
     private const long TransferComplete = 1L << 62;
@@ -126,8 +126,8 @@ internal sealed class RecoverySteps(Step step, IReadOnlyList<Quorums> quorums)
             _after.Replica(source, ReplicaField.CrashVector) = crashVector;
         _after.Replica(replica, ReplicaField.RecoveryData + 2 * source) =
             Registered | crashVector | _before.Replica(source, ReplicaField.Promised) << 8;
-        // Faulty variant: read the source's purge watermark before its record. The watermark can then be outdated, because the
-        // source may purge tombstones in between.
+        // This branch is a deliberate bug for mutation testing. It reads the source's highest purged tombstone version before the
+        // source's record. That version can then be outdated, because the source may purge more tombstones in between.
         if (!_rules.SendsPurgeWatermarkLast)
         {
             _after.Replica(replica, ReplicaField.RecoveryData + 2 * source + 1) = PackedRecord.WithPurgeWatermark(
@@ -162,7 +162,9 @@ internal sealed class RecoverySteps(Step step, IReadOnlyList<Quorums> quorums)
         }
         else
         {
-            step.Begin($"replica {step.Names[source]} sends its purge watermark to replica {step.Names[replica]}");
+            step.Begin(
+                $"replica {step.Names[source]} sends its highest purged tombstone version to replica {step.Names[replica]}"
+            );
             state = sourceState & ~255L | crashVector | HasRecord | TransferComplete;
             if (_rules.SendsPurgeWatermarkLast)
                 response = PackedRecord.WithPurgeWatermark(response, _before.Replica(source, ReplicaField.PurgeWatermark));
@@ -204,8 +206,8 @@ internal sealed class RecoverySteps(Step step, IReadOnlyList<Quorums> quorums)
         step.End();
     }
 
-    // Completes recovery. The replica keeps the newest record that any source has sent. It takes the promised ballot, purge
-    // watermark and crash vector only from sources that finished their transfer.
+    // Completes recovery. The replica keeps the newest record that any source has sent. It takes the promised ballot, highest
+    // purged tombstone version and crash vector only from sources that finished their transfer.
     private void CompleteRecovery(int replica, int sources, int counted)
     {
         var (newest, crashVector, promised, purgeWatermark, acceptedBy) = (0L, 0L, 0, 0, 0);

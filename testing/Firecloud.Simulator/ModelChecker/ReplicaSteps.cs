@@ -165,9 +165,9 @@ internal sealed class ReplicaSteps(Step step, Messages messages, RequestExecutor
             && PackedRecord.Version(_before.Owner(owner, OwnerField.Latest)) == version;
     }
 
-    // Models a replica that rejects an Accept because the version does not exceed its purge watermark. The owner reacts by
-    // writing the key's latest record again under a new version. This is unnecessary for a tombstone that is being purged,
-    // because every member has acknowledged it.
+    // Models a replica that rejects an Accept because it has already purged a tombstone with that version or a higher one. The
+    // shard owner reacts by writing the key's latest record again under a new version. This is unnecessary for a tombstone that
+    // is being purged, because every member has acknowledged it.
     private void ReportBelowPurgeWatermark(int replica, int message)
     {
         if ((_before.Flags(message) & MessageFlags.PurgeSent) != 0)
@@ -181,7 +181,7 @@ internal sealed class ReplicaSteps(Step step, Messages messages, RequestExecutor
         if (_rules.RewritesLatestRecord && PackedRecord.Version(latest) != version)
             return;
         step.Begin(
-            $"replica {step.Names[replica]} rejects {_scope.FormatRecord(record)} because of its purge watermark; coordinator {owner} rewrites the record"
+            $"replica {step.Names[replica]} rejects {_scope.FormatRecord(record)} as no newer than a purged tombstone; coordinator {owner} rewrites the record"
         );
         _after.Replica(replica, ReplicaField.Promised) = version >> 3;
         requests.Rewrite(owner, _rules.RewritesLatestRecord ? latest : record);
@@ -206,7 +206,7 @@ internal sealed class ReplicaSteps(Step step, Messages messages, RequestExecutor
             )
         )
             return;
-        step.Begin($"replica {step.Names[replica]} stores an unaccepted copy of {_scope.FormatRecord(record)}");
+        step.Begin($"replica {step.Names[replica]} receives {_scope.FormatRecord(record)} through repair");
         _after.Replica(replica, ReplicaField.Record) = record | PackedRecord.UnacceptedFlag;
         ref var promised = ref _after.Replica(replica, ReplicaField.Promised);
         if (_rules.RepairRaisesPromise)

@@ -13,7 +13,7 @@ internal readonly record struct ModelBallot(int Epoch, int Round, int Node, int 
 /// </summary>
 internal sealed class Scope
 {
-    /// <summary>The upper bounds of a scope. Larger values do not fit into the bit fields of a model state.</summary>
+    /// <summary>The maximum size of a model. Larger values do not fit into the bit fields of a model state.</summary>
     private const int MaxMembers = 4,
         MaxCalls = 7,
         MaxTotalAttempts = 12,
@@ -57,7 +57,7 @@ internal sealed class Scope
 
     private readonly Dictionary<string, string> _values = [];
 
-    /// <summary>Parses a scope from <c>--name value</c> pairs, which <see cref="Help"/> describes.</summary>
+    /// <summary>Parses the bounds of a model from <c>--name value</c> pairs, which <see cref="Help"/> describes.</summary>
     /// <exception cref="ArgumentException">An option is unknown, or its value is missing, invalid or too large.</exception>
     public Scope(string flags)
     {

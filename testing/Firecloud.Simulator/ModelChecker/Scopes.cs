@@ -6,7 +6,7 @@ namespace Firecloud.Simulator.ModelChecker;
 /// </summary>
 internal sealed record NamedScope(string Name, string Flags)
 {
-    /// <summary>Gets the small scopes, which every build checks exhaustively against the unmodified protocol.</summary>
+    /// <summary>Gets the small bounded models, which every build checks exhaustively against the unmodified protocol.</summary>
     public static IReadOnlyList<NamedScope> Small { get; } =
     [
         new("repair", "--calls p,x,g --rounds 1 --with repair,version-checks"),
@@ -22,7 +22,7 @@ internal sealed record NamedScope(string Name, string Flags)
         new("replacement", "--changes 2=3 --calls p@0,x@1 --rounds 1"),
     ];
 
-    /// <summary>Gets the large scopes, which take seconds to minutes each and are checked only on request.</summary>
+    /// <summary>Gets the large bounded models, which take seconds to minutes each and are checked only on request.</summary>
     public static IReadOnlyList<NamedScope> Large { get; } =
     [
         new("repair-two-rounds", "--calls p,x,g --with repair,version-checks"),
@@ -42,7 +42,9 @@ internal sealed record NamedScope(string Name, string Flags)
         new("retries-three-calls", "--calls x@0,x@1,x@0 --attempts 2 --rounds 1"),
     ];
 
-    /// <summary>Gets, for each mutant name, the options of a small scope in which the model checker detects the mutant.</summary>
+    /// <summary>
+    /// Maps the name of each mutant (a deliberately broken protocol variant) to the options of a small model that exposes it.
+    /// </summary>
     public static IReadOnlyDictionary<string, string> ByMutant { get; } =
         new Dictionary<string, string>
         {

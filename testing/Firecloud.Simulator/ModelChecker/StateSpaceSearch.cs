@@ -8,7 +8,7 @@ namespace Firecloud.Simulator.ModelChecker;
 /// <summary>The reason that a model-checking run ended.</summary>
 internal enum SearchOutcome
 {
-    /// <summary>All states in the scope were checked, and no violation was found.</summary>
+    /// <summary>All states of the bounded model were checked, and no violation was found.</summary>
     Exhausted,
 
     /// <summary>

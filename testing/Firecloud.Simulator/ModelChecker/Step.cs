@@ -11,7 +11,7 @@ internal sealed class Step
     private readonly Action _onCompleted;
 
     /// <summary>
-    /// Creates a reusable step. The <c>onCompleted</c> callback runs after each transition that stays within the scope.
+    /// Creates a reusable step. The <c>onCompleted</c> callback runs after each transition that stays within the model's bounds.
     /// </summary>
     public Step(Scope scope, ModelRules rules, Action onCompleted)
     {

@@ -388,7 +388,7 @@ internal sealed class FaultInjector
         var slot = _random.Pick(occupiedSlots);
         switch (_random.Next(4))
         {
-            case 0: // Swap the votes of two members, which can move the master role.
+            case 0: // Swap the votes of two members, which can make a different node the master.
                 var other = _random.Pick(occupiedSlots);
                 (votes[slot], votes[other]) = (votes[other], votes[slot]);
                 break;

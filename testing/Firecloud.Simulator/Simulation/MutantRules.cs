@@ -242,8 +242,8 @@ internal static class MutantRules
         public override bool IsFailedConditionFinal(Reply reply, int attempts) => true;
     }
 
-    // In this mutant, a retry does not store its failed condition in the key's record, but the gateway still treats the failure
-    // as final.
+    // Injects a deliberate bug: when a retried compare-and-set fails, the failure is not stored in the key's record. The gateway
+    // still reports the failure as final, although an earlier attempt may yet succeed.
     internal sealed class RetryDoesNotRecordFailedCondition : AtMostOnceRules
     {
         public override bool RecordsFailedCondition(bool isFirstAttempt) => false;

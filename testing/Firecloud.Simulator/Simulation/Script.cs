@@ -62,8 +62,8 @@ internal sealed class Script
     public ClientOperation Read(int node, int key = 0) => Submit(node, Operation.Get, key, RequestMode.Any);
 
     /// <summary>
-    /// Sends the first attempt of an operation with an explicit ballot and floor. The floor is the highest version that the
-    /// gateway knows to be chosen.
+    /// Sends the first attempt of an operation with an explicit ballot. The <c>floor</c> argument is the version that the
+    /// operation's write must exceed.
     /// </summary>
     public ClientOperation CallWithBallot(
         int node,

@@ -45,8 +45,8 @@ internal static partial class Scripts
         s.Deliver(p => p.IsBetween(0, 1, 2) || p.To == 4);
     }
 
-    // A delayed Accept for a put reaches node 1 after the key's tombstone was purged. The purge watermark must cause node 1 to
-    // reject the put.
+    // A delayed Accept for a put reaches node 1 after the key's tombstone was purged. Node 1 must reject the put, because its
+    // version is lower than that of the purged tombstone.
     private static void LatePutAfterPurge(Script s)
     {
         s.Call(3, Put(101));
@@ -77,8 +77,8 @@ internal static partial class Scripts
         s.Deliver(p => p.IsBetween(0, 1, 2) || p.To == 4);
     }
 
-    // The Accept requests of two writes to one key are delayed. Meanwhile, another key is deleted and purged, which raises the
-    // purge watermark above both writes. The replicas then reject the second write, followed by the first.
+    // The Accept requests of two writes to one key are delayed. Meanwhile, another key is deleted, and its tombstone is purged.
+    // The replicas then reject both writes, the second one first, because their versions are lower than the tombstone's.
     private static void TwoWritesBelowPurgeWatermark(Script s)
     {
         s.Call(3, Put(101));
@@ -96,8 +96,8 @@ internal static partial class Scripts
         s.DeliverAll();
     }
 
-    // Two writes to one key are chosen while their Accept requests to node 1 are delayed. Another key is then deleted and purged,
-    // which raises node 1's purge watermark above both writes. Node 1 must reject both requests when they arrive.
+    // Two writes to one key are chosen while their Accept requests to node 1 are delayed. Another key is then deleted, and its
+    // tombstone is purged. Node 1 must reject both delayed requests, because their versions are lower than the tombstone's.
     private static void TwoChosenWritesBelowPurgeWatermark(Script s)
     {
         s.Call(3, Put(101));
@@ -119,7 +119,7 @@ internal static partial class Scripts
     // attempt specifies.
     private static void AttemptUnderAnotherBallot(Script s)
     {
-        s.Call(3, GetAndPut(101)); // Avoid a blind put here, because it would make the result of the retry unknown.
+        s.Call(3, GetAndPut(101)); // A plain put would discard the key's request history, which the retry below needs.
         s.DeliverAll();
         var ballot = s.At(3).Promised;
         var put = s.StartDelayedCall(Put(202));

@@ -104,7 +104,7 @@ internal static partial class Scripts
     }
 
     // A quorum accepts node 3's write, but the acknowledgements are delayed. Node 2 then takes over and writes a newer value. A
-    // later get at node 3 must not return node 3's write without a new Confirm.
+    // later get at node 3 must check with a quorum that node 3's ballot is still current, and so must not return the old value.
     private static void GetAtADeposedOwner(Script s)
     {
         s.Call(3, GetAndPut(101));
@@ -121,8 +121,8 @@ internal static partial class Scripts
         s.DeliverAll();
     }
 
-    // The replicas acknowledge node 3's Confirm before node 2 takes over. A get that starts after node 2's write must not reuse
-    // that Confirm.
+    // The replicas confirm that node 3's ballot is current, and then node 2 takes over and writes. A get that starts at node 3
+    // after this write must not reuse the earlier confirmation.
     private static void GetJoinsAnOldConfirm(Script s)
     {
         s.Call(3, GetAndPut(101));

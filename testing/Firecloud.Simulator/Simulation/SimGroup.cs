@@ -1,5 +1,5 @@
-// Tracks which node occupies which member slot in every configuration of a simulation run. A node can join, leave and rejoin in a
-// different slot. Only the simulator has this global view.
+// Tracks each node's position in the member list of every configuration of a simulation run. A node can leave and rejoin at a
+// different position. Only the simulator has this global view.
 using Firecloud.Protocol.Model;
 using Firecloud.Protocol.Wire;
 
@@ -27,13 +27,13 @@ internal sealed class SimGroup
 
     public static Member CreateMember(int node) => new($"n{node}", FirstPort + node);
 
-    /// <summary>Returns the index of the node in a member slot, or -1 if the slot is vacant.</summary>
+    /// <summary>Returns the index of the node at a position in the member list, or -1 if the position is vacant.</summary>
     public static int NodeAt(Configuration configuration, int slot) =>
         slot >= configuration.Members.Count || configuration.Members[slot] == Member.Vacant
             ? -1
             : configuration.Members[slot].Port - FirstPort;
 
-    /// <summary>Returns the member slot of a node, or -1 if the node is not a member.</summary>
+    /// <summary>Returns the position of a node in the member list, or -1 if the node is not a member.</summary>
     public static int SlotOf(Configuration configuration, int node)
     {
         for (var slot = 0; slot < configuration.Members.Count; slot++)
@@ -66,7 +66,7 @@ internal sealed class SimGroup
         }
     }
 
-    /// <summary>Returns the member slots whose nodes match the predicate.</summary>
+    /// <summary>Returns the set of members whose nodes match the predicate.</summary>
     public MemberSet GetSlots(Configuration configuration, Func<SimNode, bool> predicate)
     {
         var slots = MemberSet.Empty;

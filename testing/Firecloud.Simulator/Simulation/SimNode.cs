@@ -31,7 +31,7 @@ internal sealed class SimNode(Simulation simulation, int id) : ISimEndpoint
 
     public Configuration Configuration => InstalledConfiguration.Configuration;
 
-    /// <summary>Gets the node's member slot in its configuration, or -1 if the node is not a member.</summary>
+    /// <summary>Gets the node's index in the member list of its configuration, or -1 if the node is not a member.</summary>
     public int Slot { get; private set; }
 
     public Gateway? Gateway => Coordinator?.Gateway;
@@ -348,15 +348,16 @@ internal sealed class SimNode(Simulation simulation, int id) : ISimEndpoint
         FlushReconfigurator();
     }
 
-    /// <summary>Sends a message to the node that occupies a member slot in this node's configuration.</summary>
+    /// <summary>Sends a message to the member with the given index in this node's configuration.</summary>
     public void SendTo(int member, object message, uint epoch)
     {
         if (SimGroup.NodeAt(Configuration, member) is >= 0 and var node)
             simulation.Network.Send(id, node, message, epoch);
     }
 
-    // Identifies the sender of a request. Members are always trusted. Clients are trusted only if the run restores backups, which
-    // requires the cluster secret, or follows a script, which must bypass the rate limit on ownership changes.
+    // Identifies the sender of a request and decides whether it is trusted. Members are always trusted. Clients are trusted only
+    // in two kinds of runs. Runs that restore backups need the cluster secret. Scripted runs must bypass the rate limit on
+    // ownership changes.
     private Requester RequesterOf(int endpoint) =>
         new(
             Addresses[endpoint],

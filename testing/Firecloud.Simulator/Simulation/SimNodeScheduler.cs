@@ -53,7 +53,9 @@ internal sealed class SimNodeScheduler(Simulation simulation, SimNode node)
             ScheduleTick();
     }
 
-    /// <summary>Returns true if an announcement is due, and starts the next announcement interval in that case.</summary>
+    /// <summary>
+    /// Returns true if the node is due to announce its ballots to the other nodes, and restarts the interval in that case.
+    /// </summary>
     public bool TryStartAnnouncement()
     {
         if (simulation.NowMs - _lastAnnounceMs < simulation.Options.AnnounceIntervalMs)
@@ -106,7 +108,7 @@ internal sealed class SimNodeScheduler(Simulation simulation, SimNode node)
         ScheduleFlush();
     }
 
-    // Schedules the next tick. To save time, an idle node gets no tick unless it may have an announcement to send. Its clock is
+    // Schedules the next tick. To save time, an idle node gets no tick unless it may have an update to broadcast. Its clock is
     // brought up to date when its next input arrives.
     private void ScheduleTick()
     {

@@ -141,7 +141,7 @@ internal sealed record SimOptions
     public int AntiEntropyIntervalMs { get; init; }
 
     /// <summary>
-    /// Gets a value indicating whether an injected failure-detector error can mark members as suspected instead of unreachable.
+    /// Gets a value indicating whether the failure detector can wrongly report a member as suspected (possibly down).
     /// </summary>
     public bool InjectsSuspicions { get; init; }
 

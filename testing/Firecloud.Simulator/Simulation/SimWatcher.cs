@@ -38,7 +38,7 @@ internal sealed class SimWatcher(Simulation simulation)
     /// <summary>Gets a value indicating whether the watcher has verified that its known values match the stored values.</summary>
     public bool IsDone { get; private set; }
 
-    /// <summary>Gets the number of gap events that the watcher has received.</summary>
+    /// <summary>Gets the number of times that the watcher was notified that it may have missed changes.</summary>
     public int Gaps { get; private set; }
 
     private bool IsReceivingUpdates => simulation.NowMs - _lastResponseMs < MaxSilenceMs;

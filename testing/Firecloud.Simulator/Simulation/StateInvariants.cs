@@ -165,7 +165,7 @@ internal sealed class StateInvariants(Func<uint, Configuration> configurationOf)
         {
             ReportViolation(
                 StateInvariant.BallotsAreInBounds,
-                $"node {request.From} used ballot {ballot}; the highest earlier round was {shard.HighestRound}"
+                $"node {request.From} used ballot {ballot}, which belongs to another node or epoch, or skips more than {MaxSkippedRounds} rounds after round {shard.HighestRound}"
             );
         }
         shard.HighestRound = Math.Max(shard.HighestRound, ballot.Round);
@@ -188,7 +188,7 @@ internal sealed class StateInvariants(Func<uint, Configuration> configurationOf)
             if (shard.ReservedVersions.Contains(record.Version))
                 ReportViolation(
                     StateInvariant.ReportedVersionsAreChosen,
-                    $"version {record.Version} was returned as a floor before it was written"
+                    $"version {record.Version} was written although it had been reserved as a lower bound for later writes"
                 );
             shard.Written.Add(record.Version, written = new WrittenRecord(key, record));
         }
@@ -358,7 +358,7 @@ internal sealed class StateInvariants(Func<uint, Configuration> configurationOf)
     }
 
     // When a coordinator does not know a gateway, it may send the gateway an unused version as the lower bound for future writes.
-    // That version is reserved, and no record may use it later (see the evicted gateway rule in docs/internals/protocol.md).
+    // That version is reserved, and no record may use it later.
     private void OnReply(Reply reply)
     {
         var shard = Shard(reply.Shard);

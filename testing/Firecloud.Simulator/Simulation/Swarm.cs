@@ -2,12 +2,12 @@ namespace Firecloud.Simulator.Simulation;
 
 /// <summary>A family of run configurations that stresses one mechanism of the protocol.</summary>
 /// <param name="Name">The name that selects the swarm in <c>scripts/sim.sh --swarm</c>.</param>
-/// <param name="Focus">A function that adapts a randomly generated run configuration to this swarm.</param>
+/// <param name="Focus">A function that adjusts randomly generated simulation options to stress the mechanism.</param>
 internal sealed record Swarm(string Name, Func<SimOptions, SimRandom, SimOptions> Focus)
 {
     private const ulong SeedSalt = 0x5A12;
 
-    /// <summary>The distributions of votes from which swarms choose.</summary>
+    /// <summary>The assignments of votes to nodes from which a simulation run can choose.</summary>
     public static readonly int[][] VoteDistributions =
     [
         [1, 1, 1],
@@ -24,8 +24,8 @@ internal sealed record Swarm(string Name, Func<SimOptions, SimRandom, SimOptions
     ];
 
     /// <summary>
-    /// Adapts a generated run configuration to this swarm. Except in the broad swarm, one in four runs also gets a different
-    /// distribution of votes.
+    /// Applies this swarm (simulation profile) to randomly generated simulation options. One in four runs also gets a different
+    /// distribution of votes, unless this swarm is <see cref="Swarms.Broad"/>.
     /// </summary>
     public SimOptions ForSeed(SimOptions options, ulong seed)
     {

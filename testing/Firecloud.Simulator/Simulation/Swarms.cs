@@ -10,13 +10,14 @@ namespace Firecloud.Simulator.Simulation;
 internal static class Swarms
 {
     /// <summary>
-    /// Gets the swarm that leaves the generated configuration unchanged, so that each basic kind of fault occurs in some runs.
+    /// Gets the swarm (simulation profile) that leaves the generated configuration unchanged, so that each basic kind of fault
+    /// occurs in some runs.
     /// </summary>
     public static Swarm Broad { get; } = new("broad", (options, _) => options);
 
     /// <summary>
-    /// Gets the swarm in which clients with short timeouts contend for one key, while shard owners are partitioned from the
-    /// cluster without noticing it.
+    /// Gets the swarm (simulation profile) in which clients with short timeouts contend for one key, while shard owners are
+    /// partitioned from the cluster without noticing it.
     /// </summary>
     public static Swarm StaleOwners { get; } =
         new("isolated-owner", (options, _) =>
@@ -28,7 +29,8 @@ internal static class Swarms
         );
 
     /// <summary>
-    /// Gets the swarm in which each coordinator tracks only one gateway, so that gateways are constantly evicted.
+    /// Gets the swarm (simulation profile) in which each coordinator tracks only one gateway, so that gateways are constantly
+    /// evicted.
     /// </summary>
     public static Swarm GatewayEviction { get; } =
         new("gateway-eviction", (options, r) => StaleOwners.Focus(options, r) with { MaxGateways = 1 });
@@ -36,7 +38,7 @@ internal static class Swarms
     public static Swarm LargeValues { get; } =
         new("large-values", (options, r) => StaleOwners.Focus(options, r) with { LargeValueThreshold = r.Pick(-1, 4) });
 
-    /// <summary>Gets the swarm that varies the cluster size and the distribution of votes.</summary>
+    /// <summary>Gets the swarm (simulation profile) that varies the cluster size and the distribution of votes.</summary>
     public static Swarm Voting { get; } =
         new("vote-distribution", (options, r) =>
             options with
@@ -48,8 +50,8 @@ internal static class Swarms
         );
 
     /// <summary>
-    /// Gets the swarm in which anti-entropy copies writes that only a minority accepted. Owners cache no keys, so they must read
-    /// each key from the replicas.
+    /// Gets the swarm (simulation profile) in which anti-entropy copies writes that only a minority accepted. Owners cache no
+    /// keys, so they must read each key from the replicas.
     /// </summary>
     public static Swarm AntiEntropyRepair { get; } =
         new("anti-entropy", (options, r) =>
@@ -63,7 +65,9 @@ internal static class Swarms
             }
         );
 
-    /// <summary>Gets the swarm in which nodes lose their state and recover while shard ownership changes.</summary>
+    /// <summary>
+    /// Gets the swarm (simulation profile) in which nodes lose their state and recover while shard ownership changes.
+    /// </summary>
     public static Swarm Recovering { get; } =
         new("recovery", (options, r) =>
             WithContention(options) with
@@ -80,7 +84,9 @@ internal static class Swarms
             }
         );
 
-    /// <summary>Gets the swarm that combines tombstone purging with delayed packets and state loss.</summary>
+    /// <summary>
+    /// Gets the swarm (simulation profile) that combines tombstone purging with delayed packets and state loss.
+    /// </summary>
     public static Swarm Deleting { get; } =
         new("tombstones", (options, _) =>
             WithContention(options) with
@@ -94,7 +100,10 @@ internal static class Swarms
             }
         );
 
-    /// <summary>Gets the swarm with slow disk syncs and frequent crashes, so that nodes crash before a sync completes.</summary>
+    /// <summary>
+    /// Gets the swarm (simulation profile) with slow disk syncs and frequent crashes, so that nodes crash before a sync
+    /// completes.
+    /// </summary>
     public static Swarm Crashing { get; } =
         new("crashes", (options, _) =>
             options with
@@ -108,8 +117,8 @@ internal static class Swarms
         );
 
     /// <summary>
-    /// Gets the swarm that combines slow disk syncs, crashes and partitioned owners. A quorum read can then find an unsynced
-    /// write that the replicas later lose in a crash.
+    /// Gets the swarm (simulation profile) that combines slow disk syncs, crashes and partitioned owners. A quorum read can then
+    /// find an unsynced write that the replicas later lose in a crash.
     /// </summary>
     public static Swarm ReadingUnsynced { get; } =
         new("unsynced-reads", (options, r) =>
@@ -123,8 +132,8 @@ internal static class Swarms
         );
 
     /// <summary>
-    /// Gets the swarm in which disks fill up and regain free space. A full disk rejects new values, and an exhausted disk rejects
-    /// all writes.
+    /// Gets the swarm (simulation profile) in which disks fill up and regain free space. A full disk rejects new values, and an
+    /// exhausted disk rejects all writes.
     /// </summary>
     public static Swarm FullDisks { get; } =
         new("full-disks", (options, r) =>
@@ -140,7 +149,9 @@ internal static class Swarms
             }
         );
 
-    /// <summary>Gets the swarm in which a node's store becomes corrupt while its coordinator continues to own shards.</summary>
+    /// <summary>
+    /// Gets the swarm (simulation profile) in which a node's store becomes corrupt while its coordinator continues to own shards.
+    /// </summary>
     public static Swarm CorruptStores { get; } =
         new("corruption", (options, r) =>
             WithContention(options) with
@@ -157,8 +168,8 @@ internal static class Swarms
         );
 
     /// <summary>
-    /// Gets the swarm that restores backups. After a restore, one gateway requires its writes to have much higher versions than
-    /// the other gateways do.
+    /// Gets the swarm (simulation profile) that restores backups. After a restore, one gateway requires its writes to have much
+    /// higher versions than the other gateways do.
     /// </summary>
     public static Swarm Restoring { get; } =
         new("restore", (options, r) =>
@@ -173,8 +184,8 @@ internal static class Swarms
         );
 
     /// <summary>
-    /// Gets the swarm in which nodes pause or restart, and must then reacquire their shards with higher ballots than the replicas
-    /// have promised.
+    /// Gets the swarm (simulation profile) in which nodes pause or restart, and must then reacquire their shards with higher
+    /// ballots than the replicas have promised.
     /// </summary>
     public static Swarm ProcessPauses { get; } =
         new("pauses", (options, r) =>
@@ -189,7 +200,9 @@ internal static class Swarms
             }
         );
 
-    /// <summary>Gets the swarm that submits more concurrent operations than the coordinators and gateways admit.</summary>
+    /// <summary>
+    /// Gets the swarm (simulation profile) that submits more concurrent operations than the coordinators and gateways admit.
+    /// </summary>
     public static Swarm Overload { get; } =
         new("overload", (options, r) =>
             options with
@@ -201,7 +214,7 @@ internal static class Swarms
             }
         );
 
-    /// <summary>Gets the swarm that produces long histories of 60 to 119 operations.</summary>
+    /// <summary>Gets the swarm (simulation profile) that produces long histories of 60 to 119 operations.</summary>
     public static Swarm LongHistories { get; } =
         new("long-histories", (options, r) =>
             options with
@@ -220,7 +233,8 @@ internal static class Swarms
         );
 
     /// <summary>
-    /// Gets the swarm in which values expire within a few calls, while ownership changes between nodes with skewed clocks.
+    /// Gets the swarm (simulation profile) in which values expire within a few calls, while ownership changes between nodes with
+    /// skewed clocks.
     /// </summary>
     public static Swarm Expiring { get; } =
         new("expiration", (options, r) =>
@@ -234,7 +248,10 @@ internal static class Swarms
             }
         );
 
-    /// <summary>Gets the swarm of read-modify-write operations, whose values reveal any request that was applied twice.</summary>
+    /// <summary>
+    /// Gets the swarm (simulation profile) of read-modify-write operations, whose values reveal any request that was applied
+    /// twice.
+    /// </summary>
     public static Swarm Updating { get; } = new("read-modify-write", (options, r) =>
         {
             var appends = r.OneIn(2);
@@ -248,7 +265,9 @@ internal static class Swarms
             };
         });
 
-    /// <summary>Gets the fault-free swarm, in which every call must complete within a few round trips.</summary>
+    /// <summary>
+    /// Gets the fault-free swarm (simulation profile), in which every call must complete within a few round trips.
+    /// </summary>
     /// <remarks>Delivery is FIFO, because a batch that is overtaken by a later batch would be discarded.</remarks>
     public static Swarm Healthy { get; } =
         new("healthy", (options, r) =>
@@ -279,7 +298,7 @@ internal static class Swarms
             }
         );
 
-    /// <summary>Gets the swarm that changes members and votes while other faults occur.</summary>
+    /// <summary>Gets the swarm (simulation profile) that changes members and votes while other faults occur.</summary>
     /// <remarks>
     /// Idle periods are kept short, because nodes generate events continuously during a membership change. Gateways get a grace
     /// period, because the cluster briefly has no quorum while a new configuration propagates.
@@ -326,8 +345,8 @@ internal static class Swarms
         );
 
     /// <summary>
-    /// Gets the swarm in which shard ownership changes while leases are active. Former owners keep writing, and owners evict idle
-    /// keys from their caches.
+    /// Gets the swarm (simulation profile) in which shard ownership changes while leases are active. Former owners keep writing,
+    /// and owners evict idle keys from their caches.
     /// </summary>
     public static Swarm Leasing { get; } =
         new("leases", (options, r) =>
@@ -391,7 +410,7 @@ internal static class Swarms
         Leasing,
     ];
 
-    /// <summary>Returns the swarm that a seed uses by default.</summary>
+    /// <summary>Returns the family of simulation settings that a seed uses by default.</summary>
     public static Swarm ForSeed(ulong seed) => seed % 2 == 0 ? Broad : All[(int)(seed / 2 % (ulong)All.Count)];
 
     public static Swarm GetByName(string name) =>

@@ -2,11 +2,12 @@ using Firecloud.Protocol.Replicas;
 
 namespace Firecloud.Simulator.Simulation;
 
-/// <summary>Defines the swarms that stress watches.</summary>
+/// <summary>Defines the swarms (simulation profiles) that stress watches.</summary>
 internal static class WatchSwarms
 {
     /// <summary>
-    /// Gets the swarm in which a client watches all keys while nodes crash, links fail and shard ownership changes.
+    /// Gets the swarm (simulation profile) in which a client watches all keys while nodes crash, links fail and shard ownership
+    /// changes.
     /// </summary>
     public static Swarm Watching { get; } =
         new("watches", (options, r) =>
@@ -31,8 +32,8 @@ internal static class WatchSwarms
         );
 
     /// <summary>
-    /// Gets the swarm whose change logs are so small that they overflow whenever a watcher lags. Half of the runs replace faults
-    /// with slow disk syncs and a steady load, so that the replicas' logs overflow one after another.
+    /// Gets the swarm (simulation profile) whose change logs are so small that they overflow whenever a watcher lags. Half of the
+    /// runs replace faults with slow disk syncs and a steady load, so that the replicas' logs overflow one after another.
     /// </summary>
     public static Swarm Overflowing { get; } = new("log-overflow", (options, r) =>
         {
@@ -71,7 +72,8 @@ internal static class WatchSwarms
         });
 
     /// <summary>
-    /// Gets the swarm in which a node stalls for many seconds while a client watches keys that are rarely written.
+    /// Gets the swarm (simulation profile) in which a node stalls for many seconds while a client watches keys that are rarely
+    /// written.
     /// </summary>
     public static Swarm Stalling { get; } =
         new("stalls", (options, r) =>
@@ -93,7 +95,10 @@ internal static class WatchSwarms
             }
         );
 
-    /// <summary>Gets the swarm in which a client watches all keys while members are replaced and votes are reassigned.</summary>
+    /// <summary>
+    /// Gets the swarm (simulation profile) in which a client watches all keys while members are replaced and votes are
+    /// reassigned.
+    /// </summary>
     public static Swarm WatchingMembershipChanges { get; } =
         new("watch-reconfiguration", (options, r) =>
             Swarms.MembershipChanges.Focus(options, r) with

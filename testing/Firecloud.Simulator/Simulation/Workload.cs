@@ -164,9 +164,9 @@ internal sealed class Workload(Simulation simulation)
         (clientOperation.Result, clientOperation.ReturnedAt) = (result, NextTimestamp());
         if (ReturnsWrittenVersion(clientOperation) && result.Version < clientOperation.Floor)
             throw new InvariantViolationException(
-                $"{clientOperation}: the write received version {result.Version}, which is not above its floor {clientOperation.Floor}."
+                $"{clientOperation}: the write received version {result.Version}, but its version must exceed {clientOperation.Floor}."
             );
-        // Reissue the operation, because two failures are legitimate even in a healed cluster. The result is unknown if attempts
+        // Reissue the operation, because it can fail in two ways even in a healthy cluster. The result is unknown if attempts
         // time out during a slow sync and their deduplication entries are then evicted. The operation is refused if pending
         // requests still fill the admission limit.
         if (

@@ -67,8 +67,8 @@ internal sealed class ConfigurationSet(int certainCount, int indeterminateCount)
             var hash = 14695981039346656037UL;
             foreach (var word in obj)
             {
-                // Multiplication never carries high bits into low bits. The shift does, so that the operation indexes in the high
-                // half affect the 32-bit hash code.
+                // Only the low 32 bits become the hash code, and multiplication never carries high bits into them. The shift
+                // below mixes in the high bits, which hold the operation indexes.
                 hash = unchecked((hash ^ word) * 0x9E3779B97F4A7C15UL);
                 hash ^= hash >> 32;
             }

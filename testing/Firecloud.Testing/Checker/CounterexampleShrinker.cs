@@ -9,7 +9,7 @@
 //
 // 3. A completed write is made indeterminate, so that it may take effect at any later time or never.
 //
-// 4. An indeterminate operation is removed if no operation that observes the value could accept its result.
+// 4. An indeterminate operation is removed if no other operation could have observed its effect.
 using System.Diagnostics;
 
 namespace Firecloud.Testing.Checker;

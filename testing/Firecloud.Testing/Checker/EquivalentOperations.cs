@@ -52,8 +52,8 @@ internal static class EquivalentOperations
             yield return o.Expected;
         if (o.IsCertain && o.Response.ValueKnown)
             yield return o.Response.Value;
-        // The value that this operation writes also counts as distinguishable. An operation with an unknown outcome has no effect
-        // if it writes the same value afterward.
+        // The written value is not interchangeable with other values either. A later write with an unknown outcome changes
+        // nothing if it writes this same value, but changes the state if it writes any other.
         if (o.IsCertain || o.Kind == OperationKind.CompareAndSetByVersion)
             yield return o.Value;
     }

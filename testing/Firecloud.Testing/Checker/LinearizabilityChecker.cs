@@ -110,7 +110,7 @@ public static class LinearizabilityChecker
         var budget = new SearchBudget(options);
         var search = new KeySearch(operations, options, budget);
         var verdict = search.Run();
-        var size = $"{operations.Count} operations, {operations.Count(o => !o.IsCertain)} of them indeterminate";
+        var size = $"{operations.Count} operations, {operations.Count(o => !o.IsCertain)} of them with an unknown outcome";
         if (verdict == Verdict.Ok)
             return new CheckResult(verdict, null, [], budget.Steps, "");
         if (verdict == Verdict.Undecided)
@@ -120,10 +120,10 @@ public static class LinearizabilityChecker
                 key,
                 [],
                 budget.Steps,
-                $"Undecided: key {key}, {size}, overlapping at most "
-                    + $"{HistorySize.MaxConcurrency(operations)}. Stopped after {budget.Steps} steps, "
-                    + $"{search.ConfigurationCount} configurations, {budget.Elapsed.TotalSeconds:f1} s;"
-                    + " use fewer clients per key, shorter histories or higher limits."
+                $"Undecided: the linearizability search reached its limit on key {key} ({size}, at most "
+                    + $"{HistorySize.MaxConcurrency(operations)} concurrent). It stopped after {budget.Steps} steps, "
+                    + $"{search.ConfigurationCount} visited states and {budget.Elapsed.TotalSeconds:f1} s."
+                    + " Use fewer clients per key, shorter histories or higher limits."
             );
         }
         var shrinker = new CounterexampleShrinker(operations, options);

@@ -7,14 +7,15 @@
 // 2. Events must be in order. The versions of a key never decrease, a value does not return after its removal, and only a delete
 // removes a value.
 //
-// 3. No change may be missed, so the watcher must know the final state of every key. Only the events after the last gap count.
+// 3. No change may be missed, so the watcher must know the final state of every key. If the watcher was notified of lost
+// events, only the events after the last such notification count.
 //
 // A later write of a key hides a missed change, so writers should stop writing each key soon.
 namespace Firecloud.Testing.Checker;
 
 /// <summary>One event that a watcher received.</summary>
 /// <param name="At">The time of the event, from <see cref="HistoryRecorder.Now"/>.</param>
-/// <param name="Key">The key that changed, or null for a gap event.</param>
+/// <param name="Key">The key that changed, or null if the event reports that changes may have been missed.</param>
 /// <param name="Value">The key's value, or null if the key is absent.</param>
 /// <param name="Version">The version of the value.</param>
 public sealed record WatchObservation(long At, string? Key, string? Value = null, HistoryVersion Version = default);
@@ -48,7 +49,7 @@ public static class WatchChecker
         return from key in known.Keys.Union(finalValues.Keys)
             let observed = known.GetValueOrDefault(key)
             where observed != finalValues.GetValueOrDefault(key)
-            select $"missed: the watcher last saw {key} as {observed ?? "absent"}, but it is {finalValues.GetValueOrDefault(key, "absent")}";
+            select $"missed: the watcher last saw {key} as {observed ?? "absent"}, but its final value is {finalValues.GetValueOrDefault(key, "absent")}";
     }
 
     private static IEnumerable<string> FindUnchosenValues(
@@ -78,9 +79,9 @@ public static class WatchChecker
             foreach (var state in states)
             {
                 if (state.Value is null && last is not null && !deletes[states.Key].Any(d => d.Call < state.At))
-                    yield return $"order: {states.Key} is absent after {last.Value}, but no client has deleted it";
+                    yield return $"order: the watcher saw key {states.Key} disappear after value {last.Value}, but no client deleted it";
                 if (state.Value is not null && (state.Version < last?.Version || (isRemoved && state.Version == last?.Version)))
-                    yield return $"order: {states.Key} goes back to {state.Value}";
+                    yield return $"order: the watcher received the outdated value {state.Value} of key {states.Key} after a newer event";
                 (last, isRemoved) = state.Value is null ? (last, true) : (state, false);
             }
         }

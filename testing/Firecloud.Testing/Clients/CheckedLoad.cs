@@ -137,7 +137,7 @@ internal sealed class CheckedLoad
         var target = Operations + count;
         while (Operations < target)
         {
-            Assert.False(_running.All(client => client.IsCompleted), "All clients have stopped.");
+            Assert.False(_running.All(client => client.IsCompleted), "All clients stopped before the operations completed.");
             await Task.Delay(2);
         }
     }

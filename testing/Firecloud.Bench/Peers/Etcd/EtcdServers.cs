@@ -29,7 +29,7 @@ internal sealed class EtcdServers : IBenchmarkStore
         {
             foreach (var member in members)
             {
-                // Raise the backend quota, because the growth benchmark would exceed the default of 2 GiB.
+                // Raise etcd's storage quota, because the benchmarks with millions of keys exceed the default of 2 GiB.
                 var arguments = member.Arguments(
                     members,
                     Path.Combine(directory, member.Name),

@@ -10,7 +10,7 @@ namespace Firecloud.Bench.Peers;
 /// <summary>
 /// A <see cref="ProcessCluster"/> of four loopback nodes with default settings, and its optional monitoring clients.
 /// </summary>
-internal sealed class FirecloudServers : IAsyncDisposable
+internal sealed class FirecloudNodes : IAsyncDisposable
 {
     /// <summary>
     /// The environment variable that holds the path of the Firecloud.Host build to measure. scripts/bench.sh sets this variable.
@@ -26,7 +26,7 @@ internal sealed class FirecloudServers : IAsyncDisposable
     private readonly ProcessCluster _cluster;
     private readonly MonitoringClients? _monitoring;
 
-    private FirecloudServers(string host, string directory, bool onDisk, bool monitored)
+    private FirecloudNodes(string host, string directory, bool onDisk, bool monitored)
     {
         _monitoring = monitored ? new MonitoringClients(Nodes) : null;
         _cluster = ProcessCluster.Create(
@@ -53,7 +53,7 @@ internal sealed class FirecloudServers : IAsyncDisposable
     /// <param name="onDisk">True to store data on disk, or false to keep data in memory.</param>
     /// <param name="baseline">True to run the baseline build.</param>
     /// <param name="monitored">True to enable all monitoring features.</param>
-    public static async Task<FirecloudServers> StartAsync(
+    public static async Task<FirecloudNodes> StartAsync(
         string directory,
         bool onDisk,
         bool baseline = false,
@@ -66,7 +66,7 @@ internal sealed class FirecloudServers : IAsyncDisposable
             throw new SetupException(
                 $"{variable} is set to '{host}', but that file does not exist. Run the benchmarks with scripts/bench.sh."
             );
-        var servers = new FirecloudServers(host, directory, onDisk, monitored);
+        var servers = new FirecloudNodes(host, directory, onDisk, monitored);
         try
         {
             for (var i = 0; i < Nodes; i++)
@@ -94,7 +94,7 @@ internal sealed class FirecloudServers : IAsyncDisposable
         }
     }
 
-    /// <summary>Kills the last node permanently.</summary>
+    /// <summary>Kills the node with the highest index and does not restart it.</summary>
     public async Task KillLastAsync()
     {
         await _servers[^1].DisposeAsync();
@@ -122,7 +122,7 @@ internal sealed class FirecloudServers : IAsyncDisposable
 /// <summary>
 /// Accesses Firecloud through the .NET client library. All callers share at most four clients, each with its own socket.
 /// </summary>
-internal sealed class FirecloudLibrary(FirecloudServers nodes) : IBenchmarkStore
+internal sealed class FirecloudLibrary(FirecloudNodes nodes) : IBenchmarkStore
 {
     private const int MaxClients = 4;
 
@@ -184,7 +184,7 @@ internal sealed class FirecloudLibrary(FirecloudServers nodes) : IBenchmarkStore
 }
 
 /// <summary>Accesses Firecloud over the Redis protocol, with connections distributed over the given ports.</summary>
-internal sealed class FirecloudResp(FirecloudServers nodes, int[] ports) : IRespStore
+internal sealed class FirecloudResp(FirecloudNodes nodes, int[] ports) : IRespStore
 {
     private readonly RespLoop _loop = new();
 
