@@ -338,7 +338,7 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
         _publish(Membership.From(MembersByHealth().Select(m => _configuration!.Members[m]), _sizeLimits));
     }
 
-    // Orders the members by health. Reachable voting members come first, and within each group, suspected members come last. A
+    // Orders the members by health. Reachable voting members precede all others, and suspicion is the second sort key. A
     // hash of the client ID breaks ties, so that different clients send their watches and scans to different members.
     private IEnumerable<int> MembersByHealth() =>
         Enumerable

@@ -30,8 +30,8 @@ internal sealed class DiskSpace
     private volatile bool _isExhausted;
 
     /// <summary>
-    /// Checks the free space and creates the reserve file if there is enough space. Tests can supply a function that simulates
-    /// the free space.
+    /// Checks the free disk space and, if there is enough, creates a file that reserves space for use when the disk fills up.
+    /// Tests can supply a function that simulates the free space.
     /// </summary>
     public DiskSpace(string directory, long reserveBytes, long writeBufferBytes, Func<long>? free = null)
     {
@@ -41,7 +41,7 @@ internal sealed class DiskSpace
         File.Delete(_temporaryPath);
         if (new FileInfo(_path) is { Exists: true } existing && existing.Length != _reserveBytes)
             existing.Delete();
-        // Without a reserve file, the disk starts out as full. Refresh clears the flag if there is enough space to create the
+        // If the file that reserves disk space is missing, treat the disk as full until Refresh has been able to create that
         // file.
         _isFull = !File.Exists(_path);
         Refresh(0);

@@ -30,7 +30,7 @@ internal interface IOpenStore : IRecordStore, IDisposable
     ValueTask SyncAsync();
 
     /// <summary>
-    /// Checks the disk space and performs periodic maintenance. The owner calls this method several times per second, even when
+    /// Checks the disk space and performs periodic maintenance. This method must be called several times per second, even when
     /// nothing is written.
     /// </summary>
     /// <returns>The current disk space status.</returns>

@@ -28,8 +28,8 @@ internal sealed class LeafJournal
     // 0 if the ring buffer does not hold that state.
     private readonly ulong[] _ringBatchByLeaf;
 
-    // For each Merkle tree leaf, the number of the write batch that last saved the leaf to its own database row outside the ring
-    // buffer, or 0 if the leaf has no such row.
+    // A Merkle tree leaf is saved either in a shared ring buffer or in a database row of its own. For each leaf, this array holds
+    // the number of the write batch that last wrote the leaf's own row, or 0 if the leaf has no such row.
     private readonly ulong[] _dedicatedBatchByLeaf;
     private readonly (ulong Batch, int[] LeafIndexes)[] _ring;
 
@@ -53,7 +53,7 @@ internal sealed class LeafJournal
         Array.Fill(_ring, (0ul, []));
     }
 
-    /// <summary>Gets the state of each leaf after the most recent batch.</summary>
+    /// <summary>Gets the state of each Merkle tree leaf after the most recent write batch.</summary>
     public ReadOnlySpan<LeafState> Leaves => _leaves;
 
     /// <summary>Adds the rows for the changed leaves to a write batch.</summary>

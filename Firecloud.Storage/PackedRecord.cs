@@ -10,7 +10,8 @@ namespace Firecloud.Storage;
 /// <summary>Encodes and decodes a <see cref="StoredRecord"/> in the compact in-memory format.</summary>
 internal static class PackedRecord
 {
-    // Marks a record in the compact encoding for plain puts. RecordCodec never sets this bit.
+    // The flag that indicates the shorter encoding for records written by an unconditional put. The general encoding
+    // (RecordCodec) never sets this bit.
     private const byte BlindPutFlag = 0x80;
 
     /// <param name="writer">The writer that receives the encoded record.</param>

@@ -74,7 +74,9 @@ internal sealed class RocksChanges
     public bool IsSynced(int shard, Key key) =>
         CrashVector is null && !PurgeWatermarks.ContainsKey(shard) && !Records.ContainsKey(key);
 
-    /// <summary>Returns true if this set changes neither the shard's promised ballot nor any incarnation number.</summary>
+    /// <summary>
+    /// Returns true if these unsynced changes affect neither the shard's promised ballot nor any member's incarnation number.
+    /// </summary>
     public bool IsPromiseSynced(int shard) => CrashVector is null && !Promised.ContainsKey(shard);
 
     /// <summary>Adds all changes except the Merkle tree leaves to a write batch.</summary>

@@ -167,9 +167,9 @@ internal sealed class RocksDirectory : IDisposable
     }
 
     /// <summary>
-    /// Starts a flush to reclaim the disk space of deleted or replaced data. The flush starts only if that data is at least
-    /// an eighth of the write buffer size and there has been no recent flush. Do not call this method while a batch is being
-    /// written.
+    /// Starts a memtable flush to reclaim the disk space of deleted or overwritten data. The flush is skipped if that data is
+    /// less than one eighth of the write buffer size, or if another flush ran recently. Do not call this method while a batch is
+    /// being written.
     /// </summary>
     public void FlushIdleGarbage()
     {
@@ -177,14 +177,14 @@ internal sealed class RocksDirectory : IDisposable
             Flush();
     }
 
-    // Flushes early if buffered writes have made a large amount of data obsolete. Otherwise, small deletes would stay in the
-    // write buffer until it fills, and the deleted data would stay on disk.
+    // Flushes early if buffered writes have made a large amount of data obsolete. Deletes take little space in the write buffer,
+    // so waiting for the buffer to fill would leave the deleted data on disk for a long time.
     private void FlushIfMuchGarbage(long writtenBytes, long garbageBytes)
     {
         _bufferedBytes += writtenBytes;
         _garbageBytes += garbageBytes;
         if (_bufferedBytes >= _writeBufferBytes)
-            // Reset the estimates, because the write buffer is full and RocksDB flushes it automatically.
+            // RocksDB flushes a full write buffer automatically, so restart the counts of buffered and obsolete bytes.
             (_bufferedBytes, _garbageBytes) = (0, 0);
         if (_garbageBytes >= 2 * _writeBufferBytes)
             Flush();

@@ -25,7 +25,7 @@ internal enum RocksTable : byte
     PurgeWatermark = (byte)'D', // Maps a shard to the highest version of any tombstone that was purged from it.
     Leaf = (byte)'F', // Maps a shard and leaf to the leaf's hash, its key count and the batch that wrote the row.
 
-    // Holds the LeafJournal's ring buffer. Each row contains a batch number and the Merkle tree leaves that the batch changed.
+    // A ring buffer of recent Merkle tree updates. Each row holds a write batch's number and the leaves that the batch changed.
     Leaves = (byte)'J',
     Record = (byte)'R', // Maps a shard, leaf and key to the stored record, as encoded by RecordCodec.
     Tombstone = (byte)'T', // Maps the shard, leaf and key of each tombstone to its version.
@@ -158,7 +158,7 @@ internal static class RocksLayout
         return writer;
     }
 
-    /// <summary>Reads a header. If the format is unsupported, only the format number is read.</summary>
+    /// <summary>Decodes the store's header. If the storage format is unsupported, only the format number is decoded.</summary>
     public static RocksHeader ReadHeader(ReadOnlySpan<byte> payload)
     {
         var reader = new ByteReader(payload, 0, 0);

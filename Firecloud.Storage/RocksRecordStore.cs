@@ -339,7 +339,8 @@ internal sealed class RocksRecordStore : IOpenStore
     public void StartScrub(Action<Exception> onFailure) => StartScrub(onFailure, passInterval: null);
 
     /// <summary>
-    /// Starts the scrub with a custom pause between passes, so that tests do not have to wait for the default of one hour.
+    /// Starts the background scan for corruption (scrub) with a custom pause between passes. Tests use this overload to avoid the
+    /// default pause of one hour.
     /// </summary>
     internal RocksScrub? StartScrub(Action<Exception> onFailure, TimeSpan? passInterval)
     {

@@ -21,8 +21,8 @@ internal sealed record RocksStoreOptions
     public required int Shards { get; init; }
 
     /// <summary>
-    /// Gets the value of <see cref="IOpenStore.EmptyReason"/> for a new store. If null, the store reports that its data directory
-    /// was empty.
+    /// Gets the reason that a newly created store reports for having no data (see <see cref="IOpenStore.EmptyReason"/>).
+    /// If null, the store reports that its data directory was empty.
     /// </summary>
     internal string? EmptyReason { get; init; }
 
@@ -101,7 +101,7 @@ internal sealed record RocksStoreOptions
     /// </summary>
     internal int LeafRows { get; init; } = 4096;
 
-    /// <summary>Gets the maximum number of Merkle tree leaves in one journal row.</summary>
+    /// <summary>Gets the maximum number of leaves in one row of the on-disk ring buffer of Merkle tree updates.</summary>
     internal int LeavesPerRow { get; init; } = 512;
 
     /// <summary>

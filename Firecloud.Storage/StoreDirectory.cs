@@ -6,7 +6,7 @@ using System.Text.RegularExpressions;
 
 namespace Firecloud.Storage;
 
-/// <summary>Creates, validates, marks and renames the data directory of a store.</summary>
+/// <summary>Creates and validates the data directory of a store, and moves the directory aside if it is corrupt.</summary>
 internal static partial class StoreDirectory
 {
     /// <summary>The name of the file that marks a data directory as corrupt. The file contains the reason.</summary>
@@ -59,7 +59,8 @@ internal static partial class StoreDirectory
         try
         {
             WriteSynced(Path.Combine(directory, ReasonFileName), reason);
-            File.Delete(Path.Combine(directory, DiskSpace.ReserveFileName)); // Release the reserved disk space for the new store.
+            // Delete the old store's reserve file, so that the new store can use the disk space that the file preallocated.
+            File.Delete(Path.Combine(directory, DiskSpace.ReserveFileName));
             SyncDirectory(directory);
             Directory.Move(directory, name);
             SyncDirectory(Path.GetDirectoryName(directory)!);
@@ -82,7 +83,7 @@ internal static partial class StoreDirectory
     {
         DeleteIncomplete(directory);
         Directory.Move(Path.TrimEndingDirectorySeparator(directory), GetIncompletePath(directory));
-        // Release the reserved disk space for the new store.
+        // Delete the old store's reserve file, so that the new store can use the disk space that the file preallocated.
         File.Delete(Path.Combine(GetIncompletePath(directory), DiskSpace.ReserveFileName));
     }
 

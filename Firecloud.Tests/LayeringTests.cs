@@ -11,7 +11,7 @@ public sealed partial class LayeringTests
 {
     private const string Document = "docs/internals/source-layout.md";
 
-    // The name that the document uses for the files directly in a project's directory.
+    // The folder name that source-layout.md uses for the root directory of a project.
     private const string RootFolder = ".";
 
     private static readonly string[] DocumentLines = File.ReadAllLines(Path.Combine(Command.Root, Document));
@@ -119,7 +119,8 @@ public sealed partial class LayeringTests
             from type in new ArchLoader().LoadAssembly(project.LoadAssembly()).Build().Types
             let source = FindFolder(type.Namespace?.FullName) ?? RootFolder
             from used in type.Dependencies.Select(d => d.Target)
-            // ArchUnitNET attributes every "T[]" to the first generic method that declares such a type parameter.
+            // Skip generic parameters, because they produce false dependencies. ArchUnitNET treats every "T[]" as belonging to
+            // the first generic method that declares a type parameter with that name.
             where !used.IsGenericParameter && !used.FullName.Contains("+<", StringComparison.Ordinal)
             let target = FindFolder(used.Namespace?.FullName)
             where target is not null && target != source

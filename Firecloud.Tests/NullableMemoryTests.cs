@@ -13,7 +13,7 @@ public sealed class NullableMemoryTests
     private static readonly string[] MemoryTypes = ["Memory`1", "ReadOnlyMemory`1", "ArraySegment`1"];
 
     [Fact]
-    public void Compiled_code_never_converts_null_to_empty_memory()
+    public void Compiled_code_never_implicitly_converts_a_null_array_to_an_empty_Memory_struct()
     {
         var files = Directory.GetFiles(
             AppContext.BaseDirectory,
@@ -31,7 +31,7 @@ public sealed class NullableMemoryTests
     }
 
     [Fact]
-    public void Assembly_scan_finds_each_form_of_null_to_memory_conversion()
+    public void Assembly_scan_detects_each_kind_of_expression_that_converts_a_null_array_to_a_Memory_struct()
     {
         var found = FindConversions(typeof(Examples).Assembly.Location, type => type.Name == nameof(Examples));
         Assert.Equal(

@@ -45,7 +45,7 @@ public partial class RepositoryConventionTests
             "the TimeProvider of the node, client or server, so that tests can run on virtual time"
         ),
         (@"using (Akka|System\.Net)", "Firecloud.Storage/", "plain .NET types, because only the replica actor calls the store"),
-        // The transport is exempt because it has dedicated threads, which may block.
+        // Thread.Sleep is allowed in the transport project, because its dedicated threads may block.
         (
             @"Thread\.Sleep",
             "(Firecloud.(Storage|Actors|Client|Server|Host)|integrations)/",

@@ -59,8 +59,8 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
         _replies = new ReplyQueue(fastPath.HasCapacity, (gateway, batch) =>
         {
             _traces.End(batch);
-            // Wrap the plain actor reference that Akka supplies as the sender. The transport applies backpressure only to frames
-            // that are sent through a wrapped reference.
+            // The transport applies backpressure only to frames that are sent through its own wrapper of an actor reference.
+            // The gateway's reference may come directly from Akka, so wrap it first.
             _node.EncodeToSend(batch).SendTo(fastPath.Wrap(gateway), Self);
         });
         _ownership = new OwnershipTracker(node.Configuration.Shards);
@@ -423,7 +423,7 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
     }
 }
 
-/// <summary>Requests the highest version in a shard that this node knows to be committed (the shard's floor).</summary>
+/// <summary>Requests the highest version in a shard that this node knows to be committed.</summary>
 /// <param name="Shard">The shard index.</param>
 internal sealed record FloorQuery(int Shard)
 {

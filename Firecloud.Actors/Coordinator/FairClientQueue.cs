@@ -39,7 +39,8 @@ internal sealed class FairClientQueue(int maxBytesPerFlush, long maxQueuedBytes)
     }
 
     /// <summary>
-    /// Resets the byte budget. The coordinator calls this method after processing the other messages in its mailbox.
+    /// Resets the number of bytes of client requests that may be dequeued. The coordinator calls this method after it has
+    /// processed the other messages in its mailbox.
     /// </summary>
     public void OnFlush() => _remainingBudgetBytes = maxBytesPerFlush;
 

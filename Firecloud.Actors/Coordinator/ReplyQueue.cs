@@ -34,7 +34,7 @@ internal sealed class ReplyQueue(Func<Address, bool> hasCapacity, Action<IActorR
         queue.Enqueue((gateway, batch));
     }
 
-    /// <summary>Sends queued replies to each gateway for as long as the gateway has send capacity.</summary>
+    /// <summary>Sends the queued replies to each gateway until the connection to that gateway has no more capacity.</summary>
     public void SendQueued()
     {
         foreach (var (address, queue) in _queues)

@@ -110,7 +110,8 @@ internal sealed class RequestTraces
     }
 
     /// <summary>
-    /// Ends activities that have timed out, for example because the request was forwarded or abandoned, or because the replica is
+    /// Ends the activities for which this node has seen no response in time. This happens if another node responds to a forwarded
+    /// request, if the client abandons the request, or if a replica is
     /// unreachable.
     /// </summary>
     public void EndExpired()
@@ -139,8 +140,8 @@ internal sealed class RequestTraces
             }
             return null;
         }
-        // A replica call without a key checks shard ownership on behalf of all pending reads. Attribute such a call to any one of
-        // the traced requests.
+        // A replica call without a key confirms shard ownership for all pending reads. Record such a call in the trace of an
+        // arbitrary request.
         return item.Key == default ? _byKey.Values.FirstOrDefault() : _byKey.GetValueOrDefault(item.Key);
     }
 

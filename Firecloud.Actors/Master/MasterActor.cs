@@ -156,7 +156,7 @@ internal sealed class MasterActor : UntypedActor, IWithTimers
         _changes.Execute(request, reply => requester.Tell(toMessage(reply), ActorRefs.NoSender));
     }
 
-    // Queries the transport for every status request, so that the status shows the current routes.
+    // Fetches fresh transport statistics each time the node's status is requested, so that the status shows the current routes.
     private void QueryTransportStatistics(bool asFrame)
     {
         var replyTo = Sender;

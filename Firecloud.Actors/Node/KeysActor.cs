@@ -10,7 +10,7 @@ namespace Firecloud.Actors.Node;
 /// </summary>
 internal sealed class KeysActor(NodeContext node) : UntypedActor
 {
-    // In addition to this node-wide limit, each client may run only one scan at a time, so that it cannot starve other clients.
+    // The maximum number of concurrent scans on this node. Each client may run only one of them, so that it cannot starve others.
     private const int MaxConcurrentScans = 8;
     private const int MaxKeys = 1024;
     private const int MaxBytes = 1 << 20; // This is the approximate size limit of one response.

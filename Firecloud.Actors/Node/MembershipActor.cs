@@ -48,8 +48,8 @@ internal sealed class MembershipActor : UntypedActor, IWithTimers
     private Firecloud.Protocol.Messages.Heartbeat?[] _lastHeartbeats;
     private MembershipViewChanged? _lastView;
 
-    // Set to false when a configuration is installed. The other local actors then discard their membership view, so it must be
-    // published again.
+    // False if the membership view must be published again. This is the case after a configuration change, because the other
+    // local actors then discard their copies of the view.
     private bool _isViewPublished = true;
     private bool _hasJoinedAkkaCluster;
 
@@ -141,8 +141,8 @@ internal sealed class MembershipActor : UntypedActor, IWithTimers
                 continue;
             var address = _node.Peers[i].Membership.Path.Address;
             _memberByAddress[address] = i;
-            // Copy the existing sessions into the new reachability view, because the transport reports each session only once.
-            // The view must know a session in order to reset it when the member stops responding.
+            // Tell the new reachability tracker which members are already connected, because the transport reports each session
+            // only once. The tracker can reset the session of an unresponsive member only if it knows about that session.
             if (PeerDirectory.For(Context.System).IsReachable(address))
                 _reachability.SetLinkState(i, true);
         }

@@ -18,7 +18,7 @@ internal sealed class ScanActor(NodeContext node, IActorRef replica) : UntypedAc
     // out.
     private const int ReplicaTimeoutMs = 5000;
 
-    // The replica is processing the request at the head of the queue.
+    // The pending scan requests. The first request is the one that the local replica is currently processing.
     private readonly Queue<(IActorRef Requester, ScanRequest Request)> _queue = new();
     private NodeContext _node = node;
     private ulong _currentNonce;

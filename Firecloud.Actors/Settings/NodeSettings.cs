@@ -142,7 +142,7 @@ public sealed class NodeSettings
     /// </summary>
     public bool? Kv739 { get; }
 
-    /// <summary>Gets the maximum number of kv739 request IDs that are retained for deduplication.</summary>
+    /// <summary>Gets the maximum number of request IDs that the UDP text protocol (kv739) retains for deduplication.</summary>
     public int Kv739MaxIds { get; }
 
     /// <summary>Gets a value indicating whether the node joins Akka.Cluster.</summary>

@@ -60,7 +60,7 @@ public sealed class NodeCounters
     public long DivergentKeys { get; internal set; }
 
     /// <summary>
-    /// Gets, for each member index, the number of shards that differed from that member in the most recent anti-entropy round.
+    /// Gets, for each member, the number of shards whose local copy differed from that member's in the last anti-entropy round.
     /// </summary>
     public IReadOnlyList<int> DifferingShards { get; internal set; } = [];
 

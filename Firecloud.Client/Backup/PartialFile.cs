@@ -88,7 +88,7 @@ internal sealed class PartialFile : IDisposable
     {
         foreach (var path in Directory.GetFiles(directory, Pattern))
         {
-            // The file system takes modification times from the system clock.
+            // Use the system clock instead of an injected TimeProvider, because file modification times come from that clock.
             if (TimeProvider.System.GetUtcNow().UtcDateTime - File.GetLastWriteTimeUtc(path) < AbandonedAfter)
                 continue;
             try

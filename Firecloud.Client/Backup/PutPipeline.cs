@@ -97,7 +97,7 @@ internal sealed class PutPipeline : IAsyncDisposable
     }
 
     // Writes a record and retries on failure. Retrying after an unknown outcome is safe, because no other client is expected to
-    // write these keys. If an import repeats a key, the last line still wins.
+    // write these keys. If an imported file contains a key twice, the later line wins despite any retries.
     private async Task PutAsync(BackupRecord record)
     {
         var clock = Stopwatch.StartNew();

@@ -58,8 +58,8 @@ internal static class ChangeTracker
             return new ChangeProgress(ChangeState.Pending);
         var goal = MemberChange.FormatMembers(committed.Goal ?? committed.Configuration);
         var actual = string.Join(", ", status.Members.Select(m => $"{m.Address}={m.Votes}"));
-        // An abort command has no target membership, so skip the comparisons below for that command. Any target membership in the
-        // status then belongs to a new change that another operator has started.
+        // Skip the comparisons below for an abort command, because it has no target membership. If the status shows a target
+        // membership after an abort, another operator has started a new change.
         var isAbort = request.Command == MembershipCommand.Abort;
         if (!isAbort && status.Goal == goal)
             return new ChangeProgress(ChangeState.Pending, status.Change);

@@ -154,7 +154,7 @@ internal static class Printer
         }
         catch (Exception e) when (e is IOException or UnauthorizedAccessException)
         {
-            // Ignore the write error, because the exit code still reports the failure.
+            // The error message could not be printed. The exit code still tells the caller that the command failed.
         }
         return code;
     }
@@ -168,7 +168,7 @@ internal static class Printer
         }
         catch (Exception e) when (e is IOException or UnauthorizedAccessException)
         {
-            // Ignore the write error, because the exit code still reports the failure.
+            // The error message could not be printed. The exit code still tells the caller that the command failed.
         }
     }
 

@@ -5,7 +5,7 @@ namespace Firecloud.Host.Jobs;
 /// <summary>Finds the descendants of this process in /proc.</summary>
 internal static class ProcessTable
 {
-    /// <summary>Lists all descendants, including those that have exited and are not yet reaped.</summary>
+    /// <summary>Lists all descendants of this process, including those that have exited and are not yet reaped.</summary>
     /// <param name="excluded">The IDs of the processes to omit, together with their descendants.</param>
     public static List<(int Id, int Group)> GetDescendants(HashSet<int> excluded)
     {

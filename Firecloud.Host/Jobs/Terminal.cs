@@ -1,7 +1,8 @@
 namespace Firecloud.Host.Jobs;
 
 /// <summary>
-/// Provides access to the controlling terminal of this process. If there is no terminal, no process group is in the foreground.
+/// Provides access to the controlling terminal of this process. Without a terminal, the process counts as running in the
+/// background.
 /// </summary>
 internal static class Terminal
 {

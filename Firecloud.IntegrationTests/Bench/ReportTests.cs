@@ -47,7 +47,7 @@ public sealed class ReportTests
     }
 
     [Fact]
-    public void GrowthPoints_keeps_the_results_of_other_stores_when_one_store_is_measured_again()
+    public void Benchmark_report_keeps_the_results_of_other_stores_when_one_store_is_measured_again()
     {
         var earlier = GrowthPoints.Read(null);
         foreach (var x in (int[])[1, 10])
@@ -88,7 +88,7 @@ public sealed class ReportTests
 
     // The plot can render its labels only if a font is installed on the machine.
     [Fact]
-    public void Plot_contains_the_expected_text_labels()
+    public void Benchmark_plot_contains_the_expected_text_labels()
     {
         var svg = XDocument.Parse(new Plot("a < b", "x", "y", [new Line("line", [(1, 100), (10, 2000)])]).ToSvg());
         var labels = svg.Descendants().Where(e => e.Name.LocalName == "text").Select(e => e.Value.Trim());

@@ -9,7 +9,7 @@ internal static class QuickStart
 {
     public static async Task RunAsync(string[] nodes)
     {
-        // The code sample that README shows starts here.
+        // Start of the code sample in README.
         await using var store = await FirecloudClient.ConnectAsync(nodes);
 
         var version = (await store.PutAsync("greeting", "hello")).Result; // Result throws if the operation failed.
@@ -28,6 +28,6 @@ internal static class QuickStart
                 Console.WriteLine($"perhaps counted: {unknown.Message}");
                 break;
         }
-        // The code sample that README shows ends here.
+        // End of the code sample in README.
     }
 }

@@ -13,11 +13,15 @@ public class ExpectationsTests
     private static readonly int[] WeightedVotes = [2, 1, 1, 1];
     private static readonly int[] EqualVotes = [1, 1, 1, 1];
 
-    // The expected counts match those that Transport/RouterTests measures with the real routers.
+    // Sums the nodes that can serve requests over all 64 combinations of failed links among four nodes. RouterTests measures the
+    // same totals with the real routing code.
     [Theory]
     [InlineData(true, 212)]
     [InlineData(false, 200)]
-    public void Expected_number_of_serving_nodes_is_correct_across_all_two_way_link_failures(bool weighted, int serving)
+    public void Availability_model_counts_the_serving_nodes_correctly_for_all_combinations_of_failed_links(
+        bool weighted,
+        int serving
+    )
     {
         var links = (from u in Enumerable.Range(0, 4) from v in Enumerable.Range(0, 4) where u < v select (u, v)).ToArray();
         var count = 0;
@@ -30,7 +34,7 @@ public class ExpectationsTests
     }
 
     [Fact]
-    public void Expected_number_of_serving_nodes_is_correct_across_all_one_way_link_failures()
+    public void Availability_model_matches_the_known_total_over_all_combinations_of_one_way_link_failures()
     {
         var directedLinks = (
             from u in Enumerable.Range(0, 4)
@@ -74,7 +78,7 @@ public class ExpectationsTests
     }
 
     [Fact]
-    public void Restarted_node_is_expected_to_serve_from_its_first_successful_operation()
+    public void Restarted_node_is_required_to_be_available_only_after_its_first_successful_operation()
     {
         var changes = new[]
         {
@@ -115,13 +119,13 @@ public class ExpectationsTests
     public void Availability_gaps_are_measured_separately_during_and_after_a_fault()
     {
         var changes = new[] { new AppliedFault(0, 0, Split()), new AppliedFault(500_000, 500_000, Heal()) };
-        // The partition heals at 500 ms. The client of node M completes an operation every 10 ms, except between 300 ms and 560
-        // ms.
+        // The partition heals at 500 ms. The client of the master node completes an operation every 10 ms, except between 300 ms
+        // and 560 ms.
         var samples = SuccessesEvery10Ms(0, 0, 300_000)
             .Append(SuccessSample(0, 490_000, 560_000))
             .Concat(SuccessesEvery10Ms(0, 570_000, 900_000))
-            // Node c refuses its client's requests from 5 ms to 590 ms, which is 90 ms after the partition heals. One refusal
-            // takes 150 ms.
+            // Node c refuses its client's requests from 5 ms until 590 ms, although the partition heals at 500 ms. The first
+            // refusal takes 150 ms to arrive.
             .Append(RefusedSample(3, 5_000, 155_000))
             .Append(RefusedSample(3, 160_000, 161_000))
             .Concat(SuccessesEvery10Ms(3, 590_000, 900_000))

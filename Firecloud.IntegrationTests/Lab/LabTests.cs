@@ -23,7 +23,7 @@ public sealed class FullLabTests(ITestOutputHelper output) : LabTests(output, ti
         AssertAvailabilityAsync("kill-master", served: "abc", mayBeUnknown: 1);
 
     [LabFact]
-    public Task Half_that_contains_the_master_keeps_serving_after_an_even_network_partition() =>
+    public Task Partition_with_the_master_keeps_serving_when_the_cluster_splits_in_half() =>
         AssertAvailabilityAsync("split", served: "Ma");
 }
 
@@ -40,7 +40,7 @@ public abstract class LabTests(ITestOutputHelper output, double timeScale)
         AssertAvailabilityAsync("chain-end", served: "Mabc");
 
     [LabFact]
-    public async Task Watchers_miss_no_change_during_a_sequence_of_faults() =>
+    public async Task Watchers_receive_every_change_during_a_sequence_of_faults() =>
         Assert.True((await RunScenarioAsync("watch")).WatchEvents > 0);
 
     [LabFact]

@@ -104,7 +104,7 @@ public class ScenarioFileTests
     }
 
     [Fact]
-    public void Scenario_for_three_members_omits_the_faults_of_the_fourth_node()
+    public void Fault_scenario_omits_faults_on_the_fourth_node_when_adapted_to_a_three_node_cluster()
     {
         var star = ScenarioFile
             .Parse("x", "about x\nat 0 links a-M a-b a-c\nat 1 kill c\nat 2 start c\nat 3 heal\nend 4")

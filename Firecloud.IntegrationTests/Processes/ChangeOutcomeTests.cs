@@ -151,7 +151,7 @@ public sealed class ChangeOutcomeTests
     }
 
     [Fact]
-    public async Task MemberEndpoint_returns_an_error_status_for_a_refused_change()
+    public async Task Members_endpoint_returns_409_when_a_membership_change_is_refused()
     {
         await using var cluster = await InProcessCluster.StartAsync([1], "firecloud.http.listen = \"127.0.0.1:0\"");
         var server = await cluster.StartWebServerAsync(0);

@@ -23,7 +23,7 @@ public sealed class CliOutputTests(CliFixture cli) : IClassFixture<CliFixture>
     }
 
     [Fact]
-    public async Task Watch_prints_lossless_JSON_and_exits_when_its_output_pipe_is_closed()
+    public async Task Watch_command_prints_events_as_JSON_until_its_output_pipe_is_closed()
     {
         Assert.True((await cli.Client.PutAsync((byte[])[.. "json"u8, 0xFF], "a\nb")).IsDone);
         var result = await cli.RunAsync("$FC watch json --json | head -n 2; exit ${PIPESTATUS[0]}");
@@ -54,7 +54,7 @@ public sealed class CliOutputTests(CliFixture cli) : IClassFixture<CliFixture>
     }
 
     [Fact]
-    public async Task StatusWatch_prints_one_JSON_array_per_line()
+    public async Task Status_command_prints_one_JSON_array_per_line_in_watch_mode()
     {
         // Skip the lines that report the node as unresponsive, because the first status query can time out on a busy machine.
         var result = await cli.RunAsync("$FC status --watch --json | grep -v -m 1 silent");

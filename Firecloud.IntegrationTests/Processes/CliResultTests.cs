@@ -26,7 +26,7 @@ public sealed class CliResultTests(InProcessNode node) : IClassFixture<InProcess
     }
 
     [Fact]
-    public async Task Put_and_get_support_binary_data_except_as_a_raw_command_line_argument()
+    public async Task Put_command_accepts_binary_data_only_from_stdin_or_as_base64()
     {
         const string Bytes = "printf '\\xff\\x00\\n\\xfe'";
         var done = await RunInShellAsync($"put binary --stdin < <({Bytes}) && cmp <({Bytes}) <(dotnet $HOST get binary --raw)");

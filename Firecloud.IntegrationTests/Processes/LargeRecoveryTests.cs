@@ -14,7 +14,8 @@ public sealed class LargeRecoveryTests(ITestOutputHelper output)
     private const int ValueLength = 64 << 10;
     private const long MinHeapBytes = 160 << 20;
 
-    // The data set must be larger than a node's minimum heap. A test of that size is too slow for the default test run.
+    // The amount of data to recover, which must exceed a node's minimum heap size. Recovering that much data is slow, so the
+    // test runs only with the soak tests.
     private static readonly int DataSizeMiB = int.Parse(
         Environment.GetEnvironmentVariable("FIRECLOUD_RECOVERY_MIB") ?? "200",
         CultureInfo.InvariantCulture

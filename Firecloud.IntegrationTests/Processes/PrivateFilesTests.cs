@@ -13,7 +13,7 @@ public sealed class PrivateFilesTests
     private const UnixFileMode GroupAndOtherPermissions = (UnixFileMode)0b000_111_111;
 
     [Fact]
-    public async Task Node_creates_data_files_that_only_the_owner_can_access()
+    public async Task Node_creates_data_files_without_permissions_for_group_or_other_users()
     {
         var directory = Directory.CreateTempSubdirectory("firecloud-").FullName;
         var address = $"127.0.0.1:{FreePorts.Udp(1)[0]}";

@@ -74,7 +74,7 @@ public sealed class ScriptTests : IAsyncLifetime
     }
 
     [Fact]
-    public async Task Scripts_report_usage_errors_and_ignore_a_stale_PID_file()
+    public async Task Launch_and_kill_scripts_report_a_bad_server_index_a_busy_port_or_a_stale_PID_file()
     {
         AssertOutput(1, "There is no server 7. Specify an index from 0 to 3, or one of", await RunAsync("launch.sh", "7"));
         AssertOutput(1, "There is no server x", await RunAsync("kill.sh", "x"));

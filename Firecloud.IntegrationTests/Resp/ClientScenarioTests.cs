@@ -20,7 +20,7 @@ public sealed class ClientScenarioTests(ITestOutputHelper output)
     [NodeRedisTheory]
     [InlineData("2")]
     [InlineData("3")]
-    public async Task Node_redis_gets_the_expected_responses_for_the_client_scenario(string protocol) =>
+    public async Task NodeJs_redis_client_gets_the_expected_responses_to_the_scripted_commands(string protocol) =>
         await RunClientScriptAsync("node", "calls.mjs", protocol);
 
     [Fact]

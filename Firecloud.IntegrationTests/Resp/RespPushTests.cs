@@ -152,7 +152,7 @@ public sealed class RespPushTests
     }
 
     [Fact]
-    public async Task Subscriber_receives_a_push_message_per_subscription_until_it_switches_to_RESP2()
+    public async Task Subscriber_receives_push_messages_only_until_it_switches_from_RESP3_to_RESP2()
     {
         await using var cluster = await InProcessCluster.StartWithRespAsync("", 2, 1);
         await using var client = await cluster.ConnectAsync(protocol: 3);

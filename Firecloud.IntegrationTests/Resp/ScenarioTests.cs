@@ -23,7 +23,7 @@ public sealed class ScenarioTests
     [Theory]
     [InlineData(2)]
     [InlineData(3)]
-    public async Task Redis_returns_the_responses_in_the_scenario_file(int protocol)
+    public async Task Real_Redis_server_returns_the_responses_that_the_compatibility_scenario_expects(int protocol)
     {
         await using var redis = await RealRedis.StartAsync();
         AssertNoMismatches(await Scenario.RunAsync(redis.Port, protocol, isRedis: true));

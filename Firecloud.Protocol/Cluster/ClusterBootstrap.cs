@@ -42,8 +42,8 @@ internal sealed class ClusterBootstrap
     private string? _progress;
     private string? _failure;
 
-    // The first reason found for treating the local store as an outdated copy. The reason is ignored if the cluster was not
-    // bootstrapped with this store, because the node must then recover anyway.
+    // Describes the first evidence that the local store is an outdated copy, or is null if there is none. The evidence matters
+    // only for the store of an initial member, because a node with any other store must recover anyway.
     private string? _staleStoreReason;
 
     /// <param name="self">The member index of the local node.</param>
@@ -307,7 +307,7 @@ internal sealed class ClusterBootstrap
 
     // If the store is found to be stale before the node votes, the store is moved aside and the member recovers. If the node is
     // already voting, a second process must be running as the same member. Neither process has all of the member's promises, so
-    // this node stops voting and uses its heartbeats to stop the other process.
+    // this node stops voting and reports the conflict in its heartbeats, which makes the other process stop too.
     private void CheckStoreFreshness(HeartbeatResponse response)
     {
         if (State is NodeState.Recovering or NodeState.StoreFailed)
@@ -352,8 +352,8 @@ internal sealed class ClusterBootstrap
         ClusterId = clusterId;
         InitialStoreIds = initialStoreIds;
         var isInitialMember = _self < initialStoreIds.Count && initialStoreIds[_self] == _storeId;
-        // A matching store ID does not prove that the store is current. A copy made before the bootstrap has the same ID but no
-        // data.
+        // A matching store ID does not prove that the store is up to date. A backup of the data directory from before the cluster
+        // was bootstrapped has the same ID but no data.
         if (isInitialMember)
             StaleStoreReason = _staleStoreReason;
         State = isInitialMember && StaleStoreReason is null ? NodeState.Joining : NodeState.Recovering;

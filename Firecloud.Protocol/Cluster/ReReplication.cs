@@ -40,7 +40,7 @@ internal sealed class ReReplication(Configuration configuration, Rules? rules = 
     /// <summary>Gets the completed fraction of the re-replication, from 0 to 1.</summary>
     public double Progress => _scan.Progress;
 
-    /// <summary>Updates the set of scanned members and retries scan requests that have timed out.</summary>
+    /// <summary>Updates which members take part in the key scan, and retries scan requests that have timed out.</summary>
     /// <param name="nowMs">The current time of a monotonic clock, in milliseconds.</param>
     /// <param name="activeMembers">The reachable voting members.</param>
     public void OnTick(long nowMs, MemberSet activeMembers)

@@ -28,8 +28,8 @@ internal sealed class ReachabilityView(int memberCount, int self, int timeoutMs)
     public MemberSet Reachable => _responding.With(self);
 
     /// <summary>
-    /// Gets the members that count as reachable but have not responded recently. Requests avoid these members, but their votes
-    /// still count.
+    /// Gets the members that are slow to respond but have not been declared unreachable yet. Requests are routed to other members
+    /// where possible, but the votes of suspected members still count as available.
     /// </summary>
     public MemberSet Suspected => _suspected & _responding;
 

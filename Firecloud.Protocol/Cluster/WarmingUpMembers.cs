@@ -8,7 +8,7 @@ namespace Firecloud.Protocol.Cluster;
 /// </summary>
 internal sealed class WarmingUpMembers
 {
-    /// <summary>The duration for which a member counts as warming up, in milliseconds.</summary>
+    /// <summary>The time for which a newly available member is not given shard ownership, in milliseconds.</summary>
     public const int WarmUpMs = 2000;
 
     private readonly long[] _availableSinceMs = new long[Votes.MaxMembers];

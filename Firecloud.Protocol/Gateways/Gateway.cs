@@ -202,8 +202,8 @@ internal sealed class Gateway
                 OnRedirect(pending, from, reply.Ballot);
                 break;
             case ReplyStatus.Deposed:
-                // The owner lost the shard after it assigned a version to the first attempt. No attempt of this request can
-                // receive a lower version, so raise the version that the write must exceed to just below the assigned one.
+                // The owner lost the shard after it assigned a version to the first attempt, and no retry can receive a lower
+                // version. Raise the request's lower bound (Floor), so that duplicate detection can ignore all older writes.
                 if (pending.Attempt == 1 && !reply.AssignedVersion.IsNone)
                     pending.Floor = EntryVersion.Max(pending.Floor, reply.AssignedVersion.Predecessor);
                 StartNextAttempt(pending, mayHaveRun: true, excludedMembers: []);
@@ -313,8 +313,8 @@ internal sealed class Gateway
         }
         if (pending.Attempt == 1)
         {
-            // The request has not executed yet, so the latest chosen version is a safe lower bound for the version that it will
-            // receive.
+            // This is the first attempt, so the request cannot have executed yet. Any version that it writes will therefore be
+            // higher than the latest chosen version, which is recorded as a lower bound.
             pending.FirstAttemptBallot = _shards.GetBallot(to, pending.Shard);
             pending.Floor = EntryVersion.Max(_shards.GetFloor(pending.Shard), pending.MinFloor);
         }
@@ -412,7 +412,7 @@ internal sealed class Gateway
             return;
         }
         // Keep retrying if the request may have been applied, because its outcome can be determined once the quorum returns. Also
-        // keep retrying if the missing members are only suspected, because they may respond soon.
+        // keep retrying if the silent members have not been declared unreachable yet, because they may respond soon.
         var lastQuorumMs = Math.Max(_quorumLostMs ?? _lastDoneMs, _lastDoneMs);
         if (pending.MayHaveRun || pending.IsQuorumSuspected || canReachQuorum || _nowMs - lastQuorumMs < _limits.QuorumGraceMs)
         {

@@ -16,7 +16,7 @@ namespace Firecloud.Protocol.Gateways;
 /// </param>
 public abstract class PendingRequest(Key key, Operation operation, int timeoutMs)
 {
-    // These large structs are boxed to keep the object small, because few requests use them.
+    // The next two fields are large structs that few requests use, so they are boxed to keep each request small.
     private readonly StrongBox<(RequestId, EntryVersion)>? _retryOf;
     private readonly StrongBox<EntryVersion>? _minFloor;
 
@@ -30,8 +30,8 @@ public abstract class PendingRequest(Key key, Operation operation, int timeoutMs
     public int TimeoutMs { get; } = timeoutMs;
 
     /// <summary>
-    /// Gets the ID of the request that this one retries and the version that its write must exceed, or null for a new request.
-    /// The original may have gone through another gateway, so it may have been applied even if this gateway refuses the retry.
+    /// Gets the ID of the original request and the version that the write must exceed, or null if this request is not a retry.
+    /// Another gateway may have sent the original request, so the write may have been applied even if the retry is refused.
     /// </summary>
     public (RequestId Id, EntryVersion Floor)? RetryOf
     {
@@ -43,8 +43,8 @@ public abstract class PendingRequest(Key key, Operation operation, int timeoutMs
     internal string? TraceParent { get; set; }
 
     /// <summary>
-    /// Gets the version that a write by this request must exceed. The request also never executes under a cluster configuration
-    /// that is older than the one in which this version was assigned.
+    /// Gets the lower bound (exclusive) for the version that this request writes. The request runs only in the configuration
+    /// epoch of that version or in a later epoch.
     /// </summary>
     internal EntryVersion MinFloor
     {
@@ -91,8 +91,8 @@ public abstract class PendingRequest(Key key, Operation operation, int timeoutMs
     internal MemberSet MembersWithoutQuorum { get; set; }
 
     /// <summary>
-    /// Gets or sets a value indicating whether a coordinator lacks a quorum only because it suspects that some members have
-    /// failed. Those members may still respond.
+    /// Gets or sets a value indicating whether a coordinator reported that it has no quorum only because it suspects some members
+    /// of having failed. Those members may still respond.
     /// </summary>
     internal bool IsQuorumSuspected { get; set; }
 

@@ -10,7 +10,7 @@ namespace Firecloud.Protocol.Messages;
 internal sealed class BatchWindow(int maxInFlight)
 {
     /// <summary>
-    /// The time after which an unacknowledged batch stops counting towards the limit, because its receiver may have failed.
+    /// The time after which an unacknowledged batch no longer counts as in flight, because its receiver may have failed.
     /// </summary>
     private const int StaleAfterMs = 100;
 

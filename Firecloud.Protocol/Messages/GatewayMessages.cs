@@ -76,8 +76,8 @@ internal enum ReplyStatus : byte
     Done = 1,
 
     /// <summary>
-    /// The request was not executed, because the first attempt specified a ballot other than the coordinator's. The reply
-    /// contains the coordinator's ballot.
+    /// The request was not executed, because the ballot in its first attempt differs from the coordinator's ballot. The reply
+    /// contains the coordinator's ballot, with which the sender resends the request.
     /// </summary>
     BallotMismatch = 2,
 
@@ -140,9 +140,9 @@ internal sealed record Reply
     public Ballot Ballot { get; init; }
 
     /// <summary>
-    /// Gets a version that later writes in the shard will exceed. The gateway sends it with later requests. It belongs to the
-    /// record that produced the result or, without such a record, is the latest version known to be committed. With
-    /// <see cref="ReplyStatus.BallotMismatch"/>, it may be a version that no write has used.
+    /// Gets a lower bound for the versions of later writes in the shard, which the gateway includes in its later requests.
+    /// The bound is the version of the record that produced the result, or else the latest committed version that is known. With
+    /// status <see cref="ReplyStatus.BallotMismatch"/>, the bound may be a version that no write has used.
     /// </summary>
     public EntryVersion Chosen { get; init; }
 

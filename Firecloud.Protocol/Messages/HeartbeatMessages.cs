@@ -25,8 +25,8 @@ internal sealed record Heartbeat(int From, ulong StoreId, ulong Fingerprint)
 internal readonly record struct StoreWatermark(ulong StoreId, ulong Batch)
 {
     /// <summary>
-    /// A special batch number, which indicates that two processes have used the store concurrently. The value exceeds every real
-    /// batch number, so both copies are detected as stale.
+    /// A sentinel write batch number, which indicates that two processes have run on copies of the same store. The value exceeds
+    /// every real batch number, so both copies are treated as out of date.
     /// </summary>
     public const ulong UsedConcurrently = ulong.MaxValue;
 }
@@ -54,7 +54,8 @@ internal sealed record HeartbeatResponse(
 )
 {
     /// <summary>
-    /// Gets the number of the latest write batch that the responder knows the requester has synced, or 0 if it knows of none.
+    /// Gets the sequence number of the last write batch that the heartbeat's sender has synced to disk, as far as the responder
+    /// knows. The value is 0 if the responder knows of no such batch.
     /// </summary>
     public ulong NewestBatch { get; init; }
 

@@ -81,7 +81,7 @@ internal sealed record ReplicaRequest(int From, uint Epoch, ulong Boot, IReadOnl
 /// <param name="CallId">The correlation ID, copied from the request.</param>
 internal readonly record struct ReplicaResponseItem(ReplicaStatus Status, ulong CallId)
 {
-    // Stored out of line to keep the struct small, because responses to writes have no payload and are copied often.
+    // The payload is a separate object to keep this frequently copied struct small. Responses to writes have no payload.
     private readonly Payload? _payload;
 
     /// <summary>
@@ -90,7 +90,7 @@ internal readonly record struct ReplicaResponseItem(ReplicaStatus Status, ulong 
     public Ballot Promised => _payload?.Promised ?? default;
 
     /// <summary>
-    /// Gets the replica's record, with a flag that indicates whether the record was copied rather than received in an Accept
+    /// Gets the replica's record, with a flag that is set if the record came from repair or recovery rather than from an Accept
     /// request. Set only if the status is <see cref="ReplicaStatus.RecordReturned"/>.
     /// </summary>
     public StoredRecord Stored => _payload?.Stored ?? StoredRecord.None;

@@ -15,7 +15,7 @@ internal readonly record struct ReplyTarget
     /// <param name="address">The address of the requester, in the representation that the host uses.</param>
     public ReplyTarget(object address) => _address = address;
 
-    /// <summary>Returns the wrapped address. Only the host that created the target may call this method.</summary>
+    /// <summary>Returns the wrapped address. Only the code that created this instance may call this method.</summary>
     /// <typeparam name="TAddress">The type of the address that was passed to the constructor.</typeparam>
     public TAddress GetAddress<TAddress>() => (TAddress)_address;
 }

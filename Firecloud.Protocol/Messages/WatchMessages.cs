@@ -98,7 +98,7 @@ internal readonly record struct WatchedState(Key Key, EntryVersion Version, bool
     /// </summary>
     public const int MaxInlineValueBytes = 4096;
 
-    /// <summary>Gets the approximate memory usage of this state, in bytes.</summary>
+    /// <summary>Gets the approximate memory usage of this instance, including its key and value, in bytes.</summary>
     public long SizeInBytes => 200 + Key.Length + (Value?.Length ?? 0);
 }
 

@@ -55,7 +55,7 @@ internal sealed record ConfigurationRecord(Configuration Configuration)
     }
 
     /// <summary>
-    /// Creates a record with the same members and votes in the given epoch, so that new versions are higher than all existing
+    /// Returns a copy with a later epoch and the same members and votes, so that new writes get versions above all existing
     /// versions. The quorums do not change, so any number of epochs may be skipped.
     /// </summary>
     public ConfigurationRecord WithEpoch(uint epoch) =>

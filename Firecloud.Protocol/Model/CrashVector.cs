@@ -42,7 +42,7 @@ internal sealed class CrashVector : IEquatable<CrashVector>
     /// <param name="member">The zero-based member index.</param>
     public long this[int member] => member < _incarnations.Length ? _incarnations[member] : 0;
 
-    /// <summary>Returns true if every entry at index <paramref name="members"/> or higher is 0.</summary>
+    /// <summary>Returns true if only the first <paramref name="members"/> members have nonzero incarnation numbers.</summary>
     public bool FitsWithin(int members) => TrimmedEntries.Length <= members;
 
     /// <summary>

@@ -1,3 +1,5 @@
+// Adds decimal numbers that are stored as text.
+//
 // Addition is exact up to 28 significant digits, and longer numbers are rounded. Both operands and the sum must be between -10^28
 // and 10^28. The sum is rounded to 17 decimal places (half to even) and formatted without an exponent or trailing zeros, like the
 // result of INCRBYFLOAT in Redis.

@@ -31,7 +31,7 @@ internal static class Epochs
     /// <param name="nowMs">The time of the restore, in milliseconds since 1970.</param>
     public static long AfterRestore(uint savedEpoch, long savedAtMs, long nowMs)
     {
-        // The clock readings can only increase the result, so the new epoch is at least savedEpoch + RestoreJump even if a clock
+        // The timestamps can only increase the result, so the new epoch is at least savedEpoch + RestoreJump even if a clock
         // is wrong.
         var elapsed = Math.Max(0, Seconds(nowMs) - Seconds(savedAtMs));
         return Math.Max(savedEpoch + elapsed, Seconds(nowMs)) + RestoreJump;

@@ -17,7 +17,7 @@ internal static class HashValue
 {
     private const int LengthBytes = 4;
 
-    /// <summary>Gets the 8-byte marker with which every encoded hash starts.</summary>
+    /// <summary>Gets the 8-byte prefix that identifies a stored value as a Redis hash (a map of fields).</summary>
     public static ReadOnlySpan<byte> Marker => "\0FCHASH\u0001"u8;
 
     /// <summary>Gets a comparer that sorts field names in ascending byte order.</summary>

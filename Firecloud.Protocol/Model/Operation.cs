@@ -297,7 +297,7 @@ public readonly record struct Decision(
     /// <summary>Gets the lease duration of the new value in milliseconds, or 0 if it has no lease.</summary>
     public long LeaseMs { get; init; }
 
-    /// <summary>Creates a decision that writes the given value.</summary>
+    /// <summary>Creates the decision for an operation that succeeds and stores the given value.</summary>
     public static Decision Write(byte[]? value, long expiresAt, bool keepsPrevious) =>
         new(true, value, expiresAt, Outcome.Applied, 0, keepsPrevious);
 

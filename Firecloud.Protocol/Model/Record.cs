@@ -26,7 +26,7 @@ public enum Outcome : byte
     /// <summary>Nothing was changed, because the operation's condition was not met.</summary>
     NotMatched = 2,
 
-    /// <summary>Nothing was changed, because the value has the wrong type for the operation or the sum is out of range.</summary>
+    /// <summary>Nothing was changed, because the value has the wrong type for the operation or an increment overflows.</summary>
     NotANumber = 3,
 
     /// <summary>Nothing was changed, because the resulting value would exceed the size limit.</summary>
@@ -38,7 +38,7 @@ public enum Outcome : byte
 /// result instead of executing again.
 /// </summary>
 /// <param name="Id">The ID of the request.</param>
-/// <param name="Version">The version under which the request was decided.</param>
+/// <param name="Version">The version of the record that the request produced.</param>
 /// <param name="Outcome">The outcome of the request.</param>
 /// <param name="Number">
 /// The numeric result, such as the sum of an increment or the value's length after an update, or 0 if there is none.
@@ -54,7 +54,7 @@ public sealed class Record
     /// <summary>The maximum number of entries in a record's deduplication list.</summary>
     public const int MaxRecentRequests = 4;
 
-    /// <summary>The record that represents a key that is not stored.</summary>
+    /// <summary>The sentinel record for a key that does not exist.</summary>
     public static readonly Record None = new();
 
     private readonly OptionalFields? _optional; // Null for most records, which use none of the optional fields.
@@ -193,7 +193,7 @@ public sealed class Record
     /// requested.
     /// </summary>
     /// <param name="version">The new version, assigned under the owner's ballot.</param>
-    /// <param name="expiresAt">A new time at which to check the lease, or null to keep the current expiration time.</param>
+    /// <param name="expiresAt">The new expiration time, or null to keep the current one.</param>
     public Record WithVersion(EntryVersion version, long? expiresAt = null) =>
         new()
         {
@@ -233,7 +233,7 @@ public sealed class Record
 
     /// <summary>
     /// Returns true if the value has not changed since the given request was applied. The latest request is not always the latest
-    /// change, because an expiration removes the value without adding a deduplication entry.
+    /// change, because a value can also expire, and an expiration is not recorded as a request.
     /// </summary>
     /// <param name="entry">The latest entry of <see cref="RecentRequests"/>.</param>
     public bool IsUnchangedSince(in DedupEntry entry) => Modified <= entry.Version;
@@ -311,7 +311,9 @@ public sealed class Record
     internal static Record ForBlindPut(EntryVersion version, RequestId request, byte[] value) =>
         ForBlindWrite(version, request, Decision.Write(value, expiresAt: 0, keepsPrevious: false));
 
-    /// <summary>Returns true if this record has exactly the form that <see cref="ForBlindPut"/> creates.</summary>
+    /// <summary>
+    /// Returns true if this record holds only a version, a value and one request ID, as created by <see cref="ForBlindPut"/>.
+    /// </summary>
     /// <param name="request">The ID of the request that wrote the record, if the method returns true.</param>
     internal bool IsBlindPut(out RequestId request)
     {
@@ -356,9 +358,9 @@ internal readonly record struct StoredRecord(Record Record, bool IsUnaccepted)
     /// </summary>
     public bool IsValueOmitted { get; private init; }
 
-    /// <summary>Returns a copy that contains only the version and is marked as having its value omitted.</summary>
+    /// <summary>Returns a copy of the record that contains only the version, with <see cref="IsValueOmitted"/> set.</summary>
     public StoredRecord WithoutValue() => new(new Record { Version = Record.Version }, IsUnaccepted) { IsValueOmitted = true };
 
-    /// <summary>Gets the stored record that represents a key that is not stored.</summary>
+    /// <summary>Gets the sentinel value for a key that the replica does not have.</summary>
     public static StoredRecord None => new(Record.None, false);
 }

@@ -44,11 +44,12 @@ public enum UpdateCondition : byte
 }
 
 /// <summary>
-/// Specifies how an update changes the value. Values may only be appended, because they are part of the wire format.
+/// Specifies how an update changes a key's value. Add new members only at the end, because the numbers are part of the wire
+/// format.
 /// </summary>
 public enum UpdateChange : byte
 {
-    /// <summary>Leaves the value unchanged. The condition fails if the key has no value.</summary>
+    /// <summary>Leaves the value unchanged. The update is not applied if the key has no value.</summary>
     Keep = 1,
 
     /// <summary>Replaces the value with <see cref="Operation.Value"/>.</summary>
@@ -171,7 +172,7 @@ public sealed record Update
     /// <summary>Gets the change that the update makes to the expiration.</summary>
     public ExpiryRule Expiry { get; init; } = ExpiryRule.Keep;
 
-    /// <summary>Gets the conditions that the current expiration must meet.</summary>
+    /// <summary>Gets the conditions that the key's current expiration time must meet for the update to apply.</summary>
     public ExpiryConditions ExpiryIf { get; init; }
 
     /// <summary>Gets a value indicating whether the result includes the new value.</summary>

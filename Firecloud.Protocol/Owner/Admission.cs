@@ -24,8 +24,8 @@ internal sealed class Admission(Proposer proposer)
     private readonly ProposerContext _context = proposer.Context;
     private readonly List<BallotVerification> _verifications = [];
 
-    // The time at which a client last caused a ballot change, per shard. Changes on this node and on a remote owner are tracked
-    // separately.
+    // The time at which a client request last forced a new ballot for each shard, which is used to rate-limit such requests.
+    // Ballot changes on this node and on a remote shard owner are tracked separately.
     private readonly Dictionary<(ShardOwner, bool IsRemoteOwner), long> _lastTakeoverMs = [];
 
     /// <summary>
@@ -73,8 +73,9 @@ internal sealed class Admission(Proposer proposer)
             _context.Outbox.Reply(gateway, CreateReply(request, ReplyStatus.Busy)); // The gateway retries the same attempt.
             return false;
         }
-        // A delayed first attempt of a write could be applied again after its retry, so it must prove that it is recent. No proof
-        // is needed if the request's minimum version has a higher ballot, because the owner then takes a new ballot anyway.
+        // If the first attempt of a write arrives after its retry, the write could be applied twice. First attempts are therefore
+        // checked for staleness. The check is skipped if the request requires a version with a higher ballot than the owner's,
+        // because the owner then takes a new ballot anyway.
         var isFirstWrite =
             request.Attempt == 1
             && !request.Operation.IsGet
@@ -83,8 +84,8 @@ internal sealed class Admission(Proposer proposer)
             && request.Floor.Ballot <= owner.Ballot;
         if (!isFirstWrite || _context.Rules.AtMostOnce.WasSentSince(request, gateway.TrackedSinceSequence))
             return true;
-        // The attempt may be outdated, so reply with a new, unused version. The gateway resends the attempt with that version as
-        // the minimum that the write must exceed, which proves that the attempt was sent after this reply.
+        // This request may be a delayed duplicate, so do not execute it. Instead, reply with a new version number. The gateway
+        // includes that number when it resends the request, which proves that the resent request is recent.
         var reply = CreateReply(request, ReplyStatus.BallotMismatch) with
         {
             Ballot = owner.Ballot,
@@ -109,7 +110,7 @@ internal sealed class Admission(Proposer proposer)
                     + "The client's cached cluster state is invalid. Restart the client."
             );
         }
-        // A verification is inconclusive if this node has seen a higher ballot or lost its quorum in the meantime. Refuse the
+        // The check of a request's ballot is inconclusive if this node has since seen a higher ballot or lost quorum. Refuse the
         // request, so that the gateway resends the same attempt.
         foreach (var verification in _verifications.Where(IsObsolete))
         {
@@ -126,8 +127,8 @@ internal sealed class Admission(Proposer proposer)
     {
         if (Proposer.CanUseQuorumRead(request, owner))
             return false;
-        // An attempt that specifies the current ballot can normally execute under that ballot. It needs a higher one only if its
-        // write must exceed a version that was assigned under a higher ballot.
+        // A request that names the owner's current ballot can normally execute under it. A higher ballot is needed only if the
+        // request's gateway has already seen a version from a higher ballot, because the write must get a newer version.
         var requiredBallot = request.FirstAttemptBallot == owner.Ballot ? request.Floor.Ballot : minBallot;
         var (isHigher, isRemoteOwner) = (
             requiredBallot > owner.HighestSeen,
@@ -143,18 +144,20 @@ internal sealed class Admission(Proposer proposer)
 
     private static bool CanForward(Request request) => (request.Mode & RequestMode.Forward) != 0;
 
-    // Checks whether an unusually high ballot in a request is real, because this node may have missed recent ballots. The node
-    // takes over the shard and asks the replicas to confirm its own, lower ballot. If a quorum does, the request is rejected as
-    // invalid.
+    // Checks whether a request's unusually high ballot was really issued, because this node may have missed recent ballots. The
+    // node takes over the shard and asks the replicas to confirm its own, lower ballot. If a quorum confirms the lower ballot,
+    // no quorum has promised the higher one, so the request is rejected as invalid.
     private void VerifyBallot(Request request, GatewayPeer gateway, ShardOwner owner, Ballot requestedBallot)
     {
         if (!owner.IsOwner && _context.Reachability.ShouldRedirect(owner, request))
         {
-            // Redirect the request instead of forwarding it. The owner trusts forwarded requests and would not verify the ballot.
+            // Redirect the client instead of forwarding its request. The shard owner trusts requests that a member forwards, so
+            // it would not verify the ballot that the client supplied.
             _context.Outbox.Reply(gateway, CreateReply(request, ReplyStatus.Redirect) with { Ballot = owner.HighestSeen });
             return;
         }
-        // Verifying a ballot makes this node the shard owner, so the takeover rate limit applies.
+        // To verify the requested ballot, this node must take over the shard. Apply the rate limit for takeovers, so that an
+        // untrusted client cannot force constant ownership changes.
         if (
             _verifications.Count >= MaxPendingVerifications
             || (!gateway.From.IsTrusted && !owner.IsOwner && !CanTakeOver(owner, isRemoteOwner: false))

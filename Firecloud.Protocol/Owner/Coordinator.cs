@@ -50,7 +50,7 @@ internal sealed class Coordinator
     private const int PauseThresholdMs = 500;
 
     /// <summary>
-    /// The minimum time for which a gateway continues to receive announcements after its last request, in milliseconds.
+    /// The minimum time for which a gateway receives shard ownership announcements after its last request, in milliseconds.
     /// </summary>
     private const int RecentGatewayWindowMs = 1000;
 
@@ -116,7 +116,7 @@ internal sealed class Coordinator
 
     /// <summary>
     /// Switches to the configuration of a new epoch and gives up the ownership of all shards. The local gateway keeps its pending
-    /// requests, and batches from remote gateways remain ordered.
+    /// requests. Out-of-order request batches from remote gateways are still detected after the switch.
     /// </summary>
     /// <param name="configuration">The new configuration, which the local replica must already have installed.</param>
     public void Adopt(Configuration configuration)
@@ -272,7 +272,7 @@ internal sealed class Coordinator
     public AnnouncementBatch? TakeAnnouncements()
     {
         var announcements = Proposer.Outbox.TakeAnnouncements();
-        // Pass the announcements to the local gateway too, so that it knows the latest chosen versions. Otherwise, a request that
+        // The local gateway also needs the announcements, which carry the latest chosen versions. Without them, a request that
         // started on another node and is retried here could have an unknown outcome.
         foreach (var announcement in announcements)
             Gateway.OnAnnouncement(_self, announcement);

@@ -33,8 +33,8 @@ internal sealed class DeferredReplyQueue(ProposerContext context, ShardOwner own
     }
 
     /// <summary>
-    /// Returns the call that is about to confirm the owner's ballot with a quorum, and stops attaching gets to it. A get that
-    /// arrives afterwards needs a new call, because an earlier one cannot prove that the ballot is still current.
+    /// Returns the unsent call that will confirm the owner's ballot with a quorum, and closes the call to further reads. Later
+    /// reads need a new call, because a confirmation is valid only for reads that arrived before it was sent.
     /// </summary>
     public ConfirmCall? SealConfirm()
     {
@@ -72,13 +72,13 @@ internal sealed class DeferredReplyQueue(ProposerContext context, ShardOwner own
         state.DeferredReplies.Truncate(remaining);
     }
 
-    /// <summary>Discards the unsent Confirm call after the ballot has been lost.</summary>
+    /// <summary>Discards the unsent request to confirm the ballot. Called when this node loses ownership of the shard.</summary>
     public void Clear() => _unsentConfirm = null;
 }
 
 /// <summary>
-/// A reply to a request that writes nothing. The reply is deferred until its version is chosen and the owner's ballot has been
-/// confirmed.
+/// A reply to a request that writes nothing. The reply is deferred until a quorum has accepted the version that was read and
+/// the shard owner's ballot has been confirmed.
 /// </summary>
 internal sealed class DeferredReply(PendingOperation pendingOperation, KeyState state, Record record, Reply reply)
 {

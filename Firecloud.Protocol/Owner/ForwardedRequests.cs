@@ -41,8 +41,8 @@ internal sealed class ForwardedRequests(int limit)
     }
 
     /// <summary>
-    /// Removes and returns the requests whose owner is unreachable. The owner may have executed them, but its replies will not
-    /// arrive.
+    /// Removes and returns the requests that were forwarded to a shard owner that is now unreachable. That owner may have
+    /// executed them, but its replies will not arrive.
     /// </summary>
     /// <param name="reachable">The reachable members.</param>
     public IReadOnlyList<ForwardableRequest> TakeLost(MemberSet reachable)

@@ -40,7 +40,7 @@ internal sealed class GatewayPeer(ulong id, Requester from, ReplyTarget replyTo,
     /// </summary>
     public ulong TrackedSinceSequence { get; } = trackedSinceSequence;
 
-    /// <summary>Gets or sets the reply target from the gateway's latest batch.</summary>
+    /// <summary>Gets or sets the destination for replies, taken from the gateway's latest request batch.</summary>
     public ReplyTarget ReplyTo { get; set; } = replyTo;
 
     /// <summary>
@@ -113,8 +113,8 @@ internal sealed class GatewayTable(int limit)
         }
         if (_byId.Count >= limit)
             EvictOne();
-        // After any eviction, this gateway may have been tracked before, so its delayed requests must be detected. Pass at least
-        // 1 even if no version has been assigned yet, because 0 disables that check.
+        // If the table has ever evicted an entry, that entry may have belonged to this gateway. In that case, enable the check
+        // for delayed, out-of-order requests by passing a nonzero sequence number.
         var peer = new GatewayPeer(id, from, replyTo, _hasEvicted ? Math.Max(1, sequence) : 0);
         var group = GetGroup(from);
         if (!_byHost.TryGetValue(group, out var groupEntries))
@@ -134,7 +134,8 @@ internal sealed class GatewayTable(int limit)
         _hasEvicted = true;
     }
 
-    // Members have their own group, so that a client on the same host cannot evict their entries.
+    // Entries are grouped by host for eviction. Cluster members form a separate group, so that a client on a member's host
+    // cannot evict that member's entries.
     private static string GetGroup(Requester from) => from.IsTrusted ? "" : from.Host ?? "?";
 
     private readonly record struct GatewayKey(object? Address, ulong Id)

@@ -85,7 +85,9 @@ internal sealed class HedgedReads(QuorumCallTable calls, Votes votes, int self, 
         }
     }
 
-    /// <summary>Sends all in-flight batches to the remaining members, because an original recipient may have failed.</summary>
+    /// <summary>
+    /// Sends all in-flight read batches to the members that have not been queried yet, because a queried member may have failed.
+    /// </summary>
     public void Hedge()
     {
         while (_inFlight.TryDequeue(out var batch))

@@ -49,7 +49,8 @@ internal sealed class KeyCache(int maxKeys, long maxBytes)
     {
         EvictFrom(_smallQueue, static c => c._smallQueue.Count > c._smallQueueCapacity);
         EvictFrom(_mainQueue, static c => c.IsOverCapacity);
-        // Evict from the small queue again, because every key in the main queue may be in use.
+        // The cache can still be over capacity if all keys in the main queue are in use. In that case, evict more keys from the
+        // small queue, which holds the newly added keys.
         EvictFrom(_smallQueue, static c => c.IsOverCapacity);
     }
 
@@ -64,8 +65,8 @@ internal sealed class KeyCache(int maxKeys, long maxBytes)
             var isUsed = state.AccessCount > (queue == _smallQueue ? 1 : 0);
             if (isUsed || !keys.TryEvict(state))
             {
-                // Move the key to the main queue if it was accessed again or has in-flight work. If keys with in-flight work
-                // stayed in the small queue, it would fill up with tombstones that cannot be purged while a member is down.
+                // Promote the key from the probationary queue to the main queue if it was accessed again or has pending work.
+                // Otherwise, tombstones that cannot be purged while a member is down would fill the probationary queue.
                 state.AccessCount = 0;
                 _mainQueue.Enqueue((keys, state));
                 retained++;

@@ -23,11 +23,11 @@ internal sealed class KeyState(Key key, KeyCache cache)
         }
     }
 
-    /// <summary>Gets or sets the time from which this owner measures the value's lease, in monotonic milliseconds.</summary>
+    /// <summary>Gets or sets the time at which the shard owner considers the value's lease to start, in monotonic ms.</summary>
     public long KnownSinceMs { get; set; }
 
     /// <summary>
-    /// Gets or sets the latest chosen version of the key. All earlier versions of the current ballot are decided too.
+    /// Gets or sets the key's latest chosen (committed) version. Earlier versions with the current ballot also count as chosen.
     /// </summary>
     public EntryVersion ChosenUpTo { get; set; }
 
@@ -39,12 +39,12 @@ internal sealed class KeyState(Key key, KeyCache cache)
     /// <summary>Gets the requests that are waiting for the Prepare call, in arrival order.</summary>
     public List<PendingOperation> Waiting => _waiting ??= [];
 
-    /// <summary>The Accept calls that are not yet decided, in version order.</summary>
+    /// <summary>The key's writes (Accept calls) whose outcome is not known yet, in version order.</summary>
     public SmallList<AcceptCall> InFlight;
 
     /// <summary>
-    /// Gets or sets the latest Accept call under the current ballot. The value is reset to null when the call has finished. For a
-    /// tombstone, the call is kept until the purge.
+    /// Gets or sets the latest Accept call under the current ballot. The property is reset to null when the call finishes. A
+    /// call that writes a tombstone is kept until the tombstone is purged.
     /// </summary>
     public AcceptCall? LastAccept { get; set; }
 
@@ -98,8 +98,8 @@ internal sealed class KeyState(Key key, KeyCache cache)
     }
 
     /// <summary>
-    /// Releases the reference to a finished Accept call and its request, unless the call's tombstone is still waiting to be
-    /// purged.
+    /// Drops the reference to a finished Accept call, so that the call can be garbage-collected. The reference is kept if the
+    /// call wrote a tombstone that has not been purged yet.
     /// </summary>
     public void Release(AcceptCall call)
     {

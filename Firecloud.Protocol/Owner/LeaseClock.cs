@@ -13,7 +13,7 @@ internal sealed class LeaseClock
     // gradually removed, which can lengthen a lease but never shortens it.
     private readonly List<(ulong Sequence, long Ms)> _checkpoints = [];
 
-    /// <summary>Adds a checkpoint if new versions have been assigned and the previous checkpoint is old enough.</summary>
+    /// <summary>Records the current time for the latest sequence number if it is new, at most once per second.</summary>
     /// <param name="sequence">The latest sequence number that the coordinator has assigned.</param>
     /// <param name="nowMs">The current monotonic time, in milliseconds.</param>
     public void AddCheckpoint(ulong sequence, long nowMs)
@@ -27,7 +27,10 @@ internal sealed class LeaseClock
             _checkpoints.RemoveAt(i);
     }
 
-    /// <summary>Returns a close upper bound on the time at which the given sequence number was assigned.</summary>
+    /// <summary>
+    /// Estimates when the version with the given sequence number was written, in milliseconds. The estimate is never earlier than
+    /// the actual time.
+    /// </summary>
     public long GetAssignedByMs(ulong sequence, long nowMs)
     {
         foreach (var checkpoint in _checkpoints)

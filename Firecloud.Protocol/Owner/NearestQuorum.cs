@@ -17,7 +17,7 @@ internal sealed class NearestQuorum(Votes votes, int self)
     private const float LatencyToleranceMs = 2;
 
     /// <summary>
-    /// The number of selections after which all members are queried once, to detect slow members that have become fast again.
+    /// One in this many calls goes to all members instead of the fastest quorum, to detect slow members that have recovered.
     /// </summary>
     private const int ProbeAllInterval = 64;
 

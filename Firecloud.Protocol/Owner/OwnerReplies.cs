@@ -51,7 +51,8 @@ internal sealed class OwnerReplies(ProposerContext context, ShardOwner owner)
     /// </summary>
     public Reply ForDuplicate(Request request, Record record, DedupEntry entry)
     {
-        // Being last in the deduplication list is not enough, because an expiration changes the record without adding an entry.
+        // Determine whether this request was the last change to the record. Checking the last deduplication entry is not enough,
+        // because an expiration changes the record without adding an entry.
         var isLatest = record.RecentRequests[^1].Id == entry.Id && context.Rules.Expiration.IsUnchangedSince(record, entry);
         var isConditionFailed = entry.Outcome != Outcome.Applied;
         var returnsCurrentValue = isConditionFailed || ReturnsNew(request);
@@ -60,7 +61,7 @@ internal sealed class OwnerReplies(ProposerContext context, ShardOwner owner)
             record.Version,
             entry.Outcome,
             isOutcomeRecorded: true,
-            // For a failed condition, return the version that the condition was checked against. That version is unknown if the
+            // If a conditional write failed, return the version that the key had at that time. That version is unknown if the
             // record has changed since then.
             visibleVersion: isConditionFailed ? (isLatest ? record.VisibleVersion : EntryVersion.None)
                 : request.Operation.DeletesKey ? EntryVersion.None

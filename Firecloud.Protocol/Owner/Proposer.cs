@@ -119,8 +119,9 @@ internal sealed class Proposer
         next.Outbox.Replies.AddRange(Outbox.Replies);
         for (var shard = 0; shard < _shards.Length; shard++)
         {
-            // Carry over the highest ballot, so that writes briefly read the current record first after the next takeover.
-            // Otherwise, they would erase the request IDs that are needed to detect retries from the previous epoch.
+            // Carry the highest ballot into the new epoch, so that the node knows that the shard had an earlier owner. For a
+            // short time after taking over such a shard, the node reads each record before overwriting it. The read preserves
+            // the record's request IDs, which are needed to detect retries from the previous epoch.
             if (_shards[shard] is { HighestSeen.IsNone: false } owner)
                 next.ObserveBallot(shard, owner.HighestSeen);
         }
@@ -139,7 +140,7 @@ internal sealed class Proposer
             OnResponse(from, crashVector, item);
     }
 
-    /// <summary>Completes a batch of inputs. Afterwards, the outbox contains all messages that need to be sent.</summary>
+    /// <summary>Adds all pending messages to the outbox. Call this method after each batch of incoming messages.</summary>
     public void Flush()
     {
         Calls.Flush();
@@ -169,8 +170,8 @@ internal sealed class Proposer
     }
 
     /// <summary>
-    /// Handles a replica's request to rewrite a key's latest record under a new version, so that the replica can store or purge
-    /// it.
+    /// Rewrites a key's latest record under a new version at a replica's request. The rewrite lets the replica store a record
+    /// that it could not safely copy from another replica, or purge an old tombstone.
     /// </summary>
     /// <param name="key">The key to rewrite.</param>
     /// <param name="isTombstone">

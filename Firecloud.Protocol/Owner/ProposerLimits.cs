@@ -35,7 +35,7 @@ public sealed record ProposerLimits(
 
     /// <summary>
     /// Gets the approximate memory budget for records and requests, in bytes. In-flight calls may use half of the budget before
-    /// new requests are refused as busy. The key cache may use a quarter, and so may completed writes that are kept for
+    /// new requests are refused as busy. The key cache may use a quarter. Another quarter is for completed writes kept for
     /// retransmission or purging.
     /// </summary>
     public long MaxMemoryBytes { get; init; } = long.MaxValue;
@@ -47,8 +47,8 @@ public sealed record ProposerLimits(
     public int HedgeAfterMs { get; init; }
 
     /// <summary>
-    /// Gets the number of consecutive quorum reads after which a shard's previous owner takes ownership again. A value of 0
-    /// disables this behavior.
+    /// Gets the number of consecutive quorum reads that a node serves for a shard that it used to own before it takes the shard
+    /// back. A value of 0 disables this behavior.
     /// </summary>
     public int ReclaimAfterGets { get; init; }
 

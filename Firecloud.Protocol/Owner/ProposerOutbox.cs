@@ -28,7 +28,8 @@ internal sealed class ProposerOutbox(int members, int maxBatches)
     public void Announce(ShardOwner owner) => _toAnnounce.Add(owner);
 
     /// <summary>
-    /// Removes and returns the announcements that were scheduled since the last call, for the shards that this node still owns.
+    /// Removes and returns the pending announcements, each of which contains a shard's ballot and latest chosen version. Shards
+    /// that this node no longer owns are skipped.
     /// </summary>
     public List<Announcement> TakeAnnouncements()
     {

@@ -85,14 +85,17 @@ internal sealed class QuorumCallTable(
     /// <summary>Returns true if the ID belongs to a call that writes no record (Prepare, Read or Confirm).</summary>
     public static bool IsReadCall(ulong id) => (id & 1) != 0;
 
-    /// <summary>Creates a call that confirms the owner's ballot. Gets share the call until the next flush sends it.</summary>
+    /// <summary>
+    /// Creates a quorum call that checks whether the shard owner's ballot is still current. The call is sent at the next flush,
+    /// and all read requests that arrive before then share it.
+    /// </summary>
     public ConfirmCall ConfirmAtFlush(ShardOwner owner, DeferredReplyQueue replies)
     {
         _toConfirm.Add(replies);
         return NewConfirm(owner);
     }
 
-    /// <summary>Starts the Confirm calls that were created during the current batch of inputs.</summary>
+    /// <summary>Starts the pending Confirm calls, which check with a quorum that this node still owns a shard.</summary>
     public void Flush()
     {
         foreach (var replies in _toConfirm)
@@ -109,14 +112,14 @@ internal sealed class QuorumCallTable(
     /// </summary>
     public void Acknowledge(ulong id) => (IsReadCall(id) ? HedgedReads.Window : outbox.Window).OnResponse(id);
 
-    /// <summary>Accounts for the memory of a record that a replica returned for a call.</summary>
+    /// <summary>Adds the size of a record that a replica returned to the call's memory usage.</summary>
     public void OnRecordReceived(RecordCall call, Record record)
     {
         _averageResponseBytes += (record.SizeInBytes - _averageResponseBytes) / 8;
         ReserveMemory(call, record.SizeInBytes);
     }
 
-    /// <summary>Accounts for the memory of a request that is waiting for a call.</summary>
+    /// <summary>Counts a client request towards the memory limit while it waits for a quorum call to complete.</summary>
     public void ReserveMemory(QuorumCall call, Request request) => ReserveMemory(call, request.Operation.SizeInBytes);
 
     /// <summary>
@@ -213,8 +216,8 @@ internal sealed class QuorumCallTable(
         return call;
     }
 
-    // Adds a call to its owner's linked list. The list lets an owner that loses its ballot remove its calls without scanning the
-    // whole table, which may hold thousands of calls.
+    // Adds a call to the linked list of its shard owner. When a shard is lost, the list lets its calls be removed without
+    // scanning the whole table, which may hold thousands of calls.
     private static void Link(QuorumCall call)
     {
         if (call.Owner is not { } owner)

@@ -52,7 +52,7 @@ internal sealed class Reachability(Configuration configuration, int self)
         owner.IsOwner || configuration.GetPreferredOwner(owner.Shard, Responsive) == self;
 
     /// <summary>
-    /// Returns true if this node may take back a shard that it owned last. The node must also be the shard's preferred owner, a
+    /// Returns true if this node may reacquire a shard. The node must be both the shard's most recent and its preferred owner, a
     /// quorum must be responsive, and no member's disk may be full.
     /// </summary>
     public bool CanReclaim(ShardOwner owner) =>

@@ -16,8 +16,8 @@ namespace Firecloud.Protocol.Owner;
 internal sealed class ReorderedAttempts
 {
     /// <summary>
-    /// The maximum number of tracked requests. At the limit, the next retry forces the owner to take a new ballot, which clears
-    /// the set.
+    /// The maximum number of tracked requests. At the limit, the next retried request forces the shard owner to take a new
+    /// ballot, after which the tracked requests are forgotten.
     /// </summary>
     public const int MaxCount = 1024;
 

@@ -18,11 +18,12 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
     // The time at which a quorum first promised the current ballot. After that, no write under a lower ballot can be chosen.
     private long? _confirmedMs;
 
-    // The last time at which this owner found a value with a lease that a previous owner may not have finished writing.
+    // The last time at which this shard owner took over a leased value whose write, by a previous owner, may not have reached a
+    // quorum. The time is used to compute when inherited leases start.
     private long _adoptedMs;
     private int _consecutiveReads; // The number of consecutive quorum reads. At a threshold, this node retakes the shard.
 
-    // The call that confirms the current ballot. It is set only if this node took back the shard to serve gets.
+    // The request that asks a quorum to confirm this node's ballot. It is set only if the node retook the shard to serve reads.
     private ConfirmCall? _reclaimCall;
 
     public int Shard { get; } = shard;
@@ -36,8 +37,8 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
     public bool IsOwner => _ballot.IsOwner;
 
     /// <summary>
-    /// Gets a value indicating whether this node serves gets as the shard owner. After the node takes back a shard, gets keep
-    /// using quorum reads until the new ballot is confirmed, so that they do not wait for a disk sync.
+    /// Gets a value indicating whether this node serves reads as the shard owner. While the node is reacquiring a shard, reads go
+    /// to a quorum instead, so that they do not wait for the replicas to sync the new ballot to disk.
     /// </summary>
     public bool ServesGets => IsOwner && _reclaimCall is not { IsDone: false };
 
@@ -56,8 +57,8 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
     private DeferredReplyQueue DeferredReplies => field ??= new DeferredReplyQueue(context, this);
 
     /// <summary>
-    /// Executes a request if this node can run it under a ballot that is safe for the attempt. Otherwise, rejects the request,
-    /// redirects it, or replies with the current ballot.
+    /// Executes a request if this node has a ballot under which the request cannot be applied twice. Otherwise, rejects the
+    /// request, redirects it, or replies with the current ballot.
     /// </summary>
     public void Submit(Request request, IRequestOrigin origin)
     {
@@ -148,7 +149,7 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
     public void OnConfirmed(ConfirmCall call) => DeferredReplies.OnConfirmed(call);
 
     /// <summary>
-    /// Handles an Accept call that has reached a quorum. All earlier in-flight versions of the same key are decided with it.
+    /// Handles an Accept call that has reached a quorum. This also commits all earlier in-flight writes to the same key.
     /// </summary>
     public void OnAccepted(AcceptCall call)
     {
@@ -174,8 +175,8 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
     /// </summary>
     public void OnTooOld(AcceptCall call)
     {
-        // If the write has already reached a quorum, stop retransmitting it, because the replica would reject it again. If the
-        // key is no longer cached, the replica will request a rewrite during anti-entropy.
+        // If the write has already reached a quorum, stop retransmitting it, because the replica that rejected it as too old
+        // would do so again. If the key is no longer cached here, that replica will request a rewrite during anti-entropy.
         if (call.IsDone)
             context.Calls.Remove(call);
         var isNewest = _keys.Contains(call.State) && call.State.Latest!.Version == call.Record.Version;
@@ -331,13 +332,14 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
     {
         if (record.Modified.Ballot == Ballot)
             return context.Leases.GetAssignedByMs(record.Modified.Sequence, context.NowMs);
-        // A previous owner wrote the record. If it is chosen, it already existed when a quorum promised the current ballot.
-        // Otherwise, the previous owner may have written it just now, so the current time is the only safe bound.
+        // A previous owner wrote the record, so its lease is measured from the latest time at which the write can have happened.
+        // A chosen record already existed when a quorum promised the current ballot.
+        // Any other record may have been written just now.
         if (record.Version.Ballot != Ballot)
             return isDecided ? _confirmedMs!.Value : context.NowMs;
         // A previous owner wrote the value, and this owner rewrote it and later evicted it from the cache. A rewrite must not
         // restart the lease, so use the earlier of two upper bounds for the original write: the time of the rewrite, and the
-        // last time at which this owner inherited a lease.
+        // last time at which this owner took over any lease from a previous owner.
         var inheritedMs = Math.Max(_confirmedMs!.Value, _adoptedMs);
         return Math.Min(inheritedMs, context.Leases.GetAssignedByMs(record.Version.Sequence, context.NowMs));
     }
@@ -418,8 +420,8 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
             Accept(state, latest.CreateExpiryTombstone(NextVersion()), null, default);
         else if (latest.LeaseMs > 0 && latest.EffectiveExpiresAt <= context.WallMs)
         {
-            // The lease is still running on this owner's clock, so move the stored expiration time forward. Otherwise, replicas
-            // would keep reporting this key as expired, which would crowd out the keys that really have expired.
+            // The stored expiration time has passed, but the lease is still running on this node, so extend the stored time.
+            // Otherwise, replicas would keep reporting this key as expired and crowd out the keys that really have expired.
             var remainingMs = latest.LeaseMs - (context.NowMs - state.KnownSinceMs);
             Accept(state, latest.WithVersion(NextVersion(), context.WallMs + remainingMs), null, default);
         }

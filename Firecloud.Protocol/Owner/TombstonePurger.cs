@@ -14,7 +14,8 @@ internal sealed class TombstonePurger(ProposerContext context)
     private readonly int _delayMs = context.Limits.TombstonePurgeDelayMs;
     private readonly int _maxCount = context.Limits.MaxRetransmitBacklog;
 
-    // A tombstone can be large, because it may retain the previous value.
+    // The size limit for tombstones that await purging. A tombstone can be large, because it may retain the deleted value so
+    // that a retried request can return that value.
     private readonly long _maxBytes = context.Limits.MaxMemoryBytes / 8;
     private long _bytes;
 

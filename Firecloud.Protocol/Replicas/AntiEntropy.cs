@@ -96,7 +96,7 @@ internal sealed class AntiEntropy(
 
     /// <summary>
     /// Sets the members with which this replica can compare its records. If the set gains a member, the next comparison starts
-    /// without a pause.
+    /// immediately.
     /// </summary>
     public void SetReachable(MemberSet members)
     {
@@ -193,7 +193,7 @@ internal sealed class AntiEntropy(
             return;
         _differingShards[response.From] = response.DifferingShardCount;
         var leaves = response.Shards.SelectMany(FindDifferingLeaves).Take(MaxLeaves).ToArray();
-        // Each request starts at a different leaf, because one large leaf can fill the whole response.
+        // Start each request at a different Merkle tree leaf. Otherwise, one large leaf could fill every response.
         if (leaves.Length > 1)
             leaves = [.. leaves[(int)(_nonce % (ulong)leaves.Length)..], .. leaves[..(int)(_nonce % (ulong)leaves.Length)]];
         if (leaves.Length == 0)

@@ -55,7 +55,8 @@ internal sealed class Recovery
     private readonly long?[] _sourceIncarnations;
     private readonly bool[] _hasMergedStateFrom; // For each member, true if any of its state has been merged.
 
-    // For each member, the time of its last response. The time also advances while no request to the member is pending.
+    // For each member, the time of its last response. The time is reset to the current time while a responsive member has no
+    // pending request, so that an idle member does not appear to have timed out.
     private readonly long[] _lastResponseMs;
     private readonly long[] _lastRetryMs; // For each member, the time of the last retry.
     private readonly int[] _retryCounts; // For each member, the number of retried state transfer requests.
@@ -118,7 +119,7 @@ internal sealed class Recovery
 
     /// <summary>
     /// Gets the approximate size in bytes of the records that were received but not written yet. A record is buffered until
-    /// enough members have sent its Merkle tree leaf.
+    /// enough members have sent all their records in the same Merkle tree leaf.
     /// </summary>
     public long BufferedBytes => _activeShards.Sum(s => s.BufferedBytes);
 
@@ -139,7 +140,8 @@ internal sealed class Recovery
             return;
         for (var member = 0; member < _sourceIncarnations.Length; member++)
         {
-            // A member that missed a retry stays unresponsive until it responds, even if no request to it is pending any more.
+            // A member counts as unresponsive if it has not responded since a request to it was last retried. This holds even if
+            // the request is no longer pending.
             var isUnresponsive = _lastResponseMs[member] < _lastRetryMs[member];
             if (
                 _sourceIncarnations[member] is not null
@@ -267,10 +269,10 @@ internal sealed class Recovery
 
     // Merges a received crash vector and returns true if the state transfer must restart. There are two reasons for a restart.
     //
-    // Either a source member has lost its state since it sent data. That data may contain a value that the others have since
+    // First, a member may have lost its state after it sent data. That data may contain a value that the other members have since
     // deleted and purged.
     //
-    // Or, an earlier, abandoned recovery of this replica registered a higher incarnation number than the current one. The
+    // Second, an abandoned recovery of this replica may have registered a higher incarnation number than the current one. The
     // replica must then register a new number with a quorum, or a later recovery could reuse the number with which it votes.
     private bool ObserveCrashVector(int from, CrashVector crashVector)
     {
@@ -323,8 +325,8 @@ internal sealed class Recovery
             RequestChunk(member, shard);
     }
 
-    // Writes the completed tree leaves and requests more data. Several shards are transferred concurrently, because each request
-    // waits for a round trip and a sync.
+    // Stores the records of the fully received Merkle tree leaves and requests more data. Several shards are transferred
+    // concurrently, because each request waits for a network round trip and a disk sync.
     private void Advance()
     {
         do
@@ -341,8 +343,8 @@ internal sealed class Recovery
             RequestMoreChunks();
     }
 
-    // Requests chunks until the buffer limit is reached. The data that the first active shard is waiting for is requested even
-    // above the limit, so that the recovery cannot stall.
+    // Requests chunks of records until the buffer limit is reached. A chunk that the first unfinished shard needs is requested
+    // even when the buffer is full, so that the recovery cannot stall.
     private void RequestMoreChunks()
     {
         var bytes = BufferedBytes + _activeShards.Sum(s => s.Transfers.Count(p => p.IsRequestInFlight)) * _estimatedChunkBytes;
@@ -385,8 +387,8 @@ internal sealed class Recovery
         return selected;
     }
 
-    // A request for position 0 makes the sender take a new snapshot of the shard's keys. It gets a new nonce, so that chunks from
-    // different snapshots are not mixed.
+    // A request for position 0 makes the responding member take a new snapshot of the shard's keys. Such a request uses a new
+    // nonce, so that chunks from different snapshots are not mixed.
     private void RequestChunk(int member, ShardMerge shard)
     {
         ref var progress = ref shard.Transfers[member];

@@ -41,7 +41,8 @@ internal sealed class Replica
     private ConfigurationRecord? _pendingConfiguration; // A new configuration record that is waiting for the next sync.
     private ConfigurationRecord? _syncingConfiguration; // The configuration record that the current sync is persisting.
 
-    // True if the replica has been able to vote at any time since it started, which proves that the cluster knew its address.
+    // True if the replica has been a voting member at any time since it started. In that case, a configuration that omits this
+    // node's address means that the node was removed, not that it restarted at a new address.
     private bool _hasVoted;
     private bool _isSyncing;
     private bool _hadRequestsSinceTick; // True if a coordinator has sent a request since the last tick.
@@ -122,7 +123,7 @@ internal sealed class Replica
 
     private Member SlotOccupant => _self < _configuration.Members.Count ? _configuration.Members[_self] : Member.Vacant;
 
-    // A recovery syncs its writes as it goes, because the recovered data may not fit into memory.
+    // Recovered records are synced to disk while the recovery is still running, because they may not all fit into memory.
     private bool HasUnsyncedRecoveryData => Recovery is not null && _store.IsDirty;
 
     /// <summary>Handles a batch of operations from the local coordinator or from another member's coordinator.</summary>
@@ -224,7 +225,8 @@ internal sealed class Replica
     /// </summary>
     public void OnConfigurationCommitted(ConfigurationRecord record)
     {
-        // Ignore an outdated record. The epoch is checked too, because a new store has no record to compare with.
+        // Ignore an outdated configuration. Also compare the epochs, because a new store has no saved configuration to compare
+        // with.
         if (!record.IsNewerThan(_store.Configuration) || record.Configuration.Epoch < Epoch)
             return;
         // A node that has never been a member, or whose address has changed, ignores configurations until one of them includes
@@ -251,7 +253,7 @@ internal sealed class Replica
         _stateServer.ReleaseTransfers(view.Voting);
         if (view.State == NodeState.Joining && !_store.Identity.IsComplete)
             MarkStoreComplete(new ClusterIdentitySynced());
-        // Start a recovery only if the store is incomplete. An outdated view may still report the Recovering state after the
+        // Start a recovery only if the store still lacks data. The reported node state lags, and may be Recovering after the
         // recovery has finished.
         if (view.State == NodeState.Recovering && Recovery is null && !_store.Identity.IsComplete)
         {
@@ -334,7 +336,8 @@ internal sealed class Replica
         {
             var notifications = _immediate.GetHostNotifications().Concat(_afterSync.GetHostNotifications()).ToArray();
             StartEpoch(record.Configuration);
-            // A replica that is still joining or recovering learns from the new configuration in which epoch it became a member.
+            // If this replica is still joining or recovering, adopt its entry in the new configuration. That entry records the
+            // epoch in which the replica became a member.
             if (!_store.Identity.IsComplete && record.Configuration.IsInSlot(_member, _self))
                 _member = SlotOccupant;
             foreach (var notification in notifications)
@@ -398,8 +401,9 @@ internal sealed class Replica
             outbox.Add(request.From, response);
     }
 
-    // Drops the operations that a full disk cannot hold. Writes of values are kept only if no quorum with free space exists.
-    // Shard owners then refuse new values, so such writes only rewrite existing ones. With no space at all, only reads are kept.
+    // Filters a request while the disk is nearly full. Writes of values are dropped if the members with free space form a quorum.
+    // Otherwise they are kept, because shard owners then refuse new values and only rewrite existing ones. If the disk is
+    // completely full, everything except reads is dropped.
     private ReplicaRequest FilterByDiskSpace(ReplicaRequest request)
     {
         var othersFormQuorum = _configuration.Votes.IsQuorum(_view.Usable.Without(_self) - _view.DiskFull);
@@ -419,7 +423,7 @@ internal sealed class Replica
         }
     }
 
-    // Marks the store as complete. The notification is sent only after the next sync has made the new identity durable.
+    // Records in the store's metadata that no data is missing. The notification is sent only after that change is synced to disk.
     private void MarkStoreComplete(object notification)
     {
         _store.Identity = _store.Identity with

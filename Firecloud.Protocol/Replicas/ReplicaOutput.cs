@@ -11,13 +11,13 @@ namespace Firecloud.Protocol.Replicas;
 internal sealed record ReplicaLimits(int FrameSize, AntiEntropyLimits AntiEntropy)
 {
     /// <summary>
-    /// Gets the number of keys that one scan for expired values or old tombstones may return. If many tombstones remain, a
-    /// tombstone scan may return a multiple of this number.
+    /// Gets the number of keys that one scan for expired values or old tombstones normally returns at most. Tombstone scans raise
+    /// this limit while there is a large backlog.
     /// </summary>
     public int KeysPerScan { get; init; } = 300;
 
     /// <summary>
-    /// Gets the maximum size in bytes of a value that is returned for another member's Read. See
+    /// Gets the size in bytes above which a value is omitted from a read response to another member. See
     /// <see cref="Acceptor.MaxRemoteReadBytes"/>.
     /// </summary>
     public int MaxRemoteReadBytes { get; init; } = 4096;
@@ -64,10 +64,10 @@ internal enum ReplicaReceiver : byte
     /// <summary>The actor that hosts the replica.</summary>
     Host,
 
-    /// <summary>A member's coordinator.</summary>
+    /// <summary>The message is sent to the coordinator (the Paxos proposer) of a member.</summary>
     Coordinator,
 
-    /// <summary>A member's replica.</summary>
+    /// <summary>The message is addressed to a member's replica.</summary>
     Replica,
 
     /// <summary>The component that serves the watches of a member's clients.</summary>
@@ -109,7 +109,7 @@ internal sealed class ReplicaOutbox(int memberCount, int self, int frameSize)
 {
     private readonly List<ReplicaMessage> _messages = [];
 
-    // The pending coordinator responses, indexed by member.
+    // The responses that are waiting to be sent to coordinators, indexed by the destination member.
     private readonly List<ReplicaResponse>[] _responses =
     [
         .. Enumerable.Range(0, memberCount).Select(_ => new List<ReplicaResponse>()),

@@ -41,7 +41,7 @@ internal static class ScanServer
                     return CreateResponse();
                 var stored = store.Get(upTo.Shard, key);
                 entries.Add(CreateEntry(key, stored, request.WithValues));
-                // The value counts towards the limit even if it is not sent, because it was read.
+                // Count the value even if the response omits it, so that the page's byte limit also bounds the data read.
                 bytes += Batching.SizeOf(key, stored.Record);
                 upTo = upTo with { Key = key };
             }
@@ -53,8 +53,8 @@ internal static class ScanServer
             new(self, configuration.Epoch, request.Nonce, store.CrashVector, request.After, upTo, promised, entries);
     }
 
-    // Keys are fetched in small batches, because a client can craft many keys that hash to one tree leaf and a page must not load
-    // them all.
+    // Fetches keys in small batches to bound memory usage, because a malicious client can craft many keys that hash to the same
+    // Merkle tree leaf.
     private static IEnumerable<Key> KeysAfter(IRecordStore store, ScanPosition position)
     {
         while (true)

@@ -39,7 +39,8 @@ internal sealed class ShardMerge(int shard, Configuration configuration, IRecord
     private readonly Dictionary<Key, Candidate>?[] _leaves = new Dictionary<Key, Candidate>?[MerkleTree.LeafCount];
     private readonly bool[] _isCleared = new bool[MerkleTree.LeafCount];
 
-    // For each Merkle tree leaf, true if a full buffer forced records to be written before enough members had sent the leaf.
+    // Indexed by Merkle tree leaf. An element is true if the buffer filled up, so that some of the leaf's records had to be
+    // written to the store before enough members had sent their copies.
     private readonly bool[] _hasEarlyWrites = new bool[MerkleTree.LeafCount];
     private int _completedLeaves;
 
@@ -56,7 +57,7 @@ internal sealed class ShardMerge(int shard, Configuration configuration, IRecord
 
     public bool IsComplete => _completedLeaves == MerkleTree.LeafCount;
 
-    /// <summary>Returns true if the member has not completely sent the next Merkle tree leaf that is due to be written.</summary>
+    /// <summary>Returns true if the member has yet to send some records of the next Merkle tree leaf to be written.</summary>
     public bool NeedsDataFrom(int member) => Transfers[member].Leaf <= _completedLeaves;
 
     /// <summary>
@@ -74,7 +75,7 @@ internal sealed class ShardMerge(int shard, Configuration configuration, IRecord
         return true;
     }
 
-    /// <summary>Merges the next chunk from a member.</summary>
+    /// <summary>Merges the next chunk of records that a member has sent during recovery.</summary>
     /// <param name="chunk">A chunk for which <see cref="IsValidChunk"/> has returned true.</param>
     /// <param name="canBuffer">
     /// True if the records may be buffered. If false, they are written to the store immediately and marked as not counting

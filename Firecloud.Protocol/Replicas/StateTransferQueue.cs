@@ -42,7 +42,7 @@ internal sealed class StateTransferQueue
         (_lastTickMs, _hasClientLoad) = (nowMs, hasClientLoad);
     }
 
-    /// <summary>Dequeues the next request if the time budget allows it to be served now.</summary>
+    /// <summary>Dequeues the next state transfer request, unless transfers are being throttled to favor client traffic.</summary>
     public bool TryDequeue(out StateTransferRequest request)
     {
         request = null!;
@@ -53,7 +53,7 @@ internal sealed class StateTransferQueue
         return true;
     }
 
-    /// <summary>Charges the time spent on a request to the budget.</summary>
+    /// <summary>Deducts the time spent serving a request from the time budget for state transfer.</summary>
     /// <param name="elapsedMicros">The time that the replica spent on the request, in microseconds.</param>
     // Time spent while no client is active is not charged.
     public void ChargeTime(long elapsedMicros) => _budgetMicros -= _hasClientLoad ? elapsedMicros : 0;

@@ -1,6 +1,6 @@
 // The sending side of a recovery. A replica with a complete store registers the new incarnation of a recovering member. It then
-// sends its promises, followed by its records in chunks, shard by shard. A shard's highest purged version is read after the
-// records.
+// sends its promises, followed by its records in chunks, shard by shard. After a shard's records, it reads the version of the
+// newest tombstone that was purged from the shard.
 //
 // Keys are sent in the order of the Merkle tree leaves. All members use the same order, so that the recovering member can merge
 // their streams.
@@ -24,7 +24,7 @@ internal sealed class StateTransferServer(
     Rules? rules = null
 )
 {
-    // The key lists of the running transfers, indexed by member and then by shard.
+    // The keys to send in each running state transfer, indexed by the recovering member and then by shard.
     private readonly Dictionary<int, KeyList>[] _keyLists =
     [
         .. configuration.Members.Select(_ => new Dictionary<int, KeyList>()),
@@ -57,8 +57,8 @@ internal sealed class StateTransferServer(
         var (lists, position) = (_keyLists[request.From], request.Position);
         if (position == 0 || !lists.TryGetValue(request.Shard, out var list) || !list.TrySeek(request.Nonce, position))
         {
-            // Start the shard again from position 0 if the requested position is unknown, for example because this node has
-            // restarted.
+            // Restart the shard's transfer from the beginning if the requested position is unknown, for example because this
+            // node has restarted.
             position = 0;
             list = lists[request.Shard] = new KeyList(request.Nonce);
         }
@@ -68,7 +68,8 @@ internal sealed class StateTransferServer(
             var key = list.Keys[consumed++];
             var stored = store.Get(request.Shard, key);
             if (!stored.Record.Exists)
-                // The tombstone was purged after its key was listed. The chunk's highest purged version covers it.
+                // Skip a key whose tombstone was purged after the key was listed. The receiver does not need the tombstone,
+                // because each chunk includes the highest version that has been purged.
                 continue;
             records.Add(new KeyedRecord(key, stored));
             bytes += Batching.SizeOf(key, stored.Record);
@@ -99,8 +100,8 @@ internal sealed class StateTransferServer(
         }
     }
 
-    // A sliding window over the keys of a shard. Tree leaves are listed on demand, so that the window holds little more than one
-    // chunk.
+    // A sliding window over the keys of a shard. Keys are loaded on demand, one Merkle tree leaf at a time, so that the window
+    // holds only about as many keys as one response needs.
     private sealed class KeyList(ulong nonce)
     {
         private int _firstPosition; // The position of Keys[0] within the shard's key sequence.
@@ -110,7 +111,7 @@ internal sealed class StateTransferServer(
 
         /// <summary>
         /// Discards the keys that precede the given position, because the requester has already received them. Returns false if
-        /// the nonce does not match or the position is outside the window.
+        /// the nonce belongs to a different transfer, or if the position is outside the range of buffered keys.
         /// </summary>
         public bool TrySeek(ulong requestNonce, int position)
         {

@@ -21,10 +21,10 @@ internal class AtMostOnceRules
         request.Attempt == 1 && request.FirstAttemptBallot == currentBallot && !isReordered;
 
     /// <summary>
-    /// Returns the lowest ballot under which a request may execute. The result is at least the ballot of the version that the
-    /// write must exceed. For a retry, it is also at least the ballot of the first attempt. If the attempts can be reordered, the
-    /// result is strictly higher than that ballot, so that a late first attempt is rejected. Mutation tests cover this rule
-    /// with the mutant RetryBelowFirstAttemptBallot.
+    /// Returns the lowest ballot under which a request may execute. A first attempt needs at least the ballot of the minimum
+    /// version that the request specifies. A retry also needs at least the ballot of the first attempt. If the attempts can be
+    /// reordered, the retry needs a strictly higher ballot, so that a late first attempt is rejected. Mutation tests cover this
+    /// rule with the mutant RetryBelowFirstAttemptBallot.
     /// </summary>
     public virtual Ballot GetMinBallot(Request request)
     {
@@ -52,8 +52,8 @@ internal class AtMostOnceRules
     }
 
     /// <summary>
-    /// Returns true if a first attempt is known to have been sent after the coordinator started tracking its gateway. An attempt
-    /// from before that point is unsafe, because its retry may already have executed. Mutation tests cover this rule with the
+    /// Returns true if a request's first attempt was provably sent after the coordinator began tracking the sender. An attempt
+    /// sent earlier could be a duplicate, because its retry may already have executed. Mutation tests cover this rule with the
     /// mutant IgnoreGatewayEviction.
     /// </summary>
     public virtual bool WasSentSince(Request request, ulong trackedSinceSequence) =>

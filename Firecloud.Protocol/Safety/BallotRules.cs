@@ -27,8 +27,8 @@ internal class BallotRules
     public virtual bool PromisesOnCopy => true;
 
     /// <summary>
-    /// Returns true if a version was written under a higher ballot than the owner's. The owner has then lost the shard, even if a
-    /// quorum has promised the owner's ballot. Mutation tests cover this rule with the mutant UnacceptedRecordAbovePromise.
+    /// Returns true if a record was written under a higher ballot than this node's. The node has then lost the shard, even if a
+    /// quorum has promised the node's ballot. Mutation tests cover this rule with the mutant UnacceptedRecordAbovePromise.
     /// </summary>
     public virtual bool HasLostOwnership(EntryVersion newest, Ballot currentBallot) => newest.Ballot > currentBallot;
 

@@ -21,9 +21,9 @@ internal class ExpirationRules
         record.LeaseMs == 0 ? wallMs : record.ExpiresAt - record.LeaseMs + knownForMs;
 
     /// <summary>
-    /// Gets a value indicating whether an owner records the time at which it reads a lease that a previous owner may have left
-    /// incomplete. The lease is measured from that time instead of from the takeover, because the previous owner may have written
-    /// it after the takeover. Mutation tests cover this rule with the mutant CountAdoptedLeaseFromTakeover.
+    /// Gets a value indicating whether a new shard owner times an inherited lease from the moment that it reads the lease, if the
+    /// lease may not have reached a quorum. Timing from the takeover could end the lease early, because the old owner may have
+    /// written it later. Mutation tests cover this rule with the mutant CountAdoptedLeaseFromTakeover.
     /// </summary>
     public virtual bool TracksAdoptedLeases => true;
 

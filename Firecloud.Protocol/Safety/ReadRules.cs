@@ -13,7 +13,7 @@ internal class ReadRules
     public virtual bool NeedsConfirm => true;
 
     /// <summary>
-    /// Gets a value indicating whether a get requires a Confirm call that was sent after the get arrived. An earlier call does
+    /// Gets a value indicating whether a read must wait for a leadership check that started after it arrived. An earlier one does
     /// not prove that the ballot is still current. Mutation tests cover this rule with the mutant GetWithoutConfirm.
     /// </summary>
     public virtual bool SealsConfirms => true;

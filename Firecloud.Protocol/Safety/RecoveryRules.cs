@@ -14,13 +14,13 @@ internal class RecoveryRules
     public virtual bool RegistersIncarnations => true;
 
     /// <summary>
-    /// Returns a new incarnation number that is higher than any number used in an earlier epoch. The highest known number is not
-    /// a safe basis alone, because the members that knew of higher ones may have left the cluster.
+    /// Returns a new incarnation number that is higher than any number used in an earlier epoch. Incrementing the highest known
+    /// number is not enough, because the members that knew of higher numbers may have left the cluster.
     /// </summary>
     public virtual long NextIncarnation(long known, uint epoch) => CrashVector.NextIncarnation(known, epoch);
 
     /// <summary>
-    /// Returns the highest purged version that a recovering replica takes from a chunk of transferred state. The sender must read
+    /// Returns the version of the newest purged tombstone, which a recovering replica adopts from a chunk. The sender must read
     /// this version after it reads the records. Otherwise, a delayed message could restore a deleted value. Mutation tests cover
     /// this rule with the mutant RecoverStalePurgeWatermark.
     /// </summary>

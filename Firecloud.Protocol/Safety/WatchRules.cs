@@ -6,8 +6,9 @@ namespace Firecloud.Protocol.Safety;
 internal class WatchRules
 {
     /// <summary>
-    /// Returns true if a write in a change log needs no further polling, because a read has returned that version or a newer one.
-    /// Until then, the write may still be chosen. Mutation tests cover this rule with the mutant SettleLogEntryAfterAnyRead.
+    /// Returns true if a watch can stop rereading a key, because a read has returned the version that a replica reported as
+    /// accepted, or a newer one. Until then, the reported write may still be chosen. Mutation tests cover this rule with the
+    /// mutant SettleLogEntryAfterAnyRead.
     /// </summary>
     public virtual bool IsSettled(EntryVersion chosen, EntryVersion accepted) => chosen >= accepted;
 
@@ -20,9 +21,9 @@ internal class WatchRules
         quorums.IsQuorum(votes, tailedMembers);
 
     /// <summary>
-    /// Returns true if a member's change log still counts towards the quorum of logs that watches need, after the log has lost
-    /// entries. The log counts only if no watcher needs the lost entries. Relying on the other members' logs would be unsafe,
-    /// because they may later lose the same entries. Mutation tests cover this rule with the mutant
+    /// Returns true if watches may keep relying on a member's change log after that log has lost entries. A watch needs complete
+    /// logs from a quorum, so the log counts only if no watcher needs the lost entries. It is not enough that the other members'
+    /// logs still have those entries, because they may lose them too. Mutation tests cover this rule with the mutant
     /// CountMemberWithMissingEntries.
     /// </summary>
     /// <param name="isHarmless">True if all lost entries were written before any of the current watchers started.</param>
@@ -31,7 +32,7 @@ internal class WatchRules
     public virtual bool CountsAfterMissingEntries(bool isHarmless, Votes votes, MemberSet counting) => isHarmless;
 
     /// <summary>
-    /// Returns the highest version of a key for which new change log entries can be ignored. This is the last version known to be
+    /// Returns the version up to which a key's changes count as reported to watchers. This is the last version known to be
     /// chosen. A write with a higher version can still be chosen, even after the node has stopped polling for it. Mutation tests
     /// cover this rule with the mutant IgnoreLateFirstWrite.
     /// </summary>
@@ -51,8 +52,8 @@ internal class WatchRules
 
     /// <summary>
     /// Returns the number of existing entries that a node reads when it starts following a change log. These entries are needed
-    /// because a write that was accepted before the start may be chosen after it. Mutation tests cover this rule with the mutant
-    /// WatchWithoutLookBack.
+    /// because a write that was accepted before the watch started may reach a quorum only afterwards. Mutation tests cover this
+    /// rule with the mutant WatchWithoutLookBack.
     /// </summary>
     public virtual int GetLookBackEntries(int retainedEntries) => retainedEntries;
 
@@ -63,8 +64,8 @@ internal class WatchRules
     public virtual OperationResult GetReportedState(in OperationResult read, EntryVersion accepted) => read;
 
     /// <summary>
-    /// Returns true if a new watcher must list its keys after the node has confirmed the start of the watch. A listing from
-    /// before the start cannot be reused, because changes between that listing and the start would be missed. Mutation tests
+    /// Returns true if a new watcher must read all watched keys after the node has confirmed that the watch is active. An earlier
+    /// read cannot be reused, because changes made between that read and the start of the watch would be missed. Mutation tests
     /// cover this rule with the mutant ReuseListingFromBeforeWatch.
     /// </summary>
     public virtual bool ListsAfterStart(bool hasListed) => true;

@@ -4,14 +4,14 @@ using Firecloud.Protocol.Replicas;
 
 namespace Firecloud.Protocol.Watch;
 
-/// <summary>A key for which a member has logged a write that has not been reported to watchers yet.</summary>
+/// <summary>A key whose write appears in a member's change log but has not been reported to watchers yet.</summary>
 internal sealed class PendingKey(Key key)
 {
     public Key Key { get; } = key;
 
     /// <summary>
-    /// Gets or sets the newest version that any member has logged. The key stays pending until a read returns this version or a
-    /// newer one.
+    /// Gets or sets the newest version of the key in any member's change log. The key is read repeatedly until a read returns
+    /// this version or a newer one.
     /// </summary>
     public EntryVersion NewestVersion { get; set; }
 
@@ -93,7 +93,7 @@ internal sealed class ChangeFeed
     }
 
     /// <summary>
-    /// Restarts the feed at a log position, because the log is polled for the first time or entries were missed.
+    /// Starts following a member's change log from the given position. Called on the first poll and after entries were missed.
     /// </summary>
     public void Reset(ulong logId, long position)
     {
@@ -112,11 +112,11 @@ internal sealed class ChangeFeed
         return _entries.Next - 1;
     }
 
-    /// <summary>Marks a log entry as waiting until a read of its key returns the logged version or a newer one.</summary>
+    /// <summary>Tracks a change log entry until a read of its key returns the entry's version or a newer one.</summary>
     public void TrackUnsettled(long position, PendingKey key) => _unsettled.Enqueue(key, position);
 
     /// <summary>
-    /// Removes the log entries whose keys have been read, once the queue of tracked entries has grown large. Without this
+    /// Stops tracking the change log entries whose keys have already been read, if too many entries are tracked. Without this
     /// cleanup, one slow read would keep all later entries in memory.
     /// </summary>
     public void RemoveSettled()

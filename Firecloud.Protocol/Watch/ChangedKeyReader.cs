@@ -41,8 +41,8 @@ internal sealed class ChangedKeyReader(WatchLimits limits, WatchRules rules)
     public bool IsBusy => _pending.Values.Any(p => p.RetryCount <= MaxFastRetries);
 
     /// <summary>
-    /// Returns the version of the logged write that the reader stopped waiting for because its reads found no record of the key,
-    /// or <see cref="EntryVersion.None"/> if no such write exists.
+    /// Returns the version of a write that appeared in a change log but was abandoned, because reads found no record of the key.
+    /// Returns <see cref="EntryVersion.None"/> if the key has no such write.
     /// </summary>
     public EntryVersion GetAbandonedVersion(Key key) => _published.GetValueOrDefault(key).Abandoned;
 
@@ -163,7 +163,7 @@ internal sealed class ChangedKeyReader(WatchLimits limits, WatchRules rules)
         _readQueue.Enqueue(pending);
     }
 
-    // Records the state of a key as published and returns it. Returns null if watchers already have this state or a newer one.
+    // Returns the key state to publish to watchers and remembers it. Returns null if they already have this state or a newer one.
     private WatchedState? RecordState(Key key, in OperationResult result, bool isAbandoned)
     {
         var exists = result.Value is not null;

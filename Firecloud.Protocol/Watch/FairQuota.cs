@@ -12,8 +12,8 @@ namespace Firecloud.Protocol.Watch;
 /// <remarks>The algorithm is the dynamic threshold scheme of Choudhury and Hahne (1998).</remarks>
 internal sealed class FairQuota(int capacity)
 {
-    // Limits the clients on one machine to 7/8 of the quota. Their combined usage must stay below this factor times the unused
-    // capacity.
+    // The clients on one machine get another slot only while they hold fewer than this many times the number of free slots.
+    // One machine can therefore use at most 7/8 of the quota.
     private const int MachineFactor = 7;
 
     private readonly Dictionary<Requester, int> _byClient = [];
@@ -22,8 +22,8 @@ internal sealed class FairQuota(int capacity)
 
     private int Free => capacity - _used;
 
-    /// <summary>Returns an error message if the client cannot get another slot, or null if it can.</summary>
-    /// <param name="client">The client that requests a slot.</param>
+    /// <summary>Returns an error message if the client may not use any more of the resource, or null if it may.</summary>
+    /// <param name="client">The client that requests the resource.</param>
     /// <param name="resourceName">The plural name of the limited resource, for the error message.</param>
     public string? GetRejectionReason(Requester client, string resourceName)
     {

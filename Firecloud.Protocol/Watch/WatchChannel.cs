@@ -36,12 +36,12 @@ internal sealed class WatchChannel(byte[] prefix, ulong id)
 
     public ulong Id { get; private set; } = id;
 
-    /// <summary>Gets the position that the next published state will have.</summary>
+    /// <summary>Gets the position in this channel that the next published key change will have.</summary>
     public long Next => _states.Next;
 
     public long Bytes { get; private set; }
 
-    /// <summary>Gets the watch requests that are waiting for the next state.</summary>
+    /// <summary>Gets the watch requests that are waiting for the next change to a watched key.</summary>
     public List<(Watcher Watcher, WatchRequest Request, long ReceivedMs)> Waiting { get; } = [];
 
     /// <summary>Gets the watchers that are starting or resuming on this channel.</summary>
@@ -71,7 +71,7 @@ internal sealed class WatchChannel(byte[] prefix, ulong id)
     public bool CanContinueFrom(ulong channelId, long position) =>
         channelId == Id && position >= _states.First && position <= Next;
 
-    /// <summary>Discards all buffered states, because changes may have been missed.</summary>
+    /// <summary>Discards all buffered notifications. Call this method when changes may have been missed.</summary>
     /// <param name="newId">The new channel ID.</param>
     public void Reset(ulong newId)
     {

@@ -14,12 +14,12 @@ internal sealed class WatchChannels(WatchLimits limits)
     /// </summary>
     public const int SingleKeyIdleTimeoutMs = 10_000;
 
-    /// <summary>The idle time after which a prefix channel is removed, in milliseconds.</summary>
+    /// <summary>The idle time after which the channel for a watched key prefix is removed, in milliseconds.</summary>
     public const int PrefixIdleTimeoutMs = 60_000;
 
     /// <summary>
-    /// The idle time after which any channel can be evicted to make space, in milliseconds. An active watcher sends a request
-    /// every two seconds.
+    /// The idle time after which a watcher's state can be evicted to make space, in milliseconds. An active watcher sends a
+    /// request every two seconds.
     /// </summary>
     public const int EvictableAfterMs = 3000;
 
@@ -58,7 +58,7 @@ internal sealed class WatchChannels(WatchLimits limits)
         return reason is null;
     }
 
-    /// <summary>Queues the response to an admitted request and releases the request's quota.</summary>
+    /// <summary>Queues the response to a watch request, which then no longer counts against the client's quota.</summary>
     public void Reply(Watcher watcher, object response)
     {
         _requestQuota.Release(watcher.From);
@@ -85,7 +85,7 @@ internal sealed class WatchChannels(WatchLimits limits)
         UpdatePrefixLengths();
     }
 
-    /// <summary>Removes the channels that have not been requested recently.</summary>
+    /// <summary>Removes the channels for which no watcher has sent a request recently.</summary>
     public void RemoveIdle(long nowMs) =>
         RemoveWhere(c => nowMs - c.LastRequestMs >= (c.IsExactKey ? SingleKeyIdleTimeoutMs : PrefixIdleTimeoutMs));
 

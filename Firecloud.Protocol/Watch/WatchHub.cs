@@ -58,7 +58,7 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
 
     private const long MinResponseIntervalMs = 5; // The minimum interval between two responses to one watcher.
 
-    // The number of waiting watchers that adds 1 ms to the interval between responses, so that a busy node sends larger batches.
+    // The interval between responses grows by 1 ms for every 20 waiting watchers, so that a busy node sends larger batches.
     private const int WatchersPerMs = 20;
 
     // How long the start of a watch waits for poll responses from all reachable members. After this time, a quorum is enough.
@@ -209,7 +209,7 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
             _channels.Publish(state);
     }
 
-    /// <summary>Removes idle channels and retries the reads that are due.</summary>
+    /// <summary>Removes the state of idle watchers, and retries the reads of changed keys that are due.</summary>
     public void OnTick(long nowMs)
     {
         if (IsIdle)
@@ -233,8 +233,8 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
         _reader.StartReads(nowMs);
         PollMembers(nowMs);
         var responding = MembersWhere(f => nowMs - f.LastResponseMs < UnresponsiveAfterMs);
-        // Watchers see every change only while a quorum of members responds and has complete change logs. Otherwise, restart the
-        // watchers. A member's log is incomplete if the member restarted after the watchers started.
+        // Restart the watchers if a quorum responds but too few members have complete change logs, because changes could be
+        // missed. A member's log is incomplete if the member restarted after the watchers started.
         if (Votes.IsQuorum(responding) && !CanContinueWithoutGap(WatchQuorumMembers & responding))
             RestartWatchers(nowMs);
         var isUnavailable =
@@ -339,7 +339,7 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
             if (request.After == channel.Next && nowMs - receivedMs < LongPollTimeoutMs)
                 waiting[kept++] = waiting[i];
             else if (!channel.CanContinueFrom(request.Channel, request.After))
-                // The watcher's position is no longer buffered, so the watcher must restart from its token.
+                // The changes that the watcher needs next are no longer buffered, so restart the watch from its resume token.
                 QueueStart(channel, watcher, request.Token, nowMs);
             else
             {
@@ -365,7 +365,7 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
             var waitedMs = nowMs - start.ReceivedMs;
             if (!(_reachable - responded).IsEmpty && waitedMs < StartWaitForMembersMs)
                 continue;
-            // Wait until the writes that precede the request are published, so that the watcher does not mistake them for new
+            // Delay the start of the watch until earlier writes are published, so that the watcher does not mistake them for new
             // changes.
             start.UnsettledKeys ??= [.. _reader.PendingKeys.Where(p => channel.Covers(p.Key))];
             if (start.UnsettledKeys.Exists(p => !p.IsSettled) && waitedMs < StartWaitForKeysMs)
@@ -390,8 +390,8 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
         );
         if (keys is null)
             return null;
-        // Make the watcher read the keys that the hub is still reading. The hub's read may have started before the watch request,
-        // so it may publish a state that is older than the watcher has already seen.
+        // Tell the watcher to read these keys itself, because this node's reads of them are still pending. Such a read may have
+        // started before the watch request, so its result may be older than a value that the watcher has already seen.
         keys.UnionWith(start.UnsettledKeys!.Where(p => !p.IsSettled).Select(p => p.Key));
         foreach (var position in start.Token!.Positions.Where(p => responded.Contains(p.Member)))
         {

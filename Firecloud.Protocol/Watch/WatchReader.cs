@@ -9,15 +9,15 @@ using Firecloud.Protocol.Safety;
 namespace Firecloud.Protocol.Watch;
 
 /// <summary>
-/// Reconciles the states that a node sends with those that the watcher reads itself, so that the watcher never sees a key go back
-/// to an older state.
+/// Merges the key changes that a node reports with the results of the watcher's own reads, so that the watcher never sees a key
+/// go back to an older state.
 /// </summary>
 /// <param name="initialRequest">The initial request, which specifies the watched keys and any resume token.</param>
 /// <param name="rules">The protocol rules, which tests can override. Null selects the production rules.</param>
 internal sealed class WatchReader(WatchRequest initialRequest, Rules? rules = null)
 {
-    // After the watcher reads a key, the node may still send an older state of that key for this long. Every read on the node
-    // completes or times out within this time.
+    // How long a watcher can still receive an older state of a key after reading that key itself, in milliseconds. The value is
+    // an upper bound on the duration of the reads from which the node produces its notifications.
     private const long RaceWindowMs = 5000;
 
     private readonly Dictionary<Key, (EntryVersion Version, long AtMs)> _recentReads = [];

@@ -92,7 +92,9 @@ internal sealed class ServerTls
             },
         };
 
-    /// <summary>Returns the version of the revocation lists, or null if they cannot be read.</summary>
+    /// <summary>
+    /// Returns a value that changes whenever the certificate revocation lists change or expire, or null if they cannot be read.
+    /// </summary>
     public (int Reloads, int Expired)? RevocationVersion()
     {
         try

@@ -45,8 +45,8 @@ internal sealed class Kv739Server : IAsyncDisposable
     private readonly TimeProvider _time;
     private readonly ConcurrentDictionary<(IPEndPoint, ulong), bool> _inFlight = new();
 
-    // The times at which this node stored its deduplication keys (claims), oldest first. Used to limit the number of unexpired
-    // claims.
+    // The times at which this node stored a request ID for deduplication, oldest first. The queue is used to limit the number of
+    // stored IDs that have not expired yet.
     private readonly ConcurrentQueue<long> _claims = new();
     private readonly ITimer _cleanupTimer;
 

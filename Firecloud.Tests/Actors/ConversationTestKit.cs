@@ -155,7 +155,7 @@ public abstract class ConversationTestKit : TestKit
         SendLocal(new ConfigurationInstalled(membership, StoreOpened.From(Store)));
     }
 
-    /// <summary>Makes the fixture and its probes use a membership without notifying the actor under test.</summary>
+    /// <summary>Switches the test probes to a new cluster configuration without notifying the actor under test.</summary>
     private protected void FollowMembership(ConfigurationRecord membership) => _node = _node.WithConfiguration(membership);
 
     /// <summary>

@@ -101,7 +101,7 @@ public sealed class CoordinatorConversationTests(ITestOutputHelper output) : Con
         Submit(Operation.Get);
         var read = ExpectRequest(ReplicaOperation.Read, at: [Master, 1]);
 
-        // A quorum has responded, but the newest version has only two votes and might not be chosen.
+        // A quorum responds, but only the master (two of five votes) has the newest version, so that version may not be chosen.
         RespondWith(OldRecord, read, from: [1]);
         RespondWith(NewRecord, read, from: [Master]);
         Client.ExpectNoMsg();

@@ -22,7 +22,7 @@ public sealed class MasterConversationTests(ITestOutputHelper output) : Conversa
 {
     private static readonly MemberRequest ReplaceMember3 = new(MembershipCommand.Replace, "node3:1000", "node4:1000");
 
-    // The value and the version of the membership key. The key does not exist before the first change.
+    // The value and version of the key that stores the membership. The key does not exist before the first membership change.
     private byte[]? _storedValue;
     private EntryVersion _storedVersion;
 
@@ -43,7 +43,8 @@ public sealed class MasterConversationTests(ITestOutputHelper output) : Conversa
     {
         StartMasterActor(Master);
 
-        // Step 1 stores the target membership. The operator and the other members are notified only after it is committed.
+        // The membership change first stores the target member list. The operator and the other members are notified only after
+        // that write has committed.
         SendLocal(ReplaceMember3, from: Client);
         RespondToRead();
         var (write, goal) = ExpectCompareAndSet();
@@ -53,14 +54,14 @@ public sealed class MasterConversationTests(ITestOutputHelper output) : Conversa
         Assert.True(Client.ExpectMsg<AdminReply>().Done);
         Install(ExpectBroadcast(goal));
 
-        // Step 2 starts epoch 2 with the new member.
+        // The second step of the membership change commits a configuration (epoch 2) that includes the new member.
         RespondToRead();
         (write, var replaced) = ExpectCompareAndSet();
         Assert.Equal((2u, "node4:1000"), (replaced.Configuration.Epoch, $"{replaced.Configuration.Members[3]}"));
         Commit(write);
         Install(ExpectBroadcast(replaced));
 
-        // Step 3 clears the target membership, which completes the change.
+        // In its third and last step, the membership change removes the target member list from the configuration.
         RespondToRead();
         (write, var completed) = ExpectCompareAndSet();
         Assert.False(completed.IsChangeInProgress);
@@ -107,7 +108,7 @@ public sealed class MasterConversationTests(ITestOutputHelper output) : Conversa
     }
 
     [Fact]
-    public void Next_member_takes_over_a_membership_change_when_the_master_becomes_unreachable()
+    public void Another_member_takes_over_a_membership_change_when_the_master_becomes_unreachable()
     {
         StartMasterActor(1);
         var goal = Membership.Configuration.With(MembersReplacing(Master), [2, 1, 1, 1], Membership.Configuration.Epoch);
@@ -149,7 +150,7 @@ public sealed class MasterConversationTests(ITestOutputHelper output) : Conversa
     {
         Start<MasterActor>(member, node => Props.Create(() => new MasterActor(node)));
 
-        // On its first tick, the master's actor checks for an unfinished change.
+        // On its first timer tick, the actor on the master node checks for an unfinished membership change.
         Advance(milliseconds: 1000);
         if (member == Master)
             RespondToRead();
@@ -181,7 +182,7 @@ public sealed class MasterConversationTests(ITestOutputHelper output) : Conversa
         write.Complete(new OperationResult(ResultKind.Done) { Outcome = Outcome.Applied, Version = _storedVersion });
     }
 
-    // Asserts that the local replica and every other member received a membership, and returns that membership.
+    // Asserts that the local replica and every other member received the given configuration record, and returns that record.
     private ConfigurationRecord ExpectBroadcast(ConfigurationRecord membership)
     {
         foreach (var probe in MembershipActors.Where((_, member) => member != LocalMember).Append(Replicas[LocalMember]))

@@ -16,7 +16,7 @@ public sealed class MembershipConversationTests(ITestOutputHelper output) : Conv
     [Theory]
     [InlineData(false)]
     [InlineData(true)]
-    public void MembershipActor_resets_a_preexisting_session_when_the_peer_is_unresponsive(bool inNewEpoch)
+    public void MembershipActor_resets_an_unresponsive_session_that_was_opened_before_the_actor_started(bool inNewEpoch)
     {
         var warnings = CreateTestProbe();
         Sys.EventStream.Subscribe(warnings, typeof(Warning));

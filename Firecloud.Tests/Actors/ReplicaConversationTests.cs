@@ -67,7 +67,7 @@ public sealed class ReplicaConversationTests : ConversationTestKit
     }
 
     [Fact]
-    public void Read_from_another_node_does_not_invalidate_the_ballot_of_the_owner()
+    public void Read_from_another_node_does_not_invalidate_the_ballot_of_the_shard_owner()
     {
         Send(Accept(MasterBallot, sequence: 1, "v"), from: Master);
         ExpectResponse(ReplicaStatus.Ok, at: Master);

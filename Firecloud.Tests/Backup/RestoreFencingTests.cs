@@ -15,7 +15,7 @@ public sealed class RestoreFencingTests : IDisposable
     public void Dispose() => Directory.Delete(_directory, recursive: true);
 
     [Fact]
-    public async Task Fencing_tokens_increase_after_a_restore_even_if_the_source_cluster_has_since_changed_epoch()
+    public async Task Restored_cluster_issues_higher_fencing_tokens_than_the_source_cluster_issued_after_the_backup()
     {
         var (backup, lastToken) = (default(string), "");
         for (var generation = 0; generation < 3; generation++)
@@ -100,7 +100,7 @@ public sealed class RestoreFencingTests : IDisposable
     }
 
     [Fact]
-    public async Task Restore_and_import_raise_the_epoch_even_with_very_small_key_and_value_size_limits()
+    public async Task Restore_and_import_can_advance_the_cluster_epoch_when_values_are_limited_to_one_byte()
     {
         await using var cluster = await InProcessCluster.StartAsync([1, 1, 1], "firecloud.limits { key = 3 B, value = 1 B }");
         await using var client = await FirecloudClient.ConnectAsync(cluster.GetEndpoint(1));

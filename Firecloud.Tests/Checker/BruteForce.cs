@@ -109,7 +109,8 @@ internal static class BruteForce
                     return a.Number is null || a.Number == n + o.Delta ? [($"{n + o.Delta}", true)] : [];
                 default:
                     var conditionHolds = o.Kind == OperationKind.CompareAndSet ? old == o.Expected : VersionMatches(o, s);
-                    // If versions are ignored, a compare-and-set by version may fail in any state.
+                    // When this check does not track versions (maxVersion is 0), a compare-and-set that expects a version may
+                    // always fail.
                     var mayFail =
                         !conditionHolds
                         || (o.Kind == OperationKind.CompareAndSetByVersion && maxVersion == 0 && o.ExpectedVersion != null);

@@ -57,7 +57,7 @@ public sealed partial class ClientFeatureTests(ClientFixture fixture) : IClassFi
     }
 
     [Fact]
-    public async Task Update_deletes_the_key_when_the_callback_returns_null_from_a_conditional_expression()
+    public async Task Update_deletes_the_key_when_the_callback_returns_null_from_a_ternary_operator()
     {
         Func<Entry?, StoreValue?>[] deletes =
         [

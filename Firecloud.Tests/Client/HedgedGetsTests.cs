@@ -37,7 +37,7 @@ public sealed class HedgedGetsTests
     }
 
     [Fact]
-    public void HedgedGets_ignores_a_refusal_of_the_hedged_request()
+    public void Get_keeps_waiting_for_the_original_request_when_the_hedged_request_is_refused()
     {
         var get = SubmitGet();
         var first = _bench.TakeSingleRequest();

@@ -75,7 +75,7 @@ public sealed class LockTests(ClientFixture fixture) : IClassFixture<ClientFixtu
         await using var untouched = await client.LockAsync($"{isLocal}", longLease);
         await using var replaced = await client.LockAsync($"{isLocal} replaced", longLease);
         await using var deleted = await client.LockAsync($"{isLocal} deleted", longLease);
-        // This delete usually completes before the lock has started to watch its key.
+        // The holder must detect the loss of its lock, even though this delete usually completes before it starts watching.
         await _client.DeleteAsync($"{isLocal} deleted");
         await Assert.ThrowsAsync<TaskCanceledException>(() => Task.Delay(TimeSpan.FromSeconds(20), deleted.Lost));
         await _client.PutAsync($"{isLocal} replaced", "another");

@@ -44,7 +44,7 @@ public sealed class LockTimingTests : IAsyncLifetime
     }
 
     [Fact]
-    public async Task TryLock_returns_null_when_the_grant_arrives_late_and_another_holder_has_the_lock()
+    public async Task TryLock_returns_null_when_another_client_took_the_lock_while_the_response_was_delayed()
     {
         var locking = _node.Client.TryLockAsync("k", NoWait);
         await _node.RespondAsync(Applied(), 11);
@@ -95,7 +95,7 @@ public sealed class LockTimingTests : IAsyncLifetime
     }
 
     [Fact]
-    public async Task LockProvider_does_not_return_a_handle_for_an_expired_grant()
+    public async Task TryAcquire_returns_null_when_the_lease_expires_before_the_response_arrives()
     {
         var acquiring = new FirecloudLockProvider(_node.Client, NoWait).CreateLock("k").TryAcquireAsync().AsTask();
         await _node.RespondAsync(Applied(), 11);
@@ -149,7 +149,7 @@ public sealed class LockTimingTests : IAsyncLifetime
     }
 
     [Fact]
-    public async Task AkkaLease_releases_a_grant_that_arrives_after_dispose()
+    public async Task AkkaLease_releases_the_lock_when_a_pending_acquire_succeeds_after_Dispose()
     {
         var lease = CreateLease();
         var acquiring = lease.Acquire();

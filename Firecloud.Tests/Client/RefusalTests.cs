@@ -20,7 +20,7 @@ public sealed class RefusalTests : IAsyncLifetime
     public Task DisposeAsync() => _node.DisposeAsync().AsTask();
 
     [Fact]
-    public async Task Client_shutdown_reports_a_write_as_refused_only_if_it_is_never_sent()
+    public async Task Client_reports_queued_writes_as_refused_and_sent_writes_as_unknown_on_shutdown()
     {
         var sentPut = _node.Client.PutAsync("sent", "v").AsTask();
         var sentGet = _node.Client.GetAsync("sent").AsTask();
@@ -39,7 +39,7 @@ public sealed class RefusalTests : IAsyncLifetime
     }
 
     [Fact]
-    public async Task Calling_GetMany_on_a_disposed_client_does_not_fail_a_put_that_is_still_in_flight()
+    public async Task In_flight_put_still_completes_when_GetMany_is_called_on_the_disposed_client()
     {
         var put = _node.Client.PutAsync("k", "v").AsTask();
         _bench.Gateway.Submit(await _node.NextAsync());

@@ -1,5 +1,5 @@
-// Tests that a peer cannot impersonate another sender or make a node load a type. The attacks run against real nodes, with a
-// client secret and with the members' secret.
+// Tests that a peer cannot impersonate another sender or make a node load an arbitrary .NET type. The attacks run against real
+// nodes. The attacker authenticates either as a client or as a cluster member.
 using System.Collections.Concurrent;
 using Akka.Actor;
 using Akka.Serialization;

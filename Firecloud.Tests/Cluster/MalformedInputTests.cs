@@ -134,7 +134,7 @@ public sealed class MalformedInputTests(ITestOutputHelper output)
         }
         catch (OperationCanceledException)
         {
-            // The datagrams that arrived before the timeout are sufficient.
+            // The timeout is expected. The test continues with the datagrams that it has received so far.
         }
         await Assert.ThrowsAsync<FirecloudException>(() => connect);
         return captured;

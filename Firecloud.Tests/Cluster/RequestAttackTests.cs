@@ -170,8 +170,9 @@ public sealed class RequestAttackTests
             );
             await SendBatchAsync(attacker, cluster, 0, new RequestBatch(i, 1, [request]));
         }
-        // The owner must not raise its ballot each time it evicts a gateway, which would add more than 80 rounds here. A few
-        // extra rounds are tolerated, because a busy machine can cause unrelated ballot changes.
+        // The attacker's fake gateway IDs overflow the shard owner's table of gateways. A new ballot for every eviction would
+        // raise the ballot number by more than 80. A small increase is tolerated, because a busy machine can cause unrelated
+        // ballot changes.
         for (var node = 0; node < 4; node++)
             Assert.InRange((await cluster.PutAsync(node, "k", "v")).Version.Ballot.Round, ballot.Round, ballot.Round + 5);
     }

@@ -72,7 +72,7 @@ public sealed class TrustTests
         );
     }
 
-    // If the filter blocked Akka.Cluster heartbeats, all members would appear unreachable and each node would log an attack
+    // If the allowlist blocked Akka.Cluster heartbeats, all members would appear unreachable and each node would log an attack
     // warning every ten seconds.
     [Fact]
     public void Allowlist_permits_every_Akka_Cluster_message_type_except_router_pools()

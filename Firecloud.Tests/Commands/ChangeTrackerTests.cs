@@ -56,7 +56,7 @@ public sealed class ChangeTrackerTests
     [InlineData("Pending", "b:1", "voting")]
     [InlineData("Completed", "a:1", "voting")]
     [InlineData("Abandoned", "a:1", "failed")]
-    public void ChangeTracker_reports_a_recovery_as_complete_only_when_the_recovering_node_votes(
+    public void ChangeTracker_reports_a_recovery_as_complete_only_when_the_node_reaches_the_voting_state(
         string expected,
         string node,
         string state

@@ -71,14 +71,14 @@ public sealed class CommandLineTests
     [InlineData("put", "-h")]
     [InlineData("serve", "--help")]
     [InlineData("member", "add", "--help")]
-    public void Parse_selects_help_when_it_is_the_only_argument_of_a_command(params string[] arguments) =>
+    public void Parse_shows_help_when_the_help_option_is_the_only_argument_of_a_command(params string[] arguments) =>
         Assert.IsType<HelpAction>(Parse(arguments).Action);
 
     [Theory]
     [InlineData("")]
     [InlineData("--config node.conf --memory")]
     [InlineData("0 a:1 b:2 --data directory")]
-    public void Parse_selects_serve_when_no_command_is_named(string text)
+    public void CommandLine_defaults_to_the_serve_command_when_no_command_is_given(string text)
     {
         var arguments = text.Split(' ', StringSplitOptions.RemoveEmptyEntries);
         var (bare, named) = (Parse(arguments), Parse(["serve", .. arguments]));

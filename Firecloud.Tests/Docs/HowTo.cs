@@ -19,22 +19,22 @@ internal static class HowTo
 {
     public static async Task<string> CacheAsync(IServiceCollection services, Func<int, Task<string>> load)
     {
-        // The code sample that cache.md shows starts here.
+        // Start of the code sample in cache.md.
         services.AddFirecloud(o => o.Nodes.Add("127.0.0.1:8808"));
         services.AddFirecloudCache();
         services.AddHybridCache();
         services.AddFirecloudCacheInvalidation(); // Evicts local copies on all instances when an entry changes.
-        // The code sample that cache.md shows ends here.
+        // End of the code sample in cache.md.
         await using var provider = services.BuildServiceProvider();
         var cache = provider.GetRequiredService<HybridCache>();
         var id = 7;
-        // The code sample that cache.md shows starts here.
+        // Start of the code sample in cache.md.
         var page = await cache.GetOrCreateAsync(
             $"page {id}",
             async _ => await load(id),
             new HybridCacheEntryOptions { Expiration = TimeSpan.FromMinutes(5) }
         );
-        // The code sample that cache.md shows ends here.
+        // End of the code sample in cache.md.
         // HybridCache writes to the distributed cache in the background, so wait for the write before disposing the services.
         await provider.GetRequiredService<IDistributedCache>().WaitForKeyAsync($"page {id}");
         return page;
@@ -42,20 +42,20 @@ internal static class HowTo
 
     public static async Task<string> CountAsync(FirecloudClient client)
     {
-        // The code sample that counter.md shows starts here.
+        // Start of the code sample in counter.md.
         var text = await client.IncrementAsync("visits") switch
         {
             Done<long>(var count) => $"visit {count}",
             Refused<long> refused => $"not counted: {refused.Message}",
             var unknown => $"outcome unknown: {((Unknown<long>)unknown).Message}",
         };
-        // The code sample that counter.md shows ends here.
+        // End of the code sample in counter.md.
         return text;
     }
 
     public static IActorRef SubscribeToNodeEvents(ActorSystem system, Action<string> log)
     {
-        // The code sample that node-events.md shows starts here.
+        // Start of the code sample in node-events.md.
         var listener = system.ActorOf(actor =>
         {
             actor.Receive<MemberUnreachable>((e, _) => log($"{e.Address} is unreachable"));
@@ -63,26 +63,26 @@ internal static class HowTo
             actor.Receive<INodeEvent>((_, _) => { }); // Ignore the other events.
         });
         FirecloudNode.Start(system).Subscribe(listener);
-        // The code sample that node-events.md shows ends here.
+        // End of the code sample in node-events.md.
         return listener;
     }
 
     public static async Task ServeAsync(ActorSystem system, Action<string> log)
     {
-        // The code sample that embedded-servers.md shows starts here.
+        // Start of the code sample in embedded-servers.md.
         var node = FirecloudNode.Start(system);
         await using var servers = await FirecloudServers.StartAsync(system, node);
         log($"Redis protocol at {servers.RespEndPoint}, HTTP at {servers.HttpEndPoint}");
         await system.WhenTerminated;
-        // The code sample that embedded-servers.md shows ends here.
+        // End of the code sample in embedded-servers.md.
     }
 
     public static async Task LockAsync(FirecloudClient client, Func<string, CancellationToken, Task> write)
     {
-        // The code sample that lock.md shows starts here.
+        // Start of the code sample in lock.md.
         await using var lockHandle = await client.LockAsync("report");
         await write(lockHandle.FencingToken, lockHandle.Lost);
-        // The code sample that lock.md shows ends here.
+        // End of the code sample in lock.md.
     }
 
     public static async Task LeadAsync(
@@ -91,7 +91,7 @@ internal static class HowTo
         CancellationToken cancellationToken
     )
     {
-        // The code sample that leader.md shows starts here.
+        // Start of the code sample in leader.md.
         while (!cancellationToken.IsCancellationRequested)
         {
             await using var leadership = await client.LockAsync("leader of my-service", cancellationToken: cancellationToken);
@@ -105,17 +105,17 @@ internal static class HowTo
                 // The lock was lost, so another instance may be the leader now.
             }
         }
-        // The code sample that leader.md shows ends here.
+        // End of the code sample in leader.md.
     }
 
     public static async Task<string> ConfigureAsync(FirecloudClient client)
     {
-        // The code sample that configuration.md shows starts here.
+        // Start of the code sample in configuration.md.
         await client.UpdateAsync("settings:colour", current => current?.Text == "green" ? "blue" : "green");
         var settings = new Dictionary<string, string>();
         await foreach (var (key, entry) in client.EntriesAsync("settings:"))
             settings[key.Text["settings:".Length..]] = entry.Text;
-        // The code sample that configuration.md shows ends here.
+        // End of the code sample in configuration.md.
         return settings["colour"];
     }
 
@@ -125,7 +125,7 @@ internal static class HowTo
         CancellationToken cancellationToken
     )
     {
-        // The code sample that watch.md shows starts here.
+        // Start of the code sample in watch.md.
         await foreach (var change in client.WatchAsync("settings:", cancellationToken: cancellationToken))
         {
             if (change.Kind == WatchEventKind.Set)
@@ -135,16 +135,16 @@ internal static class HowTo
             else if (change.Kind == WatchEventKind.Gap)
                 settings.Clear();
         }
-        // The code sample that watch.md shows ends here.
+        // End of the code sample in watch.md.
     }
 
     public static WebApplication BuildWebApplication(WebApplicationBuilder builder)
     {
-        // The code sample that data-protection.md shows starts here.
+        // Start of the code sample in data-protection.md.
         builder.Services.AddFirecloud(o => o.Nodes.Add("127.0.0.1:8808"));
         builder.Services.AddDataProtection().SetApplicationName("shop").PersistKeysToFirecloud();
-        // The code sample that data-protection.md shows ends here.
-        // The code sample that sessions.md shows starts here.
+        // End of the code sample in data-protection.md.
+        // Start of the code sample in sessions.md.
         builder.Services.AddFirecloudCache();
         builder.Services.AddSession(o => o.IdleTimeout = TimeSpan.FromMinutes(20));
         var app = builder.Build();
@@ -155,7 +155,7 @@ internal static class HowTo
             context.Session.SetInt32("items", items);
             return items;
         });
-        // The code sample that sessions.md shows ends here.
+        // End of the code sample in sessions.md.
         return app;
     }
 }

@@ -28,9 +28,9 @@ public sealed class HowToTests(ClientFixture fixture) : IClassFixture<ClientFixt
             var (name, blocks, isInside) = (Path.GetFileName(path), new List<string>(), false);
             foreach (var line in lines)
             {
-                if (line.EndsWith($" {name} shows starts here.", StringComparison.Ordinal))
+                if (line.EndsWith($"Start of the code sample in {name}.", StringComparison.Ordinal))
                     (isInside, blocks) = (true, [.. blocks, ""]);
-                else if (line.EndsWith($" {name} shows ends here.", StringComparison.Ordinal))
+                else if (line.EndsWith($"End of the code sample in {name}.", StringComparison.Ordinal))
                     isInside = false;
                 else if (isInside)
                     blocks[^1] += $"{(line.Length > 8 ? line[8..] : "")}\n";
@@ -42,7 +42,7 @@ public sealed class HowToTests(ClientFixture fixture) : IClassFixture<ClientFixt
     }
 
     [Fact]
-    public async Task Cache_sample_loads_a_value_once_for_two_instances()
+    public async Task Cache_sample_loads_a_value_only_once_when_two_application_instances_request_it()
     {
         var loaded = 0;
         for (var instance = 0; instance < 2; instance++)
@@ -163,7 +163,7 @@ public sealed class HowToTests(ClientFixture fixture) : IClassFixture<ClientFixt
         }
     }
 
-    // The samples use the port of launch.sh, so this method replaces their node address with that of the test cluster.
+    // The documentation samples connect to a fixed local address. This method replaces it with the address of the test cluster.
     private IServiceCollection UseTestCluster(IServiceCollection services) =>
         services.PostConfigure<FirecloudOptions>(o =>
         {

@@ -13,9 +13,9 @@ public sealed partial class ReadmeTests
     {
         var lines = File.ReadAllLines(Path.Combine(Command.Root, "Firecloud.IntegrationTests", "Docs", "QuickStart.cs"));
         var example = lines
-            .SkipWhile(l => !l.Contains("README shows starts here", StringComparison.Ordinal))
+            .SkipWhile(l => !l.Contains("Start of the code sample", StringComparison.Ordinal))
             .Skip(1)
-            .TakeWhile(l => !l.Contains("README shows ends here", StringComparison.Ordinal))
+            .TakeWhile(l => !l.Contains("End of the code sample", StringComparison.Ordinal))
             .Select(l => l.Length > 8 ? l[8..] : "");
         var readme = File.ReadAllText(Path.Combine(Command.Root, "README.md"));
         Assert.Contains(string.Join('\n', example), readme, StringComparison.Ordinal);

@@ -110,7 +110,7 @@ public sealed class CacheTests : IClassFixture<ClientFixture>, IAsyncDisposable
     }
 
     [Fact]
-    public async Task Cache_misses_on_every_read_path_when_a_sliding_entry_is_past_its_absolute_expiration()
+    public async Task Every_cache_read_method_treats_a_sliding_entry_as_missing_after_its_absolute_expiration()
     {
         Func<string, Task<bool>>[] reads =
         [

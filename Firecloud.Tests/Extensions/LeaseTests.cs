@@ -89,7 +89,7 @@ public sealed class LeaseTests(ClientFixture fixture) : IClassFixture<ClientFixt
             var region = host.Services.GetRequiredService<IRequiredActor<Entity>>().ActorRef;
             await WaitUntilAsync(async () => await region.Ask<string>("entity 1", TimeSpan.FromSeconds(1)) == "entity 1");
         }
-        // The singleton and the shard must each have a lease key in Firecloud.
+        // Akka's Cluster Singleton and Cluster Sharding must each have stored a lease key in Firecloud.
         var leases = new List<string>();
         await foreach (var (key, _) in fixture.Remote.EntriesAsync("lease:"))
             leases.Add(key.Text);

@@ -119,7 +119,7 @@ public sealed class ServicesTests(ClientFixture fixture) : IClassFixture<ClientF
             Assert.Single(host.GetRequiredService<IKeyManager>().GetAllKeys());
             Assert.All(secrets, s => Assert.Equal("secret", CreateProtector(host).Unprotect(s)));
         }
-        // Only the first instance may store a key, but any instance must still be able to store a revocation.
+        // A Data Protection key that one application instance revokes must appear as revoked on the other instances.
         var manager = hosts[0].GetRequiredService<IKeyManager>();
         manager.RevokeAllKeys(DateTimeOffset.UtcNow, "test");
         Assert.True(hosts[1].GetRequiredService<IKeyManager>().GetAllKeys().Single().IsRevoked);

@@ -70,8 +70,8 @@ public sealed class AntiEntropyTests(ITestOutputHelper output) : MultiNodeTestKi
         await ExpectAllPurgedAsync();
     }
 
-    // A small retransmission backlog makes the shard owner purge most tombstones early. This reproduces the behavior of the soak
-    // test with far fewer keys.
+    // This is a fast version of the soak test that deletes 100,000 keys. A low limit on the retransmission backlog makes the
+    // shard owner purge most tombstones early, as it does in the soak test.
     [Fact]
     public Task A_mass_deletion_leaves_no_keys_in_stores_or_Merkle_trees() =>
         DeleteManyAsync(
@@ -123,7 +123,7 @@ public sealed class AntiEntropyTests(ITestOutputHelper output) : MultiNodeTestKi
 
     private async Task DeleteManyAsync(int keys, string settings)
     {
-        // Failover is disabled, because a failover after a purge would leave in-flight deletions with an unknown outcome.
+        // Disable failover. A new shard owner cannot tell whether a retried delete was applied if its tombstone was purged.
         await StartClusterAsync($"{NoFailover}\n{settings}");
         await PutKeysAsync(keys, LiveNodes);
         await EventuallyAsync(() => Assert.Equal(keys, Cluster.Node(0).Counters.Keys));

@@ -10,7 +10,7 @@ public sealed class DurabilityTests(ITestOutputHelper output) : MultiNodeTestKit
     private const int Keys = 200;
 
     [Fact]
-    public async Task Restarted_quorum_serves_all_data_after_a_crash_of_all_nodes()
+    public async Task Cluster_serves_all_data_when_a_quorum_restarts_after_all_nodes_crashed()
     {
         await StartWithKeysAsync();
         await CrashAsync(0, 1, 2, 3);

@@ -29,7 +29,7 @@ public sealed class LostStoreTests(ITestOutputHelper output) : MultiNodeTestKit(
 
         await StartAndExpectWaitingAsync();
         await CrashAsync(0, 1, 2, 3);
-        // On this second start the stores are empty rather than corrupt, and the nodes must still wait.
+        // The previous start replaced the corrupt stores with empty ones. The nodes must still wait for the bootstrap command.
         await StartAndExpectWaitingAsync();
 
         NodeActor(2).Tell(new AdminRequest(AdminCommand.Bootstrap), Probe(2));
@@ -94,7 +94,7 @@ public sealed class LostStoreTests(ITestOutputHelper output) : MultiNodeTestKit(
     }
 
     [Fact]
-    public async Task Member_stops_voting_until_restarted_when_another_process_uses_its_identity()
+    public async Task Member_stops_voting_until_restart_when_a_second_process_runs_as_the_same_member()
     {
         await StartClusterAsync(onDisk: true);
         await PutAsync(0, "key", "value");

@@ -129,7 +129,7 @@ public sealed class MembershipTests(ITestOutputHelper output) : MultiNodeTestKit
     }
 
     [Fact]
-    public async Task An_unfinished_change_resumes_after_a_restart_of_all_nodes()
+    public async Task An_unfinished_membership_change_resumes_after_a_restart_of_all_nodes()
     {
         await StartClusterAsync(onDisk: true, spares: 1);
         // The change cannot finish, because the new node is not running.

@@ -80,7 +80,7 @@ public abstract class MissionTests(ITestOutputHelper output, string fastPath)
     {
         await StartClusterAsync();
 
-        // Only the links 0-1, 1-2 and 2-3 remain, so node 3 has direct access to only two votes.
+        // Only the links 0-1, 1-2 and 2-3 remain, so node 3 can reach a quorum only through relays.
         await PartitionAsync([Master], [2, 3]);
         await PartitionAsync([1], [3]);
 

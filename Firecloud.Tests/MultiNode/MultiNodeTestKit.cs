@@ -105,7 +105,7 @@ public abstract class MultiNodeTestKit(ITestOutputHelper output, string commonSe
             AttachProbe(node);
     }
 
-    /// <summary>Starts stopped nodes and attaches a new probe to each.</summary>
+    /// <summary>Starts the given stopped nodes and attaches a new Akka test probe to each.</summary>
     protected void Start(params int[] nodes)
     {
         foreach (var node in nodes)
@@ -137,8 +137,8 @@ public abstract class MultiNodeTestKit(ITestOutputHelper output, string commonSe
     protected TestProbe Probe(int node) => _probes[node];
 
     /// <summary>
-    /// Waits for a node to publish a matching event. Previously received events are discarded, and the node first publishes its
-    /// current state again.
+    /// Waits for a node to publish a matching event. The method discards earlier events and then subscribes again, which
+    /// makes the node publish its current state.
     /// </summary>
     protected async Task<T> AwaitEventAsync<T>(int node, Predicate<T> isMatch)
         where T : INodeEvent

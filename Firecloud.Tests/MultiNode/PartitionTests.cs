@@ -11,7 +11,7 @@ namespace Firecloud.Tests.MultiNode;
 public sealed class PartitionTests(ITestOutputHelper output) : MultiNodeTestKit(output)
 {
     [Fact]
-    public async Task Every_node_serves_without_relays_when_the_link_between_the_master_and_one_node_is_down()
+    public async Task All_nodes_serve_requests_when_one_link_to_the_master_is_down_and_relaying_is_disabled()
     {
         // Disable relays, and use a long attempt timeout to prevent retries. A request that is sent over the failed link then
         // fails the test.
@@ -40,7 +40,7 @@ public sealed class PartitionTests(ITestOutputHelper output) : MultiNodeTestKit(
     }
 
     [Fact]
-    public async Task In_flight_write_reports_an_accurate_outcome_when_the_quorum_is_lost()
+    public async Task Write_interrupted_by_a_partition_never_reports_a_false_success_or_a_false_refusal()
     {
         await StartClusterAsync();
         for (var i = 0; i < 3; i++)

@@ -57,7 +57,7 @@ public sealed class RecoveryTests(ITestOutputHelper output) : MultiNodeTestKit(o
     }
 
     [Fact]
-    public async Task Writes_discarded_by_a_forced_recovery_do_not_reappear_and_overwrite_later_writes()
+    public async Task Writes_discarded_by_a_forced_recovery_never_overwrite_later_writes()
     {
         await StartClusterAsync(FastAntiEntropy, onDisk: true);
         await PutAsync(0, "key", "first");

@@ -42,7 +42,7 @@ public class FairClientQueueTests
     }
 
     [Fact]
-    public void Full_queue_drops_frames_only_from_the_host_that_filled_it()
+    public void Full_client_queue_drops_frames_only_from_the_host_that_filled_the_queue()
     {
         for (var i = 0; i < 100; i++)
             Offer(new Client("a", i % 7), i);
@@ -58,7 +58,7 @@ public class FairClientQueueTests
     }
 
     [Fact]
-    public void Queue_drops_an_oversized_frame_that_cannot_be_processed_immediately()
+    public void Queue_drops_a_frame_that_must_wait_but_is_larger_than_the_queue_capacity()
     {
         Offer(new Client("a", 1), 0, 1000 * FrameBytes);
         Assert.False(Offer(new Client("a", 1), 1, 1000 * FrameBytes));

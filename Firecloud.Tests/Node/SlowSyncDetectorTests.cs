@@ -20,7 +20,7 @@ public class SlowSyncDetectorTests
     }
 
     [Fact]
-    public void Detector_combines_the_slow_syncs_of_one_interval_into_one_warning()
+    public void SlowSyncDetector_combines_the_slow_disk_syncs_of_one_interval_into_one_warning()
     {
         Assert.NotNull(_detector.RecordSync(150, 1_000));
         Assert.Null(_detector.RecordSync(300, 1_001));
@@ -31,7 +31,7 @@ public class SlowSyncDetectorTests
     }
 
     [Fact]
-    public void Detector_resets_its_statistics_after_a_warning()
+    public void SlowSyncDetector_resets_its_statistics_after_a_warning()
     {
         Assert.NotNull(_detector.RecordSync(500, 0));
         var warning = _detector.RecordSync(101, 2 * SlowSyncDetector.WarningIntervalMs);

@@ -13,7 +13,7 @@ public class StartupRequestBufferTests
     private readonly StartupRequestBuffer _buffer = new(StartMs);
 
     [Fact]
-    public void Buffer_holds_requests_only_until_the_node_first_reaches_a_quorum()
+    public void StartupRequestBuffer_holds_requests_only_until_the_node_first_reaches_a_quorum()
     {
         var (first, second) = (CreateRequest(10_000), CreateRequest(10_000));
         Assert.True(_buffer.TryAdd(first, StartMs + 100) && _buffer.TryAdd(second, StartMs + 100));

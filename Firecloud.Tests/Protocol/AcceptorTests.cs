@@ -118,7 +118,7 @@ public class AcceptorTests
     }
 
     [Fact]
-    public void Repaired_record_counts_as_accepted_only_after_an_Accept_of_the_same_or_a_newer_version()
+    public void Record_copied_by_repair_is_marked_accepted_only_by_an_Accept_with_an_equal_or_higher_version()
     {
         StoreUnaccepted(Make.Version(1, 2));
         Accept(Make.BlindWriteRecord(Make.Version(1, 1), "v"));
@@ -148,14 +148,14 @@ public class AcceptorTests
     }
 
     [Fact]
-    public void Acceptor_rejects_a_write_to_an_absent_key_unless_it_is_newer_than_all_purged_tombstones()
+    public void Acceptor_creates_a_key_only_if_the_write_is_newer_than_all_purged_tombstones()
     {
         _store.RaisePurgeWatermark(0, Make.Version(1, 5));
         Assert.Equal(ReplicaStatus.TooOld, Accept(Make.BlindWriteRecord(Make.Version(1, 5), "v")).Status);
         Assert.False(_store.Get(0, Make.Key).Record.Exists);
         Assert.Equal(ReplicaStatus.Ok, Accept(Make.BlindWriteRecord(Make.Version(1, 6), "v")).Status);
         // A write that is older than a purged tombstone is rejected only if its key is absent. The key now exists, so the replica
-        // acknowledges the write.
+        // acknowledges the old write as it would any other superseded write.
         Assert.Equal(ReplicaStatus.Ok, Accept(Make.BlindWriteRecord(Make.Version(1, 4), "v")).Status);
     }
 

@@ -74,7 +74,7 @@ public class AdmissionTests
     // A node forwards a get to the shard owner if the replicas disagree about the value. The owner trusts forwarded requests, so
     // the node must first remove the unvalidated ballot that the client supplied.
     [Fact]
-    public void Coordinator_removes_client_supplied_ballots_from_a_forwarded_get()
+    public void Coordinator_removes_the_ballot_supplied_by_a_client_before_forwarding_a_get()
     {
         var node = CreateNode(self: 1);
         node.Proposer.ObserveBallot(0, Make.Ballot(5));
@@ -96,7 +96,7 @@ public class AdmissionTests
     // A client may have learned a ballot from another shard owner. If that ballot is only slightly above the coordinator's own,
     // the coordinator trusts it without querying the replicas.
     [Fact]
-    public void Coordinator_trusts_a_client_ballot_slightly_above_its_own_without_querying_replicas()
+    public void Coordinator_skips_verifying_a_client_supplied_ballot_that_is_only_slightly_above_its_own()
     {
         var node = CreateNode();
         var ballot = GetOwnedBallot(node);
@@ -127,7 +127,7 @@ public class AdmissionTests
     // A restored cluster starts with ballots far above those of the original cluster. Members may therefore raise a ballot much
     // further than clients may.
     [Fact]
-    public void Coordinator_lets_a_cluster_member_raise_the_ballot_number_to_at_most_half_its_maximum()
+    public void Coordinator_accepts_ballot_numbers_from_members_up_to_half_of_the_largest_possible_number()
     {
         var node = CreateNode();
         var ballot = GetOwnedBallot(node);
@@ -177,8 +177,8 @@ public class AdmissionTests
         var invalid = Make.Request(2, Make.Put("b"), ballot) with { ValidationError = "It is too large." };
         SendRequests(node, Client, 1, Make.Request(1, Make.Put("a"), ballot), invalid, Make.Request(3, Make.Put("c"), ballot));
         var output = node.Flush();
-        // The rejection is sent in its own frame. A gateway from a release without the Invalid status drops that frame, but still
-        // receives the other replies.
+        // The rejection is sent in its own frame for compatibility. An older gateway that does not know the Invalid status drops
+        // that frame, but still receives the other replies.
         Assert.Equal(
             (2ul, "It is too large."),
             output.ToGateway.Select(g => Assert.Single(g.Batch.Replies)).Select(r => (r.Id.Number, r.Reason)).Single()
@@ -188,7 +188,7 @@ public class AdmissionTests
 
     // Regression test: a flood of gateway IDs made the owner step down from every shard and abort all in-flight requests.
     [Fact]
-    public void Flood_of_gateway_IDs_from_one_client_does_not_disrupt_other_gateways()
+    public void Client_that_sends_requests_under_many_gateway_IDs_does_not_disrupt_other_gateways()
     {
         var node = CreateNode(10);
         var ballot = GetOwnedBallot(node);
@@ -201,7 +201,8 @@ public class AdmissionTests
                 Client
             );
         }
-        // Sequence number 2 was already used before the flood. The coordinator still remembers that and ignores this batch.
+        // The member already used batch sequence number 2. The flood of client requests above must not make the coordinator
+        // forget that, so this batch must be ignored as a duplicate.
         SendRequests(node, Member, 2, Make.Request(2, Make.Put("late"), ballot));
         SendRequests(node, Member, 3, Make.Request(3, Make.Put("b"), ballot));
         Assert.Equal(
@@ -215,7 +216,7 @@ public class AdmissionTests
     // coordinator has forgotten, so its write may be a duplicate. The coordinator therefore rejects the first write and replies
     // with the latest committed version. Writes that include this version succeed.
     [Fact]
-    public void Coordinator_with_a_full_gateway_table_makes_a_new_gateway_resend_its_first_write()
+    public void Coordinator_asks_a_new_sender_to_resend_its_first_write_when_the_sender_table_is_full()
     {
         var node = CreateNode(1);
         var ballot = GetOwnedBallot(node);
@@ -250,10 +251,10 @@ public class AdmissionTests
         Assert.Equal(ReplyStatus.Done, Assert.Single(RunUntilIdle(node)).Status);
     }
 
-    // The table of known gateways must remember that it evicted one, even if no write has been assigned a version yet. That case
-    // occurs when a retry from the evicted gateway is still waiting for a Prepare response.
+    // The table of known gateways must remember an eviction even before the first write has been assigned a version, because
+    // a retry from the evicted gateway may still be waiting for a Prepare response.
     [Fact]
-    public void GatewayTable_remembers_evicting_an_entry_even_if_nothing_has_been_written_yet()
+    public void GatewayTable_records_an_eviction_that_happens_before_the_first_write()
     {
         var table = new GatewayTable(1);
         Assert.Equal(0ul, table.GetOrAdd(1, Client, new ReplyTarget("there"), 0).TrackedSinceSequence);

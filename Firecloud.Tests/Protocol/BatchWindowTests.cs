@@ -77,7 +77,7 @@ public sealed class BatchWindowTests
     }
 
     [Fact]
-    public void Response_to_an_aborted_request_still_allows_the_next_batch_to_be_sent()
+    public void Proposer_sends_the_next_batch_when_a_response_arrives_even_if_its_request_was_aborted()
     {
         var proposer = new Proposer(new Replicas().Configuration, 0, 100, OwnerHarness.Limits with { MaxBatches = 1 });
         proposer.Submit(Make.Request(1, Operation.Increment(1), attempt: 2), LocalOrigin.Instance);

@@ -28,7 +28,7 @@ public class BatchingTests
     }
 
     [Fact]
-    public void Batching_puts_an_oversized_item_in_a_separate_part()
+    public void Batching_sends_an_oversized_item_in_a_message_of_its_own()
     {
         var request = new ReplicaRequest(0, 1, 5, [Item(1, 10), Item(2, 5000), Item(3, 10), Item(4, 10)]);
         Assert.Equal([1, 1, 2], Batching.Split(request, 1024).Select(p => p.Items.Count));
@@ -43,7 +43,7 @@ public class BatchingTests
     }
 
     [Fact]
-    public void Batching_counts_value_sizes_for_every_batch_type()
+    public void Batching_splits_every_kind_of_batch_when_its_values_exceed_the_size_limit()
     {
         var big = new byte[700];
         Request[] requests = [Make.Request(1, Operation.Put(big)), Make.Request(2, Operation.CompareAndSet(big, null))];

@@ -87,7 +87,7 @@ public class ClusterBootstrapTests
     }
 
     [Fact]
-    public void Data_directory_of_another_cluster_is_reported_by_both_nodes()
+    public void Nodes_report_a_mismatch_when_their_data_directories_belong_to_different_clusters()
     {
         Bootstrap();
         _nodes[3] = CreateNode(3, new StoreIdentity(13) { ClusterId = 2000, InitialStoreIds = [10, 11, 12, 13] });
@@ -275,7 +275,7 @@ public class ClusterBootstrapTests
             _nodes[from].OnIdentitySynced();
     }
 
-    // Bootstraps the cluster on node 0. Only nodes 0 through upTo learn the cluster ID.
+    // Bootstraps the cluster on node 0. Only the nodes whose index is at most the given limit learn the cluster ID.
     private void Bootstrap(int upTo = 3)
     {
         for (var i = 1; i < 4; i++)

@@ -14,7 +14,7 @@ public class ConfigurationTests
     [InlineData(1, 1, 1)]
     [InlineData(1)]
     [InlineData(3, 1, 1, 1, 1, 1, 1, 1)]
-    public void Rank_orders_all_members_for_each_shard_with_the_master_first(params int[] votes)
+    public void Ownership_preference_of_each_shard_ranks_all_members_with_the_master_first(params int[] votes)
     {
         var configuration = Make.Configuration(16, votes);
         var firstChoices = new HashSet<int>();
@@ -26,8 +26,8 @@ public class ConfigurationTests
                 Assert.Equal(0, ranks[configuration.Votes.Master]);
             firstChoices.Add(Array.IndexOf(ranks, configuration.Votes.Master >= 0 && votes.Length > 1 ? 1 : 0));
         }
-        // Shards are spread evenly: each member other than the master is preferred over the remaining members for at least one
-        // shard.
+        // Check that the shards are spread over the members. Apart from the master, which always ranks first, every member must
+        // be the preferred owner of at least one shard.
         Assert.Equal(votes.Length - (configuration.Votes.Master >= 0 && votes.Length > 1 ? 1 : 0), firstChoices.Count);
     }
 

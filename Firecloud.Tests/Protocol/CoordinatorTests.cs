@@ -234,7 +234,7 @@ public class CoordinatorTests
     }
 
     [Fact]
-    public void Coordinator_remembers_an_idle_gateway_for_one_announcement_interval()
+    public void Coordinator_treats_a_request_sender_as_inactive_after_one_idle_announcement_interval()
     {
         var node = CreateNode(0, Limits with { AnnounceIntervalMs = 5000 });
         node.OnRequests(new RequestBatch(1, 1, [Make.Request(1, Make.Put("a"))]), new ReplyTarget("there"));
@@ -245,7 +245,7 @@ public class CoordinatorTests
     }
 
     [Fact]
-    public void Put_on_the_shard_owner_sends_messages_only_to_the_replicas()
+    public void Put_submitted_at_the_shard_owner_goes_directly_to_the_replicas_without_forwarding()
     {
         var node = CreateNode(0);
         node.Submit(new PendingCall(Make.Key, Make.Put("v"), 5000));

@@ -13,14 +13,14 @@ public class EpochsTests
     private static readonly Gen<uint> AnyEpoch = Gen.OneOf(Gen.UInt[1, 100], Gen.UInt[1, uint.MaxValue]);
 
     [Fact]
-    public void Restore_advances_the_epoch_by_the_documented_amount_regardless_of_the_clock() =>
+    public void Restore_skips_more_epochs_than_255_forced_recoveries_regardless_of_the_clock() =>
         Gen.Select(AnyEpoch, Gen.DateTimeOffset, Gen.DateTimeOffset)
             .Sample(
                 (epoch, savedAt, now) => AfterRestore(epoch, savedAt, now) > epoch + (255L * Epochs.ForcedRecoveryJump) + 1023
             );
 
     [Fact]
-    public void Restore_advances_the_epoch_by_one_for_each_second_since_the_backup() =>
+    public void Restore_advances_the_configuration_epoch_by_one_for_each_second_since_the_backup() =>
         Gen.Select(AnyEpoch, Gen.Int[0, 100_000_000], Gen.Int[1, 100_000_000])
             .Sample(
                 (epoch, age, pause) =>

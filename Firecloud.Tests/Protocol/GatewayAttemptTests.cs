@@ -60,7 +60,7 @@ public class GatewayAttemptTests
     }
 
     [Fact]
-    public void Retry_keeps_the_request_metadata_of_the_first_attempt()
+    public void Retry_keeps_the_request_ID_ballot_and_minimum_version_of_the_first_attempt()
     {
         _bench.Gateway.OnAnnouncement(0, new Announcement(0, OwnerBallot, new EntryVersion(OwnerBallot, 1)));
         _bench.Submit(Make.Put("v"));
@@ -151,7 +151,7 @@ public class GatewayAttemptTests
     }
 
     [Fact]
-    public void Client_gateway_tries_suspected_members_before_refusing_with_NoQuorum()
+    public void Gateway_falls_back_to_a_member_suspected_of_failure_when_the_others_report_no_quorum()
     {
         _bench.AdvanceTime(1000);
         _bench.Gateway.SetReachable([0, 1], suspected: [0]);
@@ -200,7 +200,7 @@ public class GatewayAttemptTests
     // A gateway that cannot reach every member lets other members forward its requests to the shard owner. Forwarding can reorder
     // attempts, so a retry must use a higher ballot than the first attempt.
     [Fact]
-    public void Gateway_allows_request_forwarding_when_a_member_is_unreachable()
+    public void Gateway_lets_other_members_forward_its_requests_when_it_cannot_reach_every_member()
     {
         _bench.Gateway.SetReachable([0, 1, 2]);
         var call = _bench.Submit(Make.Put("v"));

@@ -43,7 +43,7 @@ public class GatewayResultTests
     }
 
     [Fact]
-    public void Gateway_completes_a_retried_call_on_a_late_Done_reply_to_the_first_attempt()
+    public void Gateway_completes_a_retried_request_when_the_first_attempt_succeeds_late()
     {
         var call = _bench.Submit(Make.Put("v"));
         var first = _bench.TakeSingleRequest();
@@ -94,7 +94,7 @@ public class GatewayResultTests
     }
 
     [Fact]
-    public void Timeout_returns_Unknown_only_for_a_write_that_is_still_in_flight()
+    public void Timed_out_request_has_an_unknown_outcome_only_if_it_is_a_write_that_is_still_in_flight()
     {
         var sent = _bench.Submit(Make.Put("v"), timeoutMs: 400);
         _bench.TakeSingleRequest();
@@ -129,7 +129,7 @@ public class GatewayResultTests
     }
 
     [Fact]
-    public void Close_completes_all_pending_calls()
+    public void Gateway_completes_all_pending_calls_when_it_is_closed()
     {
         var put = _bench.Submit(Make.Put("v"));
         var get = _bench.Submit(Operation.Get);
@@ -178,7 +178,7 @@ public class GatewayResultTests
     }
 
     [Fact]
-    public void Node_that_can_reach_a_quorum_retries_when_its_own_coordinator_replies_NoQuorum()
+    public void Gateway_retries_after_a_NoQuorum_reply_if_it_still_sees_a_quorum_of_members()
     {
         var bench = new GatewayHarness(self: 0);
         bench.AdvanceTime(1000);
@@ -206,7 +206,7 @@ public class GatewayResultTests
     }
 
     [Fact]
-    public void Gateway_retries_if_the_quorum_was_lost_within_the_grace_period()
+    public void Gateway_retries_instead_of_refusing_a_request_when_the_quorum_was_lost_only_recently()
     {
         var bench = new GatewayHarness(self: 0);
         bench.Gateway.SetReachable([0]);
@@ -234,7 +234,7 @@ public class GatewayResultTests
     }
 
     [Fact]
-    public void Gateway_refuses_with_NoQuorum_after_the_grace_period()
+    public void Gateway_refuses_a_request_with_NoQuorum_when_the_quorum_stays_unreachable()
     {
         var bench = new GatewayHarness(self: 0);
         bench.Gateway.SetReachable([0]);
@@ -296,7 +296,7 @@ public class GatewayResultTests
     }
 
     [Fact]
-    public void Client_gateway_refuses_a_write_once_the_quorum_has_been_lost_for_the_grace_period()
+    public void Client_gateway_refuses_a_write_before_its_timeout_when_the_quorum_stays_unreachable()
     {
         _bench.Gateway.SetReachable([0]);
         var call = _bench.Submit(Make.Put("v"), timeoutMs: 60_000);

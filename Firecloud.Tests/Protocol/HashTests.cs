@@ -81,7 +81,7 @@ public class HashTests
     }
 
     [Fact]
-    public void HashSet_returns_TooLarge_if_the_result_exceeds_the_size_limit()
+    public void Setting_a_hash_field_returns_TooLarge_if_the_hash_would_exceed_the_size_limit()
     {
         var record = CreateRecord("a=1");
         Assert.Equal(
@@ -141,7 +141,7 @@ public class HashTests
     [InlineData(UpdateCondition.ValueDiffers, "text", true, false, true)]
     [InlineData(UpdateCondition.DigestEquals, "text", false, true, false)]
     [InlineData(UpdateCondition.DigestDiffers, "text", true, false, true)]
-    public void Value_and_digest_conditions_handle_absent_equal_and_different_values(
+    public void Conditional_update_applies_only_if_its_value_or_digest_comparison_holds(
         UpdateCondition condition,
         string expected,
         bool ifAbsent,

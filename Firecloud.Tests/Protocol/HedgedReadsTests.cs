@@ -31,7 +31,7 @@ public class HedgedReadsTests
     }
 
     [Fact]
-    public void Master_rotates_its_reads_among_the_other_members()
+    public void Master_picks_a_different_member_for_each_quorum_read_in_rotation()
     {
         var node = CreateProposer(self: 0);
         var targets = new List<MemberSet>();
@@ -45,7 +45,7 @@ public class HedgedReadsTests
     }
 
     [Fact]
-    public void Read_is_hedged_immediately_when_the_first_responses_differ()
+    public void Read_is_sent_to_the_remaining_replicas_immediately_when_the_first_responses_differ()
     {
         _replicas.StoreAccepted(Make.BlindWriteRecord(Make.Version(1, 1), "old"), 2);
         _replicas.StoreAccepted(Make.BlindWriteRecord(Make.Version(1, 2), "new"), 0, 1, 3);

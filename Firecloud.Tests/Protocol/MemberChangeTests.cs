@@ -44,7 +44,7 @@ public class MemberChangeTests
     }
 
     [Fact]
-    public void Old_and_new_master_form_a_quorum_at_every_step_of_MoveMaster()
+    public void Old_and_new_master_together_form_a_quorum_at_every_step_of_moving_the_master_role()
     {
         var record = MemberChange
             .Plan(FourMembers, new MemberRequest(MembershipCommand.MoveMaster, "c:1", ""), [0, 1, 2, 3])

@@ -35,7 +35,7 @@ public class MemberSetTests
     [Theory]
     [InlineData(-1)]
     [InlineData(32)]
-    public void Index_outside_the_range_is_never_in_a_set(int index)
+    public void MemberSet_never_contains_an_out_of_range_index(int index)
     {
         Assert.Equal((false, false), (MemberSet.All.Contains(index), MemberSet.Of(index).Contains(index)));
         Assert.True(MemberSet.Empty.With(index).IsEmpty);
@@ -43,7 +43,7 @@ public class MemberSetTests
     }
 
     [Fact]
-    public void Operators_agree_with_the_LINQ_set_operations()
+    public void MemberSet_operators_return_the_same_results_as_the_LINQ_set_operations()
     {
         var sets = MemberSet.Of(0, 1, 7, 31).GetSubsets().ToList();
         foreach (var left in sets)

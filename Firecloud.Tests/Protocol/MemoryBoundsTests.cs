@@ -61,7 +61,7 @@ public class MemoryBoundsTests
     }
 
     [Fact]
-    public void Expected_replica_responses_count_towards_the_memory_limit_before_they_arrive()
+    public void Coordinator_reserves_memory_for_replica_responses_before_they_arrive()
     {
         var replicas = new Replicas();
         for (var i = 1ul; i <= 400; i++)
@@ -88,7 +88,7 @@ public class MemoryBoundsTests
     }
 
     [Fact]
-    public void Deleted_values_kept_for_retries_use_at_most_an_eighth_of_the_memory_limit()
+    public void Deleted_values_retained_to_answer_retries_use_at_most_an_eighth_of_the_memory_limit()
     {
         var owner = new OwnerHarness(
             limits: OwnerHarness.Limits with

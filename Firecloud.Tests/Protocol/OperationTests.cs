@@ -53,7 +53,7 @@ public class OperationTests
     }
 
     [Fact]
-    public void CompareAndSet_by_version_compares_the_client_visible_version()
+    public void CompareAndSet_matches_the_original_version_of_a_value_that_was_rewritten_internally()
     {
         var rewritten = RecordA.WithVersion(Make.Version(9, 9));
         AssertWrites(Operation.CompareAndSet(Make.Version(1, 1), Make.Bytes("b")).Decide(RecordA), "b");
@@ -73,7 +73,7 @@ public class OperationTests
     [InlineData("9223372036854775806", 1, long.MaxValue)]
     [InlineData("-9223372036854775807", -1, long.MinValue)]
     [InlineData("9223372036854775807", long.MinValue, -1)]
-    public void Increment_adds_to_decimal_text(string? value, long delta, long sum)
+    public void Increment_adds_the_delta_to_a_value_stored_as_a_decimal_string(string? value, long delta, long sum)
     {
         var decision = Operation
             .Increment(delta)
@@ -111,7 +111,7 @@ public class OperationTests
     }
 
     [Fact]
-    public void Decide_throws_for_a_get()
+    public void Operation_Decide_throws_when_the_operation_is_a_read()
     {
         Assert.Throws<Firecloud.Protocol.Model.InvariantViolationException>(() => Operation.Get.Decide(RecordA));
         Assert.True(Operation.Get.IsGet);

@@ -98,7 +98,7 @@ public class OwnerBoundsTests
     }
 
     [Fact]
-    public void Retransmit_backlog_does_not_count_towards_the_limit_of_in_flight_calls()
+    public void Completed_writes_awaiting_a_lagging_replica_do_not_count_towards_the_in_flight_limit()
     {
         var owner = new OwnerHarness(
             limits: OwnerHarness.Limits with
@@ -155,7 +155,7 @@ public class OwnerBoundsTests
     }
 
     [Fact]
-    public void Member_that_is_not_the_preferred_owner_acquires_an_unowned_shard_only_on_request()
+    public void Non_preferred_member_redirects_a_write_to_an_unowned_shard_unless_told_to_take_ownership()
     {
         var preferred = Make.Configuration().GetPreferredOwner(0, [0, 1, 2, 3]);
         var other = new OwnerHarness(self: (preferred + 1) % 4);
@@ -201,14 +201,14 @@ public class OwnerBoundsTests
     }
 
     [Fact]
-    public void Owner_refuses_new_values_but_serves_gets_and_deletes_while_disks_are_full()
+    public void Shard_owner_refuses_puts_but_serves_gets_and_deletes_while_disks_are_full()
     {
         var owner = new OwnerHarness().BecomeOwner();
         owner.Run(1, Make.Put("v"));
-        // The master and one other member have free space, which is a quorum.
+        // The master (two votes) and one other member still have free disk space, and together they form a quorum.
         owner.Proposer.Context.Reachability.DiskFullMembers = [1, 3];
         Assert.Equal(ReplyStatus.Done, owner.Run(2, Make.Put("w")).Status);
-        // The three members other than the master have free space, which is also a quorum.
+        // Only the master's disk is full. The other three members also form a quorum.
         owner.Proposer.Context.Reachability.DiskFullMembers = [0];
         Assert.Equal(ReplyStatus.Done, owner.Run(3, Make.Put("w")).Status);
         owner.Proposer.Context.Reachability.DiskFullMembers = [0, 1];
@@ -232,7 +232,7 @@ public class OwnerBoundsTests
     }
 
     [Fact]
-    public void Owner_counts_suspected_members_as_reachable_and_keeps_serving_writes()
+    public void Shard_owner_keeps_serving_writes_while_members_are_only_suspected_of_having_failed()
     {
         var owner = new OwnerHarness().BecomeOwner();
         owner.Proposer.SetReachable([0, 1, 2, 3], suspected: [2, 3]);
@@ -241,7 +241,7 @@ public class OwnerBoundsTests
     }
 
     [Fact]
-    public void Proposer_gives_up_ownership_if_too_many_members_are_suspected_to_form_a_quorum()
+    public void Proposer_gives_up_shard_ownership_when_suspected_member_failures_leave_no_quorum()
     {
         var other = new OwnerHarness(self: 1);
         other.Proposer.SetReachable([0, 1, 2, 3], suspected: [0, 2]);
@@ -279,7 +279,7 @@ public class OwnerBoundsTests
     }
 
     [Fact]
-    public void Owner_that_steps_down_reports_the_loss_of_ownership_to_in_flight_writes()
+    public void Shard_owner_replies_to_in_flight_writes_with_an_ownership_error_when_it_steps_down()
     {
         var owner = new OwnerHarness().BecomeOwner();
         owner.Submit(1, Make.Put("v"));

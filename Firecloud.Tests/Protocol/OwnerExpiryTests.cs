@@ -28,7 +28,7 @@ public class OwnerExpiryTests
     }
 
     [Fact]
-    public void Value_does_not_expire_if_the_wall_clock_is_not_set()
+    public void Value_does_not_expire_when_the_wall_clock_of_the_shard_owner_reads_zero()
     {
         var owner = CreateOwner(0);
         Assert.Equal("v", Make.Text(owner.Run(2, Operation.Get).Value));
@@ -49,7 +49,7 @@ public class OwnerExpiryTests
         Assert.Null(owner.ReplyTo(2));
         owner.DeliverOnly(3, _ => true);
         Assert.Null(owner.ReplyTo(2)!.Value);
-        // The value stays expired even though the clock of the next owner is behind.
+        // The value stays expired even though the clock of the next shard owner has not reached the expiration time.
         var next = new OwnerHarness(_replicas, self: 1).BecomeOwner(above: owner.Ballot);
         next.Proposer.Context.WallMs = 1;
         Assert.Null(next.Run(3, Operation.Get).Value);
@@ -123,7 +123,7 @@ public class OwnerExpiryTests
     }
 
     [Fact]
-    public void Expire_deletes_a_key_only_if_it_has_expired_by_the_clock_of_the_owner()
+    public void Shard_owner_deletes_an_expiring_key_only_when_its_own_clock_reaches_the_expiration_time()
     {
         var owner = CreateOwner(ExpirationMs - 1);
         owner.Proposer.Expire(Make.Key);
@@ -174,8 +174,8 @@ public class OwnerExpiryTests
             (Make.Text(first.Value), first.Number, first.ExpiresAt, first.VisibleVersion),
             (Make.Text(retried.Value), retried.Number, retried.ExpiresAt, retried.VisibleVersion)
         );
-        // Request 3 overwrites the key. A retry of request 2 then still returns the length after the append, but no longer the
-        // value.
+        // Overwrite the key, then retry the earlier append (request 2). The retry still returns the length that the append
+        // produced, but no longer returns the value.
         owner.Run(3, Operation.Put(Make.Bytes("z"), returnsOld: true));
         owner.Retry(2, append);
         owner.DeliverAll();
@@ -229,7 +229,7 @@ public class OwnerExpiryTests
             owner.Run(2, Operation.FromUpdate(fromNow, expiresAt: 250) with { ExpiresFromNow = true }).Outcome
         );
         Assert.Equal(ExpirationMs + 150, owner.Run(3, getWithExpiry).ExpiresAt);
-        // The Later condition compares absolute times. A duration of 250 ms equals the current expiration time and fails, whereas
+        // ExpiryConditions.Later requires a strictly later expiration. The value has 250 ms left, so a TTL of 250 ms fails and
         // 251 ms succeeds.
         Assert.Equal(
             Outcome.NotMatched,
@@ -257,7 +257,7 @@ public class OwnerExpiryTests
         );
         foreach (var (durationMs, expectedExpiresAt) in new[] { (70L, ExpirationMs - 30), (long.MaxValue, long.MaxValue) })
         {
-            // This loop tests a put on a cached key. The code after the loop tests a put that does not read the key first.
+            // The owner has cached the key's record, so this put converts its time to live on the code path for cached keys.
             owner.Run(
                 6 + (ulong)expectedExpiresAt,
                 Operation.Put(Make.Bytes("w")) with
@@ -370,7 +370,7 @@ public class OwnerExpiryTests
     // Client B keeps retrying to take a lock that client A holds. Each failed retry is stored in the record, which gives the
     // lease a new version. These writes must not extend the lease.
     [Fact]
-    public void Lease_still_expires_after_an_owner_change_despite_repeated_rewrites_and_cache_evictions()
+    public void Lease_expires_on_time_under_a_new_shard_owner_while_another_client_keeps_trying_to_take_it()
     {
         var replicas = new Replicas();
         var old = new OwnerHarness(replicas, self: 3).BecomeOwner();

@@ -114,7 +114,7 @@ internal sealed class OwnerHarness
     {
         Proposer.Flush();
         var outbox = Proposer.Outbox;
-        // Reads go to all members because the harness's limits disable hedging.
+        // The harness sends every read to all members, instead of trying a minimal quorum first.
         ReplicaItem[] sent = [.. outbox.ToAll, .. Proposer.Context.Calls.HedgedReads.TakeBatch(Proposer.Context.NowMs, []).Items];
         outbox.ToAll.Clear();
         for (var member = 0; member < _pendingItems.Length; member++)

@@ -24,7 +24,7 @@ public class OwnerReadTests
     }
 
     [Fact]
-    public void Concurrent_gets_share_one_quorum_check_but_a_later_get_needs_its_own()
+    public void Gets_share_a_quorum_check_of_shard_ownership_only_if_they_arrive_before_it_is_sent()
     {
         _owner.Run(1, Make.Put("v"));
         var sharedItems = _owner.Submit(
@@ -46,7 +46,7 @@ public class OwnerReadTests
     [Theory]
     [InlineData(ReplicaOperation.Accept)]
     [InlineData(ReplicaOperation.Confirm)]
-    public void Get_during_an_in_flight_write_waits_for_both_the_write_and_a_quorum_check_of_ownership(object firstValue)
+    public void Get_waits_until_a_quorum_has_accepted_the_pending_write_and_confirmed_the_shard_owner(object firstValue)
     {
         var first = (ReplicaOperation)firstValue;
         _owner.Submit(1, Make.Put("v"));
@@ -60,7 +60,7 @@ public class OwnerReadTests
     }
 
     [Fact]
-    public void Get_during_an_in_flight_write_is_redirected_if_the_owner_loses_the_shard_while_it_waits()
+    public void Get_that_waits_for_a_write_is_redirected_when_another_node_takes_over_the_shard()
     {
         _owner.Submit(1, Make.Put("v"));
         _owner.Submit(2, Operation.Get);
@@ -72,7 +72,7 @@ public class OwnerReadTests
     }
 
     [Fact]
-    public void Get_of_an_uncached_key_sends_a_Prepare_with_the_ballot_of_the_owner()
+    public void Shard_owner_reads_an_uncached_key_by_sending_a_Prepare_with_its_current_ballot()
     {
         _owner.Replicas.StoreAccepted(Make.BlindWriteRecord(Make.Version(1, 1), "v"), 0, 1, 2, 3);
         var owner = new OwnerHarness(_owner.Replicas).BecomeOwner(above: Make.Ballot(1, 3));
@@ -119,7 +119,7 @@ public class OwnerReadTests
     [Theory]
     [InlineData(false)]
     [InlineData(true)]
-    public void Owner_steps_down_when_a_replica_returns_a_version_with_a_higher_ballot(bool isRead)
+    public void Shard_owner_steps_down_when_a_replica_returns_a_version_with_a_higher_ballot(bool isRead)
     {
         var replicas = new Replicas();
         var owner = new OwnerHarness(replicas).BecomeOwner(above: Make.Ballot(1));
@@ -214,7 +214,7 @@ public class OwnerReadTests
     }
 
     [Fact]
-    public void Quorum_read_redirects_to_the_owner_if_only_a_minority_has_the_latest_version()
+    public void Quorum_read_redirects_to_the_shard_owner_if_only_a_minority_has_the_latest_version()
     {
         var replicas = new Replicas();
         replicas.StoreAccepted(Make.BlindWriteRecord(Make.Version(1, 1), "old"), 0, 2, 3);
@@ -260,7 +260,7 @@ public class OwnerReadTests
     }
 
     [Fact]
-    public void Quorum_read_does_not_redirect_on_timeout_before_a_quorum_has_responded()
+    public void Quorum_read_keeps_waiting_past_its_timeout_until_a_quorum_has_responded()
     {
         var reader = new OwnerHarness(self: 2);
         reader.Submit(1, Operation.Get);
@@ -310,7 +310,7 @@ public class OwnerReadTests
     [Theory]
     [InlineData(null)]
     [InlineData("old")]
-    public void Quorum_read_redirects_to_the_owner_if_the_local_replica_lacks_a_large_value(string? localValue)
+    public void Quorum_read_of_a_large_value_redirects_to_the_owner_if_the_local_copy_is_missing_or_stale(string? localValue)
     {
         var replicas = new Replicas();
         if (localValue is not null)

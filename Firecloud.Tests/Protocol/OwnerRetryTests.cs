@@ -13,7 +13,7 @@ public class OwnerRetryTests
     private readonly Replicas _replicas = new();
 
     [Fact]
-    public void Owner_rejects_a_first_attempt_whose_ballot_differs_from_its_own()
+    public void Shard_owner_rejects_a_new_write_that_does_not_carry_the_current_ballot()
     {
         var owner = new OwnerHarness(_replicas).BecomeOwner();
         foreach (var requestBallot in new[] { Ballot.None, Make.Ballot(7), owner.Ballot with { Boot = 5 } })
@@ -25,7 +25,7 @@ public class OwnerRetryTests
     }
 
     [Fact]
-    public void Owner_serves_a_get_regardless_of_the_ballot_in_the_request()
+    public void Shard_owner_serves_a_get_regardless_of_the_ballot_in_the_request()
     {
         var owner = new OwnerHarness(_replicas).BecomeOwner();
         owner.Submit(Make.Request(1, Operation.Get, Make.Ballot(7)));
@@ -34,7 +34,7 @@ public class OwnerRetryTests
     }
 
     [Fact]
-    public void Owner_acquires_a_higher_ballot_if_a_retry_carries_a_ballot_above_the_current_one()
+    public void Shard_owner_raises_its_ballot_when_a_retried_request_carries_a_higher_ballot()
     {
         var owner = new OwnerHarness(_replicas).BecomeOwner();
         owner.Submit(Make.Request(1, Make.Put("v"), Make.Ballot(20, 3), attempt: 2));
@@ -53,7 +53,7 @@ public class OwnerRetryTests
     }
 
     [Fact]
-    public void Retry_that_may_arrive_out_of_order_uses_a_higher_ballot_than_the_previous_owner()
+    public void Owner_acquires_a_higher_ballot_for_a_retry_that_may_have_overtaken_its_first_attempt()
     {
         var owner = new OwnerHarness(_replicas).BecomeOwner();
         owner.Submit(
@@ -88,7 +88,7 @@ public class OwnerRetryTests
     }
 
     [Fact]
-    public void Owner_raises_its_ballot_when_it_cannot_track_any_more_out_of_order_retries()
+    public void Shard_owner_takes_a_higher_ballot_when_its_table_of_reordered_retries_overflows()
     {
         var owner = new OwnerHarness(_replicas).BecomeOwner();
         for (var i = 0; i <= ReorderedAttempts.MaxCount; i++)
@@ -167,7 +167,7 @@ public class OwnerRetryTests
     }
 
     [Fact]
-    public void First_owner_of_a_shard_can_immediately_write_without_reading_first()
+    public void Put_skips_the_Prepare_phase_when_the_shard_has_had_no_previous_owner()
     {
         var owner = new OwnerHarness(_replicas, limits: OwnerHarness.Limits with { BlindWriteDelayMs = 2000 }).BecomeOwner();
         Assert.Equal(ReplicaOperation.Accept, Assert.Single(owner.Submit(1, Make.Put("v"))).Operation);
@@ -329,7 +329,7 @@ public class OwnerRetryTests
     }
 
     [Fact]
-    public void Coordinator_redirects_to_the_current_owner_if_that_owner_is_preferred_and_reachable()
+    public void Coordinator_redirects_a_request_to_a_reachable_shard_owner_that_has_a_higher_priority()
     {
         var owner = new OwnerHarness(_replicas, self: 1);
         owner.Proposer.ObserveBallot(0, Make.Ballot(5, node: 0));
@@ -344,7 +344,7 @@ public class OwnerRetryTests
     }
 
     [Fact]
-    public void Preferred_coordinator_takes_over_the_shard_instead_of_redirecting()
+    public void Coordinator_takes_over_a_shard_when_it_has_a_higher_priority_than_the_current_owner()
     {
         var owner = new OwnerHarness(_replicas, self: 0);
         owner.Proposer.ObserveBallot(0, Make.Ballot(5, node: 3));

@@ -13,7 +13,7 @@ public class OwnerWriteTests
     private readonly OwnerHarness _owner = new OwnerHarness().BecomeOwner();
 
     [Fact]
-    public void Blind_put_requires_a_single_Accept_broadcast()
+    public void Unconditional_put_completes_with_a_single_Accept_broadcast()
     {
         var sent = Assert.Single(_owner.Submit(1, Make.Put("v")));
         Assert.Equal((ReplicaOperation.Accept, _owner.Ballot, 1ul), (sent.Operation, sent.Ballot, sent.Record!.Version.Sequence));
@@ -60,7 +60,7 @@ public class OwnerWriteTests
     [Theory]
     [InlineData(0ul, 1u)]
     [InlineData(100ul, 2u)]
-    public void Owner_ignores_responses_with_a_different_boot_ID_or_epoch(ulong boot, uint epoch)
+    public void Shard_owner_ignores_replica_responses_meant_for_another_process_or_epoch(ulong boot, uint epoch)
     {
         var sent = _owner.Submit(1, Make.Put("v"));
         for (var i = 0; i < 4; i++)
@@ -70,7 +70,7 @@ public class OwnerWriteTests
     }
 
     [Fact]
-    public void Owner_ignores_a_response_of_the_wrong_type()
+    public void Shard_owner_does_not_count_a_read_response_as_the_acknowledgement_of_a_write()
     {
         var sent = _owner.Submit(1, Make.Put("v"));
         var readResponse = ReplicaResponseItem.WithRecord(sent[0].CallId, StoredRecord.None, default);
@@ -107,7 +107,7 @@ public class OwnerWriteTests
     }
 
     [Fact]
-    public void Read_modify_write_of_a_cached_key_needs_one_broadcast_even_during_an_in_flight_write()
+    public void Increment_of_a_cached_key_takes_one_round_trip_even_while_an_earlier_write_is_in_flight()
     {
         _owner.Submit(1, Make.Put("41"));
         var sent = Assert.Single(_owner.Submit(2, Operation.Increment(1)));
@@ -206,7 +206,7 @@ public class OwnerWriteTests
     }
 
     [Fact]
-    public void Owner_rewrites_a_record_with_a_new_version_if_a_replica_rejects_the_version_as_too_old()
+    public void Shard_owner_retries_a_write_with_a_new_version_if_a_replica_rejects_the_version_as_too_old()
     {
         var sent = _owner.Submit(1, Make.Put("v"));
         var tooOld = new ReplicaResponseItem(ReplicaStatus.TooOld, sent[0].CallId);
@@ -243,8 +243,8 @@ public class OwnerWriteTests
         owner.Proposer.OnTick(1000);
         owner.Flush();
         owner.DeliverAll();
-        // The owner must stop tracking the missed write. Otherwise, it would treat the write as still in flight and never repair
-        // the key.
+        // The shard owner must stop tracking the write that a replica missed. Otherwise, it would treat the write as still in
+        // flight and never repair the key.
         Assert.Equal(0, owner.Proposer.Context.Calls.Count);
         owner.Proposer.Refresh(Make.Key, isTombstone: false);
         owner.Flush();

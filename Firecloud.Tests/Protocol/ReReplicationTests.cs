@@ -43,7 +43,7 @@ public class ReReplicationTests
     public void ReReplication_ignores_a_page_from_an_earlier_epoch() => Assert.False(CreateWithPages("vv-", Epoch - 1).IsDone);
 
     [Fact]
-    public void ReReplication_retries_a_refused_get()
+    public void ReReplication_retries_reading_a_key_when_the_read_is_refused()
     {
         var reReplication = CreateWithPages("v--", Epoch);
         var get = Assert.Single(reReplication.Gets);

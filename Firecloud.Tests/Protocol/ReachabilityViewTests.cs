@@ -46,7 +46,7 @@ public class ReachabilityViewTests
     }
 
     [Fact]
-    public void Suspected_member_remains_reachable()
+    public void Member_suspected_of_failure_still_counts_as_reachable()
     {
         _node.OnResponseReceived(2);
         _node.SetSuspected(2, true);
@@ -63,7 +63,7 @@ public class ReachabilityViewTests
     }
 
     [Theory, InlineData(false), InlineData(true)]
-    public void Suspicion_is_cleared_when_the_link_fails_or_is_reestablished(bool isLinkUp)
+    public void Member_is_no_longer_suspected_of_failure_after_its_link_is_reestablished(bool isLinkUp)
     {
         _node.OnResponseReceived(2);
         _node.SetSuspected(2, true);
@@ -97,7 +97,7 @@ public class ReachabilityViewTests
     }
 
     [Fact]
-    public void Response_clears_the_timeout_of_all_earlier_requests()
+    public void Response_from_a_member_cancels_the_timeouts_of_all_earlier_requests_to_that_member()
     {
         _node.SetLinkState(2, true);
         _node.OnRequestSent(2, 0);
@@ -108,7 +108,7 @@ public class ReachabilityViewTests
     }
 
     [Fact]
-    public void Member_is_reported_as_unresponsive_only_while_its_link_is_up()
+    public void Request_timeout_is_ignored_for_a_member_whose_link_is_down_or_in_an_unknown_state()
     {
         _node.OnRequestSent(0, 0); // The state of the link to member 0 is still unknown.
         _node.SetLinkState(2, false);
@@ -117,7 +117,7 @@ public class ReachabilityViewTests
     }
 
     [Fact]
-    public void Requests_sent_before_the_link_came_up_do_not_start_the_timeout()
+    public void Unresponsive_member_detection_ignores_requests_sent_before_the_link_came_up()
     {
         _node.OnRequestSent(2, 0);
         _node.SetLinkState(2, true);
@@ -126,7 +126,7 @@ public class ReachabilityViewTests
     }
 
     [Fact]
-    public void Two_unresponsive_peers_use_different_timeouts_to_report_each_other()
+    public void Two_peers_use_different_timeouts_so_that_they_do_not_reset_their_session_simultaneously()
     {
         var other = new ReachabilityView(memberCount: 4, self: 2, TimeoutMs);
         foreach (var (view, member) in new[] { (_node, 2), (other, 1), (_client, 1) })

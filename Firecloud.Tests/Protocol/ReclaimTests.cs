@@ -41,7 +41,7 @@ public class ReclaimTests
         Assert.Equal(ReadOnlySequence, RunFourGets(CreateRestartedNode(self: 0, lastOwner: 1)));
 
     [Fact]
-    public void Gets_do_not_take_over_a_shard_whose_stored_records_were_written_by_another_owner()
+    public void Restarted_node_serves_gets_without_reacquiring_a_shard_that_another_node_has_written_to()
     {
         var node = CreateRestartedNode(self: 0, lastOwner: 0);
         node.Replicas.StoreAccepted(Make.BlindWriteRecord(Make.Version(2, 1, node: 1), "v"), 0, 1, 2, 3);
@@ -67,14 +67,14 @@ public class ReclaimTests
         Assert.Equal(ReadOnlySequence, RunFourGets(CreateRestartedNode(self: 1, lastOwner: 1)));
 
     [Fact]
-    public void Gets_of_large_values_keep_using_quorum_reads_and_do_not_reclaim_the_shard()
+    public void Restarted_node_reads_large_values_from_a_quorum_instead_of_reacquiring_the_shard()
     {
         var large = new string('v', 5000);
         Assert.Equal(ReadOnlySequence, RunFourGets(CreateRestartedNode(self: 0, lastOwner: 0, large), large));
     }
 
     [Fact]
-    public void Shard_is_not_reclaimed_while_a_disk_is_full()
+    public void Restarted_node_does_not_reacquire_its_shard_while_its_disk_is_full()
     {
         var node = CreateRestartedNode(self: 0, lastOwner: 0);
         node.Proposer.Context.Reachability.DiskFullMembers = [0];

@@ -26,7 +26,7 @@ public class ReconfiguratorTests
             cluster.RunToCompletion();
             hasCrashed = cluster.HealthyMembers != MemberSet.Of(0, 1, 2, 3);
             var votes = Enumerable.Range(0, 4).Select(i => cluster.Installed.Configuration.Votes[i]);
-            // If the member crashed before the command was committed, the votes are unchanged.
+            // The votes stay unchanged (epoch 1) if the member that ran the membership change crashed before committing it.
             Assert.Equal(cluster.Installed.Configuration.Epoch == 1 ? [2, 1, 1, 1] : [1, 1, 2, 1], votes);
         } while (hasCrashed);
         Assert.InRange(crashAfter, 8, 100);

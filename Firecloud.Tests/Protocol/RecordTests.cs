@@ -56,7 +56,7 @@ public class RecordTests
     }
 
     [Fact]
-    public void Storing_a_failed_compare_and_set_does_not_change_the_client_visible_value_or_version()
+    public void Failed_compare_and_set_is_recorded_without_changing_the_value_or_version_that_clients_see()
     {
         var record = Make.BlindWriteRecord(Make.Version(1, 1), "v");
         var failed = record.Apply(Make.Version(1, 2), Make.Id(2), Operation.CompareAndSet(Make.Bytes("x"), null).Decide(record));
@@ -86,7 +86,7 @@ public class RecordTests
     }
 
     [Fact]
-    public void Absent_record_treats_its_write_history_as_unknown_up_to_the_newest_purged_tombstone()
+    public void Absent_record_uses_the_newest_purged_tombstone_version_as_its_deduplication_watermark()
     {
         Assert.Same(Record.None, Record.Absent(EntryVersion.None));
         var absent = Record.Absent(Make.Version(4, 2));

@@ -13,7 +13,7 @@ public class RecoveryMemoryTests
     [Theory]
     [InlineData(1)] // All members respond at the same rate.
     [InlineData(10)] // The master responds only in every tenth round.
-    public void Recovery_keeps_memory_use_bounded_while_it_transfers_over_ten_times_its_memory_limit(int masterInterval)
+    public void Recovery_keeps_memory_use_bounded_when_the_data_is_much_larger_than_its_buffer(int masterInterval)
     {
         var rig = new RecoveryHarness(Make.Configuration(shards: 32), keys: 2000, ChunkSize, MaxBufferedBytes, valueLength: 1000);
         Assert.True(rig.Stores[0].Count * 1000 > 10 * 2 * MaxBufferedBytes);
@@ -23,7 +23,7 @@ public class RecoveryMemoryTests
             onRequests: requests =>
             {
                 // Estimate memory use as the sum of in-flight chunks, buffered records and unsynced records. Only the records
-                // copied since the previous round are unsynced.
+                // copied since the previous call of this callback count as unsynced.
                 var inFlight = requests.OfType<StateTransferRequest>().Count() + delayedChunks.Count;
                 peakBytes = Math.Max(
                     peakBytes,

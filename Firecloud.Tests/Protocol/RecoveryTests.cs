@@ -45,7 +45,7 @@ public class RecoveryTests
     }
 
     [Fact]
-    public void Recovery_restarts_a_shard_if_the_server_restarts_during_its_transfer()
+    public void Recovery_restarts_the_transfer_of_a_shard_when_the_sending_member_restarts()
     {
         var restarted = 0;
         _rig.Run(onRequests: requests =>
@@ -141,8 +141,8 @@ public class RecoveryTests
     }
 
     // A recovering member must register its final incarnation number with a quorum, so that no later recovery reuses the number.
-    // Here, member 2 responds late and reveals that unfinished recoveries already used numbers up to 2. The member must then
-    // choose a higher number and register it again.
+    // Here, member 2 responds late and reveals that unfinished recoveries already used numbers up to 2. The recovering
+    // member must then choose a higher number and register that number instead.
     [Fact]
     public void Recovery_registers_the_new_incarnation_number_of_the_member_with_a_quorum()
     {
@@ -174,7 +174,7 @@ public class RecoveryTests
     }
 
     [Fact]
-    public void Recovery_works_with_servers_that_run_the_previous_version()
+    public void Recovery_completes_when_the_other_members_use_the_legacy_state_transfer_protocol()
     {
         for (var i = 0; i < 3; i++)
             _rig.SetServer(i, new LegacyStateTransferServer(_rig.Stores[i], i, chunkSize: 400));

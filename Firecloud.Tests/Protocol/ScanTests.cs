@@ -54,7 +54,7 @@ public class ScanTests
     }
 
     [Fact]
-    public void Scan_does_not_resurrect_a_purged_key_from_the_stale_page_of_one_member()
+    public void Scan_does_not_resurrect_a_deleted_key_when_one_member_returns_stale_results()
     {
         ScannedKey Run(Rules rules)
         {
@@ -71,7 +71,7 @@ public class ScanTests
             return Assert.Single(bench.Scan.TakeKeys(9));
         }
 
-        // The scan cannot determine the key's value, so the caller reads the key with a get and finds it absent.
+        // The scan must report the key's value as undetermined, so that the caller reads the key separately.
         Assert.False(Run(Rules.Protocol).IsDecided);
         var mutantResult = Run(new Rules { Quorums = new ScanWithoutQuorumAgreement() });
         Assert.Equal((true, "v"), (mutantResult.IsDecided, Make.Text(mutantResult.Value)));
@@ -135,7 +135,7 @@ public class ScanTests
     }
 
     [Fact]
-    public void ScanServer_limits_the_page_size_and_covers_an_empty_store_in_few_pages()
+    public void ScanServer_limits_the_page_size_and_needs_few_pages_to_scan_an_empty_store()
     {
         var bench = new ScanHarness();
         for (var i = 0; i < 3000; i++)
@@ -272,8 +272,8 @@ public class ScanTests
         });
     }
 
-    // A mutant whose scan trusts every record, even one that no quorum has accepted. Mutation tests cover this rule with the
-    // mutant ReadWithoutQuorumAgreement.
+    // A deliberately faulty rule, with which a scan returns a record even if no quorum has accepted it. The tests use it to show
+    // that the quorum check is necessary.
     private sealed class ScanWithoutQuorumAgreement : QuorumRules
     {
         public override bool ScanProvesChosen(Votes votes, MemberSet acceptors) => true;

@@ -61,7 +61,7 @@ public class StateLossTests
     }
 
     [Fact]
-    public void Store_copied_before_a_recovery_is_detected_by_its_lower_incarnation()
+    public void Store_is_detected_as_stale_when_a_peer_knows_a_higher_incarnation_number_for_it()
     {
         foreach (var i in new[] { 0, 2, 3 })
             _crashVectors[i] = _crashVectors[i].WithIncarnation(1, 1);
@@ -79,7 +79,7 @@ public class StateLossTests
     [Theory]
     [InlineData(0)]
     [InlineData(1)]
-    public void Member_with_a_store_copied_before_bootstrap_enters_recovery(int incarnation)
+    public void Member_enters_recovery_when_its_store_is_rolled_back_to_a_pre_bootstrap_snapshot(int incarnation)
     {
         ExchangeAllHeartbeats();
         foreach (var i in new[] { 0, 2, 3 })
@@ -95,7 +95,7 @@ public class StateLossTests
     // Member 3 has just restarted, so it does not know how much member 1 had written. Member 3 therefore cannot detect that the
     // store of member 1 is stale.
     [Fact]
-    public void Member_with_a_stale_store_does_not_vote_when_its_only_contact_is_a_restarted_peer()
+    public void Member_waits_to_vote_when_only_a_freshly_restarted_peer_has_checked_its_store_for_staleness()
     {
         ExchangeAllHeartbeats();
         _synced[1] = 1;

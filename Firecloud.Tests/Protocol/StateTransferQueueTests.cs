@@ -23,7 +23,7 @@ public class StateTransferQueueTests
             _queue.Add(new StateTransferRequest(3, 1, shard, 0));
         Assert.Equal(100, ServeRequests(costMs: 5));
         Assert.False(_queue.HasPendingRequests);
-        // Client traffic starts. The time spent before this point does not count against the transfer budget.
+        // Client traffic starts, so state transfer is now throttled. Earlier transfers do not count against its time limit.
         _queue.OnTick(TickMs, hasClientLoad: true);
         _queue.Add(new StateTransferRequest(3, 1, 0, 0));
         Assert.Equal(1, ServeRequests(costMs: 5));
@@ -32,7 +32,7 @@ public class StateTransferQueueTests
     [Theory]
     [InlineData(1)]
     [InlineData(50)] // One response takes 50 ms, as for a large value that cannot be split.
-    public void State_transfer_uses_a_fixed_share_of_time_during_client_traffic(int costMs)
+    public void State_transfer_is_throttled_to_a_fixed_fraction_of_the_time_while_clients_are_active(int costMs)
     {
         var served = 0;
         for (var now = TickMs; now <= 10_000; now += TickMs)
@@ -50,7 +50,7 @@ public class StateTransferQueueTests
     }
 
     [Fact]
-    public void State_transfer_budget_does_not_accumulate_during_a_pause()
+    public void State_transfer_throttle_allows_no_large_burst_after_an_idle_period()
     {
         _queue.OnTick(3_600_000, hasClientLoad: true);
         for (var shard = 0; shard < 100; shard++)

@@ -86,7 +86,7 @@ public class TallyTests
     }
 
     [Fact]
-    public void Tally_ignores_the_state_loss_of_a_member_that_has_not_responded()
+    public void Tally_keeps_its_counted_votes_when_a_member_that_has_not_voted_loses_its_state()
     {
         var votes = Make.Votes(1, 1, 1);
         var tally = default(Tally);

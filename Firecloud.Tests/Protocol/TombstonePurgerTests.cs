@@ -94,7 +94,7 @@ public class TombstonePurgerTests
     }
 
     [Fact]
-    public void Repair_purges_a_tombstone_again_if_one_member_missed_the_first_purge()
+    public void Repair_removes_a_leftover_tombstone_from_a_member_that_missed_the_purge()
     {
         var replicas = new Replicas();
         var owner = CreateOwner(delayMs: 0, replicas: replicas);

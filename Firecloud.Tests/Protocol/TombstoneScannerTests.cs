@@ -26,7 +26,7 @@ public class TombstoneScannerTests
     }
 
     [Fact]
-    public void Scanner_treats_a_tombstone_with_a_different_version_as_new()
+    public void Scanner_restarts_the_waiting_period_of_a_tombstone_when_its_version_changes()
     {
         Delete(1);
         ScanAfterOneSecond();

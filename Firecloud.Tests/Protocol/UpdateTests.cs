@@ -81,7 +81,7 @@ public class UpdateTests
     }
 
     [Fact]
-    public void Update_that_keeps_or_deletes_the_value_fails_when_the_key_is_absent()
+    public void Keep_and_Delete_updates_return_NotMatched_when_the_key_is_absent()
     {
         foreach (var record in new[] { Absent, Tombstone })
         {

@@ -13,7 +13,7 @@ public class UserPrefixQuotaTests
     private readonly UserPrefixQuota _quota = new(capacity: 4);
 
     [Fact]
-    public void Prefixes_that_are_no_longer_watched_count_against_the_quota_until_their_retention_ends()
+    public void Released_key_prefix_counts_against_the_watch_quota_until_the_retention_period_ends()
     {
         Assert.Null(_quota.Acquire(Ann, ["a", "b"], 0));
         _quota.Release(Ann, ["a", "b"], 0);
@@ -22,7 +22,7 @@ public class UserPrefixQuotaTests
     }
 
     [Fact]
-    public void Watched_prefix_counts_once_against_a_user_quota_until_the_last_connection_releases_it()
+    public void Watched_prefix_uses_one_unit_of_a_user_quota_while_any_connection_of_that_user_watches_it()
     {
         Assert.Null(_quota.Acquire(Ann, ["a", "b"], 0));
         Assert.Null(_quota.Acquire(Ann, ["a", "b"], 0));

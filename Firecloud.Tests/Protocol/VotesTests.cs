@@ -25,7 +25,11 @@ public class VotesTests
     [InlineData(new[] { 0, 2, 3 }, 4, true)]
     [InlineData(new[] { 1, 2, 3 }, 3, true)]
     [InlineData(new[] { 0, 1, 2, 3 }, 5, true)]
-    public void Quorum_requires_the_master_plus_one_member_or_all_three_other_members(int[] members, int votes, bool quorum)
+    public void Quorum_of_four_members_is_the_master_plus_any_member_or_all_three_non_masters(
+        int[] members,
+        int votes,
+        bool quorum
+    )
     {
         var table = Make.Votes(2, 1, 1, 1);
         Assert.Equal((votes, quorum), (table.CountVotes([.. members]), table.IsQuorum([.. members])));
@@ -55,7 +59,7 @@ public class VotesTests
     }
 
     [Fact]
-    public void Only_the_side_with_the_master_has_a_quorum_in_a_two_two_partition()
+    public void Only_the_side_with_the_master_has_a_quorum_when_four_members_split_evenly()
     {
         var table = Make.Votes(2, 1, 1, 1);
         foreach (var side in MemberSet.FirstN(4).GetSubsets())
@@ -82,7 +86,7 @@ public class VotesTests
         Assert.Equal(master, new Votes(votes).Master);
 
     [Fact]
-    public void Votes_rejects_an_invalid_assignment_and_reports_the_value_and_the_limit()
+    public void Votes_constructor_rejects_an_out_of_range_member_or_vote_count_with_a_descriptive_error()
     {
         AssertRejected("has 0 members, but it must have between 1 and 8");
         AssertRejected("has 9 members, but it must have between 1 and 8", 1, 1, 1, 1, 1, 1, 1, 1, 1);

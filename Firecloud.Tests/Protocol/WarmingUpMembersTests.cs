@@ -31,7 +31,7 @@ public class WarmingUpMembersTests
     }
 
     [Fact]
-    public void Warm_up_ends_early_when_the_member_is_needed_for_a_quorum()
+    public void Warm_up_period_of_a_returning_member_ends_early_when_a_quorum_needs_that_member()
     {
         GetWarmingUp([1, 2, 3], 0);
         Assert.Equal(MemberSet.Of(0), GetWarmingUp([0, 1, 2, 3], 5000));

@@ -49,7 +49,7 @@ public sealed class WatchCompletenessTests
     [InlineData(0, 60_000, false)]
     [InlineData(5000, 60_000, true)]
     [InlineData(0, 10, true)]
-    public void Watch_relies_on_a_late_member_only_if_its_change_log_reaches_back_to_the_start_of_the_watch(
+    public void Watch_reports_missed_changes_when_a_change_log_it_needs_begins_after_the_watch_started(
         long after,
         long ageMs,
         bool isGap
@@ -75,7 +75,7 @@ public sealed class WatchCompletenessTests
     }
 
     [Fact]
-    public void Watch_reports_a_new_key_whose_write_commits_during_the_last_attempt_to_read_it()
+    public void Watch_reports_a_new_key_that_is_committed_while_the_final_read_retry_is_in_flight()
     {
         var initialResponse = _bench.StartWatch();
         _bench.RespondWithChanges(1, log: 11, after: 0, ageMs: 60_000, FirstWrite);

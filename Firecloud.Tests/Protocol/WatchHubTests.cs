@@ -37,7 +37,7 @@ public sealed class WatchHubTests
     }
 
     [Fact]
-    public void Watch_reports_missed_changes_if_all_members_lose_change_log_entries_in_turn()
+    public void Watch_reports_missed_changes_when_the_change_log_of_every_member_is_incomplete()
     {
         var bench = new WatchHubHarness(Rules.Protocol);
         var initialResponse = bench.StartWatch();
@@ -79,7 +79,7 @@ public sealed class WatchHubTests
     // Members 0 and 1 may have accepted a write. Member 0 then restarts and loses its change log, and member 1 does not respond.
     // The watch would never see that write, so the watcher must be notified that it may have missed changes.
     [Fact]
-    public void Watch_reports_missed_changes_if_its_quorum_needs_a_member_with_an_incomplete_change_log()
+    public void Watch_reports_missed_changes_when_the_members_with_complete_change_logs_do_not_form_a_quorum()
     {
         var bench = new WatchHubHarness(Rules.Protocol);
         var initialResponse = bench.StartWatch();
@@ -171,7 +171,7 @@ public sealed class WatchHubTests
     }
 
     [Fact]
-    public void WatchHub_reports_a_key_as_missed_when_its_change_exceeds_the_buffer_size()
+    public void WatchHub_reports_a_missed_change_when_the_new_value_is_too_large_to_buffer()
     {
         var bench = new WatchHubHarness(Rules.Protocol, bytes: 1000);
         var initialResponse = bench.StartWatch();
@@ -203,7 +203,7 @@ public sealed class WatchHubTests
     }
 
     [Fact]
-    public void WatchHub_backs_off_when_polling_a_write_that_never_reaches_a_quorum()
+    public void WatchHub_rereads_a_key_less_often_when_a_write_to_it_never_reaches_a_quorum()
     {
         var bench = new WatchHubHarness(Rules.Protocol);
         bench.StartWatch();
@@ -216,7 +216,7 @@ public sealed class WatchHubTests
     }
 
     [Fact]
-    public void WatchChannel_counts_overwritten_versions_of_a_key_towards_its_memory_limit()
+    public void WatchChannel_enforces_its_memory_limit_even_when_all_changes_are_to_the_same_key()
     {
         var channel = new WatchChannel([], 1);
         for (var i = 1; i <= 1000; i++)
@@ -225,7 +225,7 @@ public sealed class WatchHubTests
     }
 
     [Fact]
-    public void WatchReader_rereads_a_key_if_a_value_arrives_after_a_read_found_the_key_absent()
+    public void WatchReader_rereads_a_key_when_a_change_event_contradicts_a_read_that_found_no_value()
     {
         var reader = new WatchReader(new WatchRequest([], 0, 0, null));
         reader.OnRead(Key, EntryVersion.None, 0);
@@ -238,7 +238,7 @@ public sealed class WatchHubTests
     }
 
     [Fact]
-    public void Watcher_that_resumes_on_another_node_must_reread_keys_whose_changes_are_still_pending()
+    public void Resumed_watch_lists_a_key_as_missed_if_the_new_node_has_not_yet_published_its_change()
     {
         var bench = new WatchHubHarness(Rules.Protocol);
         var positions = bench.StartWatch().Token!.Positions;

@@ -13,7 +13,7 @@ public sealed class FlushErrorTests
     [InlineData(0, "unknown refused", "UNKNOWN")]
     [InlineData(0, "refused unknown", "UNKNOWN")]
     [InlineData(5, "done unknown refused", "UNKNOWN")]
-    public void Failed_FLUSHALL_is_reported_as_refused_only_if_no_key_can_have_been_deleted(
+    public void Failed_FLUSHALL_reports_a_partial_or_unknown_outcome_if_it_may_have_deleted_keys(
         int deleted,
         string kinds,
         string? expected

@@ -154,7 +154,7 @@ public sealed class NotificationLossTests
     }
 
     [Fact]
-    public async Task HTTP_watch_repeats_a_missed_changes_event_when_the_client_resumes_from_that_event()
+    public async Task HTTP_watch_warns_again_of_missed_changes_when_resumed_from_the_ID_of_such_a_warning()
     {
         await using var cluster = await InProcessCluster.StartAsync([1], Http);
         var web = await cluster.StartWebServerAsync(0);
@@ -195,7 +195,7 @@ public sealed class NotificationLossTests
     }
 
     [Fact]
-    public async Task KeyWatches_refuses_a_subscriber_when_the_client_cannot_be_created()
+    public async Task Subscribe_returns_an_error_when_the_factory_for_the_internal_FirecloudClient_throws()
     {
         using var watches = new KeyWatches(() => throw new InvalidOperationException("test failure"), TimeProvider.System);
         var subscriber = new FakeSubscriber();

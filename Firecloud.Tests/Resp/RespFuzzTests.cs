@@ -51,7 +51,7 @@ public sealed class RespFuzzTests(ITestOutputHelper output)
     ];
 
     [Fact]
-    public void Parser_result_is_independent_of_fragmentation() => Fuzz(defaultCases: 40_000);
+    public void RespParser_returns_the_same_result_however_the_input_is_split_into_chunks() => Fuzz(defaultCases: 40_000);
 
     [Fact, Trait("Category", "Soak")]
     public void Parser_result_is_independent_of_fragmentation_for_200_000_inputs() => Fuzz(defaultCases: 200_000);

@@ -27,7 +27,7 @@ public sealed class RespLoginTests
         var (checks, order, gate) = (new PasswordCheckQueue(), new ConcurrentQueue<string>(), new SemaphoreSlim(0));
         var (legitimate, attacker) = (new LoginSource(LegitimateAddress), new LoginSource(AttackerAddress));
         var flood = Enumerable.Range(0, 300).Select(i => Enqueue(attacker, $"guess {i}")).ToList();
-        // The queue holds at most MaxWaitingPerAddress checks from one address. One more check may already be running.
+        // The queue holds at most MaxWaitingPerAddress password checks from one address. One more check may already be running.
         Assert.InRange(
             flood.Count(t => t is not null),
             PasswordCheckQueue.MaxWaitingPerAddress,
@@ -158,7 +158,7 @@ public sealed class RespLoginTests
 
     // The legitimate client shares its address with the attacker, for example because both are behind the same proxy.
     [Fact]
-    public async Task Login_backoff_exempts_a_user_that_has_already_logged_in_from_the_same_address()
+    public async Task Login_succeeds_from_a_throttled_address_if_the_user_has_logged_in_from_it_before()
     {
         var users = new UserRegistry(
             [new RespUserSettings("default", PasswordHash.Create("open sesame"u8.ToArray(), 1000), true, true, [])],

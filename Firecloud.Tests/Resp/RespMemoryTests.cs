@@ -19,7 +19,7 @@ public sealed class RespMemoryTests
     private static readonly IPAddress SecondAddress = IPAddress.Parse("192.0.2.2");
 
     [Fact]
-    public void RespMemory_rounds_the_memory_usage_of_a_client_down_to_whole_accounting_units()
+    public void Client_memory_usage_is_rounded_down_to_a_multiple_of_GranularityBytes()
     {
         var memory = new RespMemory(10 * GranularityBytes);
         var (large, small) = (CreateAccount(memory, "a", FirstAddress), CreateAccount(memory, "b", FirstAddress));
@@ -49,7 +49,7 @@ public sealed class RespMemoryTests
     }
 
     [Fact]
-    public void RespMemory_evicts_connections_of_the_address_with_the_highest_usage_when_clients_share_a_user()
+    public void Memory_limit_evicts_clients_from_the_heaviest_IP_address_when_all_log_in_as_the_same_user()
     {
         var memory = new RespMemory(10 * GranularityBytes);
         var wellBehaved = CreateAccount(memory, "app", FirstAddress);
@@ -75,7 +75,7 @@ public sealed class RespMemoryTests
     }
 
     [Fact]
-    public void Parser_accounts_for_received_bytes_and_not_for_declared_lengths()
+    public void RespParser_measures_memory_usage_by_bytes_received_rather_than_by_declared_lengths()
     {
         var parser = new RespParser(1 << 20);
         var input = new ReadOnlySequence<byte>(Encoding.ASCII.GetBytes("*3\r\n$3\r\nSET\r\n$5\r\nabcde\r\n$1000000\r\nxyz"));

@@ -87,7 +87,7 @@ public sealed class RespPipelineTests(ITestOutputHelper output)
             }
             Assert.Equal(expected, await client.PipelineAsync([.. commands]));
         }
-        // The server coalesces the commands of each socket read into one write and one read. The assertion allows more requests,
+        // The server merges the SETs and GETs that arrive together into one put and one get. The assertion allows more requests,
         // because the operating system may split the pipeline.
         var submittedBefore = cluster.Node(2).Counters.RequestsSubmitted;
         await client.PipelineAsync([

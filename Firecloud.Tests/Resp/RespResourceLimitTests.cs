@@ -37,7 +37,7 @@ public sealed class RespResourceLimitTests
     // Regression test: DEL used to fetch the values that it deleted. Large values then exceeded the output limit, so the server
     // closed the connection without reporting the deletion.
     [Fact]
-    public async Task DEL_and_COMMAND_stay_within_the_output_limit()
+    public async Task Responses_to_DEL_and_COMMAND_stay_within_the_client_output_buffer_limit()
     {
         await using var cluster = await InProcessCluster.StartWithRespAsync("max-output = 1 MiB", 2, 1);
         await using var client = await cluster.ConnectAsync();

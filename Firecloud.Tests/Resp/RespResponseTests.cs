@@ -58,7 +58,7 @@ public sealed class RespResponseTests(ITestOutputHelper output)
             "^-PARTIAL DEL completed for only 8 of 20 keys\\. First error: BUSY DEL: ",
             await client.ExecuteAsync(["DEL", .. keys])
         );
-        // Reads have no side effects, so the error for a single key becomes the result of the entire command.
+        // A multi-key read has no partial effects to report, so the whole command fails with the error of the failed key.
         Assert.StartsWith("-BUSY MGET: ", await client.ExecuteAsync(["MGET", .. keys]), StringComparison.Ordinal);
         Assert.StartsWith("-BUSY EXISTS: ", await client.ExecuteAsync(["EXISTS", .. keys]), StringComparison.Ordinal);
         // Pipelined single-key commands that exceed the limit on pending requests are rejected individually with BUSY.

@@ -42,7 +42,7 @@ public sealed partial class AuditCoverageTests
     }
 
     [Fact]
-    public async Task Audit_contains_the_actual_key_and_outcome_of_an_HTTP_write()
+    public async Task Audit_log_records_the_unnormalized_path_and_the_outcome_of_an_HTTP_write()
     {
         await using var cluster = await InProcessCluster.StartAsync([1], Settings);
         var web = await cluster.StartWebServerAsync(0);

@@ -124,7 +124,7 @@ public sealed partial class SettingTypesTests : IDisposable
     [InlineData("level = writes\nfirecloud.resp.audit = ${level}")]
     [InlineData("// JSON\n{ \"firecloud\": { \"resp\": { \"audit\": \"writes\" } } } # end\n\n")]
     [InlineData("firecloud.resp = { users = [] } { audit = writes }\nfirecloud.storage {}")]
-    public void Start_accepts_a_HOCON_section_written_as_a_substitution_as_JSON_or_as_a_concatenation(string text) =>
+    public void Settings_file_may_use_HOCON_substitutions_JSON_syntax_and_object_concatenation(string text) =>
         Assert.Equal(AuditKind.Writes, NodeSettings.From(Start(ReadFile(text))).Resp.Audit);
 
     [Theory]
@@ -162,7 +162,7 @@ public sealed partial class SettingTypesTests : IDisposable
     }
 
     [Fact]
-    public void Start_accepts_substitutions_and_list_concatenation()
+    public void Settings_file_may_use_HOCON_substitutions_and_list_concatenation()
     {
         var config = Start(
             ReadFile("one = [\"127.0.0.1:1\"]\nfirecloud { members = ${one} [\"127.0.0.1:2\", ] , votes = [ 1, 1 ] }")

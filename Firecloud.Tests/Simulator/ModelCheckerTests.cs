@@ -94,7 +94,7 @@ public sealed class ModelCheckerTests
     }
 
     [Fact]
-    public void Protocol_is_safe_when_both_redundant_ballot_checks_are_disabled()
+    public void Protocol_is_safe_without_the_defensive_checks_for_records_with_a_higher_version()
     {
         var (result, trace) = Explore(
             NamedScope.ByMutant["UnacceptedRecordAbovePromise"],

@@ -73,7 +73,7 @@ public sealed class MutantTests(ITestOutputHelper output)
     [InlineData("UnacceptedRecordAbovePromise")]
     [InlineData("UnacceptedRecordAbovePromise, an increment")]
     [InlineData("UnacceptedRecordAbovePromise, in a recovery")]
-    public void Ballot_check_on_either_the_owner_or_the_replica_keeps_scripted_schedules_linearizable(string script)
+    public void History_stays_linearizable_when_only_one_of_the_two_redundant_ballot_checks_is_enabled(string script)
     {
         foreach (
             var redundantCheck in (Rules[])
@@ -84,12 +84,12 @@ public sealed class MutantTests(ITestOutputHelper output)
         )
         {
             var result = Scripts.Run(script, redundantCheck);
-            // The replica state still violates an invariant, but clients cannot observe the violation.
+            // With one of the two ballot checks disabled, the replica state violates an invariant, but clients cannot see that.
             Assert.False(result.ClientsDetectMutant, result.Report());
         }
     }
 
     [Fact]
-    public void Every_scripted_schedule_targets_an_injected_protocol_bug() =>
+    public void Every_scripted_simulation_is_named_after_the_injected_protocol_bug_that_it_exposes() =>
         Assert.All(Scripts.ByName.Keys, name => Mutant.GetByName(Scripts.GetMutantName(name)));
 }

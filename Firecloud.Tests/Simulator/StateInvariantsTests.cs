@@ -56,7 +56,7 @@ public sealed class StateInvariantsTests
     }
 
     [Fact]
-    public void Invariants_detect_an_excessive_ballot_jump()
+    public void Invariant_check_fails_when_a_ballot_round_number_increases_by_too_much()
     {
         SendRequest(1, ReplicaOperation.Confirm, FirstBallot);
         Assert.Null(_invariants.FirstViolated);
@@ -65,7 +65,7 @@ public sealed class StateInvariantsTests
     }
 
     [Fact]
-    public void Invariants_let_a_replica_acknowledge_ballots_out_of_order_only_within_one_response_batch()
+    public void Invariants_detect_a_replica_that_acknowledges_a_lower_ballot_in_a_later_response_batch()
     {
         SendRequest(1, ReplicaOperation.Confirm, FirstBallot);
         SendRequest(2, ReplicaOperation.Confirm, SecondBallot);
@@ -78,7 +78,7 @@ public sealed class StateInvariantsTests
     }
 
     [Fact]
-    public void Invariants_detect_a_replica_that_acknowledges_a_lower_ballot_of_the_same_coordinator()
+    public void Invariants_detect_a_replica_that_acknowledges_a_lower_ballot_after_a_higher_one()
     {
         SendRequest(1, ReplicaOperation.Confirm, FirstBallot);
         SendRequest(2, ReplicaOperation.Confirm, FirstBallot with { Round = 2 });

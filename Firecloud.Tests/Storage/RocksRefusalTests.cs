@@ -24,7 +24,7 @@ public sealed class RocksRefusalTests : IDisposable
         AssertRefusedOnReopen(o => o with { Shards = 256 }, "4 shards", "256");
 
     [Theory, InlineData(2, 1, 1, 1, 1), InlineData(1, 1, 1, 1), InlineData(1, 2, 1, 1)]
-    public void Store_refuses_a_data_directory_with_different_votes(params int[] votes) =>
+    public void Store_refuses_to_open_when_the_configured_vote_weights_differ_from_the_stored_ones(params int[] votes) =>
         AssertRefusedOnReopen(o => o with { Votes = votes }, "[2, 1, 1, 1]", $"[{string.Join(", ", votes)}]");
 
     [Fact]

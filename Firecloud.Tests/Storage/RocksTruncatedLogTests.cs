@@ -106,7 +106,8 @@ public sealed class RocksTruncatedLogTests : IDisposable
     public Task Store_never_loses_data_silently_when_a_log_byte_is_corrupted() => FlipLogBytesAsync(positions: 80);
 
     [Fact, Trait("Category", "Soak")]
-    public Task Store_never_loses_data_silently_for_400_different_log_corruptions() => FlipLogBytesAsync(positions: 400);
+    public Task Store_never_loses_data_silently_when_its_log_is_corrupted_at_any_of_400_positions() =>
+        FlipLogBytesAsync(positions: 400);
 
     private async Task FlipLogBytesAsync(int positions)
     {
@@ -150,8 +151,8 @@ public sealed class RocksTruncatedLogTests : IDisposable
             }
             _fixture.Crash();
             FlipMarkerBit(slot);
-            // The sync marker file stores the number of the last synced batch twice. The intact copy is at most one batch behind
-            // the corrupt copy, so the store must still detect the truncation.
+            // The sync marker file holds two copies of the last synced batch number, which differ by at most one. Only one copy
+            // is corrupt, so the store must still detect that the log was truncated.
             TruncateLog(_logLengths[^3]);
             Assert.Throws<StoreCorruptedException>(() => _fixture.Open());
             _fixture.UseOriginalDirectory();
@@ -195,7 +196,7 @@ public sealed class RocksTruncatedLogTests : IDisposable
     }
 
     [Fact]
-    public async Task Store_updates_a_sync_marker_that_is_stale_after_a_power_loss()
+    public async Task Store_repairs_an_outdated_last_sync_marker_file_when_it_reopens_after_a_power_loss()
     {
         var store = _fixture.Open();
         await WriteAsync(store, 0);

@@ -64,7 +64,7 @@ public sealed class StoreConformanceTests : IDisposable
     }
 
     [Theory, InlineData("memory"), InlineData("rocks")]
-    public async Task Store_removes_the_value_and_expiration_of_a_discarded_key(string kind)
+    public async Task DiscardRecord_removes_both_the_value_and_the_expiration_of_a_key(string kind)
     {
         var store = _fixture.Open(kind);
         var shard = StoreFixture.ShardOf(TestKey);

@@ -28,7 +28,7 @@ public sealed class FastPathTests
     [InlineData("integrations/Firecloud.Extensions")]
     [InlineData("integrations/Firecloud.Akka.Hosting")]
     [InlineData("Firecloud.Server")]
-    public void Packages_accept_only_patch_releases_of_the_tested_Akka_version(string project)
+    public void Akka_dependency_range_allows_only_patch_releases_of_the_tested_version(string project)
     {
         var tested = Version.Parse(typeof(RemoteSettings).Assembly.GetCustomAttribute<AssemblyFileVersionAttribute>()!.Version);
         var expected = $"[{tested.ToString(3)}, {tested.Major}.{tested.Minor + 1}.0)";
@@ -98,7 +98,7 @@ public sealed class FastPathTests
     }
 
     [Fact]
-    public async Task Transport_uses_Akka_and_skips_the_self_check_when_the_fast_path_is_off()
+    public async Task Transport_sends_frames_through_Akka_Remote_when_the_fast_path_is_disabled()
     {
         await using var node = UdpSystem.Start(hocon: FrameFastPathTests.FrameSerializerHocon + FastPathOff);
         var checks = 0;

@@ -26,8 +26,8 @@ public class HeadOfLineBlockingTests(ITestOutputHelper output)
     }
 
     /// <summary>Transfers 16 MiB and measures pings during the transfer.</summary>
-    /// <param name="maxInFlight">The max number of chunks in flight.</param>
-    /// <returns>The median and max ping time in microseconds, and the max number of bytes queued in the transport.</returns>
+    /// <param name="maxInFlight">The maximum number of chunks in flight.</param>
+    /// <returns>The median and maximum ping time in microseconds, and the peak number of bytes queued in the transport.</returns>
     private async Task<(double Median, double Max, long Queued)> MeasurePingsDuringTransfer(int maxInFlight)
     {
         await using var a = UdpSystem.Start();

@@ -58,7 +58,7 @@ public sealed class SpiTests : IAsyncLifetime
     }
 
     [Fact]
-    public async Task Associate_to_a_host_alias_fails_with_an_error_that_contains_the_real_peer_address()
+    public async Task Connecting_to_a_peer_by_a_host_alias_fails_with_an_error_that_names_its_real_address()
     {
         var (a, b) = (await Start(), await Start());
         var error = await Assert.ThrowsAsync<InvalidAssociationException>(() =>
@@ -182,7 +182,7 @@ public sealed class SpiTests : IAsyncLifetime
     }
 
     [Fact]
-    public async Task Peer_restart_closes_old_associations_without_delivering_their_messages()
+    public async Task Restarted_peer_does_not_receive_messages_that_were_sent_on_an_old_association()
     {
         var (a, b) = (await Start(), await Start());
         var (local, _) = await Connect(a, b);

@@ -114,7 +114,7 @@ public sealed class WallClockTests(ITestOutputHelper output)
     }
 
     [Fact]
-    public async Task Associate_to_a_silent_port_fails_after_the_connect_timeout()
+    public async Task Connecting_to_a_port_that_never_responds_fails_after_the_connect_timeout()
     {
         await using var host = Start();
         var transport = new UdpTransport(host.System, UdpTransport.DefaultConfig().GetConfig(UdpSettings.Section));

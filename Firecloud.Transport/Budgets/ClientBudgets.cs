@@ -57,7 +57,7 @@ internal sealed class ClientGroup(KeyOwner owner, uint host)
         return true;
     }
 
-    /// <returns>The number of bytes that the group holds after the addition.</returns>
+    /// <summary>Adds to the number of buffer bytes that this client has reserved, and returns the new total.</summary>
     internal long Add(long bytes) => Interlocked.Add(ref _bytes, bytes);
 }
 
@@ -87,12 +87,12 @@ internal sealed class ClientBudgets(long limitBytes)
     /// <summary>Gets the total number of bytes that clients have reserved.</summary>
     public long Bytes => Interlocked.Read(ref _bytes);
 
-    /// <summary>Returns the group of a client at an IP address, and creates the group if necessary.</summary>
+    /// <summary>Gets or creates the object that tracks the resource usage of one client at one IP address.</summary>
     public ClientGroup GetOrAddGroup(KeyOwner owner, uint host) =>
         _groups.GetOrAdd((owner, host), key => new ClientGroup(key.Owner, key.Host));
 
     /// <summary>
-    /// Returns true if the budget currently allows a client group to reserve the given number of bytes. Nothing is reserved.
+    /// Returns true if the budget currently allows a client to reserve the given number of bytes, without reserving them.
     /// </summary>
     public bool CanReserve(ClientGroup group, long bytes) => Bytes + bytes <= limitBytes || group.Bytes + bytes <= FairShareBytes;
 
@@ -116,8 +116,8 @@ internal sealed class ClientBudgets(long limitBytes)
     }
 
     /// <summary>
-    /// Finds the client with the most links. If that client connects from several IP addresses, returns the group for the
-    /// address with the most links.
+    /// Finds the client with the most connections (links), and returns its largest group. A group consists of the connections
+    /// that one client has from one IP address.
     /// </summary>
     /// <returns>The group, or null if no client has a link.</returns>
     public ClientGroup? FindLargestGroup()

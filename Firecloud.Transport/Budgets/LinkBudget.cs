@@ -1,5 +1,5 @@
-// Connects a client's link to the shared client memory budget. This class holds the client group that is charged and the account
-// of the current session.
+// Charges the memory that one client's link uses to the memory budget that all clients share. Each session of the link gets its
+// own account in that budget.
 namespace Firecloud.Transport.Budgets;
 
 /// <param name="budgets">The shared client budget, or null if no secrets are configured and clients cannot be identified.</param>
@@ -9,8 +9,8 @@ internal sealed class LinkBudget(ClientBudgets? budgets)
     private ClientAccount? _account;
 
     /// <summary>
-    /// Gets or sets the client group that is charged, or null if the peer is not a client. The receive thread and the thread that
-    /// removes the link set this property.
+    /// Gets or sets the group of clients whose memory budget this link uses, or null if the peer is not a client. Only the
+    /// receive thread and the thread that removes the link set this property.
     /// </summary>
     public ClientGroup? Group
     {
@@ -44,7 +44,7 @@ internal sealed class LinkBudget(ClientBudgets? budgets)
         _account.TryReserve(ClientBudgets.SessionBytes);
     }
 
-    /// <summary>Closes the account of the ended session and releases its bytes.</summary>
+    /// <summary>Releases the memory budget that a session had reserved. Call this method when the session ends.</summary>
     public void Close()
     {
         _account?.Close();

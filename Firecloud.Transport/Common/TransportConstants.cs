@@ -6,7 +6,7 @@ internal static class TransportConstants
     /// <summary>The scheme identifier. The resulting Akka addresses start with akka.udp.</summary>
     public const string Scheme = "udp";
 
-    /// <summary>The path of the configuration section.</summary>
+    /// <summary>The path of the transport's HOCON configuration section.</summary>
     public const string Section = "akka.remote.firecloud-udp";
 
     /// <summary>The serializer ID that identifies a frame in an Akka.Remote envelope.</summary>

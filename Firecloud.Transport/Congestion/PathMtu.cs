@@ -145,7 +145,7 @@ internal sealed class PathMtu(int maxSize)
     }
 
     /// <summary>
-    /// Resets the size to the base size after a known or suspected path change. The previous size is probed first, so that
+    /// Resets the datagram size to the safe minimum after a known or suspected path change. The old size is probed first, so that
     /// recovery takes only one round trip if the path MTU is unchanged.
     /// </summary>
     public void OnPathChanged()

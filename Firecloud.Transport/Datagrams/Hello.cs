@@ -1,6 +1,6 @@
 // The payload of the three handshake datagrams: Hello, Retry and HelloAck. The receiver responds to an initial Hello with a
 // cookie derived from the source address, so that a spoofed address cannot create a session. The second Hello echoes the cookie
-// and receives a HelloAck. The boot ID distinguishes the processes of an endpoint, and the nonce distinguishes its handshake
+// and receives a HelloAck. The boot ID changes each time an endpoint restarts, and the nonce distinguishes its handshake
 // attempts. The session token is derived from the boot IDs and nonces of both endpoints.
 //
 // The fields are little-endian, with these sizes in bytes: boot ID 8, nonce 8, echo 8, cookie 8, window 8, address length 2,

@@ -29,11 +29,12 @@ internal sealed class InlineWorkQueue
     private readonly List<SendPump> _pumps = [];
 
     /// <summary>
-    /// Gets the time limit for inline work. Tests use this property to override <see cref="DefaultTimeLimit"/>.
+    /// Gets the maximum time that the thread spends on queued work per iteration, before the rest moves to the thread pool. Tests
+    /// use this property to override <see cref="DefaultTimeLimit"/>.
     /// </summary>
     public TimeSpan TimeLimit { get; init; } = DefaultTimeLimit;
 
-    /// <summary>Gets whether the calling thread runs actors directly from its own queue and therefore must not block.</summary>
+    /// <summary>Gets whether the calling thread runs actors inline, bypassing the thread pool, and so must not block.</summary>
     public static bool IsInlineThread => _current is not null;
 
     /// <summary>Binds this queue to the calling receive thread.</summary>

@@ -74,7 +74,7 @@ internal sealed class SendPump(Func<int, bool> sendBatch, Action<Exception> onEr
             Run(int.MaxValue);
     }
 
-    // The caller must have set the state to Running.
+    // Sends pending datagrams. The caller must have set _state to Running, so that no other thread sends concurrently.
     private void Run(int limit)
     {
         try

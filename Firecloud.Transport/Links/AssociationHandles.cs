@@ -1,4 +1,4 @@
-// The lock of the owning link protects the state of this class.
+// AssociationHandles is not thread-safe. Its state is protected by the lock of the PeerLink that owns the instance.
 using Akka.Actor;
 using Akka.Event;
 using Firecloud.Transport.Budgets;

@@ -26,14 +26,14 @@ internal sealed record CandidateSession(
     long CreatedAtUs
 );
 
-/// <summary>Holds a small number of candidate sessions until the peer confirms one of them.</summary>
+/// <summary>Holds the sessions of unfinished handshakes (candidates) until the peer confirms one of them.</summary>
 /// <param name="node">The local node, which routes datagrams to the link by session token.</param>
 /// <param name="link">The link that owns the candidates.</param>
 internal sealed class CandidateSessions(UdpNode node, PeerLink link)
 {
     /// <summary>
-    /// The maximum number of candidates. The limit is greater than one so that a stale Hello does not evict the handshake in
-    /// progress.
+    /// The maximum number of half-open sessions per peer. The limit is greater than one so that a delayed Hello from an earlier
+    /// handshake does not evict the handshake in progress.
     /// </summary>
     private const int MaxCandidates = 4;
 
@@ -62,7 +62,7 @@ internal sealed class CandidateSessions(UdpNode node, PeerLink link)
         return null;
     }
 
-    /// <summary>Derives a candidate session with a peer.</summary>
+    /// <summary>Creates a candidate session, which is not established yet, from the handshake fields of both sides.</summary>
     /// <param name="hello">The peer's handshake fields.</param>
     /// <param name="localHello">The local handshake fields.</param>
     /// <param name="pair">The local ephemeral key pair, or null if no secret is configured.</param>
@@ -99,7 +99,7 @@ internal sealed class CandidateSessions(UdpNode node, PeerLink link)
         DiscardAll();
     }
 
-    /// <summary>Discards all candidates.</summary>
+    /// <summary>Discards all sessions that were derived from a handshake but are not established yet.</summary>
     public void DiscardAll()
     {
         while (_candidates.Count > 0)

@@ -1,4 +1,4 @@
-// The lock of the owning link protects this class. Only AgreedSecret may be read without the lock.
+// KnownPeer is not thread-safe. Callers must hold the lock of the PeerLink that owns the instance, except to read AgreedSecret.
 using System.Net;
 using Akka.Actor;
 using Firecloud.Transport.Common;
@@ -106,7 +106,7 @@ internal sealed class KnownPeer(UdpNode node, ulong key, IPEndPoint remote)
         node.Peers.Add(_identity);
     }
 
-    /// <summary>Withdraws the peer's identity after the session has ended.</summary>
+    /// <summary>Clears the session secret and removes the peer from the node's directory of connected peers.</summary>
     public void OnSessionEnded()
     {
         _agreedSecret = null;

@@ -98,7 +98,7 @@ internal sealed class LinkHandshake(UdpNode node, PeerLink link, LinkSessions se
         }
         else if (Candidates.Create(hello, attempt.LocalHello, attempt.KeyPair, secret, nowUs) is { } next)
         {
-            // The peer does not have the current session, so replace that session with the new session.
+            // The peer does not know this link's current session, so replace it with the session from this handshake.
             _attempt = null;
             sessions.End(reconnect: false, nowUs);
             attempt.Dispose();
@@ -132,8 +132,8 @@ internal sealed class LinkHandshake(UdpNode node, PeerLink link, LinkSessions se
     }
 
     /// <summary>
-    /// Processes a Reset. Because a Reset can be spoofed, this method starts a handshake to verify the session instead of ending
-    /// it.
+    /// Processes a Reset datagram, which claims that the peer does not know the session. Because a Reset can be spoofed, this
+    /// method starts a handshake to verify the session instead of ending it.
     /// </summary>
     public void OnReset(Session session, long nowUs)
     {
@@ -181,7 +181,7 @@ internal sealed class LinkHandshake(UdpNode node, PeerLink link, LinkSessions se
         EndAttempt(nowUs);
     }
 
-    /// <summary>Completes the handshake when a candidate becomes the established session.</summary>
+    /// <summary>Completes the handshake by promoting a tentative (candidate) session to the established session.</summary>
     public void OnSessionEstablished(CandidateSession candidate, long nowUs)
     {
         Candidates.Promote(candidate);
@@ -301,8 +301,8 @@ internal sealed class LinkHandshake(UdpNode node, PeerLink link, LinkSessions se
                 $"the peer advertises the address {address?.ToString() ?? "(invalid)"}, which differs from the requested address. "
                     + "Connect to the advertised address instead."
             );
-            // End the handshake now. Only the association requests that just failed recorded the expected peer address, so a
-            // later response could not be validated.
+            // End the handshake now, because a later response could not be validated. The expected peer address was stored only
+            // in the pending association requests, which have just been failed.
             if (!peer.IsPersistent)
                 EndAttempt(nowUs);
             return false;

@@ -76,7 +76,7 @@ internal sealed class PendingAssociations(UdpNode node, KnownPeer peer, Associat
         _isSessionEnding = false;
     }
 
-    /// <summary>Returns true if a pending request is for the given address.</summary>
+    /// <summary>Returns true if a request to open an association with the given address is pending.</summary>
     public bool IsPendingFor(Address? address) => _pending.Exists(pending => KnownPeer.MatchesAddress(address, pending.Remote));
 
     /// <summary>Fails the requests whose deadline has passed.</summary>

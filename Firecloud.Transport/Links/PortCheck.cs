@@ -14,7 +14,7 @@ internal sealed class PortCheck(Action onPortUnreachable)
 {
     private int _isRunning;
 
-    /// <summary>Starts a port check unless a check is already running.</summary>
+    /// <summary>Starts checking whether the peer's UDP port is closed, unless a check is already running.</summary>
     public void Start(SocketAddress peer)
     {
         if (Interlocked.Exchange(ref _isRunning, 1) == 0)

@@ -4,10 +4,10 @@ namespace Firecloud.Transport.Links;
 
 internal struct RelayReplyPath()
 {
-    /// <summary>The maximum size, in bytes, of a datagram that is duplicated through the relay.</summary>
+    /// <summary>The maximum size, in bytes, of a datagram for which a second copy is sent through a relay node.</summary>
     private const int MaxDatagramBytes = 1_200;
 
-    /// <summary>The time for which a relay is used after a datagram arrived through it, in microseconds.</summary>
+    /// <summary>How long replies are also sent through the relay that delivered the peer's datagram, in microseconds.</summary>
     private const long DurationUs = 100_000;
 
     private long _untilUs = long.MinValue;

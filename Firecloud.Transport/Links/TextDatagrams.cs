@@ -58,7 +58,7 @@ internal sealed class TextDatagrams(UdpSettings settings, DatagramSender sender,
         }
         catch (Exception e)
         {
-            // Log only the first exception, so that a flood of requests cannot fill the log.
+            // Log only the first exception, so that a flood of failing requests cannot fill the log.
             if (_handlerErrors++ > 0)
                 return;
             log.Error(e, "F113 The text datagram handler threw an exception. Further exceptions are counted but not logged.");

@@ -18,10 +18,10 @@ internal sealed class AkkaBacklog
     /// </summary>
     public bool IsEmpty => _last is null;
 
-    /// <summary>Gets an upper bound on the bytes of frames that Akka has not serialized yet.</summary>
+    /// <summary>Gets an upper bound on the total size, in bytes, of the queued frames that Akka has not serialized yet.</summary>
     /// <remarks>
-    /// Serialized frames are excluded. Akka drops an oversized frame after serializing it, so such a frame would otherwise be
-    /// counted forever.
+    /// A frame stops counting when it is serialized, not when it is written. Akka never writes an oversized frame, which would be
+    /// counted forever otherwise.
     /// </remarks>
     public long Bytes
     {
@@ -55,7 +55,8 @@ internal sealed class AkkaBacklog
     }
 
     /// <summary>
-    /// Records that Akka has written a message. If the message contains the most recently sent frame, the backlog becomes empty.
+    /// Records that Akka.Remote has passed a message to the transport. If the message contains the last frame that was queued in
+    /// Akka.Remote, no frames remain in the backlog.
     /// </summary>
     public void OnWritten(ReadOnlySpan<byte> message)
     {

@@ -1,5 +1,5 @@
-// CloseScheduled requires the lock of the owning link. Write, CountDropped and CloseLater may be called from any thread while
-// holding any lock.
+// Thread safety: the caller of CloseScheduled must hold the lock of the peer link that owns this channel. Write, CountDropped and
+// CloseLater may be called from any thread, whichever locks that thread holds.
 using System.Collections.Concurrent;
 using Akka.Remote.Transport;
 using Firecloud.Transport.Budgets;

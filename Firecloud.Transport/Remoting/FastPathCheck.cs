@@ -36,7 +36,7 @@ internal sealed class FastPathCheck(ExtendedActorSystem system, IAkkaCodec codec
         return null;
     }
 
-    /// <summary>Runs all comparisons.</summary>
+    /// <summary>Compares the transport's message encoding with that of Akka.Remote.</summary>
     /// <returns>A description of the first mismatch, or null if there is none.</returns>
     public string? FindMismatch()
     {

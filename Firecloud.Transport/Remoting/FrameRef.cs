@@ -43,8 +43,8 @@ internal sealed class FrameRef(FrameFastPath fastPath, IActorRef actor) : ActorR
         }
         if (TryWrite(frame.Bytes.Span, sender))
             return;
-        // Without an association, this class cannot detect when Akka has written the frame. In that case, use a backlog that
-        // never becomes empty, so that the next frame also goes through Akka and cannot overtake this frame.
+        // The backlog tracks the frames that are queued in Akka.Remote. Without an association, there is no way to see them leave
+        // the queue. A backlog that never drains then sends the next frame through Akka too, which preserves the order.
         var backlog = fastPath.FindHandle(actor.Path.Address)?.Backlog ?? new AkkaBacklog();
         backlog.Send(actor, new Frame(frame.Bytes), sender);
         _backlog = backlog;

@@ -66,7 +66,7 @@ internal sealed class LinkStates
     public bool IsStable(int from, int to, long nowUs) =>
         IsUp(from, to) && nowUs - _upSinceUs[(from * Count) + to] >= _settings.HoldDownUs;
 
-    /// <summary>Returns true if this node has an unexpired report from a member.</summary>
+    /// <summary>Returns true if this node has an unexpired link-state report from a member.</summary>
     public bool HasReport(int member) => _knownSinceUs[member] != Never;
 
     /// <summary>
@@ -160,7 +160,7 @@ internal sealed class LinkStates
         return changed;
     }
 
-    /// <summary>Returns the time of the next link timeout or report expiry, in microseconds.</summary>
+    /// <summary>Returns the next time at which a link times out or a link-state report expires, in microseconds.</summary>
     public long NextExpiryUs()
     {
         var nextUs = long.MaxValue;
@@ -175,7 +175,8 @@ internal sealed class LinkStates
         return nextUs;
     }
 
-    // A link-state report stays valid for twice the link timeout, because it may be forwarded twice and be lost on each hop.
+    // A link-state report stays valid for twice the link timeout, because it may travel two hops, and packet loss can delay it
+    // on each hop.
     private long ExpiryUs(int member) => 2 * _linkTimeoutUs[member];
 
     // Scales the link timeout so that the same number of probes may be lost at any probe interval.

@@ -21,8 +21,8 @@ internal readonly record struct RoutePath(sbyte First, sbyte Second)
     public const byte LastRelay = 1;
 
     /// <summary>
-    /// The offset used to encode a second relay in the header's hops field, which then holds the relay's member ID plus this
-    /// offset.
+    /// The constant that is added to the member ID of a path's second relay. The sum is stored in the hops field of the datagram
+    /// header.
     /// </summary>
     public const byte SecondRelayBase = 2;
 
@@ -86,7 +86,8 @@ internal sealed record RouteTable(
     public const int MaxPaths = 5;
 
     /// <summary>
-    /// The maximum size, in bytes, of a datagram that is sent over all paths. Copies of larger datagrams would worsen congestion.
+    /// The maximum size, in bytes, of a datagram that may be duplicated over every path to a peer. Duplicating larger datagrams
+    /// would worsen congestion.
     /// </summary>
     private const int MaxAllPathsBytes = 4_096;
 

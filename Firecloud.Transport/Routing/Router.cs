@@ -281,7 +281,7 @@ internal sealed class Router
             if (rank > bestRank)
                 (best, bestRank) = (RoutePath.Via(relay), rank);
         }
-        // If the primary path uses a relay and no other relay exists, try the direct path even though it is not known to work.
+        // If the primary path uses the only available relay, choose the direct path as the alternative, even if it may be down.
         return best.IsKnown || excludedFirstHop == member ? best : RoutePath.Direct;
     }
 

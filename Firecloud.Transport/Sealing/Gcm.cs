@@ -53,8 +53,8 @@ internal static class Gcm
     }
 
     /// <summary>
-    /// Authenticates and decrypts a datagram without raising an exception internally. Use this method for datagrams that are
-    /// likely to be forged.
+    /// Authenticates and decrypts a datagram without the costly exception that AesGcm throws on failure. Use it for datagrams
+    /// that are likely to be forged.
     /// </summary>
     /// <returns>False if authentication fails, in which case the datagram is unchanged and another key can be tried.</returns>
     /// <inheritdoc cref="Seal"/>

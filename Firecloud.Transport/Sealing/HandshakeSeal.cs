@@ -31,7 +31,7 @@ internal sealed class HandshakeSeal : ISeal
 
     public int Overhead => Gcm.NonceSize + Gcm.TagSize;
 
-    /// <summary>Encrypts and authenticates a datagram with the first member secret.</summary>
+    /// <summary>Encrypts and authenticates a datagram with the first of the secrets that the cluster members share.</summary>
     public void Seal(Span<byte> datagram) => Seal(datagram, _ring.Members[0]);
 
     /// <summary>Encrypts and authenticates a datagram with the given secret from the key ring.</summary>

@@ -3,7 +3,7 @@
 // each datagram header is also derived from the secret, so the order of the configured secrets does not affect it.
 //
 // A key ID is one byte, so the IDs of different clients can collide. The handshake then tries each matching key. A session only
-// uses the keys of one owner, whose IDs are distinct.
+// uses the keys of one identity (the cluster members or a single client), and the IDs of those keys are distinct.
 using System.Buffers.Text;
 using System.Security.Cryptography;
 using System.Text;
@@ -42,10 +42,10 @@ internal sealed class KeyOwner(string name, bool isClient)
 
     public bool IsClient => isClient;
 
-    /// <summary>Gets the owner's keys in configuration order, with the newest key first.</summary>
+    /// <summary>Gets the secret keys that authenticate this identity, in the configured order (newest first).</summary>
     public IReadOnlyList<SecretKey> Keys => _keys;
 
-    /// <summary>Returns the owner's key with the given ID, or null if there is none.</summary>
+    /// <summary>Returns the secret key with the given ID, or null if this identity has no such key.</summary>
     public SecretKey? Find(byte id)
     {
         foreach (var key in _keys)
@@ -97,10 +97,10 @@ internal sealed class KeyRing
             Add(GetOrAddClient(name), secret);
     }
 
-    /// <summary>Gets the identity that the member secrets authenticate.</summary>
+    /// <summary>Gets the identity that is assigned to peers that authenticate with a secret of the cluster members.</summary>
     public KeyOwner MemberOwner { get; }
 
-    /// <summary>Gets the member keys in configuration order.</summary>
+    /// <summary>Gets the secret keys that cluster members use, in the order in which they are configured.</summary>
     public IReadOnlyList<SecretKey> Members => MemberOwner.Keys;
 
     /// <summary>Gets the client identities in configuration order.</summary>

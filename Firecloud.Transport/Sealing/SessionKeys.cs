@@ -17,7 +17,7 @@ namespace Firecloud.Transport.Sealing;
 /// <param name="PeerDigest">The digest of the peer's handshake fields.</param>
 internal sealed record KeyAgreement(byte[] SharedSecret, Bytes32 LocalDigest, Bytes32 PeerDigest)
 {
-    /// <summary>Returns the same agreement from the peer's point of view.</summary>
+    /// <summary>Returns this key agreement as the peer sees it, with the local and peer digests swapped.</summary>
     public KeyAgreement Reverse() => new(SharedSecret, PeerDigest, LocalDigest);
 }
 

@@ -4,7 +4,7 @@
 //
 // Each endpoint sends with the secret of its own handshake. The two secrets can differ if both endpoints start a handshake
 // concurrently during a secret rotation. A received packet is therefore decrypted with the secret that its header names, provided
-// that the secret has the same owner.
+// that both secrets authenticate the same identity (the cluster members, or one named client).
 //
 // This class is not thread-safe. The lock of the owning link protects it.
 using System.Buffers.Binary;
@@ -19,8 +19,8 @@ internal sealed class SessionSeal : ISeal, IDisposable
     public const long PacketsPerKey = 1L << 22;
 
     /// <summary>
-    /// The number of valid packets that are decrypted with <see cref="Gcm.TryOpenWithoutException"/> after a forged packet. That
-    /// method is slower for valid packets, but avoids a costly exception for each further forgery.
+    /// The number of valid packets for which decryption keeps using <see cref="Gcm.TryOpenWithoutException"/> after a forged
+    /// packet is detected. That method is slower, but does not throw a costly exception for each further forgery.
     /// </summary>
     private const int SafeOpenPacketsAfterForgery = 1_000;
 

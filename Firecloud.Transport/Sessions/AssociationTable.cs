@@ -238,7 +238,8 @@ internal sealed class AssociationTable
 /// <param name="opensEven">True if the local endpoint uses even IDs, and false if it uses odd IDs.</param>
 internal sealed class AssociationIds(bool opensEven)
 {
-    // The peer's IDs are stored divided by two, so that consecutive IDs merge into one range.
+    // The association IDs that the peer has used. They are all even or all odd, so they are stored divided by two to form
+    // contiguous ranges.
     private readonly RangeSet _peerIds = new();
     private long _next = opensEven ? 0 : 1;
 

@@ -10,7 +10,7 @@ namespace Firecloud.Transport.Sessions;
 /// <summary>Decides whether a peer is suspected or unreachable, based on the time since the last round trip.</summary>
 /// <param name="settings">The session settings, which provide the timeouts.</param>
 /// <param name="owner">
-/// The session owner, which reports other evidence of liveness and is notified of suspicion and recovery.
+/// The link that owns the session. The link reports other signs of life and is notified when a suspicion starts or ends.
 /// </param>
 /// <param name="nowUs">The current time in microseconds.</param>
 internal sealed class FailureDetector(SessionSettings settings, ISessionOwner owner, long nowUs)
@@ -49,8 +49,8 @@ internal sealed class FailureDetector(SessionSettings settings, ISessionOwner ow
     private const long RecheckDelayUs = 5_000;
 
     /// <summary>
-    /// The time after the session's last acknowledgement during which link probes still count as evidence of liveness, in
-    /// microseconds. The time is limited because link probes continue even after the peer has closed the session.
+    /// How long after the session's last acknowledgement the peer's link probes (heartbeats) still prove that the peer is alive,
+    /// in microseconds. The limit is needed because a peer keeps sending probes after it has closed the session.
     /// </summary>
     private const long LinkProbeValidityUs = 1_000_000;
 

@@ -7,8 +7,8 @@ namespace Firecloud.Transport.Sessions;
 internal struct FallbackPath()
 {
     /// <summary>
-    /// The time for which the fallback path is used, in microseconds. The router is expected to update its routes within this
-    /// time.
+    /// How long datagrams take the fallback path after a link failure, in microseconds. The router normally finds a new route
+    /// within this time.
     /// </summary>
     private const long DurationUs = 300_000;
 

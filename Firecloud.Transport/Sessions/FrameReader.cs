@@ -1,4 +1,4 @@
-// The lock of the owning link protects this class.
+// This class is not thread-safe. Callers must hold the lock of the PeerLink that owns the session.
 using Firecloud.Transport.Datagrams;
 
 namespace Firecloud.Transport.Sessions;

@@ -16,7 +16,7 @@ internal sealed class PacketEnvelope(ulong token, ISeal seal, SessionCounters co
     /// <summary>Gets the combined size of the header and the trailer in bytes.</summary>
     public int Overhead => DatagramHeader.Size + seal.Overhead;
 
-    /// <summary>Gets or sets the origin and destination IDs that are written to the header.</summary>
+    /// <summary>Gets or sets the IDs of the sending and receiving members, which are written to each datagram header.</summary>
     public (ushort Origin, ushort Destination) Ids { get; set; } = (DatagramHeader.NoMemberId, DatagramHeader.NoMemberId);
 
     /// <summary>Gets the packet number of the next datagram.</summary>

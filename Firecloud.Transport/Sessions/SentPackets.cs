@@ -69,7 +69,7 @@ internal sealed class SentPackets(
             path.Mtu.OnProbeSent(packet.Bytes);
     }
 
-    /// <summary>Counts a newly built data packet against <see cref="ProbesLeft"/>.</summary>
+    /// <summary>Decrements the number of probe packets that may still be sent. Called for each new data packet.</summary>
     public void UseProbe() => ProbesLeft = Math.Max(0, ProbesLeft - 1);
 
     /// <summary>Processes an ACK frame.</summary>

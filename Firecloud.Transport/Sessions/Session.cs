@@ -77,9 +77,9 @@ internal sealed class Session
         _sent = new SentPackets(loss, _path, _associations, owner, Counters);
         _failureDetector = new FailureDetector(settings, owner, nowUs);
         _keepalive = new Keepalive(settings.KeepaliveUs, nowUs);
-        // Each confirmed link probe (a heartbeat between members) postpones the next keep-alive. Both have similar intervals, so
-        // add a delay to avoid a needless keep-alive just before the next probe. Cap the delay so that two keep-alives can still
-        // be sent before the peer is declared unreachable.
+        // Each confirmed link probe (a heartbeat between members) postpones the next keep-alive. The two intervals are similar,
+        // so a keep-alive would often be sent just before the next probe. An extra delay avoids that. The delay is capped so that
+        // two keep-alives can still be sent before the peer is declared unreachable.
         _keepaliveExtraDelayUs = Math.Clamp(
             (settings.UnreachableAfterUs - settings.KeepaliveUs) / 2 - settings.KeepaliveUs,
             0,
@@ -95,8 +95,8 @@ internal sealed class Session
     public ISeal Seal => _envelope.Seal;
 
     /// <summary>
-    /// Gets or sets the origin and destination IDs for the header. The IDs can change, because a member's address may be resolved
-    /// after the handshake.
+    /// Gets or sets the sender's and receiver's member IDs for datagram headers. The IDs can change, because a member's host name
+    /// may be resolved only after the handshake.
     /// </summary>
     public (ushort Origin, ushort Destination) Ids
     {
@@ -124,7 +124,7 @@ internal sealed class Session
     /// <summary>Gets the time of the last completed round trip, in microseconds.</summary>
     public long LastRoundTripUs => _failureDetector.LastRoundTripUs;
 
-    /// <summary>Gets whether the peer has sent a BYE frame, in which case the owner must end the session.</summary>
+    /// <summary>Gets whether the peer has sent a BYE frame. If so, the caller must end the session.</summary>
     public bool IsClosedByPeer => _reader.IsClosedByPeer;
 
     public IReadOnlyList<Association> Associations => _associations.All;
@@ -168,7 +168,7 @@ internal sealed class Session
     /// <param name="number">The packet number.</param>
     /// <param name="payload">The payload that contains the frames.</param>
     /// <param name="nowUs">The current time in microseconds.</param>
-    /// <returns>False if the peer violated the protocol limits, in which case the owner must end the session.</returns>
+    /// <returns>False if the peer violated the protocol limits, in which case the caller must end the session.</returns>
     public bool Receive(long number, ReadOnlySpan<byte> payload, long nowUs)
     {
         Counters.PacketsIn++;
@@ -231,7 +231,7 @@ internal sealed class Session
         return Reachable ? Math.Min(nextUs, _failureDetector.DeadlineUs) : nextUs;
     }
 
-    /// <summary>Runs the expired timers. The owner must call <see cref="Build"/> afterwards.</summary>
+    /// <summary>Runs the expired timers. The caller must call <see cref="Build"/> afterwards.</summary>
     /// <param name="nowUs">The current time in microseconds.</param>
     public void OnTimer(long nowUs)
     {

@@ -56,8 +56,8 @@ internal interface ISessionOwner
     void OnBlackHole();
 
     /// <summary>
-    /// Returns true if the peer may be suspected. The result is false if other datagrams have recently arrived from the peer,
-    /// which indicates a slow peer or a congested link rather than a failure.
+    /// Returns true if an overdue acknowledgement may be treated as a peer failure. Returns false if the peer has recently sent
+    /// other datagrams, which indicates a slow peer or a congested link instead.
     /// </summary>
     /// <param name="sinceUs">The start of the period to check, in microseconds.</param>
     bool CanSuspect(long sinceUs);

@@ -224,8 +224,8 @@ internal sealed class ReceiveSlab
     private Memory<byte> _free;
 
     /// <summary>
-    /// Returns the pooled array that backs a complete message, or null if the message is not pooled. The last user may return the
-    /// array to the pool.
+    /// Returns the pooled array that backs a complete message, or null if the message is not pooled. The array may be returned to
+    /// the pool once the message is no longer used.
     /// </summary>
     public static byte[]? GetPooledArray(ReadOnlyMemory<byte> message) =>
         IsPooled(message.Length) && MemoryMarshal.TryGetArray(message, out var segment) ? segment.Array : null;

@@ -59,8 +59,9 @@ internal static class Secrets
         var clients = ReadClientSecrets(section);
         if (acceptsDerived && clients.Count > 0)
         {
-            // The derived client secret cannot be combined with client-secrets. Otherwise, removing a client from client-secrets
-            // would not revoke its access, because it could still use the derived secret.
+            // A node must not accept both the secrets listed in the client-secrets setting and the shared client secret that is
+            // derived from the cluster secret. Otherwise, removing a client from the list would not revoke its access, because
+            // the client could still use the derived secret.
             throw new ConfigurationException(
                 $"{UdpSettings.Section}.derived-client-secret = on cannot be combined with client-secrets. Set it to off. "
                     + "If clients still use the derived secret, add the output of firecloud client-secret to client-secrets."

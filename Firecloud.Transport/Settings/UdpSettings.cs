@@ -168,7 +168,7 @@ internal sealed class UdpSettings
 
     /// <summary>
     /// Gets whether the transport may listen on a non-loopback address without a secret. If a secret is configured, this setting
-    /// allows text datagrams from other machines.
+    /// instead allows unauthenticated plain-text requests from other machines.
     /// </summary>
     public bool AllowInsecure { get; }
 
@@ -181,7 +181,9 @@ internal sealed class UdpSettings
     /// <summary>Gets the permissions of peers that authenticated with a client secret.</summary>
     public MessagePermissions ClientPermissions { get; }
 
-    /// <summary>Gets the total number of bytes that clients may use before each client is limited to its fair share.</summary>
+    /// <summary>
+    /// Gets the buffer memory that all clients share, in bytes. When it is used up, each client is limited to its fair share.
+    /// </summary>
     public long ClientBufferBytes { get; }
 
     /// <summary>Gets the maximum number of associations in the session of a client.</summary>

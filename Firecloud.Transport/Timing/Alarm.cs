@@ -59,8 +59,8 @@ internal sealed class Alarm
                 if (nowUs - plannedUs > PauseThresholdUs)
                     pauseUs = nowUs - plannedUs;
             }
-            // Reset the deadline before the caller scans its timers. A concurrent call to Set is not lost, because Set only
-            // lowers the deadline.
+            // Clear the deadline before the caller scans its timers. If another thread calls Set during the scan, that
+            // deadline is not lost, because Set keeps the earliest of all requested deadlines.
             _deadlineUs = long.MaxValue;
             return (nowUs, pauseUs);
         }

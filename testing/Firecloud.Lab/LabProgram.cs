@@ -10,7 +10,7 @@ using Grpc.Core;
 
 namespace Firecloud.Lab;
 
-/// <summary>The command line of the fault-injection tests.</summary>
+/// <summary>The command-line entry point of the fault-injection test runner.</summary>
 internal static class LabProgram
 {
     private const int ExitFailed = 1;

@@ -27,7 +27,8 @@ internal static class SvgRenderer
             // Skia ends each list of glyph positions with a comma, which the SVG grammar does not allow.
             .Replace(", \"", "\"", StringComparison.Ordinal);
 
-    // Skia silently omits all text if no font is installed. An exception here would discard the results of a long run.
+    // Warns if no font is installed, because Skia then silently omits all text. The method does not throw, because that would
+    // discard the results of a long run.
     private static string ChooseFont()
     {
         string[] installed = [.. SKFontManager.Default.FontFamilies.Where(name => name.Length > 0)];

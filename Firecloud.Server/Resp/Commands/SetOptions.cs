@@ -54,7 +54,7 @@ internal sealed class SetOptions
 
     /// <summary>
     /// Creates the single operation that implements the SET command. The operation does not request the previous value if that
-    /// value can be inferred from the condition.
+    /// value follows from the command's condition. For example, a successful SET NX implies that there was no value.
     /// </summary>
     /// <param name="value">The value to set.</param>
     public Operation ToOperation(byte[] value)

@@ -260,8 +260,8 @@ internal static class StringCommands
                 writer.Null();
         };
 
-    // Creates the response to SET with the GET option. If the write was applied, the previous value is inferred from the
-    // condition. Otherwise, the response is the current value.
+    // Creates the response to a conditional SET with the GET option. If the write was applied, the response is the value that
+    // the condition required (nil for NX). Otherwise, the response is the current value.
     private static ResponseWriter RespondWithPreviousValue(RespRequest request, SetOptions options) =>
         writer =>
         {

@@ -31,7 +31,7 @@ internal sealed class QueuedCommands
     /// <summary>Gets the queued commands in the order in which the client sent them.</summary>
     public IReadOnlyList<CommandCall> Calls => _calls;
 
-    /// <summary>Gets the key of the transaction, or null if no queued command has a key.</summary>
+    /// <summary>Gets the single key that the transaction accesses, or null if no queued command has a key.</summary>
     public byte[]? Key { get; private set; }
 
     /// <summary>True if a command was rejected while queuing, in which case EXEC aborts the transaction.</summary>

@@ -79,7 +79,8 @@ internal sealed class RespRequest : PendingRequest
     public RespRequest? Next { get; set; }
 
     /// <summary>
-    /// The next request in the list of coalesced requests. Those requests are not sent, and share the result of this request.
+    /// The next request in the linked list of requests that were merged into one. Only one request is sent, and all share its
+    /// result.
     /// </summary>
     public RespRequest? Coalesced { get; set; }
 
@@ -268,7 +269,7 @@ internal sealed class RespBatch(FirecloudNode node, long maxBytes, ClientMemoryA
     internal void Send(RespRequest request) => node.Submit(request);
 
     /// <summary>Sends a chain of additional requests. The batch does not complete until they have completed too.</summary>
-    /// <param name="first">The first request of the chain. The others are sent in order as each one completes.</param>
+    /// <param name="first">The first request of the chain. Each further request is sent when the previous one completes.</param>
     /// <param name="count">The number of additional requests.</param>
     internal void SendAdditional(RespRequest first, int count)
     {

@@ -61,8 +61,8 @@ internal sealed class RespMemory(long limit)
             .MaxBy(g => g.Bytes)!
             .Accounts.MaxBy(h => h.Bytes)!;
 
-    // Adds bytes to a client's usage. The account is a member of the group for its user and address only while its usage is
-    // above zero.
+    // Adds bytes to a client's memory usage. Clients are grouped by user and IP address, and a client leaves its group when its
+    // usage drops to zero.
     private void Add(ClientMemoryAccount account, long bytes)
     {
         var group = account.Group ??= GetOrAddGroup((account.User, account.Address));
@@ -158,8 +158,8 @@ internal sealed class ClientMemoryAccount(RespMemory memory, IPAddress address, 
     internal long Bytes { get; set; }
 
     /// <summary>
-    /// The group that this account is charged to, or null if its usage is zero. Only <see cref="RespMemory"/> accesses this
-    /// property.
+    /// The group of accounts with the same user and address, or null if this account uses no memory. Only
+    /// <see cref="RespMemory"/> accesses this property.
     /// </summary>
     internal MemoryAccountGroup? Group { get; set; }
 

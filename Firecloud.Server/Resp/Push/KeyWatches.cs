@@ -97,10 +97,10 @@ internal sealed class KeyWatches(Func<FirecloudClient> client, TimeProvider time
             : null;
     }
 
-    /// <summary>Releases all prefixes of a subscriber.</summary>
+    /// <summary>Unsubscribes a subscriber from all key prefixes that it watches.</summary>
     public void UnsubscribeAll(IKeySubscriber subscriber) => Retain(subscriber, new HashSet<string>());
 
-    /// <summary>Releases all prefixes of a subscriber except the given ones.</summary>
+    /// <summary>Unsubscribes a subscriber from all key prefixes except the given ones.</summary>
     public void Retain(IKeySubscriber subscriber, IReadOnlySet<string> prefixes)
     {
         lock (_lock)

@@ -58,7 +58,7 @@ internal sealed class RespParser(int maxBytes)
     /// <summary>True if the client has not authenticated, in which case only small commands are accepted.</summary>
     public bool IsUnauthenticated { get; set; }
 
-    /// <summary>Gets the protocol error message without the leading dash, or null if no error has occurred.</summary>
+    /// <summary>Gets the parse error message without RESP's "-" error prefix, or null if no error has occurred.</summary>
     public string? Error { get; private set; }
 
     /// <summary>

@@ -105,7 +105,7 @@ public class LossTests(ITestOutputHelper output)
     }
 
     [Fact]
-    public void Session_rarely_duplicates_packets_when_loss_is_caused_by_queue_overflow()
+    public void Session_rarely_sends_redundant_packet_copies_when_loss_is_caused_by_congestion()
     {
         // Overload the queue: 300 senders each write one message of about 170 bytes every 2 ms, for a total of 150,000 datagrams
         // per second. The queue drains only about 118,000 datagrams per second.

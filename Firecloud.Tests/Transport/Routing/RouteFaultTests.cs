@@ -178,7 +178,7 @@ public sealed class RouteFaultTests(ITestOutputHelper output) : IAsyncLifetime
             ).Write(datagram);
             ChecksumSeal.Instance.Seal(datagram);
             await nonMember.SendAsync(datagram);
-            // Wait for the node after every 50 datagrams. A larger batch could overflow the small socket receive buffer of an
+            // Let the node catch up after every 50 datagrams. A larger batch could overflow the small socket receive buffer of an
             // unprivileged process.
             if (i % 50 == 49)
                 await UdpSystem.Until(

@@ -12,7 +12,7 @@ public sealed class RoutedMeshTests(ITestOutputHelper output)
 
     [Theory, MemberData(nameof(RouteFaultTests.FailureTopologies), MemberType = typeof(RouteFaultTests))]
     [Trait("Category", "Soak")]
-    public void Session_delivers_every_response_despite_link_failures_for_several_seeds(string name, string failedLinks) =>
+    public void Session_delivers_every_response_despite_link_failures_in_repeated_random_runs(string name, string failedLinks) =>
         Run(name, failedLinks, seeds: 5);
 
     private void Run(string name, string failedLinks, int seeds)

@@ -120,8 +120,8 @@ public sealed class RouterTests(ITestOutputHelper output)
     [Theory]
     [InlineData(20_000)]
     [InlineData(400_000)]
-    // With a 700 ms period, the link appears up for 900 ms at a time, because each failure takes 200 ms to detect. That is still
-    // shorter than the 1 s hold-down time, so the route stays on the relay.
+    // The link is alternately down and up for 700 ms. It appears up for 900 ms, because a failure takes 200 ms to detect. A
+    // link must stay up for 1 s before it is used again, so the route stays on the relay.
     [InlineData(700_000)]
     public void Router_keeps_routes_stable_while_a_link_flaps(long period)
     {
@@ -135,8 +135,8 @@ public sealed class RouterTests(ITestOutputHelper output)
             mesh.SetLink(3, 0, true);
             mesh.Run(period);
         }
-        // Expect at most two route changes: one switch to a relay in each direction. With the 20 ms period, the link never times
-        // out, so no route changes.
+        // Expect at most two route changes: one switch to a relay in each direction. Outages of only 20 ms are too short to be
+        // detected, so they cause no route change.
         Assert.True(mesh.Changes.Count <= 2, string.Join("\n", mesh.Changes));
         mesh.Run(2 * RouterMesh.Settings.HoldDownUs);
         Assert.All(mesh.Pairs, p => Assert.Equal(RoutePath.Direct, mesh.Routers[p.From].Table.Routes[p.To]));
@@ -246,7 +246,7 @@ public sealed class RouterTests(ITestOutputHelper output)
     }
 
     [Fact]
-    public void LinkStates_ignores_a_report_with_an_older_boot_ID_until_the_stored_report_expires()
+    public void LinkStates_accepts_a_report_from_an_earlier_run_of_a_node_only_after_the_newer_report_expires()
     {
         var links = new LinkStates(0, 4, RouterMesh.Settings);
         Assert.True(links.TryUpdate(1, new LinkReport(7, 3, 0b0001, 1_000), 1_000));
@@ -306,7 +306,7 @@ public sealed class RouterTests(ITestOutputHelper output)
     }
 
     [Fact]
-    public void MemberTable_rejects_header_IDs_from_a_different_member_list()
+    public void MemberTable_rejects_member_IDs_that_were_encoded_with_a_different_member_list()
     {
         var a = MemberTable.TryCreate(["a:1", "b:2", "c:3"], "b:2")!;
         var other = MemberTable.TryCreate(["b:2", "a:1", "c:3"], "b:2")!;

@@ -115,7 +115,7 @@ public sealed class SecondaryPathTests
         }
 
         /// <summary>Writes a message and waits until the peer receives it.</summary>
-        /// <returns>The delivery time, in microseconds.</returns>
+        /// <returns>The time that the delivery took, in microseconds.</returns>
         public long Write(long timeoutUs)
         {
             _written++;

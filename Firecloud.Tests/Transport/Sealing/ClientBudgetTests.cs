@@ -110,7 +110,7 @@ public class ClientBudgetTests
     }
 
     [Fact]
-    public void StreamReceiver_limits_the_number_of_gaps_in_a_stream()
+    public void StreamReceiver_limits_the_number_of_out_of_order_fragments_that_it_buffers()
     {
         var receiver = new StreamReceiver(2 << 20, 4 << 20, new ReceiveSlab());
         var bufferedCount = 0;
@@ -160,7 +160,7 @@ public class ClientBudgetTests
     }
 
     [Fact]
-    public async Task Transport_evicts_a_connection_of_the_client_with_the_most_connections_at_the_peer_limit()
+    public async Task Transport_at_its_connection_limit_evicts_from_the_client_with_the_most_connections()
     {
         await using var node = UdpSystem.Start(
             hocon: ClientSecretTests.NodeHocon(("one", TestSecrets.Old), ("two", TestSecrets.New))

@@ -166,8 +166,8 @@ public class ClientSecretTests(ITestOutputHelper output)
                     break;
                 var response = (await impostor.ReceiveAsync().WaitAsync(UdpSystem.Timeout)).Buffer;
                 Assert.Equal(DatagramError.None, DatagramHeader.TryRead(response, handshake, out var header, out var payload));
-                // Each new Hello must get a Retry. Receiving a HelloAck instead would mean that the node accepted the false
-                // address of the previous iteration.
+                // The node must respond to each new Hello with a Retry. A HelloAck would mean that the node had accepted the
+                // forged address from the previous iteration.
                 Assert.Equal(DatagramKind.Retry, header.Kind);
                 Assert.True(Hello.TryRead(payload, out var retry));
                 hello = hello with { Cookie = retry.Cookie };

@@ -31,7 +31,7 @@ public class ResetTests(ITestOutputHelper output)
         await a.PingBothDirections(b);
         await a.PingBothDirections(c);
         var (resets, unreachableEvents) = (new ConcurrentQueue<byte[]>(), await SubscribeToUnreachable(a));
-        // The attacker delivers the Reset from C to A with the source address of B.
+        // The attacker intercepts node C's Reset datagram and forwards it to node A, spoofing the address of node B.
         await c.SetFault(
             a,
             new LinkFault
@@ -105,7 +105,7 @@ public class ResetTests(ITestOutputHelper output)
         await b.SetFault(a, new LinkFault { DropIn = 1 });
         await b.Manage(new RenewSession(a.Address));
         await a.SetFault(b, null);
-        // Drop the Hellos from B, so that A can detect the closed session only from the responses to its own packets.
+        // Drop B's handshake requests, so that A can detect the closed session only from B's responses to A's packets.
         await b.SetFault(a, new LinkFault { Tap = d => d[1] != (byte)DatagramKind.Hello });
         await a.AskUntilResponse(b, Timeout);
         Assert.True((await a.GetPeerStatistics(b)).Sessions >= 2);
@@ -126,7 +126,7 @@ public class ResetTests(ITestOutputHelper output)
         using var attacker = new UdpClient(new IPEndPoint(IPAddress.Parse("127.0.0.2"), port));
         var responses = new ConcurrentQueue<byte[]>();
         var unreachableEvents = await SubscribeToUnreachable(a, c);
-        // The attacker intercepts the handshake responses from C and resends them to A from its own address.
+        // The attacker intercepts node C's handshake responses and forwards them to node A from the attacker's address.
         await c.SetFault(
             a,
             new LinkFault

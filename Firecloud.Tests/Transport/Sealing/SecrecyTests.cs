@@ -48,7 +48,7 @@ public class SecrecyTests
 
     // A low-order public key produces an all-zero shared secret. RFC 7748, section 6.1, describes how to check for this.
     [Fact]
-    public void KeyPair_derives_a_symmetric_shared_secret_and_rejects_low_order_public_keys()
+    public void KeyPair_derives_the_same_secret_as_its_peer_and_rejects_low_order_public_keys()
     {
         using var a = new KeyPair();
         using var b = new KeyPair();

@@ -80,7 +80,7 @@ public class FailureDetectorTests
     }
 
     [Fact]
-    public void FailureDetector_extends_its_timeout_beyond_the_normal_cap_only_after_a_false_suspicion()
+    public void FailureDetector_raises_its_timeout_limit_only_after_wrongly_suspecting_a_peer()
     {
         _detector.OnAckElicitingSent(StartUs);
         // The acknowledgement arrives after 200 ms. DetectFailure was not called during that time, so the peer was never

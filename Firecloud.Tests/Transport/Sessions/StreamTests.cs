@@ -89,7 +89,7 @@ public class StreamTests
     }
 
     [Fact]
-    public void DropUnsent_keeps_the_first_message_and_any_partially_sent_message()
+    public void StreamSender_DropUnsent_keeps_the_first_message_and_any_partially_sent_message()
     {
         var sender = new StreamSender(capacityBytes: 1 << 20, windowBytes: 1 << 20);
         foreach (var size in new[] { 10, 20, 3_000, 40, 50 })

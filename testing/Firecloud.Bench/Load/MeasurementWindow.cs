@@ -42,7 +42,7 @@ internal sealed class MeasurementWindow : IDisposable
             counts.FailedCount++;
     }
 
-    /// <summary>Gets the time for which the window was open, in seconds.</summary>
+    /// <summary>Gets the duration of the measurement, in seconds.</summary>
     public double Seconds => _seconds;
 
     /// <summary>Gets the number of failed calls.</summary>

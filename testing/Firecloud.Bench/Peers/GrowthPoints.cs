@@ -48,7 +48,7 @@ internal sealed class GrowthPoints
         _new.Add(point);
     }
 
-    /// <summary>Gets the retained points of earlier runs, followed by the points of this run.</summary>
+    /// <summary>Gets the data points of earlier benchmark runs that were not replaced, followed by the new points.</summary>
     public IEnumerable<GrowthPoint> All => _previous.Concat(_new);
 
     /// <summary>Formats all points as tab-separated values.</summary>

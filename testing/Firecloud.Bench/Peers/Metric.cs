@@ -14,7 +14,7 @@ internal sealed record Metric(string Title, Contender Contender, Func<IBenchmark
     public ExternalProgram? RequiredProgram { get; private init; }
 
     /// <summary>
-    /// Gets a value indicating whether the metric is measured only once, after the last round. This is used for slow
+    /// Gets a value indicating whether the metric is measured once at the end instead of in every repetition. This suits slow
     /// measurements.
     /// </summary>
     public bool IsMeasuredOnce { get; init; }

@@ -2,7 +2,7 @@ using System.Globalization;
 
 namespace Firecloud.Bench.Report;
 
-/// <summary>Generates the throughput table of the README from the raw results of the quick comparison.</summary>
+/// <summary>Generates the throughput table of the README from the raw results of the "quick" benchmark.</summary>
 internal static class ReadmeSummary
 {
     public const string Source = "quick";

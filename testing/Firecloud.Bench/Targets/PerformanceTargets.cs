@@ -139,7 +139,8 @@ internal static class PerformanceTargets
         {
             Baseline = Metric.PerSecond(Contender.RedisAsync, PipelinedGets),
         },
-        // A put may take as long as three network round trips. The raw UDP baseline takes two, so the limit is 1.5 times that.
+        // The target for a put is the time of three network round trips. The raw UDP baseline takes two round trips, so the
+        // maximum ratio is 1.5.
         new("idle-put", "in-memory put latency relative to plain datagrams on the same path", 1.5, InMemoryPut)
         {
             Baseline = Metric.P50(Contender.Plain, new Workload()),

@@ -50,7 +50,7 @@ internal static class TimelineSvg
         return SvgRenderer.Render(plot, WidthPixels, TitleAndAxisPixels + (clients + 1) * BandPixels);
     }
 
-    // Draws the band of one client and returns the client's peak throughput, in operations per second.
+    // Draws one client's row of the timeline chart and returns the client's peak throughput, in operations per second.
     private static long AddClient(Plot plot, Timeline timeline, int client)
     {
         var baseline = -client - 0.75;

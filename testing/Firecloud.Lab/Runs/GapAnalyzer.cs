@@ -94,7 +94,8 @@ internal static class GapAnalyzer
             var times = done.Where(t => t >= Math.Max(0, span.FromUs) && t <= span.ToUs).ToList();
             if (followsOutage)
                 recovery = MaxMs(recovery, (times.Count > 0 ? times[0] : span.ToUs) - span.FromUs);
-            // After an expected outage, gaps are measured from the client's first successful operation.
+            // After an expected outage, start measuring unavailability at the client's first successful operation. The time until
+            // then is reported separately as recovery time.
             var first = followsOutage
                 ? times.Count > 0
                     ? times[0]

@@ -44,7 +44,7 @@ internal sealed record ScenarioResult
 
     public string? CheckerDetails { get; init; }
 
-    /// <summary>Gets the longest timer delay in the test process, in milliseconds.</summary>
+    /// <summary>Gets the longest stall of the test process in milliseconds, measured by how late a timer fired.</summary>
     public required double StallMs { get; init; }
 
     /// <summary>
@@ -53,8 +53,8 @@ internal sealed record ScenarioResult
     public double? SlowestSyncMs { get; init; }
 
     /// <summary>
-    /// Gets the longest time from a node start to the first successful operation of its client, in milliseconds, or null if no
-    /// node was started.
+    /// Gets the longest time between starting a node and the first successful client operation on that node, in milliseconds. The
+    /// value is null if the scenario started no node.
     /// </summary>
     public double? StartupMs { get; init; }
 

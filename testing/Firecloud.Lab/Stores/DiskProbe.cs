@@ -5,7 +5,7 @@ using Firecloud.Lab.Runs;
 
 namespace Firecloud.Lab.Stores;
 
-/// <summary>Writes and syncs 4 KiB in a separate file about fifty times per second.</summary>
+/// <summary>Probes the disk's latency by writing and syncing 4 KiB to a scratch file about fifty times per second.</summary>
 internal sealed class DiskProbe : IDisposable
 {
     private static readonly TimeSpan ProbeInterval = TimeSpan.FromMilliseconds(20);

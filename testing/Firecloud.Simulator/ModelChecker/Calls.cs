@@ -13,7 +13,7 @@ internal enum CallKind
     /// <summary>Deletes the key by writing a tombstone.</summary>
     Delete = 'd',
 
-    /// <summary>Writes the call's one-based number and returns the previous value.</summary>
+    /// <summary>Writes a value that is unique to this call (its index plus one) and returns the previous value.</summary>
     GetAndPut = 'x',
 
     /// <summary>Deletes the key and returns the previous value.</summary>
@@ -48,8 +48,9 @@ internal sealed record Call(CallKind Kind, int Expected, int Coordinator, int Pr
     public bool IsBlind => Kind is CallKind.Put or CallKind.Delete;
 
     /// <summary>
-    /// Parses a call in the format <c>KIND[EXPECTED][@COORDINATOR][:AFTER][!]</c>, such as <c>p</c>, <c>c2@0</c> or <c>g@1:2</c>
-    /// (a get at coordinator 1 that starts after the second call).
+    /// Parses a client call in the format <c>KIND[EXPECTED][@COORDINATOR][:AFTER][!]</c>. For example, <c>p</c> is a put, and
+    /// <c>g@1:2</c> is a get at coordinator 1 that starts after the second call. EXPECTED applies only to a compare-and-set. A
+    /// trailing <c>!</c> disables retries.
     /// </summary>
     /// <exception cref="ArgumentException">The text is not a valid call.</exception>
     public static Call Parse(string text)

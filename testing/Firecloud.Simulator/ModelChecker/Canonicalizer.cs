@@ -10,7 +10,8 @@ internal sealed class Canonicalizer(Step step, Messages messages, GatewaySteps g
     private readonly int _prepareResponsesOffset = step.Layout.PrepareResponses;
     private readonly int _replicaSize = step.Layout.ReplicaSize;
 
-    // Replicas cannot be sorted if they can lose their state, because their crash vectors refer to each other by index.
+    // Symmetry reduction sorts the replicas. It is disabled if replicas can lose their state, because their crash vectors then
+    // refer to other replicas by index.
     private readonly bool _canSort = !step.Scope.CanLoseState;
 
     /// <summary>

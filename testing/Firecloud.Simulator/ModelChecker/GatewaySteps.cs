@@ -124,7 +124,7 @@ internal sealed class GatewaySteps(
     }
 
     // Sends a request's first attempt, which carries the coordinator's ballot and a version that the write must exceed. One
-    // successor state is generated for each possible lower bound: none, or the latest chosen version of any shard owner.
+    // successor state is generated for each choice of that version: no version, or the latest one that a shard owner has chosen.
     private void SendWithBallot(int call, int coordinator, int ballot)
     {
         for (var c = -1; c < _scope.Coordinators; c++)
@@ -149,9 +149,9 @@ internal sealed class GatewaySteps(
         }
     }
 
-    // Sends a retry, which carries a version that the write must exceed. If the shard owner has reported the version of the first
-    // attempt, the gateway raises this lower bound to just below the reported version. The model covers both the arrival and the
-    // loss of that report.
+    // Models the retry of a write. The retry carries a lower bound for the version of the write. If the gateway has learned which
+    // version the first attempt was assigned, it raises the bound to just below that version. The model explores the retry both
+    // with and without this knowledge.
     private void Retry(int call, int coordinator, int attempt)
     {
         var (first, floor) = (call * _scope.Attempts, _before.Call(call, CallField.Floor));

@@ -68,7 +68,7 @@ internal sealed class History(Step step)
 
     private static long ClearPendingResult(long linearization, int call) => linearization & ~(15L << 4 + 4 * call);
 
-    // Returns true if the gateway may return a compare-and-set failure that is not stored in the deduplication list. This is safe
+    // Returns true if the gateway may report a compare-and-set as failed although no replica recorded the failure. This is safe
     // only if the call was never retried, because another attempt of the same call could otherwise still succeed.
     private bool AcceptsFailedCondition(int attempt, int attempts)
     {

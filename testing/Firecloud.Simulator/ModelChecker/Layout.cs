@@ -5,7 +5,7 @@
 namespace Firecloud.Simulator.ModelChecker;
 
 /// <summary>
-/// The word offsets within a replica's block. The block contains the replica's stored state, the responses it has sent, and the
+/// The indexes of the fields in a replica's part of the model state. The fields hold its stored data, its sent responses, and the
 /// crash vector that it sent with each response.
 /// </summary>
 internal static class ReplicaField
@@ -15,34 +15,36 @@ internal static class ReplicaField
     public const int PurgeWatermark = 2;
 
     /// <summary>
-    /// The offset of the bit mask of Accept requests that the replica has acknowledged, with one bit per in-flight request.
+    /// The index, within a replica's encoded state, of the bit mask that has one bit set for each in-flight Accept request that
+    /// the replica has acknowledged.
     /// </summary>
     public const int AcceptAcks = 3;
 
     /// <summary>
-    /// The offset of the bit mask of Confirm requests that the replica has acknowledged, with one bit per client attempt. A
+    /// The index of the state word that records which Confirm requests the replica has acknowledged (one bit per attempt). A
     /// Confirm request checks that a coordinator's ballot is still current.
     /// </summary>
     public const int Confirms = 4;
 
     /// <summary>
-    /// The offset of the replica's responses to quorum reads. Each call uses 13 bits: the version, the value, a flag for records
-    /// copied by repair or recovery, and a flag that is set once the replica has responded.
+    /// The offset, within a replica's part of the model state, of the word that holds the replica's responses to quorum reads.
+    /// Each response uses 13 bits: the version, the value, a flag for records copied by repair or recovery, and a flag that is
+    /// set once the replica has responded.
     /// </summary>
     public const int Reads = 5;
 
-    /// <summary>The offset of the latest epoch (zero-based) that the replica has installed.</summary>
+    /// <summary>The index of the state word that holds the replica's current epoch. Epochs are numbered from 0.</summary>
     public const int Epoch = 6;
 
     /// <summary>
-    /// The offset of the replica's recovery phase. The value is 0 in normal operation, 1 while the replica requests its last
+    /// The index of the state word that holds the recovery phase: 0 in normal operation, 1 while the replica requests its last
     /// incarnation number, and 2 + 16 * incarnation during state transfer. This field and the following ones exist only if
     /// replicas can lose their state.
     /// </summary>
     public const int Phase = 7;
 
     /// <summary>
-    /// The offset of the replica's crash vector, which holds the highest known incarnation number of each member (2 bits per
+    /// The word index, within a replica's state, of the highest known incarnation number of each member (2 bits per
     /// member).
     /// </summary>
     public const int CrashVector = 8;
@@ -53,33 +55,39 @@ internal static class ReplicaField
     public const int PrepareCrashVectors = 13;
 
     /// <summary>
-    /// The offset of the data that a recovering replica has received from other members (two words per member).
+    /// The index, within a replica's block of the state array, of the data that the replica has received during recovery. The
+    /// data takes two words per member.
     /// </summary>
     public const int RecoveryData = 14;
 }
 
-/// <summary>The word offsets within a coordinator's block of the model state.</summary>
+/// <summary>The word indexs within a coordinator's block of the model state.</summary>
 internal static class OwnerField
 {
     public const int Ballot = 0;
     public const int Sequence = 1;
 
-    /// <summary>The offset of the highest ballot that the coordinator has observed.</summary>
+    /// <summary>The index of the state word that holds the highest ballot that the coordinator has observed.</summary>
     public const int HighestBallot = 2;
 
     public const int Boot = 3;
 
-    /// <summary>The offset of a flag that is 1 if the key is in the coordinator's cache.</summary>
+    /// <summary>
+    /// The offset, within a coordinator's part of the model state, of a word that is 1 if the coordinator has cached the key.
+    /// </summary>
     public const int IsCached = 4;
 
     public const int Latest = 5;
 
-    /// <summary>The offset of the highest version that is known to be chosen under the coordinator's current ballot.</summary>
+    /// <summary>
+    /// The index of the coordinator state field that holds the highest version known to be chosen under the current ballot.
+    /// </summary>
     public const int Chosen = 6;
 
     /// <summary>
-    /// The offset of the one-based index of the client attempt that started the pending Prepare. The value is 0 if no Prepare is
-    /// pending, and 15 if the coordinator started the Prepare on its own.
+    /// The offset, within a coordinator's part of the model state, of the word that identifies what started the pending Prepare.
+    /// The word holds the one-based index of a client's request attempt. It is 0 if no Prepare is pending, and 15 if the
+    /// coordinator started the Prepare on its own.
     /// </summary>
     public const int PrepareInitiator = 7;
 
@@ -87,69 +95,73 @@ internal static class OwnerField
     public const int Waiting = 8;
 
     /// <summary>
-    /// The offset of the highest version, under any ballot, that the coordinator knows to be chosen. Gateways use this version as
-    /// the lower bound for new writes.
+    /// The index, within a coordinator's block of the state array, of the highest version that the coordinator knows to be chosen
+    /// under any ballot. A new write may be required to exceed this version.
     /// </summary>
     public const int LatestChosen = 9;
 
     /// <summary>
-    /// The offset of a flag that is 1 if the coordinator must write the key's latest record again when the pending Prepare
-    /// completes.
+    /// The index of a flag within a coordinator's block of the state array. The flag is 1 if the coordinator must rewrite the
+    /// key's latest record when the pending Prepare completes.
     /// </summary>
     public const int RewritesAfterPrepare = 10;
 
     public const int Size = 11;
 }
 
-/// <summary>The word offsets within a client call's block of the model state.</summary>
+/// <summary>The word indexs within a client call's block of the model state.</summary>
 internal static class CallField
 {
-    /// <summary>The offset of the call's progress, which is a <see cref="CallState"/> constant.</summary>
+    /// <summary>
+    /// The offset, within a client call's part of the model state, of the word that holds its <see cref="CallState"/>.
+    /// </summary>
     public const int State = 0;
 
     /// <summary>The offset of the highest version that any client had received when the call started.</summary>
     public const int HighestReturnedAtStart = 1;
 
-    /// <summary>The offset of the number of attempts that the gateway has sent for the call.</summary>
+    /// <summary>The index of the state word that counts the attempts that the gateway has sent for the call.</summary>
     public const int Attempt = 2;
 
-    /// <summary>The offset of the ballot that the gateway specified in the call's first attempt.</summary>
+    /// <summary>The word index, within a call's state, of the ballot that was sent with the call's first attempt.</summary>
     public const int FirstAttemptBallot = 3;
 
     public const int Floor = 4;
 
     /// <summary>
-    /// The offset of the highest attempt number that each coordinator has received for this call (4 bits per coordinator).
+    /// The word index, within a call's state, of the highest attempt number that each coordinator has received for the call
+    /// (4 bits per coordinator).
     /// </summary>
     public const int HighestAttemptSeen = 5;
 
     public const int Size = 6;
 }
 
-/// <summary>The word offsets within the block of one attempt of a client call.</summary>
+/// <summary>The layout of the words in a model state that describe one attempt of a client call.</summary>
 internal static class AttemptField
 {
-    /// <summary>The offset of the attempt's progress, which is an <see cref="AttemptState"/> constant.</summary>
+    /// <summary>The word index, within an attempt's state, of its <see cref="AttemptState"/> value.</summary>
     public const int State = 0;
 
-    /// <summary>The offset of the index of the coordinator to which the attempt was sent.</summary>
+    /// <summary>The index of the state word that identifies the coordinator to which the attempt was sent.</summary>
     public const int Coordinator = 1;
 
     public const int Version = 2;
 
     /// <summary>
-    /// The offset of the attempt's result. A quorum read instead uses this word for the epoch in which the read was sent.
+    /// The index, within an attempt's block of the state array, of the attempt's result. For a quorum read, this word instead
+    /// holds the epoch in which the read was sent.
     /// </summary>
     public const int Result = 3;
 
     /// <summary>
-    /// The offset of the attempt's flags. Bit 0 is set if the ballot needs no further check by a quorum. Bit 1 is set if the
-    /// result is stored in the key's deduplication list.
+    /// The index of the state word that holds the attempt's flags. Bit 0 is set if the coordinator no longer needs a quorum to
+    /// confirm that its ballot is current. Bit 1 is set if the result is stored in the key's deduplication list.
     /// </summary>
     public const int Confirmed = 4;
 
     /// <summary>
-    /// The offset of a flag that is 1 if this is the call's first attempt and it runs under the ballot that the gateway
+    /// The index of the state word that is 1 if this is the call's first attempt and it runs under the ballot that the gateway
     /// specified.
     /// </summary>
     public const int IsFirstAttempt = 5;
@@ -158,7 +170,7 @@ internal static class AttemptField
 }
 
 /// <summary>
-/// The word offsets of the global counters and the ghost variables. A ghost variable is read only by invariant checks.
+/// The word indexs of the global counters and the ghost variables. A ghost variable is read only by invariant checks.
 /// </summary>
 internal static class GlobalField
 {
@@ -171,12 +183,12 @@ internal static class GlobalField
     public const int StateLosses = 6;
     public const int Restarts = 7;
 
-    /// <summary>The offset of the latest epoch (zero-based) whose membership has been decided by consensus.</summary>
+    /// <summary>The index of the state word that holds the latest committed epoch. Epochs are numbered from 0.</summary>
     public const int Epoch = 8;
 
     /// <summary>
-    /// The offset of the latest epoch in which the key's value was re-replicated to a quorum. The quorums of older epochs are no
-    /// longer needed to find the chosen value.
+    /// The index, within the global block of the state array, of the latest epoch in which the key's value was copied to a
+    /// quorum. The value can then be found without contacting the quorums of older epochs.
     /// </summary>
     public const int ReReplicatedEpoch = 9;
 
@@ -204,7 +216,7 @@ internal static class AttemptState
     public const int Confirming = 4;
     public const int Reading = 5;
 
-    /// <summary>The attempt has either returned a result or will never return one.</summary>
+    /// <summary>The request attempt is over: it has returned a result, or it will never return one.</summary>
     public const int Finished = 6;
 }
 
@@ -217,7 +229,7 @@ internal static class MessageFlags
     /// <summary>The shard owner has sent the request to purge this tombstone.</summary>
     public const long PurgeSent = 2;
 
-    /// <summary>The record is a tombstone for a different key of the same shard.</summary>
+    /// <summary>A flag that marks a tombstone for a key other than the modeled key, in the same shard.</summary>
     public const long OtherKey = 4;
 }
 

@@ -85,8 +85,8 @@ internal sealed class Messages(Step step, IReadOnlyList<Quorums> quorums)
         );
     }
 
-    // Keeps each replica's acknowledgements aligned with the message list after an insertion or removal. Each message uses one
-    // acknowledgement bit and 8 bits for the crash vector of the response.
+    // Shifts each replica's bit-packed responses after a message is inserted or removed, because they are indexed by message
+    // position. A response takes one acknowledgement bit and 8 bits for the members' incarnation numbers.
     private void ShiftResponses(int at, bool added)
     {
         var below = (1L << at) - 1;

@@ -41,7 +41,7 @@ internal sealed class Model
     public Step Step { get; }
 
     /// <summary>
-    /// Gets the index that each replica had before sorting, in the order in which the replicas appear in
+    /// Gets the original index of each replica, because symmetry reduction reorders the replicas in
     /// <see cref="Step.After"/>. Valid only if <see cref="Step.IsTracing"/> is true.
     /// </summary>
     public int[] Names => _form.Names;

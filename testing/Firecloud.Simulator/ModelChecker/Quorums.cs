@@ -57,7 +57,7 @@ internal sealed class Quorums
 
     /// <summary>
     /// Returns the bit mask of the responses that count toward a quorum, which excludes those from an outdated incarnation of a
-    /// replica. <c>field</c> and <c>shift</c> locate the crash vector that was sent with each response.
+    /// replica. Each response's crash vector is read from the replica's state word <c>field</c>, at bit offset <c>shift</c>.
     /// </summary>
     public int GetCountedResponses(State state, int responses, int field, int shift)
     {
@@ -96,8 +96,8 @@ internal sealed class Quorums
     }
 
     /// <summary>
-    /// Returns true if any subset of the responses forms a quorum. Subsets must be checked because an additional response can
-    /// reveal that another response comes from a stale incarnation.
+    /// Returns true if any subset of the responses forms a quorum. A subset can be a quorum even if the full set is not, because
+    /// one response can invalidate another by showing that its sender has since lost its state.
     /// </summary>
     public bool ContainsQuorum(State state, int responses, int field, int shift)
     {

@@ -3,8 +3,9 @@ namespace Firecloud.Simulator.ModelChecker;
 
 internal sealed class RecoverySteps(Step step, IReadOnlyList<Quorums> quorums)
 {
-    // Flags that track a recovering replica's progress with one source member. They share a word with the source's crash vector
-    // and promised ballot (bits 8 to 15). A second word holds the source's record and its highest purged tombstone version.
+    // Bit flags that track how far a recovering replica has got in copying the state of one other member. The flags use the
+    // high bits of the word that holds that member's crash vector and promised ballot (bits 8 to 15). A second word holds
+    // that member's record and the version of its newest purged tombstone.
     private const long Registered = 1L << 60;
     private const long HasRecord = 1L << 61;
     private const long TransferComplete = 1L << 62;
@@ -114,7 +115,7 @@ internal sealed class RecoverySteps(Step step, IReadOnlyList<Quorums> quorums)
         var known = Quorums.GetIncarnation(_before.Replica(source, ReplicaField.CrashVector), replica);
         if (known > incarnation)
         {
-            // The source knows a higher incarnation number than the one being registered, left by a recovery that never
+            // The other member knows a higher incarnation number for this replica, left by an earlier recovery that never
             // completed. Register a number above it with a quorum, so that a later recovery cannot reuse a number.
             if (known < MaxIncarnation)
                 StartIncarnation(replica, known + 1);

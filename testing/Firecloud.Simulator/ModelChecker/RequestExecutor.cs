@@ -42,8 +42,8 @@ internal sealed class RequestExecutor(Step step, Messages messages)
     }
 
     /// <summary>
-    /// Marks an attempt as not executed, so that the gateway can resend it. The attempt ends instead if the response to the
-    /// gateway is lost or the gateway has already sent a retry.
+    /// Marks a request attempt as not executed, so that the gateway can resend it. If the response to the gateway is lost, or the
+    /// gateway has already sent a retry, the attempt is marked as finished instead.
     /// </summary>
     public void MarkNotExecuted(int attemptIndex)
     {
@@ -89,7 +89,7 @@ internal sealed class RequestExecutor(Step step, Messages messages)
         }
     }
 
-    /// <summary>Executes an attempt against the key's latest record, which is in the coordinator's cache.</summary>
+    /// <summary>Executes one attempt of a client request against the key's latest record in the coordinator's cache.</summary>
     public void RunOnCachedRecord(int coordinator, int attemptIndex, bool confirmed)
     {
         var call = attemptIndex / _scope.Attempts;

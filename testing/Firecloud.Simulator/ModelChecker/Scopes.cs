@@ -2,7 +2,7 @@
 namespace Firecloud.Simulator.ModelChecker;
 
 /// <summary>
-/// A predefined scope, consisting of a name and the command-line options that <see cref="Scope.Help"/> describes.
+/// A named, predefined set of bounds for the model checker, given as command-line options (see <see cref="Scope.Help"/>).
 /// </summary>
 internal sealed record NamedScope(string Name, string Flags)
 {

@@ -35,7 +35,7 @@ internal sealed class State(Layout layout)
     public int Linearizations => (int)Words[_globals + GlobalField.Linearizations];
 
     /// <summary>
-    /// Gets the words that are in use, up to the last in-flight message. The unused message slots contain stale data from other
+    /// Gets the encoded state up to the last in-flight message. Later message slots are excluded, because they hold data of other
     /// states.
     /// </summary>
     public Span<long> Body => Words.AsSpan(0, _messages + 2 * Messages);

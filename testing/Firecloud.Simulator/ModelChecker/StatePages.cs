@@ -1,5 +1,5 @@
-// Compresses the states that are queued for expansion. Each state is written as its index followed by its words in pairs. Each
-// pair consists of one byte with the two lengths, followed by the significant bytes of both words.
+// Compresses the model states that wait to be explored. A state is written as its index followed by its 64-bit words, two at a
+// time. Each pair is encoded as one byte that holds the length of both words, followed by their significant bytes.
 using System.Buffers.Binary;
 
 namespace Firecloud.Simulator.ModelChecker;

@@ -88,7 +88,7 @@ internal sealed class Step
     public string Text([InterpolatedStringHandlerArgument("")] DescriptionHandler text) => IsTracing ? text.ToString() : "";
 
     /// <summary>
-    /// Removes a response that a replica has sent from the model state. Clears <c>bits</c> in <c>field</c>, and also clears the
+    /// Deletes a replica's response from the model state. The method clears <c>bits</c> in <c>field</c>, and also clears the
     /// crash vector that was sent with the response.
     /// </summary>
     public void ClearResponse(int replica, int field, long bits, int crashVectorField, int shift)

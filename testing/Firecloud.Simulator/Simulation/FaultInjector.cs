@@ -201,8 +201,8 @@ internal sealed class FaultInjector
         if (!_simulation.Options.VerifiesEveryEndpoint)
             return;
         // These operations start after shard ownership has stabilized. The first put may still have an unknown outcome, for two
-        // reasons. A former owner may not have noticed yet that it lost the shard. A restarted gateway knows no chosen version,
-        // which it needs to determine whether a retried put was applied.
+        // reasons. A former owner may not have noticed yet that it lost the shard. Also, a restarted gateway has not seen
+        // a committed version yet, and without one it cannot determine whether a retried put was applied.
         var delay = 3000;
         foreach (var endpoint in _simulation.Endpoints)
         {

@@ -179,8 +179,8 @@ internal static class MutantRules
     {
         private readonly HashSet<(IBatchSender, ulong)> _seen = [];
 
-        // This mutant accepts reordered batches but still rejects duplicates, because executing duplicates is a different bug
-        // that would be detected first.
+        // The injected bug is that reordered batches are accepted. Duplicates are still rejected, because executing them is a
+        // different bug that the simulation would detect first.
         public override bool IsInOrder(IBatchSender gateway, ulong serial) => _seen.Add((gateway, serial));
     }
 

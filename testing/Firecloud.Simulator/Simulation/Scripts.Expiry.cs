@@ -29,8 +29,8 @@ internal static partial class Scripts
         s.Drop(_ => true);
         s.At(3).SetClockError(Script.ClockSkew);
         s.Call(3, Operation.Get);
-        // Exclude node 0, because otherwise the tombstone would be purged together with the deduplication entry of the
-        // compare-and-set.
+        // Withhold the messages to node 0, so that the tombstone is not purged. A purge would also erase the stored result of the
+        // compare-and-set, which the retry below needs.
         s.Deliver(p => p.To != 0);
         s.Drop(_ => true);
         s.DeliverAttempt(compareAndSet, 3, attempt: 3, s.At(3).Promised);

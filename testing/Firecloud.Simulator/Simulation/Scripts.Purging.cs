@@ -77,8 +77,9 @@ internal static partial class Scripts
         s.Deliver(p => p.IsBetween(0, 1, 2) || p.To == 4);
     }
 
-    // The Accept requests of two writes to one key are delayed. Meanwhile, another key is deleted, and its tombstone is purged.
-    // The replicas then reject both writes, the second one first, because their versions are lower than the tombstone's.
+    // The Accept requests of two writes to one key are delayed while another key is deleted and its tombstone is purged. The
+    // writes then arrive in reverse order. The replicas reject both, because their versions are lower than that of the purged
+    // tombstone.
     private static void TwoWritesBelowPurgeWatermark(Script s)
     {
         s.Call(3, Put(101));
@@ -116,7 +117,7 @@ internal static partial class Scripts
     }
 
     // The first attempt of a put is delayed. By the time it reaches node 3, that node holds a higher ballot than the one that the
-    // attempt specifies.
+    // request carries.
     private static void AttemptUnderAnotherBallot(Script s)
     {
         s.Call(3, GetAndPut(101)); // A plain put would discard the key's request history, which the retry below needs.

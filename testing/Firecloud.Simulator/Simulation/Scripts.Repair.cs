@@ -7,7 +7,8 @@ namespace Firecloud.Simulator.Simulation;
 internal static partial class Scripts
 {
     // Node 3 takes over from node 0 and writes a record, which node 2 copies through anti-entropy. Node 2 must raise its promised
-    // ballot to that of the record. Otherwise, it acknowledges a later put from node 0, and the copied record hides that put.
+    // ballot to the record's ballot. Otherwise, node 2 would acknowledge a later put from node 0 but keep the copied record,
+    // losing the put.
     private static void RecordCopiedBeforePut(Script s)
     {
         MakeNode0Owner(s);

@@ -91,7 +91,7 @@ internal static partial class Scripts
     }
 
     // The first attempt of a put arrives after the retry. In between, so many other gateways connect that the coordinator forgets
-    // this gateway's sequence number.
+    // the last sequence number that it received from the put's gateway.
     private static void RequestOvertakenAfterGatewayEviction(Script s)
     {
         s.Call(3, GetAndPut(101));
@@ -112,8 +112,8 @@ internal static partial class Scripts
         s.DeliverAll();
     }
 
-    // The first attempt arrives after the retry. Different nodes forward the two attempts, so their sequence numbers do not
-    // reveal the reordering.
+    // The first attempt of a write reaches the shard owner after its retry. The attempts are forwarded by different nodes, so the
+    // owner cannot detect the reordering from per-sender sequence numbers.
     private static void ForwardedRequestOvertaken(Script s)
     {
         s.Call(3, GetAndPut(101)); // Avoid a blind put here, because it would make the result of the retry unknown.

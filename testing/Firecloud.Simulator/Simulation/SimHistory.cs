@@ -86,11 +86,11 @@ internal static class SimHistory
         };
     }
 
-    // Returns the history timestamp by which the written value has expired on every node's clock. For a relative expiration, the
-    // clock skew counts twice, because one owner may compute the expiration time and another may check it.
+    // Returns the time in the operation history by which the written value has expired on every node's clock. For a time-to-live,
+    // the clock skew is added twice, because one node may compute the expiration time and another may check it.
     private static long GetLatestExpiration(Simulation simulation, ClientOperation clientOperation)
     {
-        // A lease has no latest expiration time, because each new owner restarts it.
+        // The expiration time of a lease has no upper bound, because the lease restarts whenever the shard gets a new owner.
         if (
             clientOperation.Operation.IsLease
             || clientOperation.Operation.ExpiresFromNow && clientOperation.Result.Kind != ResultKind.Done

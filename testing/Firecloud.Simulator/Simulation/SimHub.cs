@@ -81,7 +81,7 @@ internal sealed class SimHub(Simulation simulation, SimNode node, Replica replic
     private void SendToSelf(GetCompleted completed) => simulation.Network.Send(node.Id, node.Id, completed, _configuration.Epoch);
 
     /// <summary>
-    /// A local message that delivers the result of a get to the hub. Like every local message, it has no epoch.
+    /// A message that a node sends to itself to deliver the result of a get to its watch hub. The message carries no epoch.
     /// </summary>
     public sealed record GetCompleted(Key Key, OperationResult Result);
 }

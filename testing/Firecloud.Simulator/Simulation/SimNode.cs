@@ -89,7 +89,8 @@ internal sealed class SimNode(Simulation simulation, int id) : ISimEndpoint
         Slot = SimGroup.SlotOf(Configuration, id);
         if (Slot < 0)
             return; // The node is not a member, because it has not been added yet or has been removed.
-        // The node may have crashed after syncing the configuration but before reporting it.
+        // Report the stored configuration to the simulator again, because the node may have crashed between syncing the
+        // configuration to disk and reporting it.
         simulation.Group.OnInstalled(InstalledConfiguration);
         // A store whose recovery was interrupted counts as lost.
         if (Store is null || !HasCompleteState)
@@ -356,8 +357,8 @@ internal sealed class SimNode(Simulation simulation, int id) : ISimEndpoint
     }
 
     // Identifies the sender of a request and decides whether it is trusted. Members are always trusted. Clients are trusted only
-    // in two kinds of runs. Runs that restore backups need the cluster secret. Scripted runs must bypass the rate limit on
-    // ownership changes.
+    // in simulations that restore a backup (a privileged operation) and in scripted simulations, which must bypass the rate
+    // limit on shard ownership changes.
     private Requester RequesterOf(int endpoint) =>
         new(
             Addresses[endpoint],

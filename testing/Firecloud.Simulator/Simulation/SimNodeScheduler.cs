@@ -99,7 +99,7 @@ internal sealed class SimNodeScheduler(Simulation simulation, SimNode node)
             Coordinator.OnTick(node.ClockMs);
     }
 
-    /// <summary>Schedules the tick and the flush that follow an input.</summary>
+    /// <summary>Schedules the node's next timer tick and output flush after the node has processed an input.</summary>
     public void AfterInput()
     {
         _mayAnnounce = true;

@@ -24,7 +24,7 @@ internal enum Faults
     UndetectedLinkFailure = 512,
 
     /// <summary>
-    /// All faults that are enabled at random by default. The faults declared below are enabled only by test scenarios that
+    /// The default set from which a run picks its faults at random. Faults with higher values are used only by tests that
     /// request them.
     /// </summary>
     All = 1023,
@@ -172,7 +172,7 @@ internal sealed record SimOptions
     /// <summary>Gets the fraction of calls that set an expiration.</summary>
     public double ExpirationRate { get; init; }
 
-    /// <summary>Gets the fraction of calls that write a lease.</summary>
+    /// <summary>Gets the fraction of client calls that write a value with a lease.</summary>
     public double LeaseRate { get; init; }
 
     /// <summary>
@@ -253,7 +253,7 @@ internal sealed record SimOptions
         };
 
     /// <summary>
-    /// Returns a copy that limits the number of in-flight batches for two in five seeds. The choice does not consume random
+    /// Returns a copy of these options that limits the in-flight batches for 40% of all seeds. The choice consumes no random
     /// numbers, so the other options of a seed stay unchanged.
     /// </summary>
     public SimOptions WithBatchWindows(ulong seed)
@@ -293,8 +293,8 @@ internal sealed record SimOptions
         };
 
     /// <summary>
-    /// Returns a copy that enables hedged reads for three in four seeds. The choice does not consume random numbers, so the other
-    /// options of a seed stay unchanged.
+    /// Returns a copy of the options in which hedged reads are enabled for 75% of seeds. The choice is computed directly from the
+    /// seed, so that it does not affect the other randomly chosen options.
     /// </summary>
     public SimOptions WithHedges(ulong seed)
     {

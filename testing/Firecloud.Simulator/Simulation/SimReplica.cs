@@ -146,7 +146,7 @@ internal sealed class SimReplica
         );
     }
 
-    // Send the pending messages before notifying the replica of the sync. The notification can install a new epoch, and these
+    // Send the pending messages before notifying the replica of the sync. The replica may then switch to a new epoch, but these
     // messages must carry the old one.
     private void FinishSync(ReplicaMessage[] pending)
     {

@@ -42,8 +42,8 @@ internal sealed record SimResult(Simulation Simulation, FailureKind Failure, str
     public bool IsOk => Failure == FailureKind.None;
 
     /// <summary>
-    /// Gets a value indicating whether the failure counts as the detection of a mutant. Liveness failures do not count, because
-    /// only safety violations show that a rule is necessary.
+    /// Gets a value indicating whether this run exposed the injected protocol bug. Liveness failures do not count, because
+    /// only a safety violation proves that the disabled protocol rule is necessary.
     /// </summary>
     public bool DetectsMutant =>
         Failure
@@ -54,7 +54,7 @@ internal sealed record SimResult(Simulation Simulation, FailureKind Failure, str
                 or FailureKind.WatchViolation;
 
     /// <summary>
-    /// Gets a value indicating whether the mutant caused a failure that would be visible in production: a wrong client result or
+    /// Gets a value indicating whether the injected bug caused a failure visible in production: a wrong client result or
     /// a failed assertion. Violations of the simulator's state invariants do not count.
     /// </summary>
     public bool ClientsDetectMutant => DetectsMutant && Failure != FailureKind.StateInvariantViolated;

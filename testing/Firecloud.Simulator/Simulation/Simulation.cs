@@ -212,7 +212,7 @@ internal sealed partial class Simulation
         );
     }
 
-    /// <summary>Schedules the start of a new member, as an operator would start it.</summary>
+    /// <summary>Gives a new member the configuration that it joins, and starts the member after a random delay.</summary>
     public void ScheduleStart(SimNode node, ConfigurationRecord record)
     {
         node.SetJoinConfiguration(record);
@@ -256,8 +256,8 @@ internal sealed partial class Simulation
     public MemberSet GetFullDiskMembers(SimNode node) => Group.GetSlots(node.Configuration, n => n.DiskSpace.IsFull);
 
     /// <summary>
-    /// Gets a value indicating whether the healthy nodes still form a quorum. A membership change that completes after the
-    /// cluster has healed can make this false.
+    /// Gets a value indicating whether the healthy nodes still form a quorum. The value can become false if a membership change
+    /// completes after the simulator has stopped injecting faults.
     /// </summary>
     public bool HasHealthyQuorum { get; private set; } = true;
 

@@ -1,5 +1,5 @@
-// The entry point of scripts/sim.sh, which validates the arguments. Replays one seed, or runs many new seeds in parallel on all
-// cores.
+// The simulator program that scripts/sim.sh runs after validating the arguments. The program replays one seed, or runs many new
+// seeds in parallel on all cores.
 using System.Diagnostics;
 using System.Globalization;
 

@@ -17,7 +17,7 @@ namespace Firecloud.Simulator.Simulation;
 internal sealed class StateInvariants(Func<uint, Configuration> configurationOf)
 {
     /// <summary>
-    /// The maximum amount by which the round of a new ballot may exceed the highest round seen in its shard. Gaps occur when a
+    /// The maximum amount by which a new ballot number may exceed the highest one seen in its shard. Numbers are skipped when a
     /// coordinator abandons a ballot without sending any message.
     /// </summary>
     private const ulong MaxSkippedRounds = 100;
@@ -34,7 +34,7 @@ internal sealed class StateInvariants(Func<uint, Configuration> configurationOf)
     private long _outputBatch;
 
     /// <summary>
-    /// Gets a predicate that returns true if the lease of a request is still running. The lease is measured from the time the
+    /// Gets a predicate that returns true if the lease that a request acquired has not expired. The lease starts when the
     /// client sent the request.
     /// </summary>
     public Predicate<RequestId> IsLeaseRunning { get; init; } = _ => false;
@@ -46,7 +46,7 @@ internal sealed class StateInvariants(Func<uint, Configuration> configurationOf)
     public bool Holds(StateInvariant invariant) => (_violatedMask >> (int)invariant & 1) == 0;
 
     /// <summary>
-    /// Returns true if a record written by the request was ever sent to a replica. Otherwise the request cannot have taken
+    /// Returns true if a record written by the request was ever sent to a replica. False means that the request cannot have taken
     /// effect.
     /// </summary>
     public bool HasWritten(RequestId request) => _written.Contains(request);
@@ -289,7 +289,8 @@ internal sealed class StateInvariants(Func<uint, Configuration> configurationOf)
             }
             if (!stored.IsUnaccepted)
                 OnAccepted(written, call.Epoch, new MemberResponse(member, crashVector, default));
-            // Skip this check for responses from epochs before the purge, because they can no longer count towards a quorum.
+            // A replica must not report a version older than the key's purged tombstone. Responses from epochs before the
+            // purge are exempt, because they can no longer count towards a quorum.
             if (version < call.Key!.PurgedVersion && call.Epoch >= call.Key.PurgedInEpoch)
             {
                 ReportViolation(
@@ -357,8 +358,8 @@ internal sealed class StateInvariants(Func<uint, Configuration> configurationOf)
         );
     }
 
-    // When a coordinator does not know a gateway, it may send the gateway an unused version as the lower bound for future writes.
-    // That version is reserved, and no record may use it later.
+    // A coordinator can reject a write from an unknown gateway and reply with an unused version that the resent write must
+    // exceed. Remember such versions, in order to check that no record is ever written with one of them.
     private void OnReply(Reply reply)
     {
         var shard = Shard(reply.Shard);

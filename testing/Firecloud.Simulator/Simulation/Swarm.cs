@@ -33,7 +33,7 @@ internal sealed record Swarm(string Name, Func<SimOptions, SimRandom, SimOptions
         var focused = Focus(options, random);
         if (this != Swarms.Broad && random.OneIn(4))
             focused = focused with { Votes = random.Pick(VoteDistributions) };
-        // Raise the gateway limit to at least the number of nodes plus one. With a lower limit, a coordinator could evict a
+        // Let each coordinator track more request senders (gateways) than there are nodes. Otherwise, a coordinator could evict a
         // gateway before each of its retries, so that its request would never complete.
         return this == Swarms.GatewayEviction
             ? focused

@@ -168,8 +168,8 @@ internal static class Swarms
         );
 
     /// <summary>
-    /// Gets the swarm (simulation profile) that restores backups. After a restore, one gateway requires its writes to have much
-    /// higher versions than the other gateways do.
+    /// Gets the swarm (simulation profile) that restores backups. After a restore, one gateway requests a much higher
+    /// minimum version for its writes than the other gateways request.
     /// </summary>
     public static Swarm Restoring { get; } =
         new("restore", (options, r) =>
@@ -257,7 +257,7 @@ internal static class Swarms
             var appends = r.OneIn(2);
             return StaleOwners.Focus(options, r) with
             {
-                // Disable increments when appending, because the value can become too long to parse as a number.
+                // Runs that use appends get no increments (the last weight), because appends can make a value too long to parse.
                 Weights = [4, 1, 1, 1, 0, 1, 1, appends ? 0 : 1],
                 ExpirationRate = 0,
                 UpdateRate = 0.5,

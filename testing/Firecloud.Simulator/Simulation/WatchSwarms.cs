@@ -45,8 +45,8 @@ internal static class WatchSwarms
                 Weights = [1, 6, 1, 1, 0, 0, 0, 1],
                 MeanCallIntervalMs = r.Pick(2, 10, 30),
                 AntiEntropyIntervalMs = r.Pick(100, 1000),
-                // Keep the retransmission backlog large enough for tombstones to be purged. Otherwise, they are rewritten
-                // periodically, and the change logs never stop overflowing.
+                // The retransmission backlog must be large enough for tombstones to be purged. Unpurged tombstones are
+                // rewritten periodically, and those writes would keep the replicas' change logs overflowing forever.
                 Proposer = options.Proposer with
                 {
                     MaxRetransmitBacklog = 100,

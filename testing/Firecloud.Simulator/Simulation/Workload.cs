@@ -166,9 +166,9 @@ internal sealed class Workload(Simulation simulation)
             throw new InvariantViolationException(
                 $"{clientOperation}: the write received version {result.Version}, but its version must exceed {clientOperation.Floor}."
             );
-        // Reissue the operation, because it can fail in two ways even in a healthy cluster. The result is unknown if attempts
-        // time out during a slow sync and their deduplication entries are then evicted. The operation is refused if pending
-        // requests still fill the admission limit.
+        // Retry the operation, because even a healthy cluster can return Unknown or Busy. Unknown occurs if a slow disk sync
+        // makes attempts time out and their deduplication entries are then evicted. Busy occurs if too many earlier
+        // requests are still pending.
         if (
             clientOperation is { MustSucceed: true, TriesLeft: > 0 }
             && (result.Kind == ResultKind.Unknown || result.Reason == RefusalReason.Busy)

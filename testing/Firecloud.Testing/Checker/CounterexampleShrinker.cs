@@ -79,8 +79,8 @@ internal sealed class CounterexampleShrinker(IEnumerable<Operation> operations, 
                 low = middle + 1;
         }
         var truncated = GetPrefix(ends[high]);
-        // Check the prefix again, because the binary search assumes that a prefix is linearizable if its check reaches the search
-        // limit.
+        // Verify that the truncated history still shows a violation. The binary search can be wrong, because it treats a check
+        // that runs out of budget as a pass.
         if (IsViolation(truncated, options))
             _remaining = truncated;
     }

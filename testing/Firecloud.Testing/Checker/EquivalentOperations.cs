@@ -52,8 +52,8 @@ internal static class EquivalentOperations
             yield return o.Expected;
         if (o.IsCertain && o.Response.ValueKnown)
             yield return o.Response.Value;
-        // The written value is not interchangeable with other values either. A later write with an unknown outcome changes
-        // nothing if it writes this same value, but changes the state if it writes any other.
+        // The value that this operation wrote must be distinguished from other values. A later write with an unknown outcome
+        // changes nothing if it writes the same value, but changes the state if it writes any other.
         if (o.IsCertain || o.Kind == OperationKind.CompareAndSetByVersion)
             yield return o.Value;
     }

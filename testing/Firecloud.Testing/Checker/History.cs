@@ -61,8 +61,8 @@ public enum OperationKind
     SetRange,
 
     /// <summary>
-    /// Removes an expired value. If <c>Expected</c> is set, the operation removes only that value or a value that increments have
-    /// derived from it.
+    /// Removes an expired value. If <c>Expected</c> is set, the current value is removed only if it equals <c>Expected</c> or
+    /// is the result of incrementing <c>Expected</c>.
     /// </summary>
     Expire,
 }

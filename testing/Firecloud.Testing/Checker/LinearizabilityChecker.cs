@@ -39,12 +39,14 @@ public sealed record CheckerOptions
     public bool Shrink { get; init; } = true;
 
     /// <summary>
-    /// Gets the maximum number of search steps per key. The limit also bounds memory, because each step can store a new
-    /// configuration.
+    /// Gets the maximum number of search steps per key. The limit also bounds memory, because each step can cache one more
+    /// visited search state.
     /// </summary>
     public long MaxSteps { get; init; } = 20_000_000;
 
-    /// <summary>Gets the time limit for checking one key. Shrinking has a separate limit of the same length.</summary>
+    /// <summary>
+    /// Gets the time limit for checking one key. The same limit applies separately to minimizing a history that fails the check.
+    /// </summary>
     public TimeSpan MaxTime { get; init; } = TimeSpan.FromMinutes(2);
 }
 

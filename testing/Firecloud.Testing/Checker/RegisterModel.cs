@@ -41,8 +41,8 @@ internal readonly record struct RegisterState(string? Value, HistoryVersion MinV
 internal sealed class RegisterModel(bool useVersions)
 {
     /// <summary>
-    /// The distance between the numbers that expiration tests write. Increments never add up to this distance, so a counter value
-    /// identifies the write that it started from.
+    /// The spacing of the initial counter values that expiration tests write. The tests increment a counter by less than this
+    /// amount in total, so the checker can derive the initial value from any later value.
     /// </summary>
     public const long CounterRange = 1000;
 
@@ -121,7 +121,7 @@ internal sealed class RegisterModel(bool useVersions)
                     o.Kind == OperationKind.Append ? current + o.Value : OverwriteRange(current ?? "", (int)o.Delta, o.Value!),
                     true
                 );
-                // The response contains the new value.
+                // These operations return the new value, so a known response must match the value that the model computed.
                 return !o.IsCertain || !response.ValueKnown || response.Value == value;
             case OperationKind.Touch:
                 wrote = current is not null;
@@ -158,8 +158,8 @@ internal sealed class RegisterModel(bool useVersions)
     }
 
     /// <summary>
-    /// Returns true if increments can have turned <paramref name="first"/> into <paramref name="current"/>. This is the case if
-    /// both lie in the same interval of length <see cref="CounterRange"/>.
+    /// Returns true if <paramref name="current"/> can be the result of incrementing <paramref name="first"/>. Tests write numbers
+    /// that are <see cref="CounterRange"/> apart, and increments never reach the next number, so both must be in the same range.
     /// </summary>
     private static bool IsIncrementOf(string first, string current) =>
         TryParseNumber(first, out var from) && TryParseNumber(current, out var to) && to / CounterRange == from / CounterRange;
@@ -184,8 +184,8 @@ internal sealed class RegisterModel(bool useVersions)
             next = new RegisterState(value, version, IsStrictlyAbove: false);
             return wrote ? version > state.MinVersion : state.CanBeAt(version);
         }
-        // A write without a reported version puts the key's version strictly above the known lower bound. If no bound is known
-        // yet, skip this update to keep the number of distinct states small.
+        // This operation did not report its version, but any write raises the key's version above the known minimum. Record
+        // that fact only if a minimum is known, to keep the number of distinct search states small.
         if (wrote && state.MinVersion != default)
             next = next with { IsStrictlyAbove = true };
         return true;

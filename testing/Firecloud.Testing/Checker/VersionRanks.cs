@@ -11,7 +11,7 @@ internal sealed class VersionRanks
     private const int Unranked = -1;
     private readonly int[] _rank; // The position of each operation in version order (its rank).
 
-    // For each position in version order, the number of operations that are not linearized yet.
+    // The number of operations that are not linearized yet, indexed by the operations' rank when sorted by version.
     private readonly int[] _unplacedCounts;
     private int _lowestOpenRank; // The lowest position in version order that still has operations to linearize.
 

@@ -139,7 +139,7 @@ internal sealed partial class InProcessCluster : IAsyncDisposable
     public FirecloudNode StartSpare(int node, int slot, int? dataDirectoryOf = null)
     {
         var members = Enumerable.Range(0, Math.Max(Count, slot + 1)).Select(i => GetEndpoint(i == slot ? node : i)).ToArray();
-        // A node that takes over an existing data directory keeps the original vote settings.
+        // Configure one vote per member, unless the node reuses another node's data directory and so keeps the original votes.
         var votes = dataDirectoryOf is null
             ? $"firecloud.votes = [{string.Join(", ", Enumerable.Repeat(1, members.Length))}]"
             : "";
